@@ -5,10 +5,10 @@
               {"osds": [{"id", "uuid", "disk", "size", "wipe", "worked"}]}: a daemon for each disk
               {"remove": ["mon", "mgr"], "remove_osds": [ids]}: first of all, with all they keep
     payload   {"keyring": text, "monmap": text, "mgr": key, "osds": {uuid: key}}
-    result    {"lost": [uuids]}: disks that have `worked`, and do not hold what they held then
+    result    {"lost": [uuids]}: OSDs that have `worked`, and whose disk now reads as blank
 
-What was begun before is gone on with. A disk with a trace of data that is not ours is left alone,
-unless a person has named it (`wipe`).
+The task resumes unfinished work. It erases a disk in two cases only: the operator named it for a
+new OSD (`wipe`), or its label shows the OSD that is being removed. A failed read proves nothing.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from bob.agent.machine import Ran
 from bob.agent.units import Units
 from bob.agent.work import Work
 from bob.errors import Permanent, Temporary
@@ -41,37 +42,79 @@ def run(work: Work) -> dict[str, Any]:
     for kind in work.names("remove"):
         _remove(work, units, kind, work.node)
     for number in work.args.get("remove_osds", ()):
-        _remove(work, units, "osd", str(int(number)))
+        _release_osd(work, units, str(int(number)))
     if mon := work.args.get("mon"):
         _make_mon(work, mon, secrets)
         units.bring_up(f"ceph-mon@{work.node}", wait=False)
     if key := secrets.get("mgr"):
         _keep_key(work, _folder(work, "mgr", work.node), f"mgr.{work.node}", key)
         units.bring_up(f"ceph-mgr@{work.node}", wait=False)
-    lost = []
+    lost, refused = [], []
     for osd in work.args.get("osds", ()):
-        if osd.get("worked") and not _holds(work, osd):
-            _remove(work, units, "osd", str(int(osd["id"])))
-            lost.append(osd["uuid"])
-            continue
-        unit = f"ceph-osd@{int(osd['id'])}"
-        if _kept(work, osd) != osd["uuid"]:  # the cluster gives a number anew when it is free
-            _remove(work, units, "osd", str(int(osd["id"])), wipe=False)
-        if not units.active(unit):  # one that runs has its disk for itself
-            work.say(f"ceph: {osd['disk']}")
-            _make_osd(work, osd, secrets["osds"][osd["uuid"]])
-        units.bring_up(unit, wait=False)
+        try:
+            if not _bring_up_osd(work, units, osd, secrets["osds"][osd["uuid"]]):
+                lost.append(osd["uuid"])
+        except (Permanent, Temporary) as error:  # one bad disk must not keep the others down
+            refused.append(error)
+    if refused:
+        raise refused[0]
     return {"lost": lost}
 
 
-def _holds(work: Work, osd: Mapping[str, Any]) -> bool:
-    """Whether the disk is what it was. Raises `Temporary` when it is not there."""
-    disk = str(osd["disk"])
+def _bring_up_osd(work: Work, units: Units, osd: Mapping[str, Any], key: str) -> bool:
+    """Create and start an OSD. False when its data is gone."""
+    number = str(int(osd["id"]))
+    unit = f"ceph-osd@{number}"
+    if _kept(work, osd) != osd["uuid"]:  # Ceph reuses the number of a purged OSD
+        _remove(work, units, "osd", number)
+    if not units.active(unit):
+        if osd.get("worked") and _is_lost(work, osd):
+            _remove(work, units, "osd", number)
+            return False
+        work.say(f"ceph: {osd['disk']}")
+        _make_osd(work, osd, key)
+    units.bring_up(unit, wait=False)
+    return True
+
+
+def _is_lost(work: Work, osd: Mapping[str, Any]) -> bool:
+    """False when the disk carries the OSD's label, True when it reads as blank.
+
+    Raises `Temporary` in every other case.
+    """
+    disk, number = str(osd["disk"]), int(osd["id"])
     if disk.startswith("file:"):
-        return (_folder(work, "osd", str(int(osd["id"]))) / "block").exists()
+        return not (_folder(work, "osd", str(number)) / "block").exists()
     if not Path(disk).exists():
         raise Temporary(f"{disk} is not there", cure="Put it back, or replace it.")
-    return str(osd["uuid"]) in _label(work, disk)
+    label = _label(work, disk)
+    if _names(label, str(osd["uuid"])):
+        return False
+    if _is_blank(Path(disk)):
+        return True
+    found = f"its label cannot be read ({label.output[-200:]})" if label.code else "another label"
+    raise Temporary(
+        f"{disk} should hold osd.{number}, but has data and {found}; it was left untouched",
+        cure="Check the disk and its name on the host: lsblk -o +SERIAL; "
+        f"ceph-bluestore-tool show-label --dev {disk}",
+    )
+
+
+def _is_blank(disk: Path) -> bool:
+    """Whether both ends read as zeros. Raises `Temporary` when they cannot be read."""
+    try:
+        with disk.open("rb") as device:
+            end = device.seek(0, os.SEEK_END)
+            for start in (0, max(end - EDGE, 0)):
+                device.seek(start)
+                if device.read(EDGE) != bytes(min(EDGE, end)):
+                    return False
+    except OSError as error:
+        raise Temporary(
+            f"{disk} cannot be read: {error.strerror}; it was left untouched",
+            cure="Check the disk and its cable (dmesg). If it has failed: bob disk replace",
+        ) from error
+    return end > 0  # a device that went offline reports no size
 
 
 def _kept(work: Work, osd: Mapping[str, Any]) -> str:
@@ -80,10 +123,15 @@ def _kept(work: Work, osd: Mapping[str, Any]) -> str:
     return file.read_text().strip() if file.exists() else str(osd["uuid"])
 
 
-def _label(work: Work, disk: str) -> str:
+def _label(work: Work, disk: str) -> Ran:
     return work.machine.run(
         "ceph-bluestore-tool", "show-label", "--dev", disk, timeout=LOOK_SECONDS
-    ).output
+    )
+
+
+def _names(label: Ran, identity: str) -> bool:
+    """Whether a label was read, and is that of this OSD."""
+    return label.code == 0 and bool(identity) and identity in label.output
 
 
 def _make_mon(work: Work, mon: Mapping[str, Any], secrets: Mapping[str, str]) -> None:
@@ -136,7 +184,8 @@ def _make_osd(work: Work, osd: Mapping[str, Any], key: str) -> None:
             )
         size = [f"--bluestore-block-size={int(osd['size'])}"]
     else:
-        _take_disk(work, str(osd["disk"]), identity, wipe=bool(osd.get("wipe")))
+        if not osd.get("worked"):  # `wipe` was meant for what the disk held before its OSD
+            _take_disk(work, str(osd["disk"]), identity, wipe=bool(osd.get("wipe")))
         if not block.is_symlink():
             block.unlink(missing_ok=True)
             block.symlink_to(osd["disk"])
@@ -146,7 +195,7 @@ def _make_osd(work: Work, osd: Mapping[str, Any], key: str) -> None:
 
 def _take_disk(work: Work, disk: str, identity: str, *, wipe: bool) -> None:
     """Make sure that the disk is ours. Raises `Permanent` when it holds something else."""
-    if identity in _label(work, disk):
+    if _names(_label(work, disk), identity):
         return
     found = work.machine.run("wipefs", "--no-act", "--noheadings", disk, timeout=LOOK_SECONDS)
     if found.code == 0 and not found.output:
@@ -177,14 +226,24 @@ def erase(disk: Path) -> None:
         os.close(descriptor)
 
 
-def _remove(work: Work, units: Units, kind: str, name: str, *, wipe: bool = True) -> None:
-    """Stop a daemon for good and delete what it kept. `wipe`: its disk is as if it had been new."""
-    units.stop(f"ceph-{kind}@{name}", disable=True)
-    folder = _folder(work, kind, name)
-    block = folder / "block"
-    if wipe and block.is_symlink() and block.exists():
-        erase(block.resolve())
+def _release_osd(work: Work, units: Units, number: str) -> None:
+    """Remove an OSD, and erase its disk if the label shows that it is this OSD's."""
+    units.stop(f"ceph-osd@{number}", disable=True)
+    folder = _folder(work, "osd", number)
+    block, fsid = folder / "block", folder / "fsid"
+    if block.is_symlink() and block.exists() and fsid.exists():
+        disk = block.resolve()
+        if _names(_label(work, str(disk)), fsid.read_text().strip()):
+            erase(disk)
+        else:
+            work.say(f"ceph: {disk} does not show the label of osd.{number}; it is not erased")
     shutil.rmtree(folder, ignore_errors=True)
+
+
+def _remove(work: Work, units: Units, kind: str, name: str) -> None:
+    """Stop a daemon for good and delete its directory. No disk is written to."""
+    units.stop(f"ceph-{kind}@{name}", disable=True)
+    shutil.rmtree(_folder(work, kind, name), ignore_errors=True)
 
 
 def _keep_key(work: Work, folder: Path, entity: str, key: str) -> None:
