@@ -33,10 +33,12 @@ mount --bind "$ROOT/run/policy-rc.d" "$ROOT/usr/sbin/policy-rc.d"
 
 export DEBIAN_FRONTEND=noninteractive LC_ALL=C PATH=/usr/sbin:/usr/bin:/sbin:/bin
 
+# A layer that fails is thrown away, so dpkg need not sync each file.
 apt() {
     chroot "$ROOT" apt-get --quiet --yes --no-install-recommends \
         -oDir::Etc::sourcelist=/run/sources.list -oDir::Etc::sourceparts=/dev/null \
         -oAcquire::Languages=none -oAPT::Sandbox::User=root -oDpkg::Use-Pty=0 \
+        -oDpkg::Options::=--force-unsafe-io \
         -oAcquire::https::CAInfo=/run/machine.crt "$@"
 }
 
