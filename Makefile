@@ -91,7 +91,7 @@ deb: $(BIN)/.ready ## Build dist/bob_VERSION_ARCH.deb, the command for Debian an
 
 # Building takes minutes, of the time that others leave.
 setup: apt
-	@nice -n 19 $(BIN)/bob toolchain ensure
+	@nice -n 19 $(BIN)/bob toolchain ensure --sandbox
 
 apt: $(BIN)/.ready
 	@scripts/apt-install.sh $(APT_RUN) \

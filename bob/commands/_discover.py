@@ -95,6 +95,7 @@ def _discover(
     from bob.clients.ssh import Fleet, Host, Login
     from bob.discovery import addresses, writing
     from bob.paths import private_folder
+    from bob.toolchain import sandbox_versions
 
     ssh_keys.unlock(found[0].key, lambda: ssh_keys.client_config(str(found[0].address)))
     pins = private_folder(paths.cluster_dir(name)) / "known_hosts"
@@ -117,7 +118,8 @@ def _discover(
             free = _ask(fleet, proposal, free)
     finally:
         fleet.close()
-    cluster = writing.write(file, writing.render(name, proposal, ssh, free))
+    versions = sandbox_versions() if proposal.sandbox else {}
+    cluster = writing.write(file, writing.render(name, proposal, ssh, free, versions))
     disks = any(place.disks for place in proposal.places)
     kept = "Empty disks are for storage; disks with data are left alone. " if disks else ""
     console.err.print(escape(f"{kept}All this is in {file} now."))

@@ -32,6 +32,12 @@ MirrorOption = Annotated[
     str | None,
     typer.Option("--mirror", metavar="URL", help="Base address of the release archives."),
 ]
+SandboxOption = Annotated[
+    bool,
+    typer.Option(
+        "--sandbox", help="For sandboxes and tests: an older Consul if the archive is unreachable."
+    ),
+]
 
 
 def register(app: typer.Typer) -> None:
@@ -46,13 +52,16 @@ def ensure(
     file: InventoryOption = None,
     path: PathOption = None,
     mirror: MirrorOption = None,
+    sandbox: SandboxOption = False,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """Find, download or build what is missing: your path, cache, release archive, Go build."""
+    """Find, download or build what is missing: your path, cache, archive, conda-forge, Go build."""
     from bob.toolchain.display import Display
 
     options = _options(file, path, mirror)
     with Display(console.err) as display:
+        if sandbox:
+            options = options.for_sandbox(display)
         tools = options.ensure(display)
     _show({tool.name: tool for tool in tools}, options, output)
 

@@ -47,6 +47,11 @@ class Proposal:
         return self.networks[NetworkName.MGMT]
 
     @property
+    def sandbox(self) -> bool:
+        """Whether all hosts are emulated ones of `bob sandbox`."""
+        return all(place.hardware.sandbox for place in self.places)
+
+    @property
     def taken(self) -> frozenset[IPv4Address]:
         """Addresses that somebody is known to use."""
         hosts = [place.hardware for place in self.places]

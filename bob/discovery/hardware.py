@@ -13,7 +13,7 @@ from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 
 from bob.clients.ssh import Host
 from bob.errors import Permanent
-from bob.provision.host_report import CLAIM_FILE
+from bob.provision.host_report import CLAIM_FILE, SANDBOX_MARK
 from bob.storage.placement import EMULATED, EMULATED_BYTES
 
 SECONDS = 45.0  # a BMC may take ten for its address
@@ -31,6 +31,7 @@ say claim "$(one {CLAIM_FILE})"
 say cores "$(getconf _NPROCESSORS_ONLN)"
 say memory "$(awk '/^MemTotal:/ {{ print $2 }}' /proc/meminfo)"
 [ -e /dev/watchdog ] && say watchdog /dev/watchdog
+[ -e {SANDBOX_MARK} ] && say sandbox yes
 systemd-detect-virt --container >/dev/null 2>&1 && say container yes
 
 for node in /dev/*; do
@@ -123,6 +124,7 @@ class Hardware:
     neighbours: frozenset[IPv4Address]
     has_bmc: bool = False
     bmc: IPv4Address | None = None
+    sandbox: bool = False
 
     def nic_of(self, address: IPv4Address) -> Nic | None:
         """The NIC that has this address."""
@@ -175,6 +177,7 @@ def _report(found: dict[str, list[list[str]]]) -> Hardware:
         ),
         has_bmc=bool(found["bmc"]),
         bmc=bmc[0] if bmc else None,
+        sandbox=bool(found["sandbox"]),
     )
 
 

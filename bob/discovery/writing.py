@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import tempfile
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -15,8 +16,14 @@ from inventory.values import AddressRange
 TEMPLATE = Path(__file__).with_name("cluster.yaml.j2")
 
 
-def render(name: str, proposal: Proposal, ssh: Ssh, free: AddressRange | None) -> str:
-    """The text of the file."""
+def render(
+    name: str,
+    proposal: Proposal,
+    ssh: Ssh,
+    free: AddressRange | None,
+    versions: Mapping[str, str] | None = None,
+) -> str:
+    """The text of the file. `versions` are those that differ from the defaults."""
     from jinja2 import Environment, StrictUndefined
 
     from bob import console  # nodes have no terminal
@@ -41,6 +48,7 @@ def render(name: str, proposal: Proposal, ssh: Ssh, free: AddressRange | None) -
         watched=len(proposal.places) > 1
         and all(place.hardware.watchdog for place in proposal.places),
         free=free,
+        versions=versions or {},
     )
 
 

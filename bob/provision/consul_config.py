@@ -9,6 +9,7 @@ from typing import Any
 
 from pydantic import SecretStr
 
+from bob.clients.consul.dialect import Dialect, dialect_of
 from bob.provision.agents import (
     CONSUL_GOSSIP_PORT,
     CONSUL_RPC_PORT,
@@ -50,6 +51,7 @@ def consul_config(
     agent = consul_agent(network)
     address = str(node.addresses[network])
     server = node.name in servers
+    dialect = dialect_of(cluster.versions.consul)
     config: Config = {
         "datacenter": datacenter_of(cluster, network),
         "node_name": node.name,
@@ -92,7 +94,7 @@ def consul_config(
             "default_policy": "deny",
             # Tokens come from this file only; one set through the API would silently outlive it.
             "enable_token_persistence": False,
-            "tokens": _tokens(node, network, secrets, server=server),
+            "tokens": _tokens(node, network, secrets, dialect, server=server),
         },
         "tls": _tls(str(agent.config_dir)),
         "connect": {"enabled": False},
@@ -105,8 +107,8 @@ def consul_config(
     }
     if server:
         config["addresses"] = {"https": str(node.addresses[NetworkName.MGMT])}
-        # By default one that was off for a week refuses to start again.
-        config["server_rejoin_age_max"] = FOREVER
+        if dialect.limits_rejoin_age:  # by default one that was off for a week refuses to start
+            config["server_rejoin_age_max"] = FOREVER
         config["ui_config"] = {"enabled": network is NetworkName.MGMT}
         # Without it a server that reboots is pruned, and the next loss ends the quorum (measured).
         config["autopilot"] = {
@@ -150,12 +152,14 @@ def recovery_token(agent: SecretStr) -> str:
     return str(uuid.UUID(bytes=digest[:16], version=4))
 
 
-def _tokens(node: Node, network: NetworkName, secrets: Secrets, *, server: bool) -> Config:
-    """Tokens the agent holds. No `default`: a request without a token gets nothing."""
+def _tokens(
+    node: Node, network: NetworkName, secrets: Secrets, dialect: Dialect, *, server: bool
+) -> Config:
+    """Tokens the agent holds. A request without a token gets nothing, but see `Dialect`."""
     own = secrets.consul_agents[node.name][network]
     tokens = {"agent": own.get_secret_value(), "agent_recovery": recovery_token(own)}
     if network is NetworkName.MGMT:
-        tokens["dns"] = secrets.dns.get_secret_value()
+        tokens[dialect.dns_token] = secrets.dns.get_secret_value()
     if server:
         tokens["initial_management"] = secrets.consul_management[network].get_secret_value()
     return tokens

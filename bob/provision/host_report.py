@@ -21,6 +21,7 @@ from inventory.names import NetworkName
 
 COMMANDS = ("systemctl", "tar", "gzip", "sha256sum", "useradd", "ip", "bash", "docker")
 CLAIM_FILE = "/etc/bob/cluster"
+SANDBOX_MARK = "/etc/sandbox-host"  # only the hosts of `bob sandbox` have this file
 RAFT = f"{consul_agent(NetworkName.MGMT).data_dir}/raft/peers.info"  # clients have none
 KNOCKING = "/run/bob-ports.pid"  # who tries our ports at the moment, for some seconds (see `ports`)
 WIPE_UNIT = "bob-wipe"  # runs while a host that was removed becomes bare

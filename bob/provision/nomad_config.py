@@ -179,7 +179,10 @@ def _client(node: Node, limits: HostLimits | None) -> Config:
         "network_interface": interface_of(str(node.addresses[NetworkName.MGMT])),
         "preferred_address_family": "ipv4",
         # A bare host is none of these; each would ask 169.254.169.254 and wait for no answer.
-        "options": {"fingerprint.denylist": "env_aws,env_azure,env_digitalocean,env_gce"},
+        "options": {
+            "fingerprint.denylist": "env_aws,env_azure,env_digitalocean,env_gce",
+            "driver.denylist": "mock_driver",  # conda-forge's build has this test driver
+        },
         "max_kill_timeout": "5m",  # 30 s by default, whatever a job asks for: a database needs more
         "gc_max_allocs": 50,  # Nomad's default; finished allocations kept for their logs
         # A template that cannot reach Consul, or Nomad for its variables, waits. By default it

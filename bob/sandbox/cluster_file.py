@@ -8,15 +8,18 @@ import yaml
 
 from bob.sandbox.equipment import ADMIN, Equipment
 from bob.sandbox.layout import BMC_USER, Layout
+from bob.toolchain import sandbox_versions
 
 _STANDARD = Equipment()
-COMPUTE_HA = "compute_ha"
+COMPUTE_HA, VERSIONS = "compute_ha", "versions"
 
 
 def write(layout: Layout, equipment: Equipment = _STANDARD) -> None:
-    """Write cluster.yaml, completely or not at all. Its section `compute_ha` stays as it is."""
+    """Write cluster.yaml atomically. An existing file keeps its `compute_ha` and `versions`."""
     known = _read(layout)
-    kept = {key: known[key] for key in (COMPUTE_HA,) if key in known}
+    if not known and (versions := sandbox_versions()):
+        known = {VERSIONS: versions}
+    kept = {key: known[key] for key in (COMPUTE_HA, VERSIONS) if key in known}
     _replace(layout, document(layout, equipment) | kept)
 
 

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from bob.provision.host_report import SANDBOX_MARK
 from bob.sandbox import mirror, nameserver
 from bob.sandbox.equipment import ADMIN
 from bob.sandbox.layout import NodeLayout
@@ -82,6 +83,7 @@ def files(sandbox: Sandbox, node: NodeLayout, image: str) -> dict[str, File]:
     found = {
         "etc/hostname": File(f"{node.name}\n"),
         "etc/machine-id": File(f"{node.machine_id}\n"),
+        SANDBOX_MARK.lstrip("/"): File(f"{layout.name}\n"),
         "etc/hosts": File(f"127.0.0.1 localhost\n::1 localhost\n{own_name}"),
         "etc/systemd/system/sandbox-cgroups.service.d/drives.conf": File(_OWN_DRIVES),
         "etc/systemd/system/sandbox-cgroups.service.d/run.conf": File(_OWN_RUN),

@@ -4,7 +4,7 @@
     tools.consul.path, tools.consul.sha256, packed(tools.consul)
 
 Sources are tried in this order: a folder given by the user, the cache, the vendor's release
-archive, a build from the Go module registry. See `bob.toolchain.resolve`.
+archive, conda-forge, a build from the Go module registry. See `bob.toolchain.resolve`.
 """
 
 from __future__ import annotations
@@ -12,6 +12,16 @@ from __future__ import annotations
 from bob.toolchain.cache import packed
 from bob.toolchain.model import Tool, Toolchain, Unavailable
 from bob.toolchain.progress import Progress
-from bob.toolchain.resolve import ensure, status
+from bob.toolchain.resolve import ensure, ensure_for_sandbox, sandbox_versions, status
 
-__all__ = ["Progress", "Tool", "Toolchain", "Unavailable", "ensure", "packed", "status"]
+__all__ = [
+    "Progress",
+    "Tool",
+    "Toolchain",
+    "Unavailable",
+    "ensure",
+    "ensure_for_sandbox",
+    "packed",
+    "sandbox_versions",
+    "status",
+]

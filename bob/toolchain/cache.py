@@ -7,8 +7,8 @@
     <cache>/toolchain/<tool>/<version>/<key>/<tool>.deb    packed
 
 A slot (the last folder) appears by one rename of a complete folder. `key` says how the binary came
-to be: `release-<arch>`, `build-<arch>-<recipe>`, or `path-<hash>` for a user's own file, whose slot
-holds only the stamp.
+to be: `release-<arch>`, `conda-<arch>-<pin>`, `build-<arch>-<recipe>`, or `path-<hash>` for a
+user's own file, whose slot holds only the stamp.
 
 What travels is a Debian archive with zstd inside, since `dpkg-deb` is the one program on every bare
 Debian host that unpacks zstd: six times faster than gzip, and a fifth smaller (measured). Nothing
@@ -38,7 +38,7 @@ from bob.toolchain.model import Run, Tool
 STAMP = "stamp.json"
 TEMPORARY = "tmp-"
 WAITING = "waiting for another run that installs it"
-LOCK_WAIT = 3600.0  # seconds; a first build of nomad takes about ten minutes on two slow cores
+LOCK_WAIT = 3600.0  # seconds; a first build of consul takes about ten minutes on two slow cores
 LEVEL = 3  # zstd's default; higher levels cost seconds and save two megabytes
 FORMAT = tarfile.USTAR_FORMAT
 CONTROL = b"Package: bob-tool\nVersion: 0\nArchitecture: all\nMaintainer: bob\nDescription: bob\n"
@@ -54,7 +54,9 @@ class Stamp:
     sha256: str
     size: int
     mtime_ns: int
-    origin: str = ""  # sum of the release archive, or the Go version of the build
+    origin: str = (
+        ""  # sum of the release archive, the conda package, or the Go version of the build
+    )
 
 
 def home(name: str) -> Path:
@@ -82,7 +84,7 @@ def read_stamp(slot: Path) -> Stamp | None:
         return None
     if seen.st_mtime_ns == stamp.mtime_ns:
         return stamp
-    if _sum(binary) != stamp.sha256:
+    if sha256_of(binary) != stamp.sha256:
         return None
     renewed = replace(stamp, mtime_ns=seen.st_mtime_ns)
     with contextlib.suppress(OSError):  # a read-only cache costs the sum each time
@@ -139,7 +141,7 @@ def workspace(name: str) -> Iterator[Path]:
 def install(name: str, slot: Path, binary: Path, version: str, source: str, origin: str) -> Tool:
     """Move a verified `binary` out of a workspace into `slot`. The caller holds the tool's lock.
 
-    `origin` is the sum of the release archive, or the Go version of the build.
+    `origin` as in `Stamp`.
     """
     complete = binary.parent / "slot"
     complete.mkdir()
@@ -162,10 +164,11 @@ def record(name: str, slot: Path, binary: Path, version: str, source: str) -> To
 def _examine(slot: Path, path: str, version: str, source: str, origin: str) -> Stamp:
     binary = slot / path
     seen = binary.stat()
-    return Stamp(version, source, path, _sum(binary), seen.st_size, seen.st_mtime_ns, origin)
+    return Stamp(version, source, path, sha256_of(binary), seen.st_size, seen.st_mtime_ns, origin)
 
 
-def _sum(binary: Path) -> str:
+def sha256_of(binary: Path) -> str:
+    """The checksum of a file, in hex."""
     with binary.open("rb") as stream:
         return hashlib.file_digest(stream, "sha256").hexdigest()
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
-from bob.errors import BobError
+from bob.errors import BobError, Permanent
 from bob.toolchain.progress import Progress
 from bob.toolchain.tools import ToolSpec
 
@@ -16,7 +16,14 @@ if TYPE_CHECKING:
 
 
 class Unavailable(BobError):
-    """This source cannot give the tool; the next one is tried."""
+    """This source cannot give the tool; the next one is tried.
+
+    The message is empty when the source never has that tool.
+    """
+
+
+class NoSource(Permanent):
+    """Every source was tried, and none has the tool."""
 
 
 @dataclass(frozen=True)

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from bob.toolchain.model import Tool, Toolchain
 from bob.toolchain.progress import SILENT, Progress
-from bob.toolchain.resolve import ensure, status
+from bob.toolchain.resolve import ensure, sandbox_versions, status
 from bob.toolchain.tools import TOOLS
 
 if TYPE_CHECKING:
@@ -34,6 +34,13 @@ class ToolOptions:
             mirror=self.mirror,
             progress=progress,
         )
+
+    def for_sandbox(self, progress: Progress = SILENT) -> ToolOptions:
+        """The same with a sandbox's Consul, unless the user has chosen a version or a binary."""
+        own = self.path is not None and (self.path / "consul").is_file()
+        if own or self.wanted_version("consul") != TOOLS["consul"].version:
+            return self
+        return replace(self, versions={**self.versions, **sandbox_versions(self.mirror, progress)})
 
     def status(self) -> dict[str, Tool | None]:
         """What is there already; see `bob.toolchain.status`."""

@@ -2,7 +2,8 @@
 
 A folder given by the user and the cache are asked first, without any lock. What they lack is
 fetched under the tool's lock, several tools side by side: when the lock is ours the cache is asked
-once more, since another run may have filled it, then the release archive and the build are tried.
+once more, since another run may have filled it, then the release archive, conda-forge and the
+build are tried.
 """
 
 from __future__ import annotations
@@ -11,16 +12,21 @@ import contextlib
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
-from bob.errors import Permanent
 from bob.toolchain.cache import locked
 from bob.toolchain.children import Children
-from bob.toolchain.model import Run, Source, Tool, Toolchain, Unavailable, Wanted
+from bob.toolchain.model import NoSource, Run, Source, Tool, Toolchain, Unavailable, Wanted
 from bob.toolchain.progress import SILENT, Progress
 from bob.toolchain.sources.build import Build
 from bob.toolchain.sources.cached import Cached
+from bob.toolchain.sources.conda import Conda
 from bob.toolchain.sources.given import Given
 from bob.toolchain.sources.release import VENDOR, Release
-from bob.toolchain.tools import TOOLS, spec_of
+from bob.toolchain.tools import SANDBOX_CONSUL, TOOLS, spec_of
+
+OWN_SOURCE = (
+    "Name a directory that holds the binary (--path, or toolchain.path in the inventory) or a "
+    "mirror of the vendor's archives (--mirror, or toolchain.mirror)."
+)
 
 
 def ensure(
@@ -45,8 +51,31 @@ def ensure(
         given = Given(path)
         given.check()
         quick.insert(0, given)
-    slow: list[Source] = [Release(mirror or VENDOR), Build()]
+    slow: list[Source] = [Release(mirror or VENDOR), Conda(), Build()]
     return find_all(wanted, quick, slow, Run(progress, Children()))
+
+
+def ensure_for_sandbox(names: Iterable[str] | None = None) -> Toolchain:
+    """`ensure` with the versions that sandboxes and tests run. Never for real hosts."""
+    return ensure(names, versions=sandbox_versions())
+
+
+def sandbox_versions(mirror: str | None = None, progress: Progress = SILENT) -> dict[str, str]:
+    """The versions in which a new sandbox differs from the defaults, by tool name.
+
+    None with the vendor's Consul, which is downloaded here if possible. Once the fallback is in the
+    cache the vendor is not asked again, so this answers at once.
+    """
+    run = Run(progress, Children())
+    fallback = {"consul": SANDBOX_CONSUL}
+    for versions in ({}, fallback):
+        if _first(wanted_tools(["consul"], versions, None)[0], [Cached()], run):
+            return versions
+    try:
+        find_all(wanted_tools(["consul"], None, None), [], [Release(mirror or VENDOR)], run)
+    except NoSource:
+        return fallback
+    return {}
 
 
 def status(
@@ -121,7 +150,7 @@ def _fetch(missing: Sequence[Wanted], slow: Sequence[Source], run: Run) -> dict[
 
 
 def _fetch_one(wanted: Wanted, slow: Sequence[Source], run: Run) -> Tool:
-    """Fetch one tool under its lock. Raises `Permanent` with every source's reason."""
+    """Fetch one tool under its lock. Raises `NoSource` with every source's reason."""
     reasons: list[Unavailable] = []
     with locked(wanted.name, run):
         tool = _first(wanted, [Cached()], run)
@@ -131,13 +160,14 @@ def _fetch_one(wanted: Wanted, slow: Sequence[Source], run: Run) -> Tool:
             try:
                 tool = source.find(wanted, run)
             except Unavailable as reason:
-                reasons.append(reason)
-                run.progress.stage(wanted.name, f"no {source.name}: {reason.message}")
+                if reason.message:
+                    reasons.append(reason)
+                    run.progress.stage(wanted.name, f"no {source.name}: {reason.message}")
     if tool is None:
         causes = "; ".join(reason.message for reason in reasons)
-        raise Permanent(
-            f"{wanted.name} {wanted.version} is to be had from no source: {causes}",
-            cure=" ".join(reason.cure for reason in reasons if reason.cure),
+        raise NoSource(
+            f"no source has {wanted.name} {wanted.version}: {causes}",
+            cure=" ".join([OWN_SOURCE, *(reason.cure for reason in reasons if reason.cure)]),
         )
     run.progress.finished(wanted.name, f"{tool.version} ready, from {tool.source}")
     return tool

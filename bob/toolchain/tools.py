@@ -1,4 +1,4 @@
-"""The three programs: versions, how each is built and how each says its version."""
+"""The three binaries: default versions, and where they come from without the vendor's archive."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pathlib import Path
 from bob.errors import UsageError
 
 MODULES = Path(__file__).parent / "modules"
-LDFLAGS = "-s -w"
+BUILD_FLAGS = ("-mod=readonly", "-trimpath", "-ldflags", "-s -w")
 
 # Names of machines as Python and the kernel give them -> names as Go and the vendor give them.
 ARCHITECTURES = {"x86_64": "amd64", "amd64": "amd64", "aarch64": "arm64", "arm64": "arm64"}
@@ -19,26 +19,16 @@ OS = "linux"  # the programs are for the hosts, which run Debian
 
 
 @dataclass(frozen=True)
-class ToolSpec:
-    """One program. `package` is the Go package of its main function."""
+class GoModule:
+    """The one version of a tool that is built from source. `package` holds its main function."""
 
-    name: str
-    version: str
     package: str
-    version_argument: str
-    cgo: bool = False
-    tags: str = ""
+    version: str
 
     @property
-    def module(self) -> Path:
-        """Folder with the `go.mod` and `go.sum` that fix every source file of the build."""
-        return MODULES / self.name
-
-    @property
-    def flags(self) -> list[str]:
-        """Arguments of `go build` that change the result. `go.mod` is never changed by a build."""
-        flags = ["-mod=readonly", "-trimpath", "-ldflags", LDFLAGS]
-        return [*flags, "-tags", self.tags] if self.tags else flags
+    def directory(self) -> Path:
+        """Holds the `go.mod` and `go.sum` that pin every source file of the build."""
+        return MODULES / self.package.rpartition("/")[2]
 
     @property
     def recipe(self) -> str:
@@ -49,23 +39,51 @@ class ToolSpec:
         """
         digest = hashlib.sha256()
         for file in ("go.mod", "go.sum"):
-            digest.update((self.module / file).read_bytes())
-        digest.update(repr((self.package, self.cgo, self.flags)).encode())
+            digest.update((self.directory / file).read_bytes())
+        digest.update(repr((self.package, BUILD_FLAGS)).encode())
         return digest.hexdigest()[:16]
 
 
-# Nomad without cgo has no `exec` driver; its tag `release` removes the mock driver and fail hooks,
-# `ui` adds the web interface, `codegen_generated` the committed message encoders.
+@dataclass(frozen=True)
+class CondaPackage:
+    """One build of a tool on conda-forge. `sha256` is of the binary inside."""
+
+    version: str
+    architecture: str
+    build: str
+    sha256: str
+
+
+@dataclass(frozen=True)
+class ToolSpec:
+    """One binary. `version` is the default for real hosts."""
+
+    name: str
+    version: str
+    version_argument: str
+    module: GoModule | None = None
+    conda: CondaPackage | None = None
+
+
+# Nomad's Go module and two modules that Consul needs from 1.15 on are not open source, so Bob
+# builds neither. Consul 1.14.11 gets no security fixes any more: it is for sandboxes and tests.
+SANDBOX_CONSUL = "1.14.11"
+_NOMAD_SHA256 = "20f25c8fdc36ef53bd761536f77bac71257897ac2c477c7729055032a4ca5764"
+
 TOOLS = {
     spec.name: spec
     for spec in (
-        ToolSpec("consul", "1.22.3", "github.com/hashicorp/consul", "version"),
         ToolSpec(
-            "nomad", "1.11.3", "github.com/hashicorp/nomad", "version",
-            cgo=True, tags="ui codegen_generated hashicorpmetrics release",
+            "consul", "1.22.3", "version",
+            module=GoModule("github.com/hashicorp/consul", SANDBOX_CONSUL),
         ),
         ToolSpec(
-            "consul-template", "0.42.1", "github.com/hashicorp/consul-template", "-version",
+            "nomad", "1.11.3", "version",
+            conda=CondaPackage("1.11.3", "amd64", "h7c397b8_0", _NOMAD_SHA256),
+        ),
+        ToolSpec(
+            "consul-template", "0.42.1", "-version",
+            module=GoModule("github.com/hashicorp/consul-template", "0.42.1"),
         ),
     )
 }  # fmt: skip

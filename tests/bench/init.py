@@ -173,7 +173,7 @@ def ready_made_archive(lab: Lab, node: str) -> bytes:
                 content = json.dumps(config).encode()
             entry.size = len(content)
             target.addfile(entry, io.BytesIO(content))
-        for tool in bob.toolchain.ensure():
+        for tool in bob.toolchain.ensure_for_sandbox():
             add(target, f"opt/bob/bin/{tool.name}", tool.path.read_bytes(), 0o755)
         wait = lab.on(node, "cat /opt/bob/bin/wait-for-consul").encode()
         add(target, "opt/bob/bin/wait-for-consul", wait, 0o755)

@@ -52,7 +52,7 @@ def main() -> None:
     print(f"load average {os.getloadavg()[0]:.1f}")
     for scene, took in measure_cycles().items():
         print(f"cycle, 1,000 nodes, {scene}: {took:.1f} ms (limit {LIMIT_CYCLE:.0f})")
-    binary = toolchain.ensure(["consul"]).consul.path
+    binary = toolchain.ensure_for_sandbox(["consul"]).consul.path
     with tempfile.TemporaryDirectory() as folder:
         (services := Path(folder) / "services").mkdir()
         with consul_agent(binary, Path(folder), session_ttl_min="1s") as agent:

@@ -103,7 +103,7 @@ def remove(cloud: Cloud, order: list[str]) -> None:
 def run_by_hand(cloud: Cloud, jobs: list[Any]) -> None:
     """One job after another, each until Nomad calls its deployment successful."""
     environment = {**os.environ, **shellenv.values(Context.load(cloud.lab.sandbox.name))}
-    program = str(bob.toolchain.ensure(["nomad"]).nomad.path)
+    program = str(bob.toolchain.ensure_for_sandbox(["nomad"]).nomad.path)
     for job in jobs:
         with tempfile.NamedTemporaryFile("w", suffix=".json") as file:
             json.dump({"Job": job}, file)

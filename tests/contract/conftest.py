@@ -19,7 +19,7 @@ from tests.contract.clients.loopback_agents import (
 @pytest.fixture(scope="session")
 def brisk_consul(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Consul]:
     """It accepts sessions of one second; Consul's own minimum is ten."""
-    binary = toolchain.ensure(["consul"]).consul.path
+    binary = toolchain.ensure_for_sandbox(["consul"]).consul.path
     folder = tmp_path_factory.mktemp("consul")
     with consul_agent(binary, folder, session_ttl_min="1s") as agent:
         yield ready_consul(agent)
@@ -28,7 +28,7 @@ def brisk_consul(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Consul]:
 @pytest.fixture(scope="module")
 def plain_consul(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Consul, int]]:
     """On a plain loopback port, as a daemon finds it on a node; a client, and that port."""
-    binary = toolchain.ensure(["consul"]).consul.path
+    binary = toolchain.ensure_for_sandbox(["consul"]).consul.path
     http, rpc, gossip = free_ports(3)
     ports = {
         "http": http, "server": rpc, "serf_lan": gossip,

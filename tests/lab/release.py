@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import re
+import shutil
 import subprocess
 import sys
 import tarfile
@@ -14,6 +15,9 @@ from pathlib import Path
 
 import pytest
 
+from bob.clients.consul.dialect import ACL_NOT_FOUND
+from bob.toolchain import ensure_for_sandbox
+from bob.toolchain.tools import SANDBOX_CONSUL
 from tests.lab.harness import Lab
 
 ROOT = Path(__file__).parents[2]
@@ -45,6 +49,7 @@ def unpacked(folder: Path) -> Path:
     source, packages = folder / "source", folder / "packages"
     with tarfile.open(fileobj=io.BytesIO(asked.stdout)) as archive:
         archive.extractall(source, filter="data")
+    _adapt_toolchain(source)
     build = [sys.executable, "-m", "hatchling", "build", "--target", "wheel"]
     subprocess.run(build, cwd=source, check=True, capture_output=True, timeout=300)
     (wheel,) = (source / "dist").glob("*.whl")
@@ -52,6 +57,30 @@ def unpacked(folder: Path) -> Path:
         archive.extractall(packages)
     _add_libraries(source / "requirements.lock", packages)
     return packages
+
+
+def _adapt_toolchain(source: Path) -> None:
+    """The release gets today's binaries, and never builds its own: its recipes fetch Go modules
+    that are not open source. Where sandboxes run Consul 1.14, it learns that dialect, too."""
+    tools = ensure_for_sandbox()
+    binaries = source.parent / "binaries"
+    binaries.mkdir()
+    for tool in tools:
+        (binaries / tool.name).symlink_to(tool.path)
+    shutil.rmtree(source / "bob/toolchain/modules")
+    edits = [
+        ("resolve.py", "    quick: list[Source] = [Cached()]\n",
+         f"    path = Path({str(binaries)!r})\n    quick: list[Source] = []\n"),
+    ]  # fmt: skip
+    if tools.consul.version == SANDBOX_CONSUL:
+        edits += [
+            ("consul_config.py", 'tokens["dns"]', 'tokens["default"]'),
+            ("consul_config.py", 'config["server_rejoin_age_max"] = FOREVER', "pass"),
+            ("acl.py", "TOKEN_ABSENT in refusal.message", f"{ACL_NOT_FOUND!r} in refusal.message"),
+        ]
+    for name, old, new in edits:
+        (file,) = (each for each in (source / "bob").rglob(name) if old in each.read_text())
+        file.write_text(file.read_text().replace(old, new))
 
 
 def _add_libraries(lock: Path, packages: Path) -> None:

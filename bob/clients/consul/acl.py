@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from http import HTTPStatus
 from typing import Any
 
+from bob.clients.consul.dialect import ACL_NOT_FOUND
 from bob.clients.consul.library import Calls
 from bob.clients.http import Refused
 from bob.errors import Permanent
@@ -42,7 +43,7 @@ class Acl(Calls):
 
     def has_auth_method(self, name: str) -> bool:
         """Whether an auth method of that name exists."""
-        return _found(self._consul.acl.auth_method.read, name) is not None
+        return self._found(self._consul.acl.auth_method.read, name) is not None
 
     def ensure_policy(self, policy: Policy) -> bool:
         """Create or correct a policy, found by its name."""
@@ -54,7 +55,7 @@ class Acl(Calls):
         }
         path = "/v1/acl/policy"
         return _ensure(
-            _found(self._policy, policy.name),
+            self._found(self._policy, policy.name),
             wanted,
             lambda: self._http.request("PUT", path, body=wanted),
             lambda id_: self._http.request("PUT", f"{path}/{id_}", body={**wanted, "ID": id_}),
@@ -70,7 +71,7 @@ class Acl(Calls):
         roles = self._consul.acl.role
         content = {"description": role.description, "policies_name": role.policies}
         return _ensure(
-            _found(roles.read_by_name, role.name),
+            self._found(roles.read_by_name, role.name),
             wanted,
             lambda: roles.create(role.name, **content),
             lambda id_: roles.update(id_, role.name, **content),
@@ -97,7 +98,7 @@ class Acl(Calls):
             "policies_name": token.policies,
             "roles_name": token.roles,
         }
-        found = _found(tokens.read, token.accessor_id)
+        found = self._found(tokens.read, token.accessor_id)
         if found is None:
             tokens.create(**content)
             return True
@@ -122,7 +123,7 @@ class Acl(Calls):
         methods = self._consul.acl.auth_method
         content = {"description": method.description, "config": dict(method.config)}
         return _ensure(
-            _found(methods.read, method.name),
+            self._found(methods.read, method.name),
             wanted,
             lambda: methods.create(method.name, method.type, **content),
             lambda _: methods.update(method.name, method.type, **content),
@@ -152,27 +153,28 @@ class Acl(Calls):
 
     def delete_token(self, accessor_id: str) -> None:
         """Take a token away; one that does not exist is no error."""
-        if _found(self._consul.acl.token.read, accessor_id) is not None:
+        if self._found(self._consul.acl.token.read, accessor_id) is not None:
             self._consul.acl.token.delete(accessor_id)
 
     def delete_policy(self, name: str) -> None:
         """Delete a policy, found by its name; one that does not exist is no error."""
-        if found := _found(self._policy, name):
+        if found := self._found(self._policy, name):
             self._consul.acl.policy.delete(found["ID"])
 
     def _policy(self, name: str) -> Any:
         return self._http.request("GET", f"/v1/acl/policy/name/{name}").json()
 
-
-def _found(read: Callable[[str], Any], name: str) -> Mapping[str, Any] | None:
-    """What `read` finds by that name, or None."""
-    try:
-        found: Mapping[str, Any] = read(name)
-    except Refused as refusal:
-        if refusal.status == HTTPStatus.NOT_FOUND or TOKEN_ABSENT in refusal.message:
-            return None
-        raise
-    return found
+    def _found(self, read: Callable[[str], Any], name: str) -> Mapping[str, Any] | None:
+        """What `read` finds by that name, or None."""
+        try:
+            found: Mapping[str, Any] = read(name)
+        except Refused as refusal:
+            if refusal.status == HTTPStatus.NOT_FOUND or TOKEN_ABSENT in refusal.message:
+                return None
+            if ACL_NOT_FOUND in refusal.message and self.self() is not None:
+                return None
+            raise
+        return found
 
 
 def _ensure(

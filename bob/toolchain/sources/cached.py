@@ -8,7 +8,7 @@ from pathlib import Path
 
 from bob.toolchain import cache
 from bob.toolchain.model import Run, Tool, Unavailable, Wanted
-from bob.toolchain.tools import architecture
+from bob.toolchain.tools import CondaPackage, GoModule, architecture
 
 
 def release_slot(wanted: Wanted) -> Path:
@@ -16,9 +16,14 @@ def release_slot(wanted: Wanted) -> Path:
     return cache.slot_of(wanted.name, wanted.version, f"release-{architecture()}")
 
 
-def build_slot(wanted: Wanted) -> Path:
+def build_slot(wanted: Wanted, module: GoModule) -> Path:
     """Where a binary of our own build is kept: another recipe is another slot."""
-    key = f"build-{architecture()}-{wanted.spec.recipe}"
+    return cache.slot_of(wanted.name, wanted.version, f"build-{architecture()}-{module.recipe}")
+
+
+def conda_slot(wanted: Wanted, package: CondaPackage) -> Path:
+    """Where a binary from conda-forge is kept: another pin is another slot."""
+    key = f"conda-{architecture()}-{package.sha256[:16]}"
     return cache.slot_of(wanted.name, wanted.version, key)
 
 
@@ -35,12 +40,14 @@ class Cached:
         raise Unavailable(f"{wanted.name} {wanted.version} is not in the cache")
 
     def _candidates(self, wanted: Wanted) -> Iterator[tuple[Path, cache.Stamp]]:
-        """A pin speaks of the vendor's archive only: what we build is fixed by `go.sum`."""
+        """A pin speaks of the vendor's archive only: the other sources have pins of their own."""
         slot = release_slot(wanted)
         stamp = cache.read_stamp(slot)
         if stamp and wanted.archive_sha256 in (None, stamp.origin):
             yield slot, stamp
-        if wanted.version == wanted.spec.version:
-            slot = build_slot(wanted)
+        module, package = wanted.spec.module, wanted.spec.conda
+        slots = [build_slot(wanted, module)] if module else []
+        slots += [conda_slot(wanted, package)] if package else []
+        for slot in slots:
             if stamp := cache.read_stamp(slot):
                 yield slot, stamp

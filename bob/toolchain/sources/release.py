@@ -141,10 +141,7 @@ def _download(url: str, target: Path, tool: str, run: Run) -> str:
             run.progress.stage(tool, f"{target.name} broke off (attempt {attempt} of {ATTEMPTS})")
             last: Exception = error
         except requests.exceptions.RequestException as error:
-            raise Unavailable(
-                f"{_host(url)} cannot be reached ({type(error).__name__})",
-                cure="Name a mirror that can be reached with --mirror.",
-            ) from error
+            raise Unavailable(f"{_host(url)} cannot be reached ({type(error).__name__})") from error
     raise Unavailable(f"the download of {target.name} broke off {ATTEMPTS} times: {last}")
 
 

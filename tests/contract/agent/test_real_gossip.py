@@ -85,7 +85,7 @@ def running() -> Iterator[ExitStack]:
 def test_agents_of_consul_that_started_alone_come_together(
     hosts: Hosts, running: ExitStack
 ) -> None:
-    program = toolchain.ensure(["consul"]).consul.path
+    program = toolchain.ensure_for_sandbox(["consul"]).consul.path
     for node in hosts.cluster.nodes:
         own = hosts.address(node.name)
         config = hosts.here(consul_config(hosts.cluster, node, MGMT, SERVERS, hosts.secrets))
@@ -121,7 +121,7 @@ def test_agents_of_consul_that_started_alone_come_together(
 def test_servers_of_nomad_that_started_alone_come_together(
     hosts: Hosts, running: ExitStack
 ) -> None:
-    program, now = toolchain.ensure(["nomad"]).nomad.path, datetime.now(UTC)
+    program, now = toolchain.ensure_for_sandbox(["nomad"]).nomad.path, datetime.now(UTC)
     authority = create_authority("Nomad", now)
     clients = []
     for name in SERVERS:

@@ -23,7 +23,7 @@ START_SECONDS = 60.0
 
 @pytest.fixture(scope="session")
 def consul_running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningAgent]:
-    binary = toolchain.ensure(["consul"]).consul.path
+    binary = toolchain.ensure_for_sandbox(["consul"]).consul.path
     with consul_agent(binary, tmp_path_factory.mktemp("consul")) as agent:
         client = Consul(agent.address, agent.token, agent.ca_file)
 
@@ -44,7 +44,7 @@ def consul(consul_running: RunningAgent) -> Consul:
 
 @pytest.fixture(scope="session")
 def nomad_running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RunningAgent]:
-    binary = toolchain.ensure(["nomad"]).nomad.path
+    binary = toolchain.ensure_for_sandbox(["nomad"]).nomad.path
     with nomad_agent(binary, tmp_path_factory.mktemp("nomad")) as agent:
         yield agent
 

@@ -103,7 +103,7 @@ def test_the_stock_programs_work_in_the_environment(
 ) -> None:
     monkeypatch.setenv("BOB_STATE", str(tmp_path))
     environment = shellenv.values(context)
-    tools = toolchain.ensure(["consul", "nomad"])
+    tools = toolchain.ensure_for_sandbox(["consul", "nomad"])
     for program, arguments, expected in (
         (tools.consul.path, ["members"], "host11"),
         (tools.consul.path, ["operator", "raft", "list-peers"], "leader"),

@@ -20,7 +20,7 @@ from tests.contract.computeha.ha_networks import HaNetworks, fake_networks, real
 @pytest.fixture(scope="session")
 def second_consul(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Consul]:
     """An agent that a daemon can ask as it does on a node: by HTTP, without encryption."""
-    binary = toolchain.ensure(["consul"]).consul.path
+    binary = toolchain.ensure_for_sandbox(["consul"]).consul.path
     http, https, rpc, gossip = free_ports(4)
     ports = {
         "http": http, "https": https, "server": rpc, "serf_lan": gossip,

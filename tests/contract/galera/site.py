@@ -166,7 +166,7 @@ class Site:
         node.settings.write_text(json.dumps(settings))
 
     def _start_consul(self) -> None:
-        binary = toolchain.ensure(["consul"]).consul.path
+        binary = toolchain.ensure_for_sandbox(["consul"]).consul.path
         log = (self.folder / "consul.log").open("wb")
         self._consul = subprocess.Popen(
             [

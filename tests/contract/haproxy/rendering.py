@@ -41,7 +41,7 @@ def deregister_all(consul: Consul) -> None:
 
 def render(consul: Consul, text: str, folder: Path, environment: Mapping[str, str]) -> Path:
     """The file that is made of a text."""
-    program = toolchain.ensure(["consul-template"]).tools["consul-template"].path
+    program = toolchain.ensure_for_sandbox(["consul-template"]).tools["consul-template"].path
     http = consul.http
     config = CONFIG.replace("ADDRESS", http.address.removeprefix("https://"))
     config = config.replace("TOKEN", str(http._headers["X-Consul-Token"]))

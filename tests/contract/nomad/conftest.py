@@ -17,7 +17,7 @@ from tests.fakes.fake_nomad_state import Fleet
 
 @pytest.fixture(scope="session")
 def real_nomad(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nomad]:
-    binary = toolchain.ensure(["nomad"]).nomad.path
+    binary = toolchain.ensure_for_sandbox(["nomad"]).nomad.path
     with nomad_agent(binary, tmp_path_factory.mktemp("nomad")) as agent:
         yield ready_nomad(agent)
 

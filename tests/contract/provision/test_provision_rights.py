@@ -82,7 +82,7 @@ CLUSTER = Cluster.model_validate(
 @pytest.fixture(scope="module")
 def client_of(granted: Secrets, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ClientOf]:
     """A client by its token, of a Consul that has all policies and tokens, and all `KEYS`."""
-    binary = toolchain.ensure(["consul"]).consul.path
+    binary = toolchain.ensure_for_sandbox(["consul"]).consul.path
     with consul_agent(binary, tmp_path_factory.mktemp("consul")) as agent:
         manager = Consul(agent.address, agent.token, agent.ca_file)
 

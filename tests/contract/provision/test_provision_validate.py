@@ -61,13 +61,13 @@ def check(*command: str | Path) -> str:
 @pytest.mark.parametrize("network", list(THIRD))
 @pytest.mark.parametrize("node", ["host1", "host4"])
 def test_consul_accepts_its_configuration(rendered: Path, node: str, network: str) -> None:
-    consul = toolchain.ensure(["consul"]).consul.path
+    consul = toolchain.ensure_for_sandbox(["consul"]).consul.path
     file = rendered / node / f"etc/bob/consul-{network}/consul.json"
     assert "Configuration is valid!" in check(consul, "validate", file)
 
 
 @pytest.mark.parametrize("node", ["host1", "host4"])
 def test_nomad_accepts_its_configuration(rendered: Path, node: str) -> None:
-    nomad = toolchain.ensure(["nomad"]).nomad.path
+    nomad = toolchain.ensure_for_sandbox(["nomad"]).nomad.path
     output = check(nomad, "config", "validate", rendered / node / "etc/bob/nomad")
     assert "Configuration is valid!" in output and "WARNING" not in output

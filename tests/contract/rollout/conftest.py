@@ -15,7 +15,7 @@ from tests.contract.rollout.rollout_desk import Desk
 
 @pytest.fixture(scope="session")
 def running_desk(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Desk]:
-    tools = toolchain.ensure(["consul", "nomad"])
+    tools = toolchain.ensure_for_sandbox(["consul", "nomad"])
     servers = ConsulServers(tools.consul.path, tmp_path_factory.mktemp("consul"))
     folder = tmp_path_factory.mktemp("nomad")
     try:

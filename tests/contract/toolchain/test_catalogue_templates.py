@@ -29,7 +29,7 @@ BROKEN = re.compile(r"parse: .*|.*(unexpected|function .* not defined).*")
 
 @pytest.fixture(scope="module")
 def program() -> Path:
-    return toolchain.ensure(["consul-template"]).tools["consul-template"].path
+    return toolchain.ensure_for_sandbox(["consul-template"]).tools["consul-template"].path
 
 
 def said(program: Path, text: str, folder: Path) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -12,8 +13,9 @@ from bob.toolchain.children import Children
 from bob.toolchain.model import Run
 from bob.toolchain.progress import SILENT
 from bob.toolchain.resolve import find_all, wanted_tools
-from bob.toolchain.sources.build import Build, require_c_compiler
+from bob.toolchain.sources.build import Build
 from bob.toolchain.sources.cached import Cached
+from bob.toolchain.sources.conda import CLIENTS, Conda
 from bob.toolchain.tools import TOOLS
 
 
@@ -45,8 +47,8 @@ def test_pinned_compiler_installs_and_satisfies_every_module(
     monkeypatch.setattr(golang, "USUAL_PLACE", tmp_path / "none")
     monkeypatch.setenv("PATH", str(tmp_path))
 
-    for spec in TOOLS.values():
-        needed = golang.required_by(spec.module / "go.mod")
+    for spec in (spec for spec in TOOLS.values() if spec.module):
+        needed = golang.required_by(spec.module.directory / "go.mod")
         found = golang.find(needed, run, spec.name)
         assert found.version >= needed
 
@@ -55,5 +57,9 @@ def test_pinned_compiler_installs_and_satisfies_every_module(
     assert Path(answer.strip()) == golang.installed_slot() / "go"
 
 
-def test_c_compiler_check_accepts_a_real_compiler(run: Run) -> None:
-    require_c_compiler(TOOLS["nomad"], run)
+@pytest.mark.full
+@pytest.mark.skipif(not any(map(shutil.which, CLIENTS)), reason="needs a conda client")
+def test_nomad_comes_from_conda_forge(run: Run) -> None:
+    tool = find_all(wanted_tools(["nomad"], None, None), [], [Conda()], run).nomad
+    assert subprocess.check_output([tool.path, "version"], text=True).startswith("Nomad v1.11.3")
+    assert status()["nomad"] == tool

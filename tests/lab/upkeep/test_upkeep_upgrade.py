@@ -18,7 +18,7 @@ from bob.operations.record import ConsulStore, Request
 from bob.provision import agents
 from bob.provision.install import STORE
 from bob.state.cluster_records import sense
-from bob.toolchain import ensure
+from bob.toolchain import ensure_for_sandbox
 from inventory import NetworkName
 from tests.lab.end_state import consul, nomad
 from tests.lab.harness import Lab, await_true
@@ -101,7 +101,7 @@ def links(lab: Lab) -> dict[str, str]:
 def toolchain(folder: Path) -> Path:
     """A folder with copies of the programs as they are."""
     folder.mkdir()
-    for tool in ensure():
+    for tool in ensure_for_sandbox():
         shutil.copy(tool.path, folder / tool.name)
     return folder
 

@@ -73,7 +73,8 @@ def test_the_view_of_status(sandbox: Sandbox) -> None:
     assert [fault["id"] for fault in view["faults"]] == ["loss:n1:mgmt"]
 
 
-def test_the_inventory_file_is_one_that_bob_accepts(sandbox: Sandbox) -> None:
+def test_the_inventory_file_is_one_that_bob_accepts(sandbox: Sandbox, monkeypatch) -> None:
+    monkeypatch.setattr(cluster_file, "sandbox_versions", lambda: {"consul": "1.14.11"})
     layout = sandbox.layout
     for node in layout:
         node.bmc.mkdir(parents=True)
@@ -91,8 +92,10 @@ def test_the_inventory_file_is_one_that_bob_accepts(sandbox: Sandbox) -> None:
     assert document["nodes"][1]["bmc"]["password_file"] == "nodes/n2/bmc/password"
     assert loaded.cluster.compute_ha is None
     cluster_file.ask_for_compute_ha(layout)
+    monkeypatch.setattr(cluster_file, "sandbox_versions", dict)
     cluster_file.write(layout)  # as after a host was added
     loaded = inventory.load(layout.inventory)
+    assert loaded.cluster.versions.consul == "1.14.11", "a running cluster keeps its version"
     assert loaded.cluster.compute_ha is not None
     assert list(loaded.warnings) == []
 

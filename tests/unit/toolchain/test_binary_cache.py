@@ -40,14 +40,15 @@ def test_pin_of_an_archive_says_nothing_about_a_build(
 def test_build_of_another_recipe_is_not_reused(
     home: Path, run: Run, fake_build: FakeBuild, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    build(run, fake_build)
+    wanted = wanted_tools(["consul-template"], None, None)
+    find_all(wanted, [Cached()], [fake_build], run)
     modules = tmp_path / "modules"
     shutil.copytree(Path(cache.__file__).parent / "modules", modules)
-    with (modules / "nomad" / "go.sum").open("a") as sums:
+    with (modules / "consul-template" / "go.sum").open("a") as sums:
         sums.write("example.org/new v1.0.0 h1:AAAA=\n")
     monkeypatch.setattr("bob.toolchain.tools.MODULES", modules)
-    build(run, fake_build)
-    assert fake_build.built == ["nomad", "nomad"]
+    find_all(wanted, [Cached()], [fake_build], run)
+    assert fake_build.built == ["consul-template"] * 2
 
 
 @pytest.mark.parametrize("damage", ["binary", "size", "mode", "stamp", "stamp-text"])

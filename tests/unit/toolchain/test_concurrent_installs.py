@@ -132,7 +132,7 @@ def test_interrupted_build_ends_its_compiler_and_leaves_nothing(
     )
     compiler.chmod(0o755)
     process = subprocess.Popen(
-        [sys.executable, "-m", "bob", "toolchain", "ensure", "--mirror", site.address],
+        [sys.executable, "-m", "bob", "toolchain", "ensure", "--sandbox", "--mirror", site.address],
         env=os.environ | {"PATH": f"{tmp_path}:/usr/bin:/bin"}, stderr=subprocess.DEVNULL,
     )  # fmt: skip
     try:

@@ -14,7 +14,7 @@ from bob.toolchain.children import Children
 from bob.toolchain.model import Run
 from bob.toolchain.resolve import find_all, wanted_tools
 from bob.toolchain.sources.build import Build
-from bob.toolchain.tools import TOOLS
+from bob.toolchain.tools import MODULES, SANDBOX_CONSUL, TOOLS
 from tests.unit.toolchain.toolchain_doubles import Recorder
 
 PYTHON = sys.executable  # the real one; the tests replace the name
@@ -63,107 +63,84 @@ class Machine:
 
 @pytest.fixture
 def machine(home: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Machine:
-    """No Go anywhere, a C compiler that accepts everything, no pip."""
+    """No Go anywhere, no pip."""
     made = Machine(tmp_path / "bin")
     monkeypatch.setenv("PATH", f"{made.folder}:/usr/bin:/bin")
-    monkeypatch.setenv("CC", str(made.script("cc", "#!/bin/sh\ncat\n")))
     monkeypatch.setattr(golang, "USUAL_PLACE", made.folder / "none")
     monkeypatch.setattr(sys, "executable", str(made.script("python", "#!/bin/sh\nexit 9\n")))
     return made
 
 
 def build(name: str, recorder: Recorder, **versions: str) -> Toolchain:
-    wanted = wanted_tools([name], versions, None)
+    wanted = wanted_tools([name], {"consul": SANDBOX_CONSUL} | versions, None)
     return find_all(wanted, [], [Build()], Run(recorder, Children()))
 
 
-def test_nomad_is_built_with_cgo_and_its_tags(
+def test_a_build_ignores_what_would_change_its_result(
     machine: Machine, recorder: Recorder, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("GOROOT", "/elsewhere")
     monkeypatch.setenv("GOFLAGS", "-mod=mod")
     monkeypatch.setenv("GOPROXY", "off")
-    machine.script("go", machine.compiler("1.26.8", "1.11.3"))
+    machine.script("go", machine.compiler("1.26.8", "1.14.11"))
 
-    tool = build("nomad", recorder).nomad
+    tool = build("consul", recorder).consul
 
     seen = machine.seen()
     arguments, environment = seen["arguments"], seen["environment"]
     assert isinstance(arguments, list) and isinstance(environment, dict)
     assert arguments[:2] == ["build", "-v"]
-    assert arguments[2:7] == ["-mod=readonly", "-trimpath", "-ldflags", "-s -w", "-tags"]
-    assert arguments[7] == "ui codegen_generated hashicorpmetrics release"
-    assert arguments[-1] == "github.com/hashicorp/nomad"
-    assert environment["CGO_ENABLED"] == "1"
+    assert arguments[2:7] == ["-mod=readonly", "-trimpath", "-ldflags", "-s -w", "-o"]
+    assert arguments[-1] == "github.com/hashicorp/consul"
+    assert environment["CGO_ENABLED"] == "0"
     assert environment["GOFLAGS"] == "-buildvcs=false"
     assert environment["GOTOOLCHAIN"] == "local"
     assert environment["GOPROXY"] == "off"
     assert "GOROOT" not in environment
     assert seen["files"] == ["go.mod", "go.sum"]
-    assert (tool.version, tool.source) == ("1.11.3", "build")
+    assert (tool.version, tool.source) == ("1.14.11", "build")
     assert recorder.amounts == [(1, None, "packages"), (2, None, "packages")]
-
-
-def test_consul_is_built_without_cgo(
-    machine: Machine, recorder: Recorder, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setenv("CC", "/nonexistent/cc")
-    machine.script("go", machine.compiler("1.25.8", "1.22.3"))
-    build("consul", recorder)
-    environment = machine.seen()["environment"]
-    assert isinstance(environment, dict)
-    assert environment["CGO_ENABLED"] == "0"
 
 
 def test_committed_modules_are_not_touched(machine: Machine, recorder: Recorder) -> None:
     machine.script("go", machine.compiler("1.26.8", "0.42.1"))
     spec = TOOLS["consul-template"]
-    before = spec.recipe
+    before = spec.module.recipe
     build("consul-template", recorder)
-    assert spec.recipe == before
+    assert spec.module.recipe == before
 
 
 def test_failed_build_installs_nothing_and_shows_the_compiler(
     machine: Machine, recorder: Recorder, home: Path
 ) -> None:
-    machine.script("go", machine.compiler("1.26.8", "1.22.3", fails=True))
+    machine.script("go", machine.compiler("1.26.8", "1.14.11", fails=True))
     with pytest.raises(Permanent, match=r"b\.go:1:1: broken") as caught:
         build("consul", recorder)
-    assert "9 GB" in caught.value.cure
+    assert "4 GB" in caught.value.cure
     assert [entry.name for entry in (home / "consul").iterdir()] == ["lock"]
 
 
 def test_build_of_another_version_is_refused(machine: Machine, recorder: Recorder) -> None:
     machine.script("go", machine.compiler("1.26.8", "1.22.2"))
-    with pytest.raises(Permanent, match=r"the build of consul 1\.22\.3 says it is 1\.22\.2"):
+    with pytest.raises(Permanent, match=r"the build of consul 1\.14\.11 says it is 1\.22\.2"):
         build("consul", recorder)
 
 
 def test_only_the_known_version_can_be_built(machine: Machine, recorder: Recorder) -> None:
-    with pytest.raises(Permanent, match=r"only consul 1\.22\.3 can be built"):
+    with pytest.raises(Permanent, match=r"only consul 1\.14\.11 can be built"):
         build("consul", recorder, consul="1.21.5")
-
-
-@pytest.mark.parametrize("compiler", ["/nonexistent/gcc", "false"])
-def test_missing_c_compiler_is_named_with_its_packages(
-    machine: Machine, recorder: Recorder, monkeypatch: pytest.MonkeyPatch, compiler: str
-) -> None:
-    monkeypatch.setenv("CC", compiler)
-    with pytest.raises(Permanent, match=f"C compiler.*{compiler}") as caught:
-        build("nomad", recorder)
-    assert caught.value.cure == "apt-get install --yes gcc libc6-dev"
 
 
 def test_missing_go_that_cannot_be_installed_is_named(machine: Machine, recorder: Recorder) -> None:
     with pytest.raises(Permanent, match="no Go new enough, and installing one failed") as caught:
         build("consul", recorder)
-    assert caught.value.cure == "Install a newer Go and put it on PATH."
+    assert caught.value.cure.endswith("Install a newer Go and put it on PATH.")
 
 
 def test_old_go_is_passed_over_for_a_pinned_one(machine: Machine, recorder: Recorder) -> None:
     """The stand-in for pip does what pip does with the wheel: it fills the --target folder."""
-    machine.script("go", machine.compiler("1.25.7", "0.0.1"))
-    compiler = machine.script("new-go", machine.compiler("1.26.6", "1.22.3"))
+    machine.script("go", machine.compiler("1.19.7", "0.0.1"))
+    compiler = machine.script("new-go", machine.compiler("1.26.6", "1.14.11"))
     arguments = machine.folder / "pip-arguments"
     machine.script(
         "python",
@@ -181,8 +158,11 @@ def test_old_go_is_passed_over_for_a_pinned_one(machine: Machine, recorder: Reco
     assert not arguments.exists(), "the installed compiler was not reused"
 
 
-def test_each_module_names_the_tool_and_version_it_builds() -> None:
-    for spec in TOOLS.values():
-        text = (spec.module / "go.mod").read_text()
-        assert f"{spec.package} v{spec.version}\n" in text
-        assert golang.required_by(spec.module / "go.mod") >= (1, 25, 8)
+def test_each_module_names_the_version_it_builds_and_no_module_that_is_not_open_source() -> None:
+    barred = ("nomad", "consul/envoyextensions", "consul/troubleshoot")
+    modules = [spec.module for spec in TOOLS.values() if spec.module]
+    assert {module.directory for module in modules} == set(MODULES.iterdir())
+    for module in modules:
+        assert f"{module.package} v{module.version}\n" in (module.directory / "go.mod").read_text()
+        sums = (module.directory / "go.sum").read_text()
+        assert not [name for name in barred if f"github.com/hashicorp/{name} " in sums]

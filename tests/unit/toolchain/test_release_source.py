@@ -164,7 +164,7 @@ def test_no_source_at_all_names_every_reason_and_cure(
 
     with pytest.raises(Permanent, match=r"answers 404.*; no compiler") as caught:
         fetch(site, run, build)
-    assert caught.value.cure == "Install one."
+    assert caught.value.cure.endswith("toolchain.mirror). Install one.")
 
 
 def test_archive_with_another_version_is_refused(

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 from bob.toolchain import cache
 from bob.toolchain.model import Run, Tool, Unavailable, Wanted
-from bob.toolchain.sources.cached import build_slot
+from bob.toolchain.sources.cached import build_slot, conda_slot
 from tests.unit.toolchain.vendor_site import program
 
 
@@ -43,5 +43,8 @@ class FakeBuild:
         with cache.workspace(wanted.name) as work:
             binary = work / wanted.name
             binary.write_bytes(program(wanted.name, wanted.version))
-            slot = build_slot(wanted)
+            spec = wanted.spec
+            slot = (
+                build_slot(wanted, spec.module) if spec.module else conda_slot(wanted, spec.conda)
+            )
             return cache.install(wanted.name, slot, binary, wanted.version, self.name, "go 1.0.0")
