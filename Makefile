@@ -26,7 +26,7 @@ unexport PYTHONDONTWRITEBYTECODE
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-10s %s\n", $$1, $$2 }' Makefile
 
-demo: setup ## Three hosts in the sandbox become a cloud, up to the answer of a virtual machine
+demo: setup ## Three hosts in the sandbox become a cloud, up to the answer of a virtual machine (CPUS=1: on one core)
 	@scripts/demo.sh
 
 demo-ha: setup ## Virtual machines of a real Nova on five hosts, to lose one of them

@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
 # The whole product in one go: three emulated hosts that `bob init` is only told the addresses of,
 # first services, a token of Keystone, and then a cloud, up to the answer of a virtual machine.
-# `demo.sh token` ends with the token.
+# `demo.sh token` ends with the token. CPUS=1 limits the hosts to one core.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 PATH="$PWD/.venv/bin:$PATH"
 name=demo
 
-folder=$(dirname "$(bob sandbox up --name "$name" --nodes 3)")
+folder=$(dirname "$(bob sandbox up --name "$name" --nodes 3 ${CPUS:+--cpus "$CPUS"})")
 read -r shared hosts < <(bob sandbox status --name "$name" -o json | python3 -c '
 import json, sys
 found = json.load(sys.stdin)

@@ -10,11 +10,13 @@ import typer
 from bob import console
 from bob.commands import _sandbox_fault
 from bob.console import Format, OutputOption
+from bob.errors import UsageError
 
 if TYPE_CHECKING:
     from bob.sandbox.record import Sandbox
 
 SCHEMA = "bob/sandbox/1"
+LEAST_CPUS = 0.1
 
 NameOption = Annotated[str, typer.Option("--name", help="Which sandbox; several can exist.")]
 NodeArgument = Annotated[str, typer.Argument(metavar="NODE", help="A host: n1, n2, …")]
@@ -65,6 +67,16 @@ def up(
     compute_ha: Annotated[
         bool, typer.Option("--compute-ha", help="Have the inventory ask for compute HA.")
     ] = False,
+    cpus: Annotated[
+        float | None,
+        typer.Option(
+            "--cpus",
+            min=0,
+            max=4096,
+            metavar="N",
+            help="CPU quota of all hosts together, like 1 or 1.5; 0 lifts it.",
+        ),
+    ] = None,
 ) -> None:
     """Bring up a sandbox, or complete it; ready means ssh and docker answer on every host.
 
@@ -78,7 +90,13 @@ def up(
         tuple(layer or ()), tuple(share or ()), bare, debian, firewall, resolved, sudo, one_nic
     )
     equipment = chosen if chosen != Equipment() else None
+    if cpus and not cpus >= LEAST_CPUS:
+        raise UsageError(
+            f"--cpus {cpus:g}: hosts cannot run on that", cure=f"Give {LEAST_CPUS} or more."
+        )
     made = sandbox.up(name, nodes, say, equipment)
+    if cpus is not None:
+        made.limit_cpus(cpus)
     if compute_ha:
         cluster_file.ask_for_compute_ha(made.layout)
     console.err.print(f"Sandbox [bold]{name}[/] is up: {made.layout.nodes} hosts.")

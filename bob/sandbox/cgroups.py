@@ -14,6 +14,8 @@ from pathlib import Path
 from bob.waiting import Deadline, wait_for
 
 CGROUP2_MAGIC = "cgroup2"
+# Microseconds. With the default of 100 ms a limited host would stall instead of slowing down.
+CPU_PERIOD = 20_000
 
 
 class Hierarchies:
@@ -82,6 +84,20 @@ class Hierarchies:
     def make_unified(self, cgroup: str) -> Path:
         """Make a cgroup in the unified hierarchy alone: enough to find and kill processes."""
         return _make(self.unified, cgroup)
+
+    def limit_cpus(self, cgroup: str, cpus: float) -> None:
+        """Give a cgroup and all below it the time of so many CPUs; 0: no limit.
+
+        Raises `OSError` when this machine has no CPU controller for us.
+        """
+        quota = round(cpus * CPU_PERIOD)
+        legacy = next((top for name, top in self.others.items() if "cpu" in name.split(",")), None)
+        if legacy is None:
+            (_make(self.unified, cgroup) / "cpu.max").write_text(f"{quota or 'max'} {CPU_PERIOD}")
+            return
+        group = _make(legacy, cgroup)
+        (group / "cpu.cfs_period_us").write_text(str(CPU_PERIOD))
+        (group / "cpu.cfs_quota_us").write_text(str(quota or -1))
 
     def kill(self, cgroup: str, seconds: float = 5.0) -> None:
         """Kill everything in a cgroup, frozen or not, and wait until nothing is left.

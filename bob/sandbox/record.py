@@ -8,7 +8,7 @@ from dataclasses import asdict, dataclass, field, fields
 from pathlib import Path
 
 from bob import paths
-from bob.errors import UsageError
+from bob.errors import Permanent, UsageError
 from bob.sandbox import bmc
 from bob.sandbox.bmc import Bmc
 from bob.sandbox.cgroups import Hierarchies
@@ -53,6 +53,16 @@ class Sandbox:
         temporary = layout.record.with_suffix(".new")
         temporary.write_text(json.dumps(record, indent=1) + "\n")
         temporary.rename(layout.record)
+
+    def limit_cpus(self, cpus: float) -> None:
+        """Set the CPU quota of all hosts together; 0: none. Raises `Permanent`."""
+        try:
+            self.hierarchies.limit_cpus(self.layout.cgroup, cpus)
+        except OSError as error:
+            raise Permanent(
+                f"sandbox {self.name!r} is up, but its CPU quota cannot be set: {error}",
+                cure="Enable the cgroup controller `cpu` on this machine, or leave out --cpus.",
+            ) from error
 
     @property
     def name(self) -> str:
