@@ -23,7 +23,7 @@ ssh:                           # how bare hosts are reached; needed only while a
 # servers: 3                   # quorum: 3 or 5; default 3, and 5 from 30 nodes
 # five_servers_from: 30        # moves that border
 # server_grace: 120            # seconds until another node takes the place of a lost server
-# single_server: accept-no-redundancy   # the word that allows `servers: 1`
+# single_server: accept-no-redundancy   # one server until there are three nodes
 
 # versions: {consul: 1.22.3, nomad: 1.11.3, consul_template: 0.42.1}
 

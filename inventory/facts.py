@@ -88,7 +88,7 @@ class Facts:
     def wanted_servers(self) -> int:
         """The number of servers; a zone that is not sound counts as one of its own."""
         zones = [node.zone or "" for node in self.nodes]
-        return server_count(zones, self.servers, self.five_servers_from)
+        return server_count(zones, self.servers, self.five_servers_from, single=self.single_server)
 
     def zone_with_majority(self) -> str | None:
         """The zone whose loss stops the cluster; None while zones or nodes are missing."""

@@ -271,7 +271,7 @@ class Cluster(Part):
     server_grace: Annotated[int, Field(strict=True, ge=10)] = SERVER_GRACE
     """Seconds after which another node takes the place of a server that is lost."""
     single_server: Literal["accept-no-redundancy"] | None = None
-    """The word that allows `servers: 1`."""
+    """Allows one server: with `servers: 1`, or without `servers` until there are three nodes."""
     registry: Registry | None = None
     """Where hosts pull container images from, unless a deployment names another one."""
     free_addresses: Addresses | None = None
@@ -311,6 +311,11 @@ class Cluster(Part):
         return self.model_copy(
             update={"nodes": tuple(_ordered(node, before.get(node.name)) for node in nodes)}
         )
+
+    def server_count(self, zones: Sequence[str]) -> int:
+        """How many servers this cluster should have with nodes in these zones."""
+        single = self.single_server is not None
+        return server_count(zones, self.servers, self.five_servers_from, single=single)
 
     def network_names(self) -> tuple[NetworkName, ...]:
         """The declared networks in the order mgmt, storage, tenant."""
@@ -361,14 +366,21 @@ def choose_servers(cluster: Cluster) -> tuple[str, ...]:
                    majority      together; unless asked such a cluster gets 3 servers
     """
     zones = [node.zone for node in cluster.nodes]
-    count = server_count(zones, cluster.servers, cluster.five_servers_from)
+    count = cluster.server_count(zones)
     return tuple(cluster.nodes[position].name for position in deal(zones, count))
 
 
-def server_count(zones: Sequence[str], wanted: int | None, five_servers_from: int) -> int:
-    """The number of servers; `zones` has the zone of every node. It may exceed the nodes."""
+def server_count(
+    zones: Sequence[str], wanted: int | None, five_servers_from: int, *, single: bool = False
+) -> int:
+    """The number of servers; `zones` has the zone of every node. It may exceed the nodes.
+
+    `single`: one server is accepted while there are too few nodes for three.
+    """
     if wanted is not None:
         return wanted
+    if single and len(zones) < REDUNDANT:
+        return 1
     if len(zones) < five_servers_from:
         return REDUNDANT
     avoidable = len(set(zones)) > 2 and majority_zone(zones, LARGE) is not None

@@ -319,9 +319,9 @@ def zones_are_said_or_not(facts: Facts) -> Iterator[Finding]:
 
 
 def the_word_has_a_use(facts: Facts) -> Iterator[Finding]:
-    """`single_server` alone does not make a single server."""
-    if facts.single_server and facts.servers != 1:
-        yield Finding(("single_server",), "without effect; it only allows `servers: 1`")
+    """`single_server` has no effect on a cluster that gets three servers."""
+    if facts.single_server and facts.wanted_servers() != 1:
+        yield Finding(("single_server",), "without effect: the cluster has more than one server")
 
 
 def passwords_are_not_inline(facts: Facts) -> Iterator[Finding]:

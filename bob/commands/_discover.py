@@ -102,7 +102,9 @@ def _discover(
     fleet = Fleet(
         Host(Login(t.where, str(t.address), t.user, t.port, t.key, pins=pins)) for t in found
     )
-    console.err.print(f"Looking at {len(found)} hosts. Nothing is changed yet.")
+    console.err.print(
+        f"Looking at {len(found)} host{'s' * (len(found) > 1)}. Nothing is changed yet."
+    )
     try:
         with console.err.status("asking them what they have"):
             proposal = _propose(fleet, found)

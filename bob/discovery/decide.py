@@ -239,6 +239,11 @@ def _remarks(
     networks: Mapping[NetworkName, IPv4Network],
     found: Sequence[tuple[Target, Hardware]],
 ) -> Iterator[str]:
+    if len(places) == 1:
+        yield (
+            "Warning: one host has no redundancy. If it fails, the cluster stops, and its VMs and "
+            "data may be lost. To grow it to three later: bob add-node"
+        )
     others = _common(found, networks[NetworkName.MGMT])
     if not others:
         yield (

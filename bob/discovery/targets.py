@@ -55,12 +55,10 @@ def targets(
 
     given = [word for text in given for word in text.split(",") if word.strip()]
     ways = (config or client_config, resolve or _resolve)
-    if len(given) < FEWEST:
+    if len(given) != 1 and len(given) < FEWEST:
         raise UsageError(
-            f"{len(given)} host{'s' if len(given) > 1 else ''}: a cluster needs three, so that any "
-            "one of them may fail",
-            cure="Name three or more. To try Bob with a single host, write an inventory with "
-            "`servers: 1`: bob inventory example",
+            f"{len(given)} hosts: a cluster needs three, so that any one of them may fail",
+            cure="Name three or more. To try Bob, name one; bob add-node adds the others later.",
         )
     found: list[Target] = []
     wrong: list[str] = []

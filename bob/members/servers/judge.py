@@ -8,7 +8,6 @@ from datetime import datetime
 from bob.clients.api import AutopilotServer, Quorum, RaftConfiguration, majority
 from bob.errors import NotYet, UsageError
 from bob.state.view import MEMBER, SERVER, ClusterView
-from inventory.model import server_count
 
 # Autopilot's own ServerStabilizationTime: a server gets its vote after so long without a fault.
 STABLE_SECONDS = 10.0
@@ -17,7 +16,7 @@ STABLE_SECONDS = 10.0
 def wanted_servers(view: ClusterView) -> int:
     """How many servers the cluster should have; there may be fewer nodes."""
     zones = [spec.zone for spec in view.specs.values()]
-    return server_count(zones, view.cluster.servers, view.cluster.five_servers_from)
+    return view.cluster.server_count(zones)
 
 
 def acts(view: ClusterView, node: str) -> bool:
