@@ -6,9 +6,9 @@ and with it every other request to the cloud; RabbitMQ's clients noticed after 4
 machine started elsewhere before (both measured).
 
 A host is gone when the kernel finds none of its NICs and gossip calls it failed on every network.
-The kernel is asked first: that costs nothing while all are there. Where routers stand between the
-hosts it knows nothing of them, and this is the other way: it gives a connection up after 13 s, and
-one on which only the dead side could speak after 19 s, if its program has the kernel ask.
+The kernel trusts an ARP entry for up to a minute, so the entries of a host that gossip calls failed
+are flushed. Where routers stand between the hosts there are none, and TCP's timeouts apply: 13 s,
+or 19 s for an idle connection with keepalive.
 
 Ceph's disks are left alone: they miss each other by themselves, and count anew after each new
 connection. Their users waited 3 s longer so (measured).
@@ -18,12 +18,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
+from math import ceil
 from pathlib import PurePosixPath
 
 from bob import logs
 from bob.agent.gossip import ConsulPool
 from bob.agent.machine import Machine
-from bob.clients.consul import Member, failed_everywhere
+from bob.clients.consul import Member, MemberStatus, failed_everywhere
 from bob.daemon.parts import Works, repeated
 from bob.errors import BobError
 from inventory import NetworkName
@@ -39,6 +40,7 @@ SETTINGS_SECONDS = 15.0  # between two looks: somebody may set other ones
 NEIGHBOURS = PurePosixPath("/proc/net/arp")
 UNANSWERED = "0x0"  # the flags of a neighbour whose hardware address is not known now
 LOOK_SECONDS = 1.0
+MEMBERS_PER_LOOK = 32  # a larger cluster's member list is read less often
 DISKS = 6800, 7300  # the first and last port that Ceph's disks take
 LARGEST_SHARE = 1 / 2  # of the hosts: when more are gone, it is this one that is cut off
 SECONDS = 5.0
@@ -51,7 +53,7 @@ def works(networks: Iterable[NetworkName], machine: Machine) -> Works:
         **repeated(
             "patience", partial(limit_patience, machine), SETTINGS_SECONDS, expected=(OSError,)
         ),
-        **repeated("lost hosts", lost.look, LOOK_SECONDS, expected=(BobError, OSError)),
+        **repeated("lost hosts", lost.step, LOOK_SECONDS, expected=(BobError, OSError)),
     }
 
 
@@ -70,6 +72,30 @@ class LostHosts:
         self._pools = pools
         self._machine = machine
         self._settled: frozenset[str] = frozenset()  # silent addresses for which nothing is to do
+        self._flushed: set[str] = set()
+        self._due = 0
+
+    def step(self) -> None:
+        """In this order: a live host has until the next step to answer ARP."""
+        self.look()
+        self._due -= 1
+        if self._due <= 0:
+            self._flush()
+
+    def _flush(self) -> None:
+        """Have the kernel resolve the addresses of each newly failed host again."""
+        members = self._pools[0].members()
+        self._due = ceil(len(members) / MEMBERS_PER_LOOK)
+        failed = {each.name for each in members if each.status is MemberStatus.FAILED}
+        self._flushed &= failed
+        if failed <= self._flushed:
+            return
+        networks = [members, *(pool.members() for pool in self._pools[1:])]
+        for name, addresses in lost_hosts(networks).items():
+            if name not in self._flushed:
+                for address in sorted(addresses):
+                    self._machine.run("ip", "neighbour", "flush", "to", address, timeout=SECONDS)
+                self._flushed.add(name)
 
     def look(self) -> None:
         """Raises `BobError` when an agent does not say who is there."""

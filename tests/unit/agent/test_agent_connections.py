@@ -76,6 +76,20 @@ def test_connections_to_a_host_end_once_all_networks_miss_it(tmp_path: Path) -> 
     assert command.startswith("ss --tcp --kill ( dst 10.0.0.11 or dst 10.0.1.11 ) and ")
 
 
+def test_the_kernel_is_made_to_look_for_a_failed_host(tmp_path: Path) -> None:
+    host, pools, lost = looking(tmp_path)
+    pools[0].failed.add("n1")
+    lost.step()
+    assert host.ran == []
+    pools[1].failed.add("n1")
+    lost.step()
+    lost.step()
+    assert host.ran == [f"ip neighbour flush to 10.0.{network}.11" for network in (0, 1)]
+    host.silent("10.0.0.11")
+    lost.step()
+    assert host.ran[2].startswith("ss --tcp --kill")
+
+
 def test_disks_of_the_storage_miss_each_other_by_themselves(tmp_path: Path) -> None:
     """With the kernel's own sockets: `ss` says nothing about a filter that it reads otherwise."""
     with ExitStack() as ended:
