@@ -7,6 +7,7 @@ new epoch is done under a lock, after the records were read once more.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 
 from galera_bootstrap.beginning import begin
 from galera_bootstrap.facts import Data, History, NodeFacts, Server, release
@@ -52,6 +53,23 @@ def without_consul(own: NodeFacts, seconds: float, opened: int) -> Decision:
     if may_meet and seconds >= FENCE:
         return Decision(Do.STOP, "it is cut off from everything, and others may begin without it")
     return Decision(Do.WAIT, "Consul does not answer")
+
+
+def all_well(now: Situation) -> bool:
+    """Every member runs in one group, and exactly one takes writes."""
+    running = now.those(Server.PRIMARY)
+    members = set(now.members)
+    whole = running.keys() == members and all(
+        set(each.group) == members for each in running.values()
+    )
+    return whole and sum(each.writable for each in running.values()) == 1
+
+
+def only_advanced(before: NodeFacts, after: NodeFacts) -> bool:
+    """Whether a node has merely committed more transactions."""
+    old, new = before.position, after.position
+    same_cluster = old is not None and new is not None and old.cluster == new.cluster
+    return same_cluster and replace(after, position=old, size=before.size) == before
 
 
 def choose_writers(me: str, now: Situation) -> tuple[str, ...]:

@@ -124,6 +124,13 @@ class Files:
             (self._folder / VIEW_KEPT).unlink(missing_ok=True)
         return facts.saved_view(text or "")
 
+    def view_changed(self) -> int:
+        """When the server last wrote down its group, in nanoseconds; it does so at each change."""
+        try:
+            return (self._folder / GVWSTATE).stat().st_mtime_ns
+        except OSError:
+            return 0
+
     def with_sizes(self, found: NodeFacts) -> NodeFacts:
         """The same with how much there is, and how much room is left."""
         at, size = self._size

@@ -19,7 +19,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from galera_bootstrap import facts
-from galera_bootstrap.decide import choose_writers, decide, without_consul
+from galera_bootstrap.decide import all_well, choose_writers, decide, only_advanced, without_consul
 from galera_bootstrap.facts import Data, History, NodeFacts, Server
 from galera_bootstrap.files import Failed, Files
 from galera_bootstrap.server import Database, Place
@@ -37,8 +37,11 @@ from galera_bootstrap.situation import (
 from localconsul import Consul, Entry, Session, Unreachable, answer_checks
 
 ROUND_SECONDS = 1.0
+CALM_SECONDS = 3.0
 GLANCE_SECONDS = 0.2
+LAZY_SECONDS = 60.0
 STALE_SECONDS = 10.0  # a program that stands still must not vouch for its server
+HOLD_SECONDS = 1.5  # below the check timeout of HAProxy
 LOCK = "joining"
 ADDRESSES = "addresses.json"
 LONGEST_PAUSE = 60.0  # seconds between starts that fail
@@ -140,7 +143,8 @@ class Program:
         self._session = Session(self._consul, f"galera {settings.cluster} {settings.name}", TTL)
         self._held = (UNDECIDED, 0.0)
         self._said = ""
-        self._told = "", b""  # the record of this node, and its session
+        self._told: tuple[str, NodeFacts, float] | None = None  # session, record, when
+        self._calm, self._changed, self._view_changed = False, threading.Event(), 0
         self._joins = False
         self._joined, self._entered = 0, 0
         self._copied_from = ""
@@ -149,15 +153,19 @@ class Program:
         self._wrote: tuple[str, float] = ("", 0.0)
         self.decision = UNDECIDED
         self.own = NodeFacts(Server.DOWN, Data.EMPTY)
-        self.in_charge = False
+        self._writer = threading.Event()
+        self._was_writer = float("-inf")
         self.looked = 0.0
         self.ending = threading.Event()
 
     def run(self) -> None:
         """Until told to end; then the server leaves its group in order."""
         self._session.start()
+        self._consul.watch(self._changed)
         while not self.ending.is_set():
             began = time.monotonic()
+            self._changed.clear()
+            self._view_changed = self._files.view_changed()
             try:
                 self.round()
             except Unreachable as error:
@@ -165,22 +173,31 @@ class Program:
             except (Failed, OSError) as error:
                 self._say(f"failed: {error}")
             self.looked = time.monotonic()
-            self._rest(began + ROUND_SECONDS)
+            self._rest(began)
         self._database.stop()
         self._session.end()
 
-    def _rest(self, until: float) -> None:
-        """Until the next round, or until a node has left: it may be the one that took writes."""
-        while (left := until - time.monotonic()) > 0 and not self.ending.is_set():
-            self.ending.wait(min(left, GLANCE_SECONDS))
-            if self.own.server is Server.PRIMARY and self._database.group() != self.own.group:
+    def _rest(self, began: float) -> None:
+        """Until the next round, or until the group has changed: the writer may have left it.
+
+        While all is well the next round waits for a change, or for `CALM_SECONDS`.
+        """
+        while not self.ending.wait(GLANCE_SECONDS):
+            due = CALM_SECONDS if self._calm and not self._changed.is_set() else ROUND_SECONDS
+            if time.monotonic() >= began + due:
+                return
+            same = self._database.runs() and self._files.view_changed() == self._view_changed
+            if self.own.server is Server.PRIMARY and not same:
                 return
 
     def round(self) -> None:
         """Look, tell, decide, act."""
+        was_calm, self._calm = self._calm, False
         self.own = self._observe()
-        self._tell()
+        self._tell(lazily=was_calm)
         now, entries = self._look()
+        if not all_well(now):  # a node that is to join compares its position with ours
+            self._tell()
         self._opened = now.history.opened if now.history else 0
         self.decision = decide(self._own.name, now)
         held, since = self._held
@@ -198,6 +215,7 @@ class Program:
             self._act(self.decision, now, entries.get(HISTORY))
         if self.own.server is Server.PRIMARY and now.history is not None:
             self._charge(now, now.history, entries[HISTORY])
+        self._calm = all_well(now) and self.decision.do is Do.RUN
 
     def _observe(self) -> NodeFacts:
         found = replace(self._database.observe(), patience=self._own.patience)
@@ -232,25 +250,31 @@ class Program:
 
     # Consul
 
-    def _tell(self) -> None:
-        """Say what is new of this node. Raises `Unreachable`."""
-        if not self._session.id:
+    def _tell(self, *, lazily: bool = False) -> None:
+        """Say what is new of this node. Raises `Unreachable`.
+
+        `lazily`: what every transaction changes is no news before `LAZY_SECONDS` have passed.
+        """
+        session, own = self._session.id, self.own
+        if not session:
             raise Unreachable("there is no session yet")
-        session, value = told = self._session.id, facts.dump(self.own)
-        if told == self._told:
-            return
-        key, self._told = f"{NODES}{self._own.name}", ("", b"")
+        if self._told and self._told[0] == session:
+            _, known, at = self._told
+            recent = lazily and time.monotonic() - at < LAZY_SECONDS
+            if own == known or (recent and only_advanced(known, own)):
+                return
+        key, value, self._told = f"{NODES}{self._own.name}", facts.dump(own), None
         if not self._consul.take(key, value, session):
             self._consul.delete(key)  # it belongs to the session of a former start
             if not self._consul.take(key, value, session):
                 raise Unreachable("the record of this node belongs to somebody else")
-        self._told = told
+        self._told = session, own, time.monotonic()
 
     def _look(self) -> tuple[Situation, dict[str, Entry]]:
         """What all say. Raises `Unreachable`."""
         entries = self._consul.read()
         if NODES + self._own.name not in entries:  # the session has ended since
-            self._told = "", b""
+            self._told = None
             self._tell()
         records = {key: entry.value for key, entry in entries.items()}
         now, unreadable = situation(tuple(self._own.members), records)
@@ -355,7 +379,7 @@ class Program:
         if not mine:
             if self.own.writable:
                 self._database.write(False)
-            self.in_charge = False
+            self._writer.clear()
             return
         if (history.writers, history.opened) != (writers, history.epoch):
             if not self._database.drained():
@@ -368,7 +392,8 @@ class Program:
         if not self.own.writable:
             self._database.write(True)
         self._bring_databases()
-        self.in_charge = True
+        self._writer.set()
+        self._was_writer = time.monotonic()
 
     def _bring_databases(self) -> None:
         """Databases and users that other services asked for, when their file has changed."""
@@ -382,10 +407,16 @@ class Program:
     # For people and checks
 
     def health(self, path: str) -> tuple[int, str]:
-        """Status and text for a check: `/` whether the node serves, `/writer` whether it writes."""
+        """Status and text for a check: `/` whether the node serves, `/writer` whether it writes.
+
+        Every HAProxy asks every node for `/writer` twice a second. A node that has not been the
+        writer lately holds its answer, and gives it at once when it is promoted.
+        """
+        if path == "/writer" and time.monotonic() - self._was_writer > STALE_SECONDS:
+            self._writer.wait(HOLD_SECONDS)
         if time.monotonic() - self.looked > STALE_SECONDS:
             return 503, "the program beside the server stands still"
-        well = self.own.server is Server.PRIMARY and (path != "/writer" or self.in_charge)
+        well = self.own.server is Server.PRIMARY and (path != "/writer" or self._writer.is_set())
         note = f" ({self.own.note})" if self.own.note else ""
         return (200 if well else 503), f"{self.decision.do}: {self.decision.why}{note}"
 

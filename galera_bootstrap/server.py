@@ -28,10 +28,6 @@ SELECT variable_name, variable_value FROM information_schema.global_status WHERE
 'wsrep_local_recv_queue')
 UNION SELECT 'read_only', @@global.read_only UNION SELECT 'version', @@version"""
 
-_GROUP = """\
-SELECT variable_value FROM information_schema.global_status
-WHERE variable_name = 'wsrep_incoming_addresses'"""
-
 
 @dataclass(frozen=True)
 class Place:
@@ -96,11 +92,6 @@ class Database:
         known = {address: name for name, address in self._place.members.items()}
         found = (one for one in addresses.split(",") if one)
         return tuple(sorted(known.get(one.rpartition(":")[0], one) for one in found))
-
-    def group(self) -> tuple[str, ...]:
-        """The members of its group by name, as the server knows them now."""
-        rows = self.ask(_GROUP)
-        return self._names(rows[0]) if rows else ()
 
     def _server(self, status: Mapping[str, str]) -> Server:
         state = status["wsrep_local_state_comment"]

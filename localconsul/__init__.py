@@ -7,18 +7,22 @@ from __future__ import annotations
 
 import base64
 import json
+import socket
 import threading
 import time
 from collections.abc import Callable, Mapping
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass
+from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 from urllib.parse import urlsplit
 
 CALL_SECONDS = 5.0
 RENEW_SECONDS = 2.0
+WATCH_SECONDS = 60
+IDLE_WORKERS = 4
+REQUEST_BYTES = 8192
 
 
 class Unreachable(Exception):
@@ -84,6 +88,23 @@ class Consul:
             )
             for one in found
         }
+
+    def watch(self, changed: threading.Event) -> None:
+        """From now on set `changed` whenever a key below the prefix changes, or Consul fails."""
+        threading.Thread(target=self._watch, args=(changed,), daemon=True).start()
+
+    def _watch(self, changed: threading.Event) -> None:
+        index = ""
+        while True:
+            before, index = index, ""
+            path = f"/v1/kv/{self._prefix}?keys&index={before or 0}&wait={WATCH_SECONDS}s"
+            way = HTTPConnection(self._address, timeout=2 * WATCH_SECONDS)
+            with suppress(OSError, HTTPException), closing(way):
+                way.request("GET", path, headers={"X-Consul-Token": self._token()})
+                index = way.getresponse().getheader("X-Consul-Index", "")
+            if not index or index != before:
+                changed.set()
+            time.sleep(0.2 if index else 1.0)
 
     def change(self, key: str, value: bytes, index: int) -> bool:
         """Write a key unless somebody else did since `index`; 0: only a new one."""
@@ -155,26 +176,57 @@ class Session:
 
 
 def answer_checks(address: str, health: Callable[[str], tuple[int, str]]) -> None:
-    """Serve Consul's checks of a program at `address` (HOST:PORT), on a thread of its own.
+    """Serve the health checks of a program at `address` (HOST:PORT), on a thread of its own.
 
-    `health` gives for the path of a check an HTTP status and the reason.
+    `health` gives for the path of a check an HTTP status and the reason. Load balancers ask many
+    times a second, and `http.server` costs five times as much for each answer.
     """
-
-    class Answer(BaseHTTPRequestHandler):
-        def do_GET(self) -> None:
-            """Answer a check."""
-            status, text = health(self.path)
-            body = f"{text}\n".encode()
-            with suppress(ConnectionError):  # who asked may not have waited
-                self.send_response(status)
-                self.send_header("Content-Type", "text/plain; charset=utf-8")
-                self.send_header("Content-Length", str(len(body)))
-                self.end_headers()
-                self.wfile.write(body)
-
-        def log_message(self, *_: object) -> None:
-            """Each check each second is nothing to read."""
-
     host, _, port = address.rpartition(":")
-    server = ThreadingHTTPServer((host, int(port)), Answer)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
+    listener = socket.create_server((host, int(port)), backlog=128)
+    threading.Thread(target=_accept, args=(listener, health), daemon=True).start()
+
+
+def _accept(listener: socket.socket, health: Callable[[str], tuple[int, str]]) -> None:
+    """Each worker waits for connections itself, so a silent client holds up only one. When the last
+    idle one gets a connection, it starts another."""
+    idle, counting = 0, threading.Lock()
+
+    def work() -> None:
+        nonlocal idle
+        while True:
+            with counting:
+                if idle >= IDLE_WORKERS:
+                    return
+                idle += 1
+            try:
+                connection = listener.accept()[0]
+            except OSError:  # out of file descriptors, or the client has given up
+                connection = None
+                time.sleep(0.1)
+            with counting:
+                idle -= 1
+                if not idle:
+                    threading.Thread(target=work, daemon=True).start()
+            if connection:
+                _answer(connection, health)
+
+    work()
+
+
+def _answer(connection: socket.socket, health: Callable[[str], tuple[int, str]]) -> None:
+    with connection, suppress(OSError):  # who asked may not have waited
+        connection.settimeout(CALL_SECONDS)
+        request = b""
+        while not request.endswith((b"\r\n\r\n", b"\n\n")):
+            piece = connection.recv(REQUEST_BYTES)
+            request += piece
+            if not piece or len(request) > REQUEST_BYTES:
+                return
+        method, path, *_ = *request.decode("latin-1").split(maxsplit=2), "", ""
+        status, text = health(path) if method == "GET" else (501, "only GET is answered")
+        body = f"{text}\n".encode()
+        head = (
+            f"HTTP/1.0 {status} {HTTPStatus(status).phrase}\r\n"
+            f"Content-Type: text/plain; charset=utf-8\r\nContent-Length: {len(body)}\r\n\r\n"
+        )
+        connection.sendall(head.encode() + body)

@@ -16,6 +16,7 @@ from bob.daemon.parts import Beat, Works, repeated
 from bob.election import BOOT_CLOCK, Elector, SessionFile, Timing
 from bob.errors import BobError
 from bob.keys import CLUSTER_KEY, NODES
+from bob.operations.duty import duties
 from bob.provision import nomad_config
 from bob.provision.agent_config import AgentConfig
 from bob.provision.agents import LOOPBACK, NOMAD_CONFIG_DIR, NOMAD_HTTP_PORT, consul_agent
@@ -93,6 +94,7 @@ class Leading:
             SessionFile(run_dir / "session"),
             timing,
         )
+        duties()  # imported now, not in the middle of a failover
         self._robot = Robot(
             config.node,
             self._networks,

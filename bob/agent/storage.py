@@ -26,10 +26,11 @@ class Daemons:
 
     def look(self) -> None:
         """Once."""
-        for service in CEPH_SERVICES:
-            units = self._units(service)
+        wanted = {service: self._units(service) for service in CEPH_SERVICES}
+        states = self._states([unit for units in wanted.values() for unit in units])
+        for service, units in wanted.items():
             if units:
-                self._said[service] = self._judge(units)
+                self._said[service] = self._judge(units, states)
                 self._reporter(service).step()
             elif self._reporters.pop(service, None):
                 self._consul.agent.deregister_service(service)
@@ -39,11 +40,15 @@ class Daemons:
         wanted = self._machine.matching(f"{UNIT_DIR}/{service}.target.wants/{service}@*.service")
         return sorted(path.rsplit("/", 1)[-1].removesuffix(".service") for path in wanted)
 
-    def _judge(self, units: list[str]) -> Said:
+    def _states(self, units: list[str]) -> dict[str, str]:
         """`is-active` prints a line for each."""
+        if not units:
+            return {}
         ran = self._machine.run("systemctl", "is-active", *units, timeout=SYSTEMD_SECONDS)
-        states = dict(zip(units, ran.output.split(), strict=False))
-        bad = [f"{unit} is {state}" for unit, state in states.items() if state != "active"]
+        return dict(zip(units, ran.output.split(), strict=False))
+
+    def _judge(self, units: list[str], states: dict[str, str]) -> Said:
+        bad = [f"{u} is {state}" for u, state in states.items() if u in units and state != "active"]
         if bad:
             return Said(CRITICAL, "; ".join(bad))
         return Said(PASSING, f"{', '.join(units)} {'runs' if len(units) == 1 else 'run'}")

@@ -117,7 +117,7 @@ def nomad_config(
             "publish_node_metrics": True,
             # Docker is asked about each container as often. With Nomad's own second that takes a
             # seventh of what the hosts of a cloud do at rest (measured).
-            "collection_interval": "10s",
+            "collection_interval": "60s",
         },
         "disable_update_check": True,
         "log_level": "info",  # to standard output, which is the journal

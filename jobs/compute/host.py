@@ -58,7 +58,9 @@ KVM, CREATE_VM = Path("/dev/kvm"), 0xAE01
 HYPERVISOR = "hypervisor.py"
 PROGRAMS = ("wire.py", "enter.sh", EMULATED, HYPERVISOR)  # beside this one
 CERTIFICATE = Path("/etc/bob/nomad/agent.pem")
+INVOCATIONS = Path("/run/systemd/units")
 LOOK_SECONDS = 3.0
+CALM_SECONDS = 60.0
 ROLE_SECONDS = 60.0  # until a new server has routers, too: those of the others go on meanwhile
 SYSTEMD_SECONDS = 90.0
 
@@ -192,6 +194,11 @@ def stopped(units: Iterable[str]) -> list[str]:
     ]
 
 
+def invocations() -> int:
+    """Changes whenever a unit of this host starts or stops."""
+    return INVOCATIONS.stat().st_mtime_ns
+
+
 def raise_ends() -> None:
     """Switch on the ends of VMs in the switch. On a busy host one came up switched off (measured):
     the switch had been told of it before it was there."""
@@ -260,18 +267,22 @@ def main(root: Path, name: str, address: str) -> None:
         write(HOME / program, config[program])
     routes = (UNITS / f"{ROUTER}.service").exists()
     is_server = rarely(lambda: consul.is_server(name))
-    told = 0
+    told, seen = 0, ()
     while True:
         try:
             if told != (issued := CERTIFICATE.stat().st_mtime_ns):
                 run("python3", str(HOME / HYPERVISOR), host.address, str(CONFIG / CEPH))
                 told = issued
             routes = routes or is_server()
-            down = bring_up(units(host, root, config, routes=routes))
+            # Asking systemd starts a process; it notes each start and stop of a unit in /run.
+            now = routes, invocations(), time.monotonic() // CALM_SECONDS
+            if state["fault"] or now != seen:
+                down = bring_up(units(host, root, config, routes=routes))
+                state["fault"] = f"{down[0]} does not run: journalctl -u {down[0]}" if down else ""
+                if not down:
+                    clean(root)
+                seen = now
             raise_ends()
-            state["fault"] = f"{down[0]} does not run: journalctl -u {down[0]}" if down else ""
-            if not down:
-                clean(root)
         except (OSError, subprocess.SubprocessError, Unreachable) as error:
             state["fault"] = str(error)
             LOG.warning("%s", error)

@@ -17,6 +17,7 @@ import re
 import socket
 import sys
 import threading
+import time
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from http.client import HTTPConnection, HTTPException
@@ -27,6 +28,7 @@ LOG = logging.getLogger("hapsync")
 CONSUL = "127.0.0.1:8500"
 WAIT_SECONDS = 30  # how long Consul holds a question when nothing changes
 LOOK_SECONDS = 0.2  # how soon a new worker, which may know less than we do, is seen
+BUSY_SECONDS, CALM_SECONDS = 10.0, 2.0  # so long after the last change it looks only so often
 RETRY_SECONDS = 1.0
 MAINTENANCE = 0x01  # of srv_admin_state: nothing is sent to it, it is not checked
 SLOT = re.compile(r"s[0-9]+")
@@ -189,13 +191,18 @@ def main(folder: str) -> None:
     """Run until killed."""
     watch = Watch(os.environ.get("CONSUL_TOKEN", ""))
     workers: dict[str, str | None] = {}
+    busy = time.monotonic()
     while True:
-        if changed := watch.changed.wait(LOOK_SECONDS):
+        calm = time.monotonic() - busy > BUSY_SECONDS and None not in workers.values()
+        if changed := watch.changed.wait(CALM_SECONDS if calm else LOOK_SECONDS):
             watch.changed.clear()
+        before = workers
         workers = {
             path: attend(path, watch, workers.get(path, ""), changed)
             for path in sorted(map(str, Path(folder).glob("*.sock")))
         }
+        if changed or workers != before:
+            busy = time.monotonic()
 
 
 if __name__ == "__main__":

@@ -29,6 +29,7 @@ from typing import NamedTuple
 
 LOG = logging.getLogger("haptcp")
 LOOK_SECONDS = 0.2  # how soon a new service, or a process that ended, is seen
+UNUSED_SECONDS = 1.0  # the same while there is no such service
 RETRY_SECONDS = 1.0  # between the end of a process and its next start
 GONE_SECONDS = 30.0  # a service may be missing in Consul so long before its connections are cut
 STOP_SECONDS = 5.0
@@ -140,7 +141,7 @@ def main(file: Path, config: Path, sockets: Path, over: threading.Event) -> None
     sockets.mkdir(mode=0o700, parents=True, exist_ok=True)
     processes = Processes(config, sockets)
     try:
-        while not over.wait(LOOK_SECONDS):
+        while not over.wait(LOOK_SECONDS if processes.doors else UNUSED_SECONDS):
             processes.look(read(file.read_text()), time.monotonic())
     finally:
         for name in list(processes.doors):

@@ -7,5 +7,8 @@ cp haproxy.cfg loaded.cfg || exit
 rm -f haproxy.pid
 # Nomad runs no script for a change while the task starts, and none again for one that took too long
 # on a busy host: so the file is looked at until haproxy ends.
-( (while sleep 3 && kill -0 $$; do sh -c "$RELOAD"; done) 2>/dev/null & )
+rm -f checked
+( (while sleep 3 && kill -0 $$; do
+    [ checked -nt haproxy.cfg ] || { touch checking && sh -c "$RELOAD" && mv checking checked; }
+done) 2>/dev/null & )
 exec haproxy -W -db -p haproxy.pid -f loaded.cfg

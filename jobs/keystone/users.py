@@ -57,14 +57,15 @@ def ensure_all(keystone: openstack.identity.v3._proxy.Proxy) -> None:
     )
     roles = [keystone.find_role(name) or keystone.create_role(name=name) for name in ROLES]
     for name, password in PASSWORDS.items():
-        user = keystone.find_user(name) or keystone.create_user(
-            name=name, password=password, domain_id="default"
-        )
-        # A new password ends all tokens of the service, so an old one that is right stays.
-        who = {"user": {"id": user.id, "password": password}}
-        body = {"auth": {"identity": {"methods": ["password"], "password": who}}}
-        if not keystone.post("/auth/tokens", json=body, authenticated=False).ok:
-            keystone.update_user(user, password=password)
+        user = keystone.find_user(name)
+        if user is None:
+            user = keystone.create_user(name=name, password=password, domain_id="default")
+        else:
+            # A new password ends all tokens of the service, so an old one that is right stays.
+            who = {"user": {"id": user.id, "password": password}}
+            body = {"auth": {"identity": {"methods": ["password"], "password": who}}}
+            if not keystone.post("/auth/tokens", json=body, authenticated=False).ok:
+                keystone.update_user(user, password=password)
         for role in roles:
             if role.name == "admin" and name in VALIDATORS:
                 keystone.unassign_project_role_from_user(project, user, role)

@@ -129,6 +129,15 @@ def decide(me: str, now: Situation) -> Decision:
     return _begin(me, now)
 
 
+def all_well(now: Situation) -> bool:
+    """Every wanted node runs, sees all the others, and has no alarm."""
+    names = tuple(sorted(now.nodes))
+    return len(names) == now.count and all(
+        node.phase is Phase.RUNNING and node.there == node.members == names and not node.alarms
+        for node in now.nodes.values()
+    )
+
+
 def _enter(me: str, now: Situation, running: list[str]) -> Decision:
     """A node without data."""
     if running:

@@ -23,6 +23,7 @@ from jobs.rabbitmq.decide import (
     Node,
     Phase,
     Situation,
+    all_well,
     decide,
     dump,
     load_history,
@@ -36,6 +37,7 @@ PREFIX = "rabbitmq/bob/"
 NODES, HISTORY, BEGINNER = "nodes/", "history", "beginner"
 SESSION_SECONDS = 10.0
 ROUND_SECONDS = 2.0
+CALM_SECONDS = 20.0
 LEAVE_SECONDS = 30.0  # with `STOP_SECONDS` less than Nomad waits
 STALE_SECONDS = 2 * COMMAND_SECONDS  # what was seen longer ago says nothing
 ALONE_SECONDS = 15.0  # without Consul a node with data starts all the same
@@ -56,7 +58,8 @@ class Program:
         self._told: tuple[str, bytes] = ("", b"")
         self._decision = Decision(Do.WAIT, "")
         self._since = self._seen = time.monotonic()
-        self._over = threading.Event()
+        self._over, self._changed = threading.Event(), threading.Event()
+        self._calm = False
 
     def run(self) -> None:
         """Until it is told to end, or the server ends by itself."""
@@ -66,14 +69,25 @@ class Program:
         answer_checks(f"{host}:{port}", lambda _: self.health())
         self._server.clean()
         self._session.start()
+        self._consul.watch(self._changed)
         try:
             while not self._over.is_set():
+                self._changed.clear()
                 self._round()
-                self._over.wait(ROUND_SECONDS)
+                self._rest()
             self._leave()
         finally:
             self._server.stop()
             self._session.end()
+
+    def _rest(self) -> None:
+        """Until the next round. A healthy cluster is asked rarely, since each question starts a
+        process and connects it to the server; a node that leaves changes the records."""
+        until = time.monotonic() + CALM_SECONDS
+        while not self._over.wait(ROUND_SECONDS):
+            undisturbed = self._calm and self._server.runs() and not self._changed.is_set()
+            if not undisturbed or time.monotonic() >= until:
+                return
 
     def _leave(self) -> None:
         """Give up the copies of queues while there is a majority that agrees, if it is for good.
@@ -106,11 +120,12 @@ class Program:
 
     def _round(self) -> None:
         self._own = self._server.observe()
-        self._seen = time.monotonic()
+        self._seen, self._calm = time.monotonic(), False
         try:
             now, entries = self._look()
             self._remember(now, entries)
             decision = decide(self._name, now)
+            self._calm = decision.do is Do.WAIT and all_well(now)
             begins = decision.do in (Do.FOUND, Do.FORCE) or self._own.phase is Phase.STARTING
             if now.beginner == self._name and not begins:
                 self._consul.delete(BEGINNER)

@@ -117,6 +117,10 @@ class Server:
             epoch=epoch,
         )
 
+    def runs(self) -> bool:
+        """Whether the process is alive."""
+        return self._process is not None and self._process.poll() is None
+
     def start(self, joins: str = "") -> None:
         """Start it. A node without data joins the cluster of this member, or founds one."""
         if not (DATA / self._name / "schema.DAT").exists():

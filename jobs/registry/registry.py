@@ -37,8 +37,9 @@ from jobs.registry.copies import COPY_SECONDS, NEWS, Copier, Place, Refused, cat
 LOG = logging.getLogger("registry")
 CA, CERTIFICATE, KEY = "ca.pem", "agent.pem", "agent-key.pem"
 LOOK_SECONDS = 1.0  # between two looks at docker-registry, and at the others while things change
+CALM_SECONDS = 5.0  # between two looks at docker-registry after that
 BUSY_SECONDS = 60.0  # an image seldom comes alone
-REST_SECONDS = 5.0  # between two looks at the others after that, for what nobody has told
+REST_SECONDS = 60.0  # between two looks at the others after that, for what nobody has told
 LEAST_SECONDS = 0.2  # between two looks, however much is told
 LATE_SECONDS = 30.0  # a new image may be on its way so long; what lacked at the start may not
 STOP_SECONDS = 10.0
@@ -258,7 +259,8 @@ def main(data: Path, peers: Path, trust: Path, pull: str, push: str, state_addre
             except (OSError, http.client.HTTPException, Refused) as error:
                 state.fault = f"docker-registry does not answer: {error}"
             time.sleep(LEAST_SECONDS)
-            news.wait(LOOK_SECONDS - LEAST_SECONDS)
+            calm = time.monotonic() - state.changed >= BUSY_SECONDS and not state.fault
+            news.wait((CALM_SECONDS if calm else LOOK_SECONDS) - LEAST_SECONDS)
     finally:
         for server in servers:
             server.stop()

@@ -8,7 +8,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from galera_bootstrap.decide import choose_writers, decide, without_consul
+from galera_bootstrap.decide import (
+    all_well,
+    choose_writers,
+    decide,
+    only_advanced,
+    without_consul,
+)
 from galera_bootstrap.facts import (
     NOBODY,
     Data,
@@ -345,3 +351,20 @@ def test_at_most_one_begins(nodes: dict[str, NodeFacts], history: History | None
             fit = each.data is Data.WHOLE and each.epoch >= history.opened
             if fit and each.position and each.position.cluster == history.cluster:
                 assert each.position.number <= chosen.position.number, "it lacks what another has"
+
+
+def test_a_cluster_is_calm_only_when_it_is_whole_and_has_one_writer() -> None:
+    def calm(**nodes: NodeFacts) -> bool:
+        return all_well(Situation(MEMBERS, nodes, HISTORY, frozenset(), ""))
+
+    writer = runs(5, writable=True)
+    assert calm(n1=writer, n2=runs(5), n3=runs(4))
+    assert not calm(n1=runs(5), n2=runs(5), n3=runs(5))
+    assert not calm(n1=writer, n2=runs(5), n3=node(5))
+    assert not calm(n1=writer, n2=runs(5), n3=runs(5, "n3"))
+
+
+def test_only_a_new_position_may_be_published_late() -> None:
+    assert only_advanced(runs(5), runs(9, size=2 * GB))
+    assert not only_advanced(runs(5), node(9))
+    assert not only_advanced(runs(5), runs(9, position=Position(OTHER, 9)))
