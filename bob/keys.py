@@ -29,6 +29,9 @@ HISTORY = "bob/history/"
 TASKS = "bob/tasks/"
 """<node>/<id>: work for the agent of that node."""
 
+UPLOADS = "bob/uploads/"
+"""<id>: the heartbeat of the workstation that uploads the images of an operation."""
+
 SERVICES = "bob/services/"
 """<service>: whether, where and how often it should run. Written by the robot."""
 CATALOGUE = "bob/catalogue/"
@@ -37,6 +40,8 @@ GENERATIONS = "bob/generations/"
 """<service>: the number of its newest configuration."""
 CONFIG = "config/"
 """<service>/…: parameters and templates, read by the instances of services."""
+EVACUATION_KEY = f"{CONFIG}_evacuation"
+"""Exists while VMs are being evacuated and further instances of services wait for that."""
 TUNING_KEY = "bob/tuning"
 """The settings that depend on the number of nodes, as the files of the nodes have them."""
 CERTIFICATES_KEY = "bob/certificates"
@@ -68,6 +73,9 @@ REHEARSALS = f"{SECRETS}rehearsal/"
 
 HEALTH = "health/"
 """cluster, leader, nodes/<node>: what `healthcheck` found."""
+HEALTH_NODES = f"{HEALTH}nodes/"
+SATURATED_CPU = "cpu"
+"""No key: the subject of a node's finding that its CPUs are saturated."""
 HEALTH_NOMAD_TOKEN_KEY = f"{SECRETS}parts/healthcheck/nomad"
 
 # Compute HA. Leases and orders stand in the datacenter of every network, the rest in that of mgmt.

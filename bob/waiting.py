@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 NAP_SECONDS = 0.5
+GROWTH = 1 / 20  # of the time waited so far: at most so late is a condition noticed
 
 
 @dataclass(frozen=True)
@@ -48,6 +49,10 @@ class Deadline:
         """True when no time remains."""
         return self.left() == 0.0
 
+    def renew(self) -> None:
+        """Start the same time again: what is waited for has made progress."""
+        self._end = self.clock.now() + self.seconds
+
     def again(self) -> Deadline:
         """As many seconds from now, for the next of several things that are waited for."""
         return Deadline(self.seconds, self.clock)
@@ -64,6 +69,7 @@ def wait_for(
     what: str,
     deadline: Deadline | float,
     interval: float = 0.1,
+    longest: float = 0.0,
     cure: str = "",
     meanwhile: Callable[[], object] | None = None,
     late: type[BobError] = DeadlinePassed,
@@ -74,8 +80,10 @@ def wait_for(
     object, or seconds from now) passes. `meanwhile` is called after each vain attempt, to tell for
     what one waits. The condition is always tried at least once
     and once more after the deadline, so a slow condition is not cut off just before it holds.
+    With `longest`, the interval grows up to that as the wait goes on.
     """
     limit = deadline if isinstance(deadline, Deadline) else Deadline(deadline)
+    began = limit.clock.now()
     while True:
         last = limit.passed()
         value = condition()
@@ -85,7 +93,8 @@ def wait_for(
             raise late(f"not reached within {limit.seconds:.0f} s: {what}", cure=cure)
         if meanwhile is not None:
             meanwhile()
-        limit.clock.sleep(min(interval, max(limit.left(), 0.001)))
+        pause = max(interval, min((limit.clock.now() - began) * GROWTH, longest))
+        limit.clock.sleep(min(pause, max(limit.left(), 0.001)))
 
 
 _awaited: list[Callable[[], Iterable[str]]] = []

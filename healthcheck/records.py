@@ -12,13 +12,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from bob.daemon.check import STOPPED
-from bob.keys import HEALTH
+from bob.keys import HEALTH, HEALTH_NODES
 from healthcheck.findings import Finding
 
 SCHEMA = "bob/health/1"
 NODECHECK, CLUSTERCHECK = "nodecheck", "clustercheck"
 EXPIRED = "TTL expired"  # how Consul begins the output of a check that was not heard in time
-NODES = f"{HEALTH}nodes/"
+NODES = HEALTH_NODES
 CLUSTER = f"{HEALTH}cluster"
 LEADER = f"{HEALTH}leader"
 

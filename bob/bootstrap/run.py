@@ -14,6 +14,7 @@ from bob.bootstrap.preflight import Preflight
 from bob.bootstrap.steps import STEPS
 from bob.clients.ssh import make_fleet
 from bob.errors import GuardRefused
+from bob.operations.engine import Engine, Observer
 from bob.operations.file_store import FileStore, alone
 from bob.operations.record import (
     Operation,
@@ -23,7 +24,7 @@ from bob.operations.record import (
     new_id,
     requester,
 )
-from bob.operations.step import Engine, Observer, records_of
+from bob.operations.step import records_of
 from bob.paths import private_folder, write_private
 from bob.provision.host.packages import Offer
 from bob.provision.host_report import HostReport

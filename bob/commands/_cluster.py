@@ -43,18 +43,6 @@ def load_context(cluster: str | None) -> Context:
     return refresh(Context.load(cluster))
 
 
-def inventory_of(context: Context, cure: str) -> Cluster:
-    """The inventory as this machine keeps it, with the way to the hosts. Raises `UsageError`."""
-    from bob.state.operator_context import INVENTORY_FILE
-    from inventory import Cluster
-
-    path = context.folder / INVENTORY_FILE
-    try:
-        return Cluster.model_validate_json(path.read_bytes())
-    except (OSError, ValueError) as error:
-        raise UsageError(f"{path} cannot be used: {error}", cure=cure) from error
-
-
 def catalogue_of(consul: Consul | None, folder: Path | None = None) -> Catalogue:
     """Bob's own services with those in `folder`, else with those that the cluster keeps.
 

@@ -25,8 +25,6 @@ if TYPE_CHECKING:
 
 SCHEMA = "bob/ha-nova/1"
 VARIABLE = "OS_PASSWORD"
-# The name leads to whichever host serves the entry: an address could be that of the lost one.
-INSIDE = "http://haproxy.service.consul:8080/keystone/v3"
 
 
 def nova(
@@ -56,6 +54,7 @@ def nova(
     """
     from bob.clients.http import Unreachable
     from bob.keys import HA_NOVA_LOGIN_KEY
+    from bob.services.openstack import login_of
     from computeha.leader.store import SECRET_SECONDS
 
     context = load_context(cluster)
@@ -71,7 +70,7 @@ def nova(
         _try(context, login)
         _say(context, login, f"The login of {login['username']} works", output)
     else:
-        login = _own(context) if auth_url is None else {
+        login = login_of(_environment(context)) if auth_url is None else {
             "auth_url": auth_url, "username": username, "password": _password(password_file),
             "project": project, "user_domain": domain, "project_domain": domain,
             "region": region, "interface": interface.removesuffix("URL"),
@@ -84,31 +83,6 @@ def nova(
         secrets.put(HA_NOVA_LOGIN_KEY, json.dumps(login, indent=2))
         soon = f"the leader has it in {SECRET_SECONDS:.0f} s"
         _say(context, login, f"The login of {login['username']} is stored; {soon}", output)
-
-
-def store_own(context: Context) -> None:
-    """Store the login to the OpenStack that Bob has deployed, unless there is one already."""
-    from bob.keys import HA_NOVA_LOGIN_KEY
-
-    secrets = context.management().kv
-    if secrets.get(HA_NOVA_LOGIN_KEY) is None:
-        secrets.put(HA_NOVA_LOGIN_KEY, json.dumps(_own(context), indent=2))
-
-
-def _own(context: Context) -> dict[str, Any]:
-    """The login to the OpenStack that Bob has deployed, as servers use it. Raises `UsageError`."""
-    found = _environment(context)
-    return {
-        "auth_url": INSIDE,
-        "username": found["OS_USERNAME"],
-        "password": found["OS_PASSWORD"],
-        "project": found["OS_PROJECT_NAME"],
-        "user_domain": found["OS_USER_DOMAIN_ID"],
-        "project_domain": found["OS_PROJECT_DOMAIN_ID"],
-        "region": found["OS_REGION_NAME"],
-        "interface": "internal",
-        "ca": "",
-    }
 
 
 def _environment(context: Context) -> dict[str, str]:
@@ -127,6 +101,7 @@ def _try(context: Context, login: dict[str, Any]) -> None:
 
     From here other addresses lead to the OpenStack of the cluster than from its servers.
     """
+    from bob.services.openstack import INSIDE
     from computeha.evacuation.nova import NovaApi
 
     if login["auth_url"] == INSIDE:

@@ -113,8 +113,9 @@ def record(
     yes: bool,
     question: str = "",
     prepare: Callable[[], object] | None = None,
+    show: bool = True,
 ) -> Submitted | str:
-    """Judge, ask and record; or why there is nothing to do."""
+    """Judge, ask and record; or why there is nothing to do. `show`: list its steps first."""
     from bob.operations.kind import kind_of, refuse_guarded, refuse_held, under_way
     from bob.operations.record import ConsulStore
     from bob.state.cluster_records import sense
@@ -138,7 +139,8 @@ def record(
     guards = tuple(kind.guards(request, view))
     refuse_guarded(guards, request.accepted)
     refuse_held(store, scopes)
-    _show(kind, request, view)
+    if show:
+        _show(kind, request, view)
     console.confirm(question or f"{request.kind} {request.target}?", yes=yes)
     if prepare is not None:
         prepare()

@@ -6,7 +6,8 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from bob.errors import PreflightRefused, UsageError
+from bob import logs
+from bob.errors import BobError, PreflightRefused, UsageError
 
 if TYPE_CHECKING:
     from bob.images.pushing import Pushed
@@ -84,6 +85,25 @@ def send(
     pinned = [each.pinned for each in done]
     await_copies(context.consul(), trust_of_operator(context), pinned, Deadline(COPY_SECONDS))
     return done
+
+
+def send_found(context: Context, found: Found, say: Callable[[str], None]) -> None:
+    """Send the images that this machine has, or can build quickly, to the cluster's registry.
+
+    What it gets no packages for is left to a host to build.
+    """
+    from bob.images import building
+    from bob.images.recipes import Recipes
+
+    recipes, names, new = Recipes(), {*found.here.values()}, {*found.nearly.values()}
+    try:
+        if new:
+            building.build(recipes, new, fresh=False, say=say)
+        names |= new
+    except BobError as error:
+        logs.get().warning("not built here", error=str(error))
+    if names:
+        send(context, recipes, sorted(names), say)
 
 
 def own_registry(context: Context) -> Registry:

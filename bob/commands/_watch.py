@@ -157,6 +157,8 @@ def screen(sight: Sight, now: float) -> RenderableType:
     from bob.operations.watch import note
 
     said = note(sight, now)
+    if any(said == step.said for step in sight.operation.steps):
+        said = ""
     steps = _steps(sight.operation, datetime.datetime.fromtimestamp(now, datetime.UTC))
     return Group(_head(sight.operation), steps, f"[dim]{escape(said)}[/]" if said else "")
 
@@ -209,7 +211,8 @@ def _steps(operation: Operation, now: datetime.datetime) -> Table:
         took = seconds(step, now) if step.attempts else None
         again = f" [yellow](attempt {step.attempts})[/]" if step.attempts > 1 else ""
         duration = f"[dim]{took:.1f} s[/]" if took is not None else ""
-        table.add_row(MARKS[step.state], escape(step.title) + again, duration)
+        said = f"[dim]{escape(step.said)}[/]"
+        table.add_row(MARKS[step.state], escape(step.title) + again, duration, said)
         if step.error and step.state != "done":
             table.add_row("", f"[red]{escape(step.error)}[/]", "")
     return table

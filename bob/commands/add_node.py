@@ -14,7 +14,7 @@ import typer
 from rich.markup import escape
 
 from bob import console
-from bob.commands._cluster import ClusterOption, inventory_of, load_context
+from bob.commands._cluster import ClusterOption, load_context
 from bob.commands._operation import DetachOption
 from bob.console import Format, OutputOption, YesOption
 from bob.errors import UsageError
@@ -246,7 +246,7 @@ def new_nodes(
             f" one node: bob add-node n6 {addresses} --zone b",
         )
     new = _from_options(names[0], options)
-    return (new,), inventory_of(context, "Name an inventory: -f cluster.yaml").ssh
+    return (new,), context.inventory("Name an inventory: -f cluster.yaml").ssh
 
 
 def block(node: Node) -> str:

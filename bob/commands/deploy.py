@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
 from bob import console, logs
-from bob.commands._cluster import ClusterOption, inventory_of, load_context
+from bob.commands import _deploy_cloud
+from bob.commands._cluster import ClusterOption, load_context
 from bob.commands._operation import follow
 from bob.console import Format, OutputOption, YesOption
 from bob.errors import BobError, UsageError
@@ -28,15 +28,13 @@ if TYPE_CHECKING:
     from bob.services.deploy.intent import Intent
     from bob.services.deploy.run import Outcome
     from bob.state.operator_context import Context
-    from inventory import Cluster
 
 SCHEMA = "bob/deploy/2"
 SHOWN = 200  # characters of an answer
 KEEPALIVED = "keepalived"
 CEPH, STORAGE = "ceph", "deploy-storage"
 CLOUD = "cloud"
-COMPUTE = "compute"
-CLOUD_SERVICES = (KEEPALIVED, COMPUTE, "horizon")  # with all that they depend on
+CLOUD_SERVICES = (KEEPALIVED, "compute", "horizon")  # with all that they depend on
 
 CatalogueOption = Annotated[
     Path | None,
@@ -87,8 +85,7 @@ def deploy(
     """
     from bob.clients.ssh import make_fleet
     from bob.commands._cluster import brought_along, catalogue_of
-    from bob.commands._registry import find_images, planned
-    from bob.commands.launch import preparing
+    from bob.commands._registry import find_images, planned, send_found
     from bob.operations.record import Request
     from bob.services.deploy.images import parse_images
     from bob.services.deploy.intent import intend
@@ -106,119 +103,78 @@ def deploy(
         raise
     nomad, consul = context.nomad(), context.consul()
     known = catalogue_of(consul, catalogue)
-    cloud = _site(consul) if CLOUD in services and CLOUD not in known.names() else None
+    cloud = CLOUD in services and CLOUD not in known.names()
+    ceph, disks = CEPH in services and CEPH not in known.names(), _disks(wipe or ())
+    services = [name for name in services if not (ceph and name == CEPH)]
     if cloud:
-        services = [name for name in services if name != CLOUD]
-        services += CLOUD_SERVICES
-        services += [CEPH] if _wants_storage(consul, cloud) else []
-    if CEPH in services and CEPH not in known.names():
-        services = [name for name in services if name != CEPH]
-        _deploy_storage(cluster, wipe or (), Format.TEXT if services else output, yes=yes)
+        services = [*(name for name in services if name != CLOUD), *CLOUD_SERVICES]
+        ceph = _deploy_cloud.wants_ceph(consul) or ceph
+    elif ceph:
+        _deploy_storage(cluster, disks, Format.TEXT if services else output, yes=yes)
         if not services:
             return
     asked = tuple(dict.fromkeys(services))
-    needed, target = known.in_order(*asked), " ".join(asked)
+    needed, target = known.in_order(*asked), CLOUD if cloud else " ".join(asked)
     brought = brought_along(consul, needed, catalogue)
-    inventory = inventory_of(context, "Write it again with: bob init -f cluster.yaml")
+    inventory = context.inventory()
     found = find_images(context, needed, registry or inventory.registry, given)
     fleet = make_fleet(inventory, context.folder)
     try:
         with console.err.status("looking at the hosts"):
             first = _registry_for(context, found, known, nomad, consul, fleet)
-            intent = intend(known, asked, nomad, consul, fleet, planned(found))
-        _show_plan(first, found, intent)
+            intent = intend(known, asked, nomad, consul, fleet, planned(found), with_storage=ceph)
         address = _entry_address(consul) if any(s.name == KEEPALIVED for s in needed) else ""
-        if address:
-            console.err.print(f"  [green]+[/] {KEEPALIVED}: address {address}, a free one")
-        if address or intent.lines():
+        more = _deploy_cloud.ceph_lines(disks) if cloud and ceph else []
+        more += [f"{KEEPALIVED}: address {address}, a free one"] if address else []
+        _show_plan(first, found, intent, more)
+        if more or intent.lines():
             console.confirm(f"Deploy {target} to the cluster {context.cluster}?", yes=yes)
         with console.err.status("") as status:
             for each in filter(None, (first, intent)):
-                prepare_hosts(each, nomad, fleet, _speaker(status))
+                # The robot installs the packages of a cloud, but only we can load an image.
+                if not cloud or any(lack.images for lack in each.lacks.values()):
+                    prepare_hosts(each, nomad, fleet, _speaker(status))
     finally:
         fleet.close()
-    if address:
-        follow(context, Request("configure", KEEPALIVED, {"values": {"address": address}}))
-    if first:
-        _bring_up_registry(context, first)
-    if found.here or found.nearly:
-        _send(context, found)
-    begins = cloud is not None and nomad.jobs.get(COMPUTE) is None
-    with preparing(context) if begins else nullcontext():
-        operation = _have_it_run(context, target, intent, brought, found.nearly | found.missing)
-        with console.err.status("") as status:
-            outcome = await_answer(intent, asked, nomad, consul, _speaker(status))
     if cloud:
-        _try_cloud(context, cloud)
+        plan = _deploy_cloud.plan_of(
+            context, asked, intent, found, catalogue=brought, vip=address, ceph=ceph, wipe=disks,
+            registry=first is not None,
+        )  # fmt: skip
+        operation = _deploy_cloud.run(context, plan, found)
+    else:
+        if address:
+            follow(context, Request("configure", KEEPALIVED, {"values": {"address": address}}))
+        if first:
+            _bring_up_registry(context, first)
+        with console.err.status("") as status:
+            send_found(context, found, _speaker(status))
+        operation = _have_it_run(context, target, intent, brought, found.nearly | found.missing)
+    with console.err.status("") as status:
+        outcome = await_answer(intent, asked, nomad, consul, _speaker(status))
+        if cloud:
+            _deploy_cloud.boot_test_vm(context, _speaker(status))
     seconds = round(time.monotonic() - began, 1)
     view = _view(context, asked, intent, outcome, operation, seconds)
-    console.emit(view, output, lambda: _draw_cloud(context) if cloud else _draw(view))
+    console.emit(view, output, lambda: _deploy_cloud.draw(context) if cloud else _draw(view))
 
 
-def _site(consul: Consul) -> Cluster:
-    """What is to become a cloud. Raises `UsageError` when nobody has said which addresses virtual
-    machines may have."""
-    from bob.cloud.defaults import site_of
-    from bob.state.cluster_records import ClusterRecords
-
-    cluster = ClusterRecords(consul).cluster()
-    site_of(cluster)
-    return cluster
-
-
-def _wants_storage(consul: Consul, cluster: Cluster) -> bool:
-    """Whether enough hosts have disks for a storage, and there is none yet.
-
-    Virtual machines begin on it from the first one on: those from before would stay on their host.
-    """
-    from bob.storage.placement import COPIES
-    from bob.storage.record import RECORD, parse
-
-    entry = consul.kv.get(RECORD)
-    if entry and (known := parse(entry.json())) and known.ready:
-        return False
-    if sum(bool(node.disks) for node in cluster.nodes) >= COPIES:
-        return True
-    console.err.print(
-        "[yellow]warning:[/] virtual machines have their disks on their host, and are lost with "
-        f"it: a storage needs {COPIES} hosts that name `disks` in the inventory"
-    )
-    return False
-
-
-def _try_cloud(context: Context, cluster: Cluster) -> None:
-    """A cloud is ready when somebody could log in to a virtual machine, and compute HA to Nova."""
-    from bob.commands._ha_login import store_own
-    from bob.commands.launch import try_one
-
-    if cluster.compute_ha is not None:
-        store_own(context)
-    with console.err.status("") as status:
-        seconds = try_one(context, _speaker(status))
-    console.err.print(f"A virtual machine was started, reached and removed in {seconds:.0f} s.")
-
-
-def _draw_cloud(context: Context) -> None:
-    from bob.services.openstack import public_address
-
-    entry = f"http://{public_address(context.consul())}"
-    console.out.print("[bold]The cloud is ready.[/]")
-    console.out.print(f"Web page: {entry}/horizon/")
-    console.out.print("  user admin, password:  bob config get keystone --reveal admin_password")
-    console.out.print(f"OpenStack's programs: {entry}/keystone/v3")
-    console.out.print('  log in with:  eval "$(bob shellenv --openstack)"')
-    console.out.print("Next: bob launch")
-
-
-def _deploy_storage(cluster: str | None, wipe: Sequence[str], output: Format, *, yes: bool) -> None:
-    """Storage is no service of Nomad: it has to be there before anything runs."""
-    from bob.commands._operation import Options
+def _disks(wipe: Sequence[str]) -> dict[str, list[str]]:
+    """The disks that may be erased, by host."""
     from bob.commands.disk import host_and_disk
 
     disks: dict[str, list[str]] = {}
-    for each in wipe:
-        host, disk = host_and_disk(each)
+    for host, disk in map(host_and_disk, wipe):
         disks.setdefault(host, []).append(disk)
+    return disks
+
+
+def _deploy_storage(
+    cluster: str | None, disks: Mapping[str, list[str]], output: Format, *, yes: bool
+) -> None:
+    """Storage is no service of Nomad: it has to be there before anything runs."""
+    from bob.commands._operation import Options
+
     options = Options(cluster=cluster, yes=yes, output=output)
     question = "Make the disks of the hosts one storage?"
     options.run(STORAGE, CEPH, params={"wipe": disks} if disks else {}, question=question)
@@ -265,27 +221,6 @@ def _bring_up_registry(context: Context, intent: Intent) -> None:
         ) from error
 
 
-def _send(context: Context, found: Found) -> None:
-    """Bring what this machine has built, or builds soon, to the cluster's registry.
-
-    What it does not get packages for, a host builds.
-    """
-    from bob.commands._registry import send
-    from bob.images import building
-    from bob.images.recipes import Recipes
-
-    recipes, names, new = Recipes(), {*found.here.values()}, {*found.nearly.values()}
-    with console.err.status("") as status:
-        try:
-            if new:
-                building.build(recipes, new, fresh=False, say=_speaker(status))
-            names |= new
-        except BobError as error:
-            logs.get().warning("not built here", error=str(error))
-        if names:
-            send(context, recipes, sorted(names), _speaker(status))
-
-
 def _have_it_run(
     context: Context,
     target: str,
@@ -317,7 +252,7 @@ def _speaker(status: Status) -> Callable[[str], None]:
     return say
 
 
-def _show_plan(first: Intent | None, found: Found, intent: Intent) -> None:
+def _show_plan(first: Intent | None, found: Found, intent: Intent, more: Sequence[str]) -> None:
     from rich.markup import escape
 
     steps = [
@@ -326,6 +261,7 @@ def _show_plan(first: Intent | None, found: Found, intent: Intent) -> None:
         *(f"{name}: build its image on this machine" for name in found.nearly),
         *(f"{name}: build its image on a host, some minutes" for name in found.missing),
         *intent.lines(),
+        *more,
     ]
     for error in intent.silent.values():
         console.err.print(f"[yellow]warning:[/] {escape(str(error))}; it is left out for now")

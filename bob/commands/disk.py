@@ -9,7 +9,7 @@ import typer
 from rich.markup import escape
 
 from bob import console
-from bob.commands._cluster import ClusterOption, inventory_of, load_context
+from bob.commands._cluster import ClusterOption, load_context
 from bob.commands._operation import Options, operation
 from bob.console import Format, OutputOption
 from bob.errors import UsageError
@@ -84,7 +84,7 @@ def _look(context: Context, host: str | None) -> tuple[list[dict[str, Any]], dic
     from bob.discovery import hardware
     from bob.storage.report import latest
 
-    inventory = inventory_of(context, "Write it again with: bob init -f cluster.yaml")
+    inventory = context.inventory()
     names = [node.name for node in inventory.nodes if host in (None, node.name)]
     if not names:
         raise UsageError(f"there is no host {host}", cure="See them: bob status")

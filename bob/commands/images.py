@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from bob import console
-from bob.commands._cluster import ClusterOption, inventory_of
+from bob.commands._cluster import ClusterOption
 from bob.console import Format, OutputOption
 
 if TYPE_CHECKING:
@@ -197,7 +197,7 @@ def _registry(address: str | None, sandbox: str | None, cluster: str | None) -> 
         if cluster:
             raise
         return Registry(Sandbox.load(SANDBOX).layout.registry_address)
-    inventory = inventory_of(context, "Write it again with: bob init -f cluster.yaml")
+    inventory = context.inventory()
     return Registry(inventory.registry) if inventory.registry else context
 
 

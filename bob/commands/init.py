@@ -67,7 +67,8 @@ def init(
     seen: Look | None = None
     if hosts:
         cluster, seen = cluster_of(hosts, file, Wishes(cluster_name, key), yes=yes)
-        console.confirm(f'Build cluster "{cluster.name}"?', yes=yes or begun(cluster))
+        alone = " on one host, without redundancy" if len(cluster.nodes) == 1 else ""
+        console.confirm(f'Build cluster "{cluster.name}"{alone}?', yes=yes or begun(cluster))
     elif key or cluster_name:
         raise UsageError("--key and --cluster are for hosts that are named; the inventory has both")
     else:

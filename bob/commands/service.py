@@ -152,24 +152,23 @@ def logs(
     size: Annotated[int, typer.Option("--bytes", min=1, help="How much of each.")] = LOG_BYTES,
     cluster: ClusterOption = None,
 ) -> None:
-    """Print the end of what the newest instance on each node wrote to standard error."""
-    from bob.clients.http import Refused, Unreachable
+    """Print the end of what the service wrote on each node to standard error."""
     from bob.clients.nomad.jobs import STDERR, STDOUT
+    from bob.services.journal import read_logs
 
-    rollouts = load_context(cluster).nomad().rollouts
+    nomad = load_context(cluster).nomad()
     places = [
         place
-        for place in rollouts.tasks(service)
+        for place in nomad.rollouts.tasks(service)
         if node in (None, place.node_name) and task in (None, place.task)
     ]
     if not places:
         raise UsageError(f"no instance of {service} fits", cure="See where it runs: bob service ls")
-    for place in places:
+    found = read_logs(nomad, service, places, STDOUT if stdout else STDERR, size)
+    for place, text in found.items():
         console.out.print(f"[bold]{escape(place.node_name)} {escape(place.task)}[/]")
-        try:
-            text = rollouts.log(place.allocation, place.task, STDOUT if stdout else STDERR, size)
-        except (Refused, Unreachable) as error:
-            console.err.print(f"[yellow]warning:[/] {escape(error.message)}")
+        if isinstance(text, BobError):
+            console.err.print(f"[yellow]warning:[/] {escape(text.message)}")
         else:
             console.out.print(escape(text.rstrip("\n")))
 

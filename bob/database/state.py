@@ -14,7 +14,7 @@ from bob.clients.consul import Consul
 from bob.errors import BobError, PreflightRefused, UsageError
 from bob.keys import GALERA
 from bob.services.jobs import read_spec
-from galera_bootstrap.decide import decide
+from galera_bootstrap.decide import all_well, decide
 from galera_bootstrap.facts import Data, NodeFacts, Server
 from galera_bootstrap.situation import Decision, Do, Situation, situation
 
@@ -79,6 +79,8 @@ class Database:
         own = places.get(name)
         if own is None or not own.known or self.now.nodes[name].data is Data.TORN:
             return None
+        if all_well(self.now):  # positions are then published rarely; flow control bounds the lag
+            return 0
         newest = max(each.number for each in places.values() if each.cluster == own.cluster)
         return newest - own.number
 

@@ -1,8 +1,6 @@
-"""The steps of an operation: what they promise, what they may use, and the engine that runs them.
+"""The steps of an operation: what they promise, and what they may use. `engine` runs them.
 
-A step can tell whether it is needed, and it can be applied twice. The engine trusts no memory: each
-step is probed before it is applied, also when the record says it was done, so a step that a dead
-engine left half done, or that the world has undone since, is seen and not guessed.
+A step can tell whether it is needed, and it can be applied twice.
 
 Steps get clients with the robot's rights, and guarded writes. Nothing of these may be used by an
 agent that does not lead: every request that changes something is preceded by a look at our
@@ -11,39 +9,30 @@ leadership, and every write to the KV is checked against the lock.
 
 from __future__ import annotations
 
-import datetime
 import enum
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
-from typing import Any, ClassVar, Generic, Protocol, TypeVar
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any, ClassVar, Generic, TypeVar
 
-from bob import logs
 from bob.clients.api import Operator
 from bob.clients.consul import Consul
-from bob.clients.http import Unreachable
 from bob.clients.nomad import Nomad
-from bob.errors import BobError, Conflict, DeadlinePassed, LockLost, Permanent, Temporary
+from bob.errors import DeadlinePassed, Permanent, Temporary
 from bob.operations.record import (
     Leader,
     Operation,
-    RecordStore,
     Request,
-    State,
     StepRecord,
-    StepState,
 )
 from bob.operations.tasks import Tasks
 from bob.provision.install import Binary
 from bob.state.cluster_records import ClusterRecords, sense
 from bob.state.view import ClusterView
-from bob.waiting import SYSTEM_CLOCK, Clock, Deadline, awaiting, sleep
+from bob.waiting import Clock, Deadline, awaiting, sleep
 from inventory import NetworkName
 
 C = TypeVar("C")
-BACK_OFF_LIMIT = 30.0
-TAKEN_UP = frozenset({State.PENDING, State.RUNNING, State.FAILED})
-TAKEN_BACK = frozenset({State.ABORTING, State.FAILED})
 
 
 class Need(enum.Enum):
@@ -87,10 +76,14 @@ class Step(ABC, Generic[C]):
     operation had prepared something for it.
 
     `final` marks the point of no return: once it has begun, the operation goes on to its end.
+
+    `after` names the earlier steps that this one waits for; None: the one before it. Steps that do
+    not wait for each other run in parallel.
     """
 
-    name: ClassVar[str]
-    title: ClassVar[str]
+    name: str
+    title: str
+    after: tuple[str, ...] | None = None
     timeout: float = 120.0
     attempts: ClassVar[int] = 3
     final: ClassVar[bool] = False
@@ -119,6 +112,46 @@ class Step(ABC, Generic[C]):
                     raise DeadlinePassed(f"{self.title}: {passed}", cure=cure)
                 sleep(interval, deadline.clock)
                 found = self.probe(context)
+
+
+class Phase(Step[C]):
+    """Several steps in sequence, recorded and shown as one."""
+
+    def __init__(
+        self, name: str, title: str, *parts: Step[C], after: tuple[str, ...] | None = None
+    ) -> None:
+        self.name, self.title, self.after = name, title, after
+        self._parts = parts
+
+    def probe(self, context: C) -> Probe:
+        found = (part.probe(context) for part in self._parts)
+        return next((probe for probe in found if probe.need is not Need.DONE), DONE)
+
+    def apply(self, context: C, deadline: Deadline) -> None:
+        """Each part has its own timeout."""
+        for part in self._parts:
+            if possible(part, context).need is Need.NEEDED:
+                part.apply(context, Deadline(part.timeout, deadline.clock))
+                confirm_done(part, context)
+
+    def undo(self, context: C, deadline: Deadline) -> None:
+        for part in reversed(self._parts):
+            part.undo(context, Deadline(part.timeout, deadline.clock))
+
+
+def possible(step: Step[C], context: C) -> Probe:
+    """Probe a step. Raises `Permanent` when it is impossible."""
+    probe = step.probe(context)
+    if probe.need is Need.IMPOSSIBLE:
+        raise Permanent(f"{step.title}: {probe.reason}")
+    return probe
+
+
+def confirm_done(step: Step[C], context: C) -> None:
+    """Probe after applying. Raises `Temporary` when the step is still needed."""
+    probe = possible(step, context)
+    if probe.need is Need.NEEDED:
+        raise Temporary(f"{step.title}: applied, but still needed: {probe.reason}")
 
 
 def records_of(steps: Iterable[Step[Any]]) -> tuple[StepRecord, ...]:
@@ -184,186 +217,13 @@ class OperationContext(LeaderContext):
         """The node or service that the operation is about."""
         return self.operation.target
 
+    def about(self, target: str, params: Mapping[str, Any] | None = None) -> OperationContext:
+        """The same run, for a step of another kind of operation: that reads its own request."""
+        changes = {"target": target, "params": self.operation.params if params is None else params}
+        return replace(self, operation=self.operation.model_copy(update=changes))
+
     @property
     def tasks(self) -> Tasks:
         """Work for the agents of nodes."""
         epoch = self.leader.leadership().epoch
         return Tasks(self.consul, self.leader, self.operation.id, epoch, self.say)
-
-
-class Observer(Protocol):
-    """Is told what happens, for progress output. `reason` says why the step is needed."""
-
-    def started(self, step: StepRecord, reason: str) -> None:
-        """A step is about to be applied."""
-
-    def retrying(self, step: StepRecord, error: BobError, delay: float) -> None:
-        """An attempt failed; the next one begins after `delay` seconds."""
-
-    def finished(self, step: StepRecord, applied: bool) -> None:
-        """A step is done; `applied` is False when its probe found nothing to do."""
-
-
-class _Patience:
-    """How often a step may fail. A server that does not answer costs no attempt for a while."""
-
-    def __init__(self, attempts: int, outage: Deadline) -> None:
-        self._attempts = attempts
-        self._outage = outage
-        self._failures = 0
-
-    def after(self, error: Temporary) -> float:
-        """Seconds until the next attempt. Raises `error` when there is none."""
-        if not isinstance(error, Unreachable) or self._outage.passed():
-            self._failures += 1
-        if self._failures >= self._attempts:
-            raise error
-        return min(error.delay * 2.0 ** max(self._failures - 1, 0), BACK_OFF_LIMIT)
-
-
-class Engine(Generic[C]):
-    """Runs the steps of one operation that is already in the store."""
-
-    def __init__(
-        self,
-        store: RecordStore,
-        steps: Sequence[Step[C]],
-        observer: Observer,
-        clock: Clock = SYSTEM_CLOCK,
-        utc: Callable[[], datetime.datetime] = lambda: datetime.datetime.now(datetime.UTC),
-        outage: float = 0.0,
-    ) -> None:
-        """`outage`: seconds for which a server that does not answer costs a step no attempt."""
-        self._store = store
-        self._steps = steps
-        self._observer = observer
-        self._clock = clock
-        self._utc = utc
-        self._outage = outage
-        self._log = logs.get()
-
-    def run(self, operation_id: str, context: C) -> Operation:
-        """Bring the operation to `done` and return its record.
-
-        Raises the `BobError` of the step that could not be done; the operation is then `failed`
-        and can be run again. An interrupt leaves it `running`, to be taken up again. `LockLost`
-        and `Conflict` change nothing: somebody else has taken the operation over or changed it.
-        """
-        operation = self._take_up(operation_id, TAKEN_UP, State.RUNNING)
-        for step in self._steps:
-            try:
-                operation = self._run_step(operation, step, context)
-            except (LockLost, Conflict):
-                raise  # somebody else writes this record now: what it says is not ours to change
-            except BobError as error:
-                self._log.error("step failed", step=step.name, error=str(error), exc_info=True)
-                self._fail(step, error)
-                raise
-        return self._save(operation.with_state(State.DONE))
-
-    def abort(self, operation_id: str, context: C) -> Operation:
-        """Take back what the steps did, the last one first, and return the `aborted` record.
-
-        Raises like `run`; a step that cannot be taken back leaves the operation `failed`.
-        """
-        operation = self._take_up(operation_id, TAKEN_BACK, State.ABORTING)
-        for step in reversed(self._steps):
-            stored = operation.step(step.name)
-            untouched = stored.state is StepState.PENDING and not step.request_left_traces
-            if untouched or stored.state is StepState.UNDONE:
-                continue
-            try:
-                self._undo_step(stored, step, context)
-            except (LockLost, Conflict):
-                raise
-            except BobError as error:
-                self._log.error("not taken back", step=step.name, error=str(error), exc_info=True)
-                self._fail(step, error)
-                raise
-            undone = stored.model_copy(
-                update={"state": StepState.UNDONE, "finished": self._utc(), "error": ""}
-            )
-            operation = self._save(operation.with_step(undone))
-        return self._save(operation.with_state(State.ABORTED))
-
-    def _take_up(self, operation_id: str, expected: Collection[State], state: State) -> Operation:
-        """Make the operation ours. Raises `Conflict` when it was changed since it was listed."""
-        operation, self._version = self._store.read(operation_id)
-        if operation.state not in expected:
-            raise Conflict(f"operation {operation_id} is {operation.state}")
-        return self._save(operation.with_state(state))
-
-    def _run_step(self, operation: Operation, step: Step[C], context: C) -> Operation:
-        applied = False
-        patience = _Patience(step.attempts, Deadline(self._outage, self._clock))
-        while True:
-            try:
-                probe = self._possible(step, context)
-                if probe.need is Need.DONE:
-                    break
-                applied = True
-                operation = self._begin(operation, step, probe)
-                step.apply(context, Deadline(step.timeout, self._clock))
-                self._probe_again(step, context)
-                break
-            except Temporary as error:
-                missed = operation.step(step.name).model_copy(update={"error": str(error)})
-                operation = operation.with_step(missed)  # written when the step begins again
-                self._wait(missed, error, patience.after(error))
-        done = operation.step(step.name).model_copy(
-            update={"state": StepState.DONE, "finished": self._utc(), "error": ""}
-        )
-        operation = self._save(operation.with_step(done))
-        self._observer.finished(done, applied)
-        return operation
-
-    def _undo_step(self, stored: StepRecord, step: Step[C], context: C) -> None:
-        patience = _Patience(step.attempts, Deadline(self._outage, self._clock))
-        while True:
-            try:
-                return step.undo(context, Deadline(step.timeout, self._clock))
-            except Temporary as error:
-                self._wait(stored, error, patience.after(error))
-
-    def _wait(self, step: StepRecord, error: Temporary, delay: float) -> None:
-        self._observer.retrying(step, error, delay)
-        self._log.warning("step retried", step=step.name, error=str(error), delay=delay)
-        sleep(delay, self._clock)
-
-    def _possible(self, step: Step[C], context: C) -> Probe:
-        probe = step.probe(context)
-        if probe.need is Need.IMPOSSIBLE:
-            raise Permanent(f"{step.title}: {probe.reason}")
-        return probe
-
-    def _begin(self, operation: Operation, step: Step[C], probe: Probe) -> Operation:
-        stored = operation.step(step.name)
-        running = stored.model_copy(
-            update={
-                "state": StepState.RUNNING,
-                "attempts": stored.attempts + 1,
-                "started": self._utc(),
-                "finished": None,
-            }
-        )
-        self._observer.started(running, probe.reason)
-        self._log.info("step started", step=step.name, reason=probe.reason)
-        return self._save(operation.with_step(running))
-
-    def _probe_again(self, step: Step[C], context: C) -> None:
-        """Probe after applying: it has to agree, else the step counts as failed for now."""
-        probe = self._possible(step, context)
-        if probe.need is Need.NEEDED:
-            raise Temporary(f"{step.title}: applied, but still needed: {probe.reason}")
-
-    def _fail(self, step: Step[C], error: BobError) -> None:
-        failed = self._saved.step(step.name).model_copy(
-            update={"state": StepState.FAILED, "error": str(error)}
-        )
-        operation = self._saved.with_step(failed).with_state(State.FAILED)
-        self._save(operation.model_copy(update={"failures": operation.failures + 1}))
-
-    def _save(self, operation: Operation) -> Operation:
-        self._version = self._store.write(operation, self._version)
-        self._saved = operation
-        return operation

@@ -9,7 +9,7 @@ other.
 from __future__ import annotations
 
 import datetime
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 
 from bob.clients.consul import Consul
@@ -123,8 +123,11 @@ def note(sight: Sight, now: float) -> str:
 def lines(before: Sight | None, after: Sight, now: float) -> list[str]:
     """What changed, for an output that cannot be redrawn."""
     known = {step.name: step for step in before.operation.steps} if before else {}
+    steps = after.operation.steps
     told = [
-        line for step in after.operation.steps for line in _step_lines(known.get(step.name), step)
+        line
+        for step in steps
+        for line in _step_lines(known.get(step.name), step, named=_overlaps(step, steps))
     ]
     state = after.operation.state
     if state is not State.RUNNING and (before is None or before.operation.state is not state):
@@ -161,7 +164,21 @@ def failure(operation: Operation) -> BobError | None:
     return Permanent(f"{what} failed{reason}", cure=way + ".")
 
 
-def _step_lines(before: StepRecord | None, step: StepRecord) -> list[str]:
+def _overlaps(step: StepRecord, steps: Iterable[StepRecord]) -> bool:
+    """Whether another step ran at the same time as this finished one."""
+    began, ended = step.started, step.finished
+    if began is None or ended is None:
+        return False
+    return any(
+        other is not step
+        and other.started is not None
+        and other.started < ended
+        and (other.finished or ended) > began
+        for other in steps
+    )
+
+
+def _step_lines(before: StepRecord | None, step: StepRecord, *, named: bool) -> list[str]:
     same = before is not None and (before.state, before.attempts) == (step.state, step.attempts)
     if same or step.state is StepState.PENDING:
         return []
@@ -177,4 +194,5 @@ def _step_lines(before: StepRecord | None, step: StepRecord) -> list[str]:
         return []
     began = [] if before and before.state is StepState.RUNNING else [f"==> {step.title}"]
     took = seconds(step, step.finished or datetime.datetime.now(datetime.UTC))
-    return [*began, f"    done in {took:.1f} s" if took is not None else "    done"]
+    done = f"done in {took:.1f} s" if took is not None else "done"
+    return [*began, f"    {done}: {step.title}" if named else f"    {done}"]

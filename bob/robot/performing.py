@@ -1,61 +1,42 @@
 """Carries operations out: judge each once more, run the engine, clean up, tell the others.
 
-Each has a thread, and a record that is written in one place: the engine knows the record by its
-version, and a sentence that is told between two steps makes a new version.
+Each has a thread of its own.
 """
 
 from __future__ import annotations
 
 import queue
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import AbstractContextManager
 from dataclasses import replace
 
 from bob import logs
 from bob.clients.http import Unreachable
 from bob.errors import BobError, Conflict, GuardRefused, LockLost, NotYet, Permanent
+from bob.operations.engine import Engine, in_parallel
 from bob.operations.kind import Kind, kind_of, refuse_guarded
 from bob.operations.record import (
     FINISHED,
     ConsulStore,
     Operation,
     Request,
-    State,
-    StepRecord,
     StepState,
 )
-from bob.operations.step import Engine, OperationContext, Step, records_of
+from bob.operations.step import OperationContext, Step, records_of
 from bob.robot.decide import WORKERS, Mode
 from bob.robot.epoch import Interrupt, Means, Views, working_clock
+from bob.robot.recording import RecordWriter, Telling
 from bob.state.view import ClusterView
 from bob.waiting import Clock, Deadline, sleep
 
 EVENT = "bob-operation"
-OUTAGE_SECONDS = 60.0  # Consul and Nomad elect a leader in 4 s; a whole rack starts in a minute
+OUTAGE_SECONDS = 600.0  # an election takes 4 s, but overloaded servers may stall for minutes
 SETTLE_SECONDS = 60.0  # a task that runs on a node when its operation is taken back
 GUARD_SECONDS = 30.0  # elections and restarts of a server take 4 to 15 s
 LOOK_SECONDS = 2.0
 ALONE = ("servers", "cluster")  # who holds these judges by a view that nobody shares
-SAY_SECONDS = 2.0  # between two writes of a sentence: each of them is a round of raft
 IDLE_SECONDS = 30.0  # after that a thread without work ends
-
-
-class Telling:
-    """Tells what the engine does as sentences of the record."""
-
-    def __init__(self, writer: RecordWriter) -> None:
-        self._writer = writer
-
-    def started(self, step: StepRecord, reason: str) -> None:
-        """See `Observer.started`. It is written together with the beginning of the step."""
-        self._writer.said = f"{step.title}: {reason}" if reason else step.title
-
-    def retrying(self, step: StepRecord, error: BobError, delay: float) -> None:
-        self._writer.say(f"{step.title}: {error}; again in {delay:.0f} s")
-
-    def finished(self, step: StepRecord, applied: bool) -> None:
-        """The engine writes it with the end of the step."""
 
 
 class Job:
@@ -95,7 +76,7 @@ class Job:
         except BobError as error:
             self._fail(error)
             raise
-        self.writer.expect(records_of(steps))
+        self.writer.expect(records_of(steps), parallel=in_parallel(steps))
         context = self._context(operation)
         engine = Engine(
             self.writer, steps, Telling(self.writer), context.clock, outage=OUTAGE_SECONDS
@@ -219,101 +200,6 @@ def outlast(judge: Callable[[], None], say: Callable[[str], None], clock: Clock)
                 raise
             say(f"waits: {error.message}")
         sleep(LOOK_SECONDS, clock)
-
-
-class RecordWriter:
-    """What the engine reads and writes of `Store`, for one operation and one worker.
-
-    Raises `Conflict` before another step begins when the worker has to stop. `version` is the last
-    one that is known; `said` the last sentence, written or not.
-    """
-
-    def __init__(self, store: ConsulStore, interrupt: Interrupt, clock: Clock) -> None:
-        self._store = store
-        self._interrupt = interrupt
-        self._clock = clock
-        self._changing = threading.RLock()
-        self._written = ""
-        self._next = clock.now()
-        self._steps: tuple[StepRecord, ...] | None = None
-        self.operation: Operation | None = None
-        self.version = 0
-        self.said = ""
-
-    def expect(self, steps: Sequence[StepRecord]) -> None:
-        """The steps of this version of Bob: those that a record of another version lacks."""
-        self._steps = tuple(steps)
-
-    def read(self, operation_id: str) -> tuple[Operation, int]:
-        """See `Store.read`. Steps that are unknown by now are left out, new ones put in."""
-        with self._changing:
-            operation, self.version = self._store.read(operation_id)
-            if self._steps is not None:
-                known = {step.name: step for step in operation.steps}
-                steps = tuple(known.get(step.name, step) for step in self._steps)
-                operation = operation.model_copy(update={"steps": steps})
-            self.operation = operation
-            self.said = self._written = operation.said
-            return operation, self.version
-
-    def write(self, operation: Operation, version: int) -> int:
-        """See `Store.write`; `version` is that of the engine's last write, not of a sentence."""
-        with self._changing:
-            if self._begins_a_step(operation):
-                self._interrupt.check()
-            if operation.state in FINISHED:
-                self.said = ""
-            operation = operation.model_copy(update={"said": self.said})
-            self._put(operation)
-            if operation.state is State.ABORTING:
-                self._interrupt.check()
-            return self.version
-
-    def say(self, text: str) -> None:
-        """Tell a sentence; it is written at the latest when it was said, or flushed, later on."""
-        with self._changing:
-            self.said = text
-        self.flush()
-
-    def flush(self) -> None:
-        """Write the last sentence if it is not written and the last write is a while ago."""
-        with self._changing:
-            made = self.operation
-            due = made and self.said != self._written and self._clock.now() >= self._next
-            if not made or not due:
-                return
-            try:
-                self._put(made.model_copy(update={"said": self.said}))
-            except Unreachable:  # the next write carries it
-                self._next = self._clock.now() + SAY_SECONDS
-
-    def fail(self, operation_id: str, error: BobError) -> None:
-        """Make the operation `failed` for a reason outside of its steps.
-
-        Raises `Conflict` when it is at rest already, or its state is not ours to change.
-        """
-        with self._changing:
-            operation, _ = self.read(operation_id)
-            if operation.state in (State.PENDING, State.FAILED):
-                operation = operation.with_state(State.RUNNING)
-            if operation.state not in (State.RUNNING, State.ABORTING):
-                raise Conflict(f"operation {operation_id} is {operation.state}")
-            self.said = f"{str(error).rstrip('.')}. {error.cure}" if error.cure else str(error)
-            changed = {"said": self.said, "failures": operation.failures + 1}
-            self._put(operation.with_state(State.FAILED).model_copy(update=changed))
-
-    def _put(self, operation: Operation) -> None:
-        self.version = self._store.write(operation, self.version)
-        self.operation = operation
-        self._written = operation.said
-        self._next = self._clock.now() + SAY_SECONDS
-
-    def _begins_a_step(self, operation: Operation) -> bool:
-        before = self.operation.steps if self.operation else ()
-        at_work = {step.name for step in before if step.state is StepState.RUNNING}
-        return any(
-            step.state is StepState.RUNNING and step.name not in at_work for step in operation.steps
-        )
 
 
 class Workers:

@@ -51,6 +51,15 @@ class BatchJob:
                 return
             sleep(LOOK_SECONDS, deadline.clock)
 
+    def await_all(self, deadline: Deadline, placed: Deadline) -> tuple[Allocation, ...]:
+        """Its allocations once all are over, or at the deadline. A job for all nodes may get none:
+        `placed` limits the wait for the first."""
+        found: tuple[Allocation, ...] = ()
+        for found in self.looks(deadline):
+            if all(each.over for each in found) and (found or placed.passed()):
+                break
+        return found
+
     def last_words(self, each: Allocation) -> str:
         """What a part of the work said last, with its host; "" while it has said nothing."""
         try:

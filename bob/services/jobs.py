@@ -24,6 +24,7 @@ from bob.errors import PreflightRefused
 from bob.keys import SERVICES
 from bob.services.catalogue import Catalogue, Settings, render
 from bob.services.catalogue.render import DEFAULTS
+from bob.services.journal import to_journal
 from bob.state.cluster_records import ClusterRecords
 from bob.waiting import Deadline, sleep
 
@@ -266,7 +267,8 @@ def marks_of(operation: str, epoch: int) -> dict[str, str]:
 @lru_cache(maxsize=1024)
 def definition(catalogue: Catalogue, name: str, image: str | None) -> str:
     """A digest of all that makes the job but for the number of instances and the configuration."""
-    text = render(catalogue, catalogue.service(name), image)
+    service = catalogue.service(name)
+    text = render(catalogue, service, image) + ("journal" if service.logs == "journal" else "")
     return hashlib.sha256(text.encode()).hexdigest()[:DIGEST_LENGTH]
 
 
@@ -313,6 +315,8 @@ def draft(
         return Draft(job, nomad.jobs.plan(job))
     parsed = nomad.jobs.parse(job_text(catalogue, name, wanted, settings))
     job = completed(parsed, name, wanted)
+    if catalogue.service(name).logs == "journal":
+        job = to_journal(job)
     kept = _marked(job, _marks(known))
     plan = nomad.jobs.plan(kept)
     if marks and plan.changes and (known is None or known["Stop"] or _replaces(plan)):

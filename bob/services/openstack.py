@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from bob.clients.consul import Consul
 from bob.clients.nomad import Variables
 from bob.errors import UsageError
@@ -11,6 +13,8 @@ from bob.services.configuration.store import newest, reveal
 from bob.services.jobs import read_spec
 
 KEYSTONE, KEEPALIVED, HAPROXY = "keystone", "keepalived", "haproxy"
+# The name leads to whichever host has the load balancer: an address could be that of the lost one.
+INSIDE = "http://haproxy.service.consul:8080/keystone/v3"
 
 
 def environment(catalogue: Catalogue, consul: Consul, variables: Variables) -> dict[str, str]:
@@ -34,6 +38,21 @@ def environment(catalogue: Catalogue, consul: Consul, variables: Variables) -> d
         "OS_PROJECT_DOMAIN_ID": "default",
         "OS_REGION_NAME": values.get("region", default(keystone.parameters["region"])),
         "OS_INTERFACE": "public",
+    }
+
+
+def login_of(found: Mapping[str, str]) -> dict[str, str]:
+    """Compute HA's login from the variables of `environment`."""
+    return {
+        "auth_url": INSIDE,
+        "username": found["OS_USERNAME"],
+        "password": found["OS_PASSWORD"],
+        "project": found["OS_PROJECT_NAME"],
+        "user_domain": found["OS_USER_DOMAIN_ID"],
+        "project_domain": found["OS_PROJECT_DOMAIN_ID"],
+        "region": found["OS_REGION_NAME"],
+        "interface": "internal",
+        "ca": "",
     }
 
 

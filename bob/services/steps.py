@@ -6,6 +6,7 @@ The steps record the desired state, have Nomad run it, and wait.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
+from contextlib import nullcontext
 from http import HTTPStatus
 
 from bob.clients.consul import Consul, Txn
@@ -34,6 +35,7 @@ from bob.services.jobs import (
     remember_version,
     write_spec,
 )
+from bob.services.pacing import paced
 from bob.state.cluster_records import stored_catalogue
 from bob.state.view import ClusterView
 from bob.waiting import Deadline
@@ -196,6 +198,14 @@ def record_spec(context: OperationContext, name: str, wanted: ServiceSpec) -> No
     write_spec(context.records, name, spec)
 
 
+def provide_all(context: OperationContext, services: Iterable[Service]) -> None:
+    """Generate all secrets before anything starts: services find those that others share with
+    them, and a job whose own are missing would wait for ever."""
+    for service in services:
+        if service.secrets:
+            provide(context.nomad.variables, context.consul, service)
+
+
 class RunJobs(Step[OperationContext]):
     """What is needed first serves before what needs it is registered.
 
@@ -203,19 +213,23 @@ class RunJobs(Step[OperationContext]):
     the operation fails: the other instances were not touched. One that is only slow is left to go
     on. Nomad's own `auto_revert` would bring the version back, but not the desired state,
     which would then be rolled out again.
+
+    Services that run already are changed one at a time, unless `together`.
     """
 
     name = "jobs"
     title = "Have Nomad run the instances"
     timeout = SERVING_SECONDS
 
-    def __init__(self, catalogue: Catalogue, specs: SpecsOf) -> None:
+    def __init__(self, catalogue: Catalogue, specs: SpecsOf, *, together: bool = False) -> None:
         self._catalogue = catalogue
         self._specs = specs
+        self._together = together
+        self._current: dict[str, tuple[ServiceSpec, int]] = {}  # with Nomad's index of the job
 
     def probe(self, context: OperationContext) -> Probe:
         for name, wanted in self._specs(context).items():
-            if self._draft(context, name, wanted).plan.changes:
+            if self._differs(context, name, wanted):
                 return needed(f"the job {name} is not as it should be")
             verdict = judge(sense(context.nomad, context.consul, name))
             if not verdict.serving:
@@ -226,17 +240,9 @@ class RunJobs(Step[OperationContext]):
         specs = self._specs(context)
         catalogue = catalogue_in(context, self._catalogue)
         services = [catalogue.service(name) for name in specs]
-        # All of them before anything starts: who is given secrets finds them there. A job whose own
-        # are missing would wait for them for ever.
-        for service in services:
-            if service.secrets:
-                provide(context.nomad.variables, context.consul, service)
-        new = [name for name in specs if context.nomad.jobs.get(name) is None]
-        same = [
-            name
-            for name in specs
-            if name not in new and not self._draft(context, name, specs[name]).plan.changes
-        ]
+        provide_all(context, services)
+        new = [name for name in specs if self._together or context.nomad.jobs.get(name) is None]
+        same = [name for name in specs if not self._differs(context, name, specs[name])]
         for name in same:
             self._remember(context, name)
         serving: set[str] = set()
@@ -250,7 +256,8 @@ class RunJobs(Step[OperationContext]):
         for turn in turns(services, new, same):
             await_all(turn.after)
             record_spec(context, turn.name, specs[turn.name])  # one that came back changed it
-            self._register(context, turn.name, specs[turn.name], deadline.again())
+            with paced(context, turn.name) if turn.name in new else nullcontext():
+                self._register(context, turn.name, specs[turn.name], deadline.again())
         await_all(specs)
 
     def _await(self, context: OperationContext, service: Service, deadline: Deadline) -> None:
@@ -291,6 +298,22 @@ class RunJobs(Step[OperationContext]):
                 raise Temporary(refusal.message) from refusal
             raise
         remember_version(context.records, name, version)
+        job = context.nomad.jobs.get(name)
+        if job and job["Version"] == version:
+            self._current[name] = wanted, job["JobModifyIndex"]
+
+    def _differs(self, context: OperationContext, name: str, wanted: ServiceSpec) -> bool:
+        """Whether the job has to be registered. Nomad parses and plans it only if it or the desired
+        state has changed since they were last found to agree."""
+        job = context.nomad.jobs.get(name)
+        if job is None:
+            return True
+        state = wanted, job["JobModifyIndex"]
+        if self._current.get(name) != state:
+            if self._draft(context, name, wanted).plan.changes:
+                return True
+            self._current[name] = state
+        return False
 
     def _draft(self, context: OperationContext, name: str, wanted: ServiceSpec) -> Draft:
         marks = marks_of(context.operation.id, context.leader.leadership().epoch)

@@ -34,10 +34,13 @@ from bob.keys import (
     CATALOGUE,
     CERTIFICATES_KEY,
     CLUSTER_KEY,
+    EVACUATION_KEY,
     GENERATIONS,
     HA_HOSTS,
     HA_LEASES,
+    HEALTH_NODES,
     NODES,
+    SATURATED_CPU,
     SECRETS,
     SECRETS_KEY,
     SERVICES,
@@ -259,6 +262,8 @@ def _view(
     nodes = scheduler.nodes or ()
     known = _by_name(nodes)
     cluster = records.cluster()
+    failing = _ask(mgmt.catalog.failing) or ()
+    loads = saturated_hosts(mgmt) if failing else {}
     return ClusterView(
         now=now(),
         cluster=cluster,
@@ -295,6 +300,9 @@ def _view(
         held={
             entry.key.removeprefix(ACTIVE): entry.value.decode() for entry in mgmt.kv.list(ACTIVE)
         },
+        failing=failing,
+        starts_deferred=bool(cluster.compute_ha and mgmt.kv.get(EVACUATION_KEY)),
+        saturated=frozenset(check.node for check in failing if loads.get(check.node)),
         nomad_known=scheduler.nodes is not None and scheduler.jobs is not None,
     )
 
@@ -317,6 +325,14 @@ def compute_hosts(consul: Consul) -> dict[str, ComputeHost]:
             empty=lease.get("phase") == OPEN and not lease.get("vms"),
         )
         for name, lease in leases.items()
+    }
+
+
+def saturated_hosts(consul: Consul) -> dict[str, bool]:
+    """Whether each node's healthcheck reports saturated CPUs."""
+    return {
+        node: any(found.get("subject") == SATURATED_CPU for found in record.get("findings", ()))
+        for node, record in _documents(consul, HEALTH_NODES).items()
     }
 
 

@@ -189,6 +189,16 @@ class Context:
         """The Nomad API of a server."""
         return f"https://{node.addresses[NetworkName.MGMT]}:{agents.NOMAD_HTTP_PORT}"
 
+    def inventory(self, cure: str = "Write it again with: bob init -f cluster.yaml") -> Cluster:
+        """The inventory as this machine keeps it, with the SSH login. Raises `UsageError`."""
+        from inventory import Cluster
+
+        path = self.folder / INVENTORY_FILE
+        try:
+            return Cluster.model_validate_json(path.read_bytes())
+        except (OSError, ValueError) as error:
+            raise UsageError(f"{path} cannot be used: {error}", cure=cure) from error
+
     def secrets(self) -> Secrets:
         """All secrets of the cluster. Raises `SecretsUnusable` or `Exposed`."""
         from bob.provision.secrets import load

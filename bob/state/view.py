@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from pydantic import BaseModel, ConfigDict
 
 from bob.clients.api import Quorum
-from bob.clients.consul import Member, MemberStatus
+from bob.clients.consul import Check, Member, MemberStatus
 from inventory import Cluster, NetworkName
 
 if TYPE_CHECKING:
@@ -83,6 +83,8 @@ class ClusterView:
     `backups` has a record for each service that has backups (`bob.database.backups`).
     `compute` has the compute nodes that compute HA knows; none in a cluster without it.
     `storage` has what `bob/storage/` holds, by its last word (`bob.storage.record`).
+    `failing` are the critical checks of services, and `saturated` those of their nodes whose CPUs
+    are saturated. `starts_deferred`: further instances of services wait for an evacuation.
     `held` maps each held scope to the operation that holds it. A network that could not be asked
     is missing in `members`; `nomad_known` is False when Nomad gave no answer.
     """
@@ -107,6 +109,9 @@ class ClusterView:
     compute: Mapping[str, ComputeHost] = field(default_factory=dict)
     storage: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
     held: Mapping[str, str] = field(default_factory=dict)
+    failing: tuple[Check, ...] = ()
+    saturated: frozenset[str] = frozenset()
+    starts_deferred: bool = False
     nomad_known: bool = True
 
     @property

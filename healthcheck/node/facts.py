@@ -131,6 +131,8 @@ class NodeFacts:
     spaces: tuple[Space, ...] | None = None
     disks: tuple[Disk, ...] | None = None
     memory: Memory | None = None
+    saturated: bool | None = None
+    """Tasks wait for a CPU nearly all the time."""
     clock: Clock | None = None
     units: tuple[Unit, ...] | None = None
     names: bool | None = None

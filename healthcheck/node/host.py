@@ -1,9 +1,10 @@
-"""Memory, clock, uptime and units of this host, from the kernel and from systemd."""
+"""Memory, CPU, clock, uptime and units of this host, from the kernel and from systemd."""
 
 from __future__ import annotations
 
 import ctypes
 import json
+import os
 import time
 from collections.abc import Sequence
 from pathlib import Path
@@ -12,6 +13,8 @@ from healthcheck.node.children import Children
 from healthcheck.node.facts import Clock, Memory, Unit
 
 MEMORY, COUNTERS = Path("/proc/meminfo"), Path("/proc/vmstat")
+PRESSURE = Path("/proc/pressure/cpu")
+SATURATED, RELAXED = 80.0, 60.0  # percent
 KIB = 1024
 MICROSECOND = 1e-6
 STA_UNSYNC = 0x40  # adjtimex(2)
@@ -30,6 +33,23 @@ def memory() -> Memory:
         raise ValueError(f"{MEMORY} tells no memory")
     killed = _numbers(COUNTERS.read_text()).get("oom_kill", 0)
     return Memory(found["MemTotal"] * KIB, found["MemAvailable"] * KIB, killed)
+
+
+class CpuPressure:
+    """Whether the CPUs are saturated, with hysteresis: each change is a write to Consul."""
+
+    def __init__(self, file: Path = PRESSURE) -> None:
+        self._file = file
+        self._saturated = False
+
+    def sense(self) -> bool:
+        """By the share of the last ten seconds in which a task waited for a CPU."""
+        try:
+            waited = float(self._file.read_text().split()[1].removeprefix("avg10="))
+        except OSError:  # a kernel without pressure stall information
+            waited = 100 * (os.getloadavg()[0] / (os.cpu_count() or 1) - 1)
+        self._saturated = waited >= (RELAXED if self._saturated else SATURATED)
+        return self._saturated
 
 
 def uptime() -> float:

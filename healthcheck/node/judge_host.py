@@ -1,9 +1,10 @@
-"""Rules about memory, clock and units. Pure."""
+"""Rules about memory, CPU, clock and units. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
+from bob.keys import SATURATED_CPU
 from healthcheck.findings import Finding, Level, ok
 from healthcheck.node.facts import Clock, Memory, NodeFacts, Unit
 
@@ -20,6 +21,12 @@ def judge(facts: NodeFacts) -> Iterator[Finding]:
     """Everything that was looked at."""
     if facts.memory is not None:
         yield from _memory(facts.memory, facts.recent.get(("killed", ""), 0))
+    if facts.saturated:
+        yield Finding(
+            Level.NOTE, SATURATED_CPU,
+            "is saturated: services start in turn, and slow ones are not restarted",
+            "See what uses it: systemd-cgtop",
+        )  # fmt: skip
     yield from _clock(facts, facts.clock)
     yield from _names(facts)
     for unit in facts.units or ():

@@ -23,7 +23,7 @@ WINDOW_SECONDS = 600.0
 PATIENT_SECONDS = 20.0  # a neighbour is asked every five
 LINKS, SWITCHES, POOLS, ECHOES = "links", "switches", "neighbours", "echo"
 SPACES, DISKS, MEMORY, CLOCK, UNITS = "file systems", "disks", "memory", "clock", "units"
-NAMES, PYTHON = "names", "python"
+NAMES, PYTHON, PRESSURE = "names", "python", "cpu pressure"
 
 
 class NodeSensor:
@@ -66,6 +66,7 @@ class NodeSensor:
             Probe(SPACES, lambda: disks.spaces(children), 30, 20),
             Probe(DISKS, lambda: disks.disks(children), 900, 60),
             Probe(MEMORY, host.memory, 15, 5),
+            Probe(PRESSURE, host.CpuPressure().sense, 5, 20),
             Probe(CLOCK, host.clock, 60, 5),
             Probe(UNITS, lambda: host.units(children, names), 10, 15),
             Probe(NAMES, lambda: host.names(children), 30, 15),
@@ -114,6 +115,7 @@ def facts_of(
         spaces=value(SPACES),
         disks=value(DISKS),
         memory=value(MEMORY),
+        saturated=value(PRESSURE),
         clock=value(CLOCK),
         units=value(UNITS),
         names=value(NAMES),

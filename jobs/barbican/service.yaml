@@ -1,12 +1,13 @@
 title: OpenStack Key Manager, secrets of the tenants
 driver: docker
+logs: journal
 count: {by_size: {"1": 1, "2": 2}}
 depends: [haproxy, mariadb, keystone, rabbitmq]
 routed_by: haproxy
 pull: barbican
 ports: {api: dynamic}
 # One process answers one request after another, and to make a key takes some seconds.
-check: {port: api, path: /healthcheck, interval: 2, timeout: 10, restart_after: 300}
+check: {port: api, path: /healthcheck, interval: 5, timeout: 10, restart_after: 300}
 update: {healthy_after: 2, deadline: 180}
 parameters:
   workers: {type: integer, default: 1, minimum: 1, maximum: 64, title: Processes of one instance}

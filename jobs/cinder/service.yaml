@@ -1,5 +1,6 @@
 title: OpenStack Block Storage, volumes
 driver: docker
+logs: journal
 count: {by_size: {"1": 1, "2": 2}}
 depends: [haproxy, mariadb, keystone, rabbitmq, glance]
 routed_by: haproxy
@@ -7,7 +8,7 @@ pull: cinder
 needs_storage: true
 ports: {api: dynamic}
 checks:
-  - {port: api, path: /healthcheck, interval: 2, timeout: 10, restart_after: 300}
+  - {port: api, path: /healthcheck, interval: 5, timeout: 10, restart_after: 300}
   # It gives up when the storage does not answer while it starts.
   - {command: [/usr/bin/python3, /local/alive.py, cinder, scheduler, volume], interval: 30, timeout: 25, restart_after: 300}
 update: {healthy_after: 5, deadline: 600}

@@ -1,5 +1,6 @@
 title: What runs virtual machines on each host
 driver: docker
+logs: journal
 count: {per_node: 1}
 depends: [keystone, rabbitmq, glance, placement, neutron, nova]
 packages:

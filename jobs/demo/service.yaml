@@ -1,5 +1,6 @@
 title: A page that names the instance and the host that answered
 driver: docker
+logs: journal
 count: {by_size: {"1": 1, "2": 2}}
 depends: [haproxy]
 routed_by: haproxy

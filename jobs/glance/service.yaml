@@ -1,12 +1,13 @@
 title: OpenStack Image, the disks that virtual machines begin with
 driver: docker
+logs: journal
 count: 1
 maximum: 1
 depends: [haproxy, mariadb, keystone]
 routed_by: haproxy
 pull: glance
 ports: {api: dynamic}
-check: {port: api, path: "/healthcheck", timeout: 10, restart_after: 300}
+check: {port: api, path: "/healthcheck", interval: 5, timeout: 10, restart_after: 300}
 update: {healthy_after: 2, deadline: 180}
 parameters:
   workers: {type: integer, default: 1, minimum: 1, maximum: 64, title: Processes of one instance}

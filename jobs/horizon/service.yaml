@@ -1,11 +1,12 @@
 title: OpenStack Dashboard, the web page of the cloud
 driver: docker
+logs: journal
 count: {by_size: {"1": 1, "2": 2}}
 depends: [haproxy, mariadb, keystone]
 routed_by: haproxy
 pull: horizon
 ports: {api: dynamic}
-check: {port: api, path: /auth/login/, interval: 5, timeout: 10, restart_after: 300}
+check: {port: api, path: /auth/login/, interval: 15, timeout: 10, restart_after: 300}
 update: {healthy_after: 5, deadline: 300}
 parameters:
   workers: {type: integer, default: 1, minimum: 1, maximum: 64, title: Processes of one instance}

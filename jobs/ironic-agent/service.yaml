@@ -1,5 +1,6 @@
 title: What bare machines start from the network while Ironic looks after them
 driver: docker
+logs: journal
 count: 1
 depends: [haproxy]
 routed_by: haproxy

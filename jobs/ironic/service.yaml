@@ -1,5 +1,6 @@
 title: OpenStack Bare Metal, whole machines for tenants
 driver: docker
+logs: journal
 count: 1
 maximum: 1
 depends: [haproxy, mariadb, keystone, rabbitmq, glance, neutron, nova, ironic-agent]
@@ -7,7 +8,7 @@ routed_by: haproxy
 pull: ironic
 packages: [{program: dnsmasq, name: dnsmasq-base}]
 ports: {api: dynamic, files: dynamic, dhcp: 67, tftp: 69}
-check: {port: api, path: /, timeout: 10, restart_after: 300}
+check: {port: api, path: /, interval: 5, timeout: 10, restart_after: 300}
 update: {healthy_after: 5, deadline: 600}
 parameters:
   workers: {type: integer, default: 1, minimum: 1, maximum: 2, title: Processes of the API}

@@ -1,12 +1,12 @@
 title: An address for the HTTP entry that moves to another host when its host or haproxy fails
 driver: raw_exec
+logs: journal
 count: {by_size: {"1": 1, "2": 2}}
 depends: [haproxy]
 colocation: [haproxy]
 packages:
   - {program: keepalived, name: keepalived, disable: keepalived.service}
-  - {program: curl, name: curl}
-check: {command: [/bin/sh, local/alive.sh], interval: 2, timeout: 2}
+check: {command: [/bin/sh, local/alive.sh], interval: 10, timeout: 5}
 parameters:
   address:
     type: text

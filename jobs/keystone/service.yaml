@@ -1,5 +1,6 @@
 title: OpenStack Identity, users, tokens and where the services are
 driver: docker
+logs: journal
 count: {by_size: {"1": 1, "2": 2}}
 depends: [haproxy, mariadb]
 routed_by: haproxy
@@ -7,7 +8,7 @@ anti_affinity: [mariadb]
 pull: keystone
 ports: {api: dynamic}
 # Who is busy is not lost: without it the others would have its work too, and be the next to go.
-check: {port: api, path: /v3, timeout: 10, restart_after: 300}
+check: {port: api, path: /v3, interval: 5, timeout: 10, restart_after: 300}
 update: {healthy_after: 2, deadline: 180}
 parameters:
   public_address: {type: text, default: "", pattern: "((https://)?[A-Za-z0-9.-]+(:[0-9]+)?)?", live: true, title: "Host and port where users reach all services, with https:// for TLS; empty: the shared address, or a node with haproxy"}

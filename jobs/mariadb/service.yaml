@@ -1,5 +1,6 @@
 title: The database of the cloud services, with a copy on each of three nodes
 driver: docker
+logs: journal
 count: {by_size: {"1": 1, "3": 3}}
 pull: mariadb
 stays: true
@@ -10,8 +11,8 @@ packages:
 # Clients use `mysql`: it leads to the server that takes writes, on whichever node that is.
 ports: {mysql: 3306, server: 3307, health: 3308, group: 4567, changes: 4568, copy: 4444}
 checks:
-  - {port: health, path: /}
-  - {port: mysql}
+  - {port: health, path: /, interval: 3, timeout: 3}
+  - {port: mysql, interval: 5, timeout: 3}
 update: {healthy_after: 5, deadline: 1800}
 config_update: pinned
 parameters:

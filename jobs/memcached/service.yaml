@@ -1,5 +1,6 @@
 title: A cache in memory for short-lived answers; whoever reaches it may read and change them
 driver: docker
+logs: journal
 count: {by_size: {"1": 1, "2": 2, "3": 3}}
 pull: memcached
 ports: {memcached: 11211}

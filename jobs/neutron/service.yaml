@@ -1,5 +1,6 @@
 title: OpenStack Networking, networks of the tenants
 driver: docker
+logs: journal
 count: {by_size: {"1": 1, "2": 2}}
 depends: [haproxy, mariadb, keystone, rabbitmq]
 routed_by: haproxy

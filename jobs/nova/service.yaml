@@ -1,5 +1,6 @@
 title: OpenStack Compute, virtual machines
 driver: docker
+logs: journal
 count: {by_size: {"1": 1, "2": 2}}
 depends: [haproxy, mariadb, keystone, rabbitmq, placement, glance, neutron]
 routed_by: haproxy
@@ -7,7 +8,7 @@ pull: nova
 ports: {api: dynamic, metadata: 8775, console: dynamic}
 # Above the pipeline that asks for a token. One process answers one request after another, and to start a VM takes some seconds.
 checks:
-  - {port: api, path: /, interval: 2, timeout: 10, restart_after: 300}
+  - {port: api, path: /, interval: 5, timeout: 10, restart_after: 300}
   - {command: [/usr/bin/python3, /local/alive.py, nova, conductor, scheduler], interval: 30, timeout: 25, restart_after: 300}
 update: {healthy_after: 5, deadline: 600}
 parameters:

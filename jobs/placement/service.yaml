@@ -1,11 +1,12 @@
 title: OpenStack Placement, what the compute nodes have left
 driver: docker
+logs: journal
 count: {by_size: {"1": 1, "2": 2}}
 depends: [haproxy, mariadb, keystone]
 routed_by: haproxy
 pull: placement
 ports: {api: dynamic}
-check: {port: api, path: "/", timeout: 10, restart_after: 300}
+check: {port: api, path: "/", interval: 5, timeout: 10, restart_after: 300}
 update: {healthy_after: 2, deadline: 180}
 parameters:
   workers: {type: integer, default: 1, minimum: 1, maximum: 64, title: Processes of one instance}

@@ -1,11 +1,12 @@
 title: Messages between the parts of OpenStack
 driver: docker
+logs: journal
 count: {by_size: {"1": 1, "3": 3}}
 pull: rabbitmq
 stays: true
 majority: true
 ports: {amqp: 5672, distribution: 25672, epmd: 4369, health: dynamic}
-check: {port: health, path: /}
+check: {port: health, path: /, interval: 3, timeout: 3}
 update: {healthy_after: 10, deadline: 180}
 parameters:
   heartbeat: {type: integer, default: 60, minimum: 1, maximum: 60, unit: s, title: Silence after which a client is gone}

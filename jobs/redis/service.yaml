@@ -1,5 +1,6 @@
 title: Keys and values in memory, with sentinels that choose another master
 driver: docker
+logs: journal
 count: {by_size: {"1": 1, "3": 3}}
 pull: redis
 stays: true

@@ -1,9 +1,10 @@
 title: Images of containers, all of them on each of its nodes
 driver: raw_exec
+logs: journal
 count: {by_size: {"1": 1, "2": 2, "3": 3}}
 stays: true
 packages:
   - {program: docker-registry, name: docker-registry, disable: docker-registry.service}
 ports: {registry: 8595, push: 8596, state: 8597}
-check: {port: state, path: /health, interval: 2, timeout: 5}
+check: {port: state, path: /health, interval: 5, timeout: 5}
 update: {deadline: 3600}

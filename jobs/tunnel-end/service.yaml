@@ -1,5 +1,6 @@
 title: "The manager's end of tunnels on every host: the one with the shared address has them"
 driver: raw_exec
+logs: journal
 count: {per_node: 1}
 depends: [keepalived]
 packages:

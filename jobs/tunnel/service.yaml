@@ -1,5 +1,6 @@
 title: "The way from managers outside to a cluster behind NAT: bob tunnel join"
 driver: raw_exec
+logs: journal
 count: {by_size: {"1": 1, "2": 2}}
 depends: [haproxy]
 # It leads to haproxy of its own node.

@@ -194,6 +194,9 @@ class FakeCatalog(Catalog):
     def __init__(self, line: Line) -> None:
         self._line = line
 
+    def failing(self) -> tuple[()]:
+        return ()
+
     def failed_nodes(
         self, *, index: int = 0, wait: float = WAIT_SECONDS
     ) -> Indexed[frozenset[str]]:

@@ -276,7 +276,7 @@ class FakeRollouts(Rollouts):
                 for each in sorted(self._fleet.live(job), key=lambda each: each.host.name)
             )
 
-    def stderr(self, allocation: str, task: str) -> str:
+    def log(self, allocation: str, task: str, stream: str, last: int) -> str:
         return ""
 
 
@@ -353,6 +353,9 @@ class FakeCatalog(Catalog):
         with self._fleet.lock:
             self._fleet.settle()
             return tuple(self._check(i) for job in self._fleet.jobs for i in self._fleet.live(job))
+
+    def failing(self) -> tuple[Check, ...]:
+        return tuple(check for check in self.checks() if not check.passing)
 
     def _check(self, instance: Instance) -> Check:
         status = "passing" if self._fleet.passing(instance) else "critical"

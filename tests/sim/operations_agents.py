@@ -9,8 +9,8 @@ from bob.clients.http import Unreachable
 from bob.election import Elector
 from bob.errors import BobError, Conflict, LockLost, ScopeHeld
 from bob.keys import OPERATIONS, TASKS
+from bob.operations.engine import Engine
 from bob.operations.record import FINISHED, ConsulStore, Operation, State, StepRecord
-from bob.operations.step import Engine
 from bob.operations.tasks import Task, Tasks, TaskState
 from bob.robot.decide import Ended, Look, Mode, Seen, decide
 from bob.robot.leading import keep_house

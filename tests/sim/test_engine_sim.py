@@ -15,8 +15,9 @@ from dataclasses import dataclass, field
 import pytest
 
 from bob.errors import BobError, Temporary
+from bob.operations.engine import Engine
 from bob.operations.record import Operation, State, StepRecord, StepState, new_id
-from bob.operations.step import DONE, Engine, Probe, Step, needed
+from bob.operations.step import DONE, Probe, Step, needed
 from bob.waiting import Clock, Deadline
 from tests.fakes.memory_store import MemoryStore
 

@@ -12,6 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from bob.errors import BobError, Conflict, Permanent, ScopeHeld, Temporary
+from bob.operations.engine import Engine
 from bob.operations.file_store import FileStore
 from bob.operations.record import (
     ALLOWED,
@@ -23,7 +24,7 @@ from bob.operations.record import (
     check_change,
     new_id,
 )
-from bob.operations.step import DONE, Engine, Probe, Step, impossible, needed
+from bob.operations.step import DONE, Probe, Step, impossible, needed
 from bob.waiting import Clock, Deadline
 
 

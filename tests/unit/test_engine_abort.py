@@ -9,9 +9,10 @@ import pytest
 
 from bob.clients.http import Unreachable
 from bob.errors import BobError, Conflict, LockLost, Permanent, UsageError
+from bob.operations.engine import Engine
 from bob.operations.orders import Order, ordered
 from bob.operations.record import Operation, State, StepRecord, StepState
-from bob.operations.step import DONE, Engine, Probe, Step, records_of
+from bob.operations.step import DONE, Probe, Step, records_of
 from bob.operations.watch import failure
 from bob.waiting import Clock, Deadline
 from tests.fakes.memory_store import MemoryStore

@@ -1,6 +1,7 @@
 """Install Debian packages on this host.
 
     args      {"names": [...], "mask": [...]}: packages, and units of theirs that must never start
+              {"programs": [{"program", "name", "disable"}]}: as `packages` in service.yaml
     result    {}
 
 In a unit of its own: bob-agent may restart meanwhile, and has less memory than apt wants.
@@ -8,6 +9,8 @@ In a unit of its own: bob-agent may restart meanwhile, and has less memory than 
 
 from __future__ import annotations
 
+import os
+import shutil
 from dataclasses import dataclass
 from typing import Any
 
@@ -18,7 +21,8 @@ from bob.machine.programs import attempt
 from bob.provision.host import packages
 
 NAME = "packages"
-LOOK_SECONDS = 15.0
+LOOK_SECONDS = 60.0
+STOP_SECONDS = 120.0
 
 
 @dataclass(frozen=True)
@@ -42,10 +46,19 @@ def run(work: Work) -> dict[str, Any]:
     for unit in work.names("mask"):
         work.machine.run("systemctl", "mask", "--now", unit, timeout=LOOK_SECONDS)
         work.machine.run("systemctl", "reset-failed", unit, timeout=LOOK_SECONDS)
-    names = work.names("names")
+    absent = [each for each in work.args.get("programs", ()) if not _has(each["program"])]
+    names = (*work.names("names"), *(each["name"] for each in absent))
+    if not names:
+        return {}
     known = work.machine.run(
         "dpkg-query", "-W", "-f", "${Package} ${db:Status-Status}\n", *names, timeout=LOOK_SECONDS
     )
     there = {line.split()[0] for line in known.output.splitlines() if line.endswith(" installed")}
     packages.install(_Here(work.node), sorted(set(names) - there), work.say, work.deadline)
+    for unit in filter(None, (each["disable"] for each in absent)):
+        work.machine.run("systemctl", "disable", "--now", unit, timeout=STOP_SECONDS)
     return {}
+
+
+def _has(program: str) -> bool:
+    return shutil.which(program, path=f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin") is not None

@@ -270,6 +270,11 @@ class Catalog(Calls):
         _, found = self._reads(stale).health.state("any")
         return tuple(_check(check) for check in found)
 
+    def failing(self) -> tuple[Check, ...]:
+        """The critical checks of services."""
+        _, found = self._reads(False).health.state("critical")
+        return tuple(_check(check) for check in found if check["ServiceID"])
+
     def serf_health(self, node: str, *, stale: bool = False) -> str:
         """ "passing" or "critical" by gossip, "" for a node without that check."""
         for check in self.node_checks(node, stale=stale):

@@ -175,6 +175,7 @@ class TaskEvent:
     node_name: str
     task: str
     message: str
+    kind: str = field(default="", compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -204,7 +205,7 @@ class Rollouts(Calls):
         """
         newest = self._newest(job)
         return tuple(
-            TaskEvent(newest[node]["ID"], node, task, _message(state["Events"]))
+            TaskEvent(newest[node]["ID"], node, task, *_message(state["Events"]))
             for node in sorted(newest)
             for task, state in sorted((newest[node]["TaskStates"] or {}).items())
             if state["Events"] and all(event["Type"] != SIBLING for event in state["Events"])
@@ -219,9 +220,9 @@ class Rollouts(Calls):
             for task, state in sorted((newest[node]["TaskStates"] or {}).items())
         )
 
-    def stderr(self, allocation: str, task: str) -> str:
-        """The end of what a task wrote to its standard error; fetched from its node."""
-        return self.log(allocation, task, STDERR, LOG_BYTES)
+    def restart(self, allocation: str) -> None:
+        """Restart the running tasks of an allocation in place."""
+        self._http.request("PUT", f"/v1/client/allocation/{name(allocation)}/restart", body={})
 
     def log(self, allocation: str, task: str, stream: str, last: int) -> str:
         """The last bytes of a log of a task ("stdout" or "stderr"); fetched from its node."""
@@ -239,9 +240,10 @@ class Rollouts(Calls):
         return newest
 
 
-def _message(events: Sequence[Mapping[str, Any]]) -> str:
+def _message(events: Sequence[Mapping[str, Any]]) -> tuple[str, str]:
+    """Text and type of the last event that tells something."""
     telling = [event for event in events if _tells(event)] or events
-    return str(telling[-1]["DisplayMessage"] or telling[-1]["Type"])
+    return str(telling[-1]["DisplayMessage"] or telling[-1]["Type"]), telling[-1]["Type"]
 
 
 def _tells(event: Mapping[str, Any]) -> bool:

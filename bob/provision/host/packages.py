@@ -82,13 +82,15 @@ _LOOK = r"""
 fetch; add -q=2 -o Dir::Cache::archives="$d/archives" --print-uris install "$@"
 """
 # A package of somebody else may be broken for good: ours can be there all the same. apt and dpkg
-# name the process that has the lock; its command line says more.
+# name the process that has the lock; its command line says more. One sync at the end takes the
+# place of one for each file.
 _ADD = r"""
 {
   dpkg --force-confdef --force-confold --configure -a </dev/null || ! grep -q 'was locked' "$d/said"
 } >"$d/said" 2>&1 && fetch 2>>"$d/said" &&
   add -o DPkg::Lock::Timeout=60 -o Dpkg::Options::=--force-confdef \
-    -o Dpkg::Options::=--force-confold --fix-broken install "$@" >>"$d/said" 2>&1 && exit
+    -o Dpkg::Options::=--force-confold -o Dpkg::Options::=--force-unsafe-io \
+    --fix-broken install "$@" >>"$d/said" 2>&1 && sync -f /usr /etc /var/lib/dpkg && exit
 cat "$d/said" >&2
 dpkg-query -W -f '${db:Status-Status}\n' "$@" 2>&1 | grep -qvx installed || exit 0
 p=$(sed -n 's/.*\(process\|pid\) \([0-9][0-9]*\).*/\2/p' "$d/said" | head -n 1)

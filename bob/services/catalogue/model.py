@@ -231,6 +231,8 @@ class Service(Part):
     checks: tuple[Check, ...] = ()
     """More than one check; each has to pass."""
     update: Update = Update()
+    logs: Literal["nomad", "journal"] = "nomad"
+    """`journal`: its Docker and raw_exec tasks log to the host's journal, not to Nomad's files."""
     config_update: Literal["auto", "pinned"] = "auto"
     """`auto`: a new configuration is rolled out. `pinned`: at the next restart or deployment."""
     parameters: Mapping[ItemName, Parameter] = {}

@@ -6,7 +6,7 @@ A host needs programs from packages, and images, before it can run a service.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache
 
 from bob.clients.consul import Consul
@@ -18,7 +18,7 @@ from bob.provision.host.packages import install
 from bob.services.catalogue import Catalogue, Image, Package, Service, build_image
 from bob.services.configuration.store import newest_number, settings_of
 from bob.services.jobs import ServiceSpec, describe, draft, read_spec, unplaced
-from bob.services.places import places_of, refuse_without_storage, wanted_services
+from bob.services.places import Places, places_of, refuse_without_storage, wanted_services
 from bob.state.cluster_records import sense
 from inventory import NetworkName
 
@@ -63,12 +63,15 @@ def intend(
     consul: Consul,
     fleet: Fleet,
     pulled: Mapping[str, str] | None = None,
+    *,
+    with_storage: bool = False,
 ) -> Intent:
     """Look at the hosts and let Nomad plan these services and what they depend on.
 
     `pulled` has the image of each service that hosts pull. A host that does not answer is left
     out: it gets what it lacks at the next deployment. Raises `PreflightRefused` when Nomad has no
     host for an instance, no host answers, or a service needs a storage that is not there.
+    `with_storage`: Ceph is deployed by the same operation.
     """
     services = catalogue.in_order(*asked)
     images = {s.name: build_image(s.image, catalogue.files(s.name, "image"))
@@ -78,7 +81,12 @@ def intend(
     names = {service: image.name for service, image in images.items()} | dict(pulled or {})
     known = {s.name: spec for s in services if (spec := read_spec(consul, s.name))}
     newest = {service.name: newest_number(consul, service.name) for service in services}
-    places = cache(lambda: places_of(sense({NetworkName.MGMT: consul}, nomad)))
+
+    @cache
+    def places() -> Places:
+        found = places_of(sense({NetworkName.MGMT: consul}, nomad))
+        return replace(found, storage=found.storage or with_storage)
+
     refuse_without_storage(services, places)
     wanted = wanted_services(catalogue, asked, names, known, places, newest)
     items = tuple(_item(catalogue, s, wanted[s.name], nomad, consul) for s in services)

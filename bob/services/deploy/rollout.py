@@ -5,12 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass
 
+from bob import logs
 from bob.clients.consul import Consul, ServiceInstance
 from bob.clients.http import Refused, Unreachable
 from bob.clients.nomad import Allocation, Deployment, Nomad, TaskEvent
+from bob.clients.nomad.jobs import LOG_BYTES, STDERR, TaskPlace
 from bob.errors import DeadlinePassed, Permanent
 from bob.services.catalogue import Service
 from bob.services.jobs import unplaced
+from bob.services.journal import read_logs
 from bob.waiting import Deadline, wait_for
 
 UNDER_WAY = frozenset({"initializing", "pending", "running", "paused", "blocked", "unblocking"})
@@ -19,6 +22,8 @@ SUCCESSFUL = "successful"
 STOP = "stop"  # what Nomad wants of an allocation that it ends
 LOST = "lost"  # with its host: no word on the version
 LAST_LINES = 2  # of what a failing task wrote
+LOOK_SECONDS, SLOW_LOOK_SECONDS = 0.2, 1.5  # at first, and after a long wait
+TEMPLATE = "Template"  # Nomad's type of events that list the keys a template waits for
 TELL_SECONDS = 5.0  # between two questions for what holds the instances up
 
 
@@ -172,23 +177,28 @@ def await_serving(
 ) -> Verdict:
     """Wait until all instances serve and, with `settled`, Nomad's deployment has ended.
 
-    `strict`: a new instance that is not healthy is a failure; without it Nomad may go on. Raises
+    `strict`: a new instance that is not healthy is a failure; without it Nomad may go on. The
+    deadline starts again with each further instance that serves. Raises
     `Permanent` or `DeadlinePassed` with the reasons. `say` is told what it waits for, like an image
     that is missing: nobody has to wait for the deadline to learn of it.
     """
-    last, obstacle = "", ""
+    last, obstacle, most = "", "", 0
     quiet = Deadline(TELL_SECONDS, deadline.clock)
 
     def serving() -> Verdict | None:
-        nonlocal last, obstacle, quiet
+        nonlocal last, obstacle, quiet, most
         try:
             verdict = judge(sense(nomad, consul, service))
             if quiet.passed() and not verdict.serving:
                 obstacle = _obstacle(nomad, service, verdict)
                 quiet = Deadline(TELL_SECONDS, deadline.clock)
-        except Unreachable as error:  # a change of leader in the middle of it
+        except Unreachable as error:  # an election, or overloaded servers
             last = error.message
+            say(f"{service}: waiting for Consul or Nomad: {last}")
             return None
+        if len(verdict.passing) > most:
+            most = len(verdict.passing)
+            deadline.renew()
         last = str(verdict)
         say(f"{service}: {last}{obstacle if not verdict.serving else ''}")
         if strict and verdict.sick:
@@ -206,7 +216,10 @@ def await_serving(
         return verdict if verdict.serving and (verdict.settled or not settled) else None
 
     try:
-        return wait_for(serving, what=f"{service} healthy", deadline=deadline, interval=0.2)
+        return wait_for(
+            serving, what=f"{service} healthy", deadline=deadline, interval=LOOK_SECONDS,
+            longest=SLOW_LOOK_SECONDS,
+        )  # fmt: skip
     except DeadlinePassed as error:
         raise DeadlinePassed(
             f"{error}; {last}{_details(nomad, service)}",
@@ -218,6 +231,9 @@ def _obstacle(nomad: Nomad, service: str, verdict: Verdict) -> str:
     """What Nomad says of one instance that does not serve yet, if it says something."""
     for event in nomad.rollouts.events(service):
         if not any(event.allocation in instance.id for instance in verdict.passing):
+            if event.kind == TEMPLATE:
+                logs.get().info("template", service=service, task=event.task, said=event.message)
+                return f" ({event.node_name}, task {event.task}: rendering its configuration)"
             return f" ({event.node_name}, task {event.task}: {event.message})"
     return ""
 
@@ -229,18 +245,21 @@ def _details(nomad: Nomad, service: str) -> str:
         if job is None:
             return ""
         lines = [f"{service}: {reason}" for reason in unplaced(nomad.jobs.plan(job))]
-        for event in nomad.rollouts.events(service):
+        events = nomad.rollouts.events(service)
+        said = _last_words(nomad, service, events)
+        for event, words in zip(events, said, strict=True):
             lines.append(f"{event.node_name}, task {event.task}: {event.message}")
-            lines += (f"  {said}" for said in _last_words(nomad, event))
+            lines += (f"  {line}" for line in words)
     except Unreachable as error:
         lines = [error.message]
     return "".join(f"\n  {line}" for line in lines)
 
 
-def _last_words(nomad: Nomad, event: TaskEvent) -> list[str]:
-    """The end of a task's standard error; nothing when its node cannot be asked."""
+def _last_words(nomad: Nomad, service: str, events: Iterable[TaskEvent]) -> list[list[str]]:
+    """The end of each task's standard error; nothing where it cannot be read."""
+    places = [TaskPlace(event.allocation, event.node_name, event.task, "") for event in events]
     try:
-        said = nomad.rollouts.stderr(event.allocation, event.task)
+        texts = read_logs(nomad, service, places, STDERR, LOG_BYTES).values()
     except (Unreachable, Refused):
-        return []
-    return said.splitlines()[-LAST_LINES:]
+        return [[] for _ in places]
+    return [text.splitlines()[-LAST_LINES:] if isinstance(text, str) else [] for text in texts]

@@ -102,7 +102,11 @@ class Deploy(ServiceOperation):
         recorded = {
             name for name, spec in known.items() if spec and spec.operation == context.operation.id
         }
-        new = {name: each for name, each in _to_build(request).items() if name not in recorded}
+        new = {
+            name: recipe
+            for name, recipe in _to_build(request).items()
+            if name in names and name not in recorded
+        }
         wanted = wanted_services(
             catalogue,
             _services(request),
@@ -211,12 +215,15 @@ class BuildImages(Step[OperationContext]):
         self._images = images
 
     def probe(self, context: OperationContext) -> Probe:
-        there = built(context, self._images)
-        missing = sorted({image for s, image in self._images.items() if s not in there})
+        missing = self._missing(context)
         return needed(f"nobody has {', '.join(missing)}") if missing else DONE
 
+    def _missing(self, context: OperationContext) -> list[str]:
+        there = built(context, self._images)
+        return sorted({image for service, image in self._images.items() if service not in there})
+
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
-        names = sorted({*self._images.values()})
+        names = self._missing(context) or sorted({*self._images.values()})
         job = _job(context)
         if not job.begun:
             variables = f"id = {json.dumps(job.id)}\nimages = {json.dumps(names)}\n"

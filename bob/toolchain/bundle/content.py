@@ -30,6 +30,7 @@ OWN = (
 NOT_ON_NODES = (
     "bob/__main__.py",
     "bob/cloud/connection.py",
+    "bob/cloud/first_use.py",
     "bob/commands",
     "bob/console.py",
     "bob/sandbox",

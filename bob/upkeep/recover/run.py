@@ -9,9 +9,10 @@ from functools import partial
 import bob
 from bob.clients.api import ask_early
 from bob.clients.ssh import make_fleet
+from bob.operations.engine import Engine, Observer
 from bob.operations.file_store import FileStore, alone
 from bob.operations.record import Operation, State, new_id, requester
-from bob.operations.step import Engine, Need, Observer, records_of
+from bob.operations.step import Need, records_of
 from bob.state.operator_context import Context
 from bob.upkeep.recover.context import RecoverContext, inventory_of
 from bob.upkeep.recover.steps import STEPS, Survivors

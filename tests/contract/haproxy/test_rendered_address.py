@@ -33,7 +33,9 @@ def conf(consul: Consul, folder: Path, host: str) -> Path:
     """The configuration of one host."""
     text = Catalogue().text("keepalived", "templates/keepalived.conf")
     text = text.replace('[[ value("router_id") ]]', "51")
-    return render(consul, text, folder, {"HOST_ADDRESS": f"{host}:4646"})
+    return render(
+        consul, text, folder, {"HOST_ADDRESS": f"{host}:4646", "NOMAD_TASK_DIR": str(folder)}
+    )
 
 
 def number(text: str, name: str) -> float:
@@ -62,12 +64,12 @@ def test_the_address_moves_in_time_and_never_to_two_hosts_at_once(
 
 def test_haproxy_is_asked_where_it_is(consul: Consul, tmp_path: Path) -> None:
     """Services of older clusters may have another address of their host than its own."""
-    assert f"http://{HOSTS[0]}:8080/health" in conf(consul, tmp_path, HOSTS[0]).read_text()
+    assert f".sh {HOSTS[0]} 8080" in conf(consul, tmp_path, HOSTS[0]).read_text()
     there = {"Service": "haproxy", "Address": "10.0.0.77", "Port": 8080}
     body = {"Node": "there", "Address": HOSTS[0], "Service": there}
     consul.http.request("PUT", "/v1/catalog/register", body=body)
     try:
-        assert "http://10.0.0.77:8080/health" in conf(consul, tmp_path, HOSTS[0]).read_text()
+        assert ".sh 10.0.0.77 8080" in conf(consul, tmp_path, HOSTS[0]).read_text()
     finally:
         consul.http.request("PUT", "/v1/catalog/deregister", body={"Node": "there"})
 
@@ -96,9 +98,8 @@ def look(consul: Consul, tmp_path: Path) -> Callable[[int], bool]:
     found = re.search(r'^  script "(.*)"$', text, re.MULTILINE)
     assert found is not None
     command = found.group(1)
-    assert {package.program for package in Catalogue().service("keepalived").packages} == {
-        "keepalived", Path(command.split()[0]).name,
-    }  # fmt: skip
+    script = "haproxy-answers.sh"
+    (tmp_path / script).write_text(Catalogue().text("keepalived", script))
     return lambda port: not subprocess.call(command.replace("8080", str(port)).split())
 
 

@@ -9,8 +9,9 @@ import pytest
 
 from bob.election import Elector
 from bob.errors import BobError, LockLost
+from bob.operations.engine import Engine
 from bob.operations.record import ConsulStore, Operation, State, StepRecord, StepState, new_id
-from bob.operations.step import DONE, Engine, Probe, Step, needed
+from bob.operations.step import DONE, Probe, Step, needed
 from bob.waiting import Clock, Deadline
 from tests.fakes.fake_consul import FakeConsul
 from tests.fakes.fake_consul_state import ConsulState

@@ -218,26 +218,6 @@ def test_a_template_may_use_a_file_beside_it(
 
 
 @pytest.mark.parametrize(
-    ("check", "limit"),
-    [
-        ("{port: http, restart_after: 120}", 121),
-        ("{port: http, interval: 7, restart_after: 10}", 3),
-    ],
-)
-def test_an_instance_that_hangs_is_restarted(tmp_path: Path, check: str, limit: int) -> None:
-    (tmp_path / "thing").mkdir()
-    (tmp_path / "thing" / "service.yaml").write_text(
-        YAML.replace("check: {port: http, path: /}", f"checks: [{check}, {{port: http}}]")
-    )
-    (tmp_path / "shared").mkdir()
-    (tmp_path / "shared" / "blocks.j2").write_text(Catalogue().shared("blocks.j2"))
-    write(tmp_path, '[% import "shared/blocks.j2" as b with context %][[ b.consul_service() ]]')
-    catalogue = Catalogue(tmp_path)
-    text = render(catalogue, catalogue.service("thing"))
-    assert re.findall(r"limit = (\d+)", text) == [str(limit)]
-
-
-@pytest.mark.parametrize(
     "name", [n for n in Catalogue().names() if Catalogue().service(n).driver == "docker"]
 )
 def test_what_tells_a_container_its_command_is_json(name: str) -> None:

@@ -118,5 +118,5 @@ def test_a_task_that_has_not_begun_says_nothing() -> None:
 
 def test_the_end_of_a_log_is_text_and_a_log_that_is_gone_is_empty() -> None:
     there = Rollouts(cast(Http, FakeHttp({"/v1/client/fs/logs/id1": b"one\ntwo \xff\n"})))
-    assert there.stderr("id1", "page") == "one\ntwo �\n"
-    assert there.stderr("id2", "page") == ""
+    assert there.log("id1", "page", "stderr", 100) == "one\ntwo �\n"
+    assert there.log("id2", "page", "stderr", 100) == ""

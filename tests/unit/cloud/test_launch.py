@@ -18,7 +18,7 @@ import pytest
 from bob import keys
 from bob.__main__ import run as bob
 from bob.cloud import __main__ as on_host
-from bob.cloud import connection, defaults, guest, launch
+from bob.cloud import connection, defaults, first_use, guest, launch
 from bob.cloud.defaults import Site, Size
 from bob.cloud.ssh_key import own_key
 from bob.commands import launch as command
@@ -62,7 +62,7 @@ def cloud(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeOpenS
         for place in (command, vm):
             monkeypatch.setattr(place, "load_context", lambda cluster: None)
             monkeypatch.setattr(place, "login", lambda context: made.login)
-        monkeypatch.setattr(command, "ready", lambda context, cloud, say: True)
+        monkeypatch.setattr(first_use, "ready", lambda context, cloud, say: True)
         monkeypatch.setattr("bob.commands._cluster.load_context", lambda cluster: None)
         with connection.connected(made.login) as client:
             defaults.ensure(client, SITE)
@@ -70,7 +70,7 @@ def cloud(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeOpenS
         yield made
 
 
-READY = command.ready  # the fixture replaces it
+READY = first_use.ready  # the fixture replaces it
 
 
 @pytest.mark.parametrize("datapath", ["system", "netdev"])
@@ -91,7 +91,7 @@ def test_the_network_is_made_by_what_inventory_and_hosts_say(
         record = {"inventory": json.loads(inventory_content(ours))}
         consul.kv.put(keys.CLUSTER_KEY, json.dumps(record))
 
-    monkeypatch.setattr(command, "_image_by_host", lambda context, cloud, say: None)
+    monkeypatch.setattr(first_use, "_image_by_host", lambda context, cloud, say: None)
     with serving(FakeOpenStack()) as made, connection.connected(made.login) as client:
         know("")
         with pytest.raises(UsageError, match="nobody said which addresses"):
@@ -343,23 +343,23 @@ def test_image_and_network_are_made_while_the_cloud_starts(
         client.image.delete_image(defaults.find_image(client, defaults.IMAGE))
     logins: list[dict[str, str]] = []
 
-    def login(_: object) -> dict[str, str]:
+    def login() -> dict[str, str]:
         logins.append(cloud.login)
         if len(logins) < 3:
             raise UsageError("there is no Keystone yet")
         return cloud.login
 
-    monkeypatch.setattr(command, "login", login)
-    monkeypatch.setattr(command, "PREPARE_PAUSE", 0.01)
-    monkeypatch.setattr(command, "_image_by_host", lambda context, cloud, say: None)
+    monkeypatch.setattr(first_use, "PREPARE_PAUSE", 0.01)
+    monkeypatch.setattr(first_use, "_image_by_host", lambda context, cloud, say: None)
     networks: list[Any] = []
-    monkeypatch.setattr(command, "ready", lambda context, cloud, say: networks.append(context))
-    consul = FakeConsul(ConsulState(SimClock()))
-    context: Any = SimpleNamespace(consul=lambda: consul)
-    with command.preparing(context):
-        wait_for(lambda: len(logins) > 3, what="an image", deadline=10.0, interval=0.01)
+    monkeypatch.setattr(first_use, "ready", lambda context, cloud, say: networks.append(context))
+    context: Any = SimpleNamespace()
+    serving = {"keystone", "glance"}
+    monkeypatch.setattr(first_use, "_serves", lambda context, service: service in serving)
+    with first_use.preparing(context, login):
+        wait_for(lambda: len(logins) == 3, what="an image", deadline=10.0, interval=0.01)
         assert networks == []
-        consul.kv.put(f"{keys.COMPUTE_HOSTS}n1", "{}")
+        serving.add("compute")
         wait_for(lambda: networks, what="a network", deadline=10.0, interval=0.01)
     assert networks == [context]
     with connection.connected(cloud.login) as client:
@@ -367,13 +367,13 @@ def test_image_and_network_are_made_while_the_cloud_starts(
 
 
 def test_a_cloud_that_fails_is_not_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
-    def login(_: object) -> dict[str, str]:
+    def login() -> dict[str, str]:
         raise UsageError("there is no Keystone yet")
 
     monkeypatch.setattr(guest, "ensure", lambda say: None)
-    monkeypatch.setattr(command, "login", login)
-    monkeypatch.setattr(command, "PREPARE_PAUSE", 0.01)
-    with pytest.raises(Temporary), command.preparing(Any):
+    monkeypatch.setattr(first_use, "_serves", lambda context, service: True)
+    monkeypatch.setattr(first_use, "PREPARE_PAUSE", 0.01)
+    with pytest.raises(Temporary), first_use.preparing(Any, login):
         raise Temporary("no service starts")
 
 

@@ -11,10 +11,10 @@ import pytest
 
 from bob.__main__ import run
 from bob.clients.http import Refused, Unreachable
-from bob.commands import _ha_login
 from bob.errors import BobError, UsageError
 from bob.keys import HA_NOVA_LOGIN_KEY
 from bob.services import openstack
+from bob.services.openstack import INSIDE
 from bob.state.operator_context import Context
 from computeha.evacuation import nova
 from computeha.evacuation.facts import HostFacts
@@ -70,7 +70,7 @@ def test_the_login_to_our_own_openstack(
     assert run(["ha", "nova"]) == 0
     found = stored(ha)
     assert found is not None
-    assert (found["auth_url"], found["interface"]) == (_ha_login.INSIDE, "internal")
+    assert (found["auth_url"], found["interface"]) == (INSIDE, "internal")
     assert (found["username"], found["password"]) == ("admin", "secret")
     tried = cloud.logins[0]
     assert (tried["auth_url"], tried["interface"]) == (OWN["OS_AUTH_URL"], "public")

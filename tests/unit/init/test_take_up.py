@@ -13,9 +13,9 @@ from bob.bootstrap.existing import Existing
 from bob.bootstrap.run import INVENTORY_CHANGE, _in_known_order, _remember, brought, take_up
 from bob.bootstrap.steps import STEPS
 from bob.errors import GuardRefused, ScopeHeld
+from bob.operations.engine import Observer
 from bob.operations.file_store import FileStore
 from bob.operations.record import Operation, State, StepState
-from bob.operations.step import Observer
 from bob.provision.host.packages import Offer
 from inventory import Cluster
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -11,6 +12,7 @@ import yaml
 
 from bob.commands.add_node import Options, block, new_nodes
 from bob.errors import UsageError
+from bob.state.operator_context import Context
 from inventory import Cluster
 
 DOCUMENT: dict[str, Any] = {
@@ -32,7 +34,9 @@ def file(tmp_path: Path) -> Path:
 def context(tmp_path: Path) -> Any:
     kept = Cluster.model_validate(DOCUMENT).model_dump_json(by_alias=True)
     (tmp_path / "inventory.json").write_text(kept)
-    return SimpleNamespace(cluster="c1", folder=tmp_path, networks=("mgmt", "storage"))
+    made = SimpleNamespace(cluster="c1", folder=tmp_path, networks=("mgmt", "storage"))
+    made.inventory = partial(Context.inventory, made)
+    return made
 
 
 def test_nodes_come_from_their_blocks(context: Any, file: Path) -> None:

@@ -7,7 +7,7 @@ import pytest
 from bob.errors import Conflict, GuardRefused
 from bob.operations.record import ConsulStore, Operation, State, StepRecord, StepState, new_id
 from bob.robot.epoch import Interrupt
-from bob.robot.performing import SAY_SECONDS, RecordWriter
+from bob.robot.recording import SAY_SECONDS, RecordWriter
 from bob.waiting import Clock
 from tests.fakes.fake_consul import FakeConsul
 from tests.fakes.fake_consul_state import ConsulState

@@ -6,8 +6,9 @@ import pytest
 
 from bob.clients.http import Unreachable
 from bob.errors import BobError, Temporary
+from bob.operations.engine import Engine
 from bob.operations.record import Operation, State, StepRecord, new_id
-from bob.operations.step import DONE, Engine, Probe, Step, needed, records_of
+from bob.operations.step import DONE, Probe, Step, needed, records_of
 from bob.waiting import Clock, Deadline
 from tests.fakes.memory_store import MemoryStore
 from tests.fakes.sim_clock import SimClock

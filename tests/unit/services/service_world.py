@@ -13,9 +13,10 @@ from bob.clients.api import Quorum
 from bob.clients.consul import Member, MemberStatus, Txn, TxnResult
 from bob.election import Leadership
 from bob.keys import CLUSTER_KEY, NODES
+from bob.operations.engine import Engine
 from bob.operations.kind import Kind, refuse_guarded
 from bob.operations.record import ConsulStore, Operation, Request, State
-from bob.operations.step import Engine, OperationContext, records_of
+from bob.operations.step import OperationContext, records_of
 from bob.services.catalogue import Catalogue
 from bob.services.jobs import RecordedSpec, read_spec
 from bob.state import cluster_records, operator_context

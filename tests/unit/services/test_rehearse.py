@@ -22,8 +22,9 @@ from bob.errors import (
 from bob.keys import REHEARSALS
 from bob.members.operations.rehearse import Rehearse
 from bob.members.rehearsal import power
+from bob.operations.engine import Engine
 from bob.operations.record import Operation, Request, State
-from bob.operations.step import Engine, OperationContext
+from bob.operations.step import OperationContext
 from bob.operations.tasks import Tasks
 from bob.state.view import MAINTENANCE, ClusterView
 from bob.waiting import Deadline

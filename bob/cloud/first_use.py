@@ -1,0 +1,163 @@
+"""What a cloud needs before its first VM: a network and an image. And the test VM that proves it.
+
+This runs on the workstation, which has OpenStack's client and may have the image. `bob launch`
+creates whatever is missing, so an interrupted deployment loses nothing here.
+"""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from threading import Event, Thread
+from typing import TYPE_CHECKING
+
+from bob import keys, logs
+from bob.cloud import defaults, guest, launch, room
+from bob.cloud.connection import connected
+from bob.cloud.defaults import Cloud, Size
+from bob.cloud.ssh_key import own_key
+from bob.errors import BobError, PreflightRefused, Temporary
+from bob.machine.caching import Say
+from bob.state.cluster_records import ClusterRecords
+from bob.waiting import wait_for
+
+if TYPE_CHECKING:
+    from bob.clients.ssh import Host
+    from bob.state.operator_context import Context
+
+Login = Callable[[], Mapping[str, str]]
+TRIAL = "bob-trial"
+PREPARE_PAUSE = 3.0  # between two looks at a cloud that is starting
+REGISTER_SECONDS = 900.0
+IMAGE_SECONDS = 300.0  # for an upload that is under way when all the rest is ready
+
+
+def try_one(context: Context, login: Login, say: Say) -> float:
+    """Start a small VM, log in, and remove it; the seconds that this took."""
+    began = time.monotonic()
+    with TemporaryDirectory() as home, connected(login()) as cloud:
+        key = own_key(None, Path(home), say, agent=False)
+        _await_hypervisor(cloud, say)
+        finished = ready(context, cloud, say)
+        left = [each for each in cloud.compute.servers() if each.name == TRIAL]
+        launch.remove(cloud, left)  # of a trial that was interrupted
+        size = Size(1, 512, 4)
+        image = launch.wanted_image(cloud, "", size, say)
+        (server,) = launch.start(cloud, launch.Wish((TRIAL,), size, key, finished=finished), image)
+        try:
+            launch.await_login(launch.await_running(cloud, server, say), key, say)
+        finally:
+            launch.remove(cloud, [server])
+    return time.monotonic() - began
+
+
+def _await_hypervisor(cloud: Cloud, say: Say) -> None:
+    """nova-compute registers its host some time after it has started."""
+
+    def registered() -> bool:
+        return any(each.largest.cores and not each.closed for each in room.look(cloud))
+
+    say("waiting for a host to register with Nova")
+    wait_for(registered, what="a host takes VMs", deadline=REGISTER_SECONDS, interval=3.0)
+
+
+@contextmanager
+def preparing(context: Context, login: Login) -> Iterator[None]:
+    """Create the image and the network in the background, as soon as the cloud takes them.
+
+    A failure is logged here; `try_one` then tries again and reports it.
+    """
+    over = Event()
+    work = Thread(target=_prepare, args=(context, login, over), daemon=True)
+    work.start()
+    try:
+        yield
+    finally:
+        over.set()
+    work.join(IMAGE_SECONDS)
+
+
+def _prepare(context: Context, login: Login, over: Event) -> None:
+    def say(text: str) -> None:
+        logs.get().info("preparing", doing=text)
+
+    def image(cloud: Cloud) -> None:
+        _image_by_host(context, cloud, say)
+        defaults.ensure_image(cloud, say)
+
+    def network(cloud: Cloud) -> None:
+        ready(context, cloud, say)
+
+    fault = logs.Fault("preparing")
+    try:
+        guest.ensure(say)
+    except (BobError, OSError) as error:
+        fault.failed(error)
+    for make, needs in ((image, ("keystone", "glance")), (network, ("compute",))):
+        while not over.wait(PREPARE_PAUSE):
+            try:
+                if all(_serves(context, service) for service in needs):
+                    with connected(login()) as cloud:
+                        make(cloud)
+                    break
+            except (BobError, OSError) as error:
+                fault.failed(error)
+
+
+def _serves(context: Context, service: str) -> bool:
+    return any(instance.passing for instance in context.consul().catalog.service(service))
+
+
+def ready(context: Context, cloud: Cloud, say: Say) -> bool:
+    """Have a network for virtual machines, with the addresses that the inventory gives them.
+
+    True when their packets have to leave them finished: a switch that is a program adds nothing.
+    """
+    consul = context.consul()
+    hosts = [json.loads(entry.value) for entry in consul.kv.list(keys.COMPUTE_HOSTS)]
+    cluster = ClusterRecords(consul).cluster()
+    known = defaults.find_network(cloud)
+    if not known:
+        say("making a network for virtual machines")
+    if not known or cluster.free_addresses:
+        router = next((host["gateway"] for host in hosts if host["gateway"]), "")
+        nameservers = next((tuple(host["resolvers"]) for host in hosts if host["resolvers"]), ())
+        site = defaults.site_of(cluster, router, nameservers)
+        (defaults.ensure_network if known else defaults.ensure)(cloud, site)
+    _image_by_host(context, cloud, say)
+    return any(host["datapath"] == "netdev" for host in hosts)
+
+
+def _image_by_host(context: Context, cloud: Cloud, say: Say) -> None:
+    """The first image, when the cloud has none and this machine cannot make it."""
+    if guest.cached() or defaults.find_image(cloud, defaults.IMAGE):
+        return
+    try:
+        guest.check()
+    except PreflightRefused:
+        _on_a_host(context, lambda host: defaults.ensure_image_by(cloud, host, say))
+
+
+def _on_a_host(context: Context, work: Callable[[Host], object]) -> None:
+    """Work on the first host that can be reached. Raises `Temporary` when there is none."""
+    from bob.clients.ssh import make_fleet
+
+    inventory = context.inventory()
+    fleet = make_fleet(inventory, context.folder)
+    lost: list[Temporary] = []
+    try:
+        for host in fleet:
+            try:
+                host.run(":")
+            except Temporary as error:
+                lost.append(error)
+            else:
+                work(host)
+                return
+    finally:
+        fleet.close()
+    raise lost[0]

@@ -1,0 +1,1 @@
+"""Operations on the cloud as a whole."""

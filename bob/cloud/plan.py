@@ -1,0 +1,79 @@
+"""What a deployment of the cloud has to do: the parameters of its operation."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from pydantic import BaseModel, ConfigDict
+
+from bob.keys import HA_NOVA_LOGIN_KEY
+from bob.storage.placement import COPIES
+from bob.storage.record import RECORD, parse
+
+if TYPE_CHECKING:
+    from bob.clients.consul import Consul
+    from bob.operations.record import Request
+    from inventory import Cluster
+
+CLOUD, COMPUTE = "cloud", "compute"
+
+
+class CloudPlan(BaseModel):
+    """`images`, `build` and `catalogue` are as for `deploy`, `wipe` as for `deploy-storage`.
+
+    `upload` are those of `build` that the workstation is going to send. `first`: no host runs VMs
+    yet and the services are Bob's own, so they may start in parallel. `vip` is the address to set,
+    if any. The other flags say what is missing.
+    """
+
+    model_config = ConfigDict(frozen=True, extra="ignore")
+
+    services: tuple[str, ...]
+    first: bool = False
+    vip: str = ""
+    ceph: bool = False
+    wipe: dict[str, list[str]] = {}
+    packages: bool = False
+    registry: bool = False
+    ha_login: bool = False
+    images: dict[str, str] = {}
+    build: dict[str, str] = {}
+    upload: dict[str, str] = {}
+    catalogue: dict[str, dict[str, str]] = {}
+
+    @classmethod
+    def of(cls, request: Request) -> CloudPlan:
+        """The plan of a request."""
+        return cls.model_validate(request.params)
+
+    def params(self) -> dict[str, Any]:
+        """As the parameters of a request."""
+        return self.model_dump(mode="json", exclude_defaults=True)
+
+    def continues(self, begun: CloudPlan) -> bool:
+        """Whether an unfinished deployment does all that this one asks for."""
+        images = {name: image for name, image in self.images.items() if name not in begun.build}
+        return (
+            (self.services, self.wipe) == (begun.services, begun.wipe)
+            and self.ceph <= begun.ceph
+            and images.items() <= begun.images.items()
+            and all(begun.catalogue.get(name) == files for name, files in self.catalogue.items())
+        )
+
+
+def has_ceph(consul: Consul) -> bool:
+    """Whether Ceph is deployed."""
+    entry = consul.kv.get(RECORD)
+    known = parse(entry.json()) if entry else None
+    return known is not None and known.ready
+
+
+def can_have_ceph(cluster: Cluster) -> bool:
+    """Whether enough hosts have disks for it."""
+    return sum(bool(node.disks) for node in cluster.nodes) >= COPIES
+
+
+def lacks_ha_login(management: Consul, cluster: Cluster) -> bool:
+    """Whether compute HA is on and has no login to Nova. A login that is stored is never replaced:
+    it may be the operator's own."""
+    return cluster.compute_ha is not None and management.kv.get(HA_NOVA_LOGIN_KEY) is None

@@ -1,0 +1,194 @@
+"""The steps that only a deployment of the cloud has."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from bob.cloud.plan import COMPUTE, lacks_ha_login
+from bob.cloud.upload import OVER, SILENT_SECONDS
+from bob.keys import HA_NOVA_LOGIN_KEY, UPLOADS
+from bob.operations.step import DONE, OperationContext, Probe, Step, needed
+from bob.services.batch import BatchJob
+from bob.services.catalogue import Catalogue, Service
+from bob.services.configuration.store import known_secrets, newest
+from bob.services.deploy.images import COPY_SECONDS, await_copies
+from bob.services.openstack import KEEPALIVED, environment, login_of
+from bob.services.operations.configure import WriteGeneration
+from bob.services.operations.deploy import built
+from bob.services.steps import SpecsOf, catalogue_in, provide_all
+from bob.storage import steps as ceph
+from bob.waiting import Deadline, sleep
+
+LOOK_SECONDS = 1.0
+UNPACK_JOB = "unpack.nomad.hcl"
+PLACED_SECONDS = 30.0
+
+
+class SetVip(Step[OperationContext]):
+    """An address that is set stays, also when the operation is aborted."""
+
+    name = "vip"
+    title = "Set the VIP"
+
+    def __init__(self, catalogue: Catalogue, address: str) -> None:
+        self._write = WriteGeneration(catalogue)
+        self._address = address
+
+    def probe(self, context: OperationContext) -> Probe:
+        if not self._address or "address" in newest(context.consul, KEEPALIVED).values:
+            return DONE
+        return needed("there is no VIP yet")
+
+    def apply(self, context: OperationContext, deadline: Deadline) -> None:
+        change = {"values": {"address": self._address}}
+        self._write.apply(context.about(KEEPALIVED, change), deadline)
+
+
+class ProvideSecrets(Step[OperationContext]):
+    """MariaDB, RabbitMQ and Keystone find the accounts of all services at their first start."""
+
+    name = "secrets"
+    title = "Generate secrets"
+
+    def __init__(self, catalogue: Catalogue, services: Sequence[str]) -> None:
+        self._catalogue = catalogue
+        self._names = services
+
+    def probe(self, context: OperationContext) -> Probe:
+        for service in self._services(context):
+            if known_secrets(context.nomad.variables, service) != service.secrets.keys():
+                return needed(f"{service.name} has none yet")
+        return DONE
+
+    def apply(self, context: OperationContext, deadline: Deadline) -> None:
+        provide_all(context, self._services(context))
+
+    def _services(self, context: OperationContext) -> tuple[Service, ...]:
+        return catalogue_in(context, self._catalogue).in_order(*self._names)
+
+
+class InstallPackages(ceph.OnEveryHost):
+    """What these services and their dependencies need, in one run of apt on each host."""
+
+    title = "Install packages"
+    task = ceph.PACKAGES
+    timeout = ceph.INSTALL_SECONDS
+
+    def __init__(
+        self, name: str, catalogue: Catalogue, services: Sequence[str], *, with_ceph: bool = False
+    ) -> None:
+        self.name = f"packages-{name}"
+        self._catalogue = catalogue
+        self._names = services
+        self._with_ceph = with_ceph
+
+    def work(self, context: OperationContext, node: str) -> tuple[dict[str, Any], bytes | None]:
+        services = catalogue_in(context, self._catalogue).in_order(*self._names)
+        programs = [package.model_dump() for service in services for package in service.packages]
+        more = ceph.Install().work(context, node)[0] if self._with_ceph else {}
+        return {**more, "programs": programs, "seconds": self.timeout}, None
+
+
+class AwaitUpload(Step[OperationContext]):
+    """Waits for the workstation's images for as long as it is sending them; see `upload`.
+
+    What has not arrived by then is built on a host by the next step.
+    """
+
+    name = "upload"
+    title = "Upload images from the workstation"
+    timeout = 6 * 3600.0  # a gigabyte over a slow line
+
+    def __init__(self, images: Mapping[str, str]) -> None:
+        self._images = images
+        self._over = not images
+
+    def probe(self, context: OperationContext) -> Probe:
+        return DONE if self._over else needed("the workstation sends them")
+
+    def apply(self, context: OperationContext, deadline: Deadline) -> None:
+        from bob.images.registry import trust_of_host
+
+        key = UPLOADS + context.operation.id
+        beat, silence = 0, Deadline(SILENT_SECONDS, deadline.clock)
+        begun = context.operation.step("images").attempts > 0
+        complete = begun and built(context, self._images).keys() == self._images.keys()
+        while not (complete or silence.passed() or deadline.passed()):
+            entry = context.consul.kv.get(key)
+            if entry and entry.value == OVER:
+                break
+            if entry and entry.modify_index != beat:
+                beat = entry.modify_index
+                silence.renew()
+                context.say(entry.value.decode(errors="replace"))
+            sleep(LOOK_SECONDS, deadline.clock)
+        there = built(context, self._images).values()
+        await_copies(context.consul, trust_of_host(), there, Deadline(COPY_SECONDS, deadline.clock))
+        context.records.put(key, None)
+        self._over = True
+
+    def undo(self, context: OperationContext, deadline: Deadline) -> None:
+        context.records.put(UPLOADS + context.operation.id, None)
+
+
+class UnpackCompute(Step[OperationContext]):
+    """Pulls and unpacks the largest image while the control plane starts. Its lower layers are
+    those of all other services.
+
+    It only saves time: the compute service does the same, and reports what fails.
+    """
+
+    name = "unpack"
+    title = "Pull the compute image"
+    timeout = 900.0
+
+    def __init__(self, catalogue: Catalogue, specs: SpecsOf) -> None:
+        self._catalogue = catalogue
+        self._specs = specs
+        self._over = False
+
+    def probe(self, context: OperationContext) -> Probe:
+        if self._over or context.nomad.jobs.get(COMPUTE):
+            return DONE
+        return needed("the hosts do not have it")
+
+    def apply(self, context: OperationContext, deadline: Deadline) -> None:
+        job = self._job(context)
+        if not job.begun:
+            values = {
+                "id": job.id,
+                "image": self._specs(context)[COMPUTE].image,
+                "script": self._catalogue.text(COMPUTE, "unpack.sh"),
+            }
+            variables = "".join(f"{name} = {json.dumps(text)}\n" for name, text in values.items())
+            job.begin(self._catalogue.text(COMPUTE, UNPACK_JOB), variables)
+        job.await_all(deadline, Deadline(PLACED_SECONDS, deadline.clock))
+        job.end()
+        self._over = True
+
+    def undo(self, context: OperationContext, deadline: Deadline) -> None:
+        self._job(context).end()
+
+    def _job(self, context: OperationContext) -> BatchJob:
+        return BatchJob(context.nomad, f"unpack-{context.operation.id.lower()}", "unpack")
+
+
+class HaLogin(Step[OperationContext]):
+    """Without it compute HA fences a failed host, but cannot evacuate its VMs."""
+
+    name = "ha-login"
+    title = "Give compute HA its login to Nova"
+
+    def __init__(self, catalogue: Catalogue) -> None:
+        self._catalogue = catalogue
+
+    def probe(self, context: OperationContext) -> Probe:
+        lacks = lacks_ha_login(context.consul, context.records.cluster())
+        return needed("it has none") if lacks else DONE
+
+    def apply(self, context: OperationContext, deadline: Deadline) -> None:
+        catalogue = catalogue_in(context, self._catalogue)
+        login = login_of(environment(catalogue, context.consul, context.nomad.variables))
+        context.records.put(HA_NOVA_LOGIN_KEY, json.dumps(login, indent=2))

@@ -1,0 +1,165 @@
+"""The part of `bob deploy` for the cloud: request its operation, watch it, boot a test VM."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack, suppress
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from bob import console
+from bob.errors import BobError, Temporary, UsageError
+
+if TYPE_CHECKING:
+    from bob.clients.consul import Consul
+    from bob.cloud.plan import CloudPlan
+    from bob.services.deploy.images import Found
+    from bob.services.deploy.intent import Intent
+    from bob.state.operator_context import Context
+
+KIND = "deploy-cloud"
+REGISTRY_SECONDS = 3600.0  # its package may have to wait for another user of apt
+
+
+def wants_ceph(consul: Consul) -> bool:
+    """Whether Ceph comes with the cloud: VMs from before it would stay on their host's disk.
+
+    Raises `UsageError` when the inventory has no addresses for VMs.
+    """
+    from bob.cloud.defaults import site_of
+    from bob.cloud.plan import can_have_ceph, has_ceph
+    from bob.state.cluster_records import ClusterRecords
+    from bob.storage.placement import COPIES
+
+    cluster = ClusterRecords(consul).cluster()
+    site_of(cluster)
+    if has_ceph(consul):
+        return False
+    if not can_have_ceph(cluster):
+        console.err.print(
+            "[yellow]warning:[/] VMs have their disks on their host, and are lost with it: "
+            f"Ceph needs {COPIES} hosts that name `disks` in the inventory"
+        )
+    return can_have_ceph(cluster)
+
+
+def ceph_lines(wipe: Mapping[str, Sequence[str]]) -> list[str]:
+    """Ceph's lines in the plan."""
+    erased = [f"{host}: ERASE {disk}" for host, disks in wipe.items() for disk in disks]
+    return ["ceph: take the empty disks that the inventory names", *erased]
+
+
+def plan_of(
+    context: Context, asked: tuple[str, ...], intent: Intent, found: Found, **known: Any
+) -> CloudPlan:
+    """The plan for what was found on the hosts and in the registry; `known` are further fields."""
+    from bob.cloud.plan import COMPUTE, CloudPlan, lacks_ha_login
+    from bob.services.catalogue import own_catalogue
+    from bob.state.cluster_records import ClusterRecords, stored_catalogue
+
+    consul = context.consul()
+    upload = found.here | found.nearly
+    build = upload | found.missing
+    theirs = {*known["catalogue"], *(path.partition("/")[0] for path in stored_catalogue(consul))}
+    return CloudPlan(
+        services=asked,
+        first=context.nomad().jobs.get(COMPUTE) is None
+        and theirs.isdisjoint(own_catalogue().names()),
+        packages=any(lack.packages for lack in intent.lacks.values()),
+        ha_login=lacks_ha_login(context.management(), ClusterRecords(consul).cluster()),
+        images={name: image for name, image in intent.images.items() if name not in build},
+        build=build,
+        upload=upload,
+        **known,
+    )
+
+
+def run(context: Context, plan: CloudPlan, found: Found) -> str | None:
+    """Have the robot deploy the cloud, or continue doing so; the operation, if there was work.
+
+    Raises what it ended with, or `Unfinished` after Ctrl-C: the robot finishes it alone.
+    """
+    from bob.cloud.first_use import preparing
+    from bob.cloud.upload import uploading
+    from bob.commands._operation import record
+    from bob.commands._watch import attend
+    from bob.commands.launch import login
+    from bob.operations.record import Request
+    from bob.operations.watch import failure
+
+    begun = _unfinished(context)
+    params = (begun if begun and plan.continues(begun) else plan).params()
+    submitted = record(context, Request(KIND, context.cluster, params), yes=True, show=False)
+    if isinstance(submitted, str):
+        return None
+    for warning in submitted.warnings:
+        console.err.print(f"warning: {warning}", markup=False)
+    operation = submitted.operation.id
+    with ExitStack() as beside:
+        if plan.upload:
+            send = partial(_send, context, found)
+            beside.enter_context(uploading(context.management(), operation, send))
+        if params.get("first"):
+            beside.enter_context(preparing(context, partial(login, context)))
+        if error := failure(attend(context, operation)):
+            raise _explained(context, operation, error)
+    return operation
+
+
+def _unfinished(context: Context) -> CloudPlan | None:
+    """The plan of the deployment that is under way, or has failed."""
+    from bob.cloud.plan import CloudPlan
+    from bob.operations.record import ConsulStore
+
+    found = (each for each in ConsulStore(context.consul()).unfinished() if each.kind == KIND)
+    return next((CloudPlan.model_validate(each.params) for each in found), None)
+
+
+def _send(context: Context, found: Found, say: Callable[[str], None]) -> None:
+    from bob.commands._registry import answering_registry, send_found
+    from bob.waiting import wait_for
+
+    def sent() -> bool:
+        with suppress(Temporary):  # an overloaded cluster: what has arrived is not sent again
+            if answering_registry(context):
+                send_found(context, found, say)
+                return True
+        return False
+
+    wait_for(sent, what="the registry has the images", deadline=REGISTRY_SECONDS, interval=1.0)
+
+
+def _explained(context: Context, operation: str, error: BobError) -> BobError:
+    """An older robot does not know the operation, which would hold its scopes for nothing."""
+    from bob.operations.orders import Order, give
+    from bob.operations.record import ConsulStore
+
+    if "knows no operation" not in error.message:
+        return error
+    give(ConsulStore(context.requests()), operation, Order.ABORT, ())
+    return UsageError(
+        "the robot of this cluster is older than this Bob; nothing was changed",
+        cure="Upgrade the nodes first: bob upgrade -f cluster.yaml",
+    )
+
+
+def boot_test_vm(context: Context, say: Callable[[str], None]) -> None:
+    """A cloud is ready when a login to a VM has worked."""
+    from bob.cloud.first_use import try_one
+    from bob.commands.launch import login
+
+    seconds = try_one(context, partial(login, context), say)
+    console.err.print(f"A virtual machine was started, reached and removed in {seconds:.0f} s.")
+
+
+def draw(context: Context) -> None:
+    """How to use the cloud."""
+    from bob.services.openstack import public_address
+
+    entry = f"http://{public_address(context.consul())}"
+    console.out.print("[bold]The cloud is ready.[/]")
+    console.out.print(f"Horizon: {entry}/horizon/")
+    console.out.print("  user admin, password:  bob config get keystone --reveal admin_password")
+    console.out.print(f"Keystone endpoint: {entry}/keystone/v3")
+    console.out.print('  log in with:  eval "$(bob shellenv --openstack)"')
+    console.out.print("Next: bob launch")

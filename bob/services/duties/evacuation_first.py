@@ -1,0 +1,48 @@
+"""While the VMs of a failed host are down, its OpenStack instances are not replaced.
+
+Their starts would take the CPUs that the evacuation needs. An instance waits only while another one
+of its service passes its checks: see `after_evacuation` in jobs/shared/blocks.j2.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+
+from bob.keys import EVACUATION_KEY
+from bob.operations.duty import Action, Do, Memory, Say
+from bob.operations.step import LeaderContext
+from bob.state.view import ClusterView
+
+INTERVAL = 2.0
+LONGEST_SECONDS = 120.0  # an evacuation that is stuck must not cost the services their redundancy
+EVACUATING = "evacuating"
+
+
+class EvacuationFirst:
+    """See the module. `memory` holds since when VMs are down."""
+
+    name = "evacuation-first"
+    interval = INTERVAL
+
+    def decide(self, view: ClusterView, now: float, memory: Memory) -> Sequence[Action]:
+        down = ", ".join(
+            name
+            for name, host in sorted(view.compute.items())
+            if host.holds_vms and (view.gone(name) or host.stage == EVACUATING)
+        )
+        if not down:
+            memory.clear()
+        defer = bool(down) and now - memory.setdefault("since", now) < LONGEST_SECONDS
+        waiting = f"further instances of services wait for the evacuation of {down}"
+        if defer != view.starts_deferred:
+            title = waiting if defer else "let the instances start that waited for an evacuation"
+            return (Do(title, partial(_write, down if defer else None)),)
+        return (Say(waiting),) if defer else ()
+
+
+def _write(hosts: str | None, context: LeaderContext) -> None:
+    context.records.put(EVACUATION_KEY, hosts)
+
+
+DUTY = EvacuationFirst()

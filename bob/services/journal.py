@@ -1,0 +1,113 @@
+"""The logs of tasks in their host's journal, under the identifier <service>.<task>.
+
+Nomad's own log collection costs one or two processes for each task, which wake up all the time.
+The journal is read by a batch job, so that reading needs nothing but Nomad's API.
+"""
+
+from __future__ import annotations
+
+import json
+import secrets
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Any
+
+from bob.clients.http import Refused, Unreachable
+from bob.clients.nomad import Nomad
+from bob.clients.nomad.jobs import STDERR, STDOUT, Job, TaskPlace
+from bob.errors import BobError, Temporary
+from bob.services.batch import COMPLETE, BatchJob
+from bob.services.catalogue import own_catalogue
+from bob.waiting import Deadline
+
+PRIORITIES = {STDOUT: "6", STDERR: "3"}  # as Docker's journald driver has them
+READER, TASK = "journal.nomad.hcl", "read"
+READ_SECONDS = 60.0
+PLACED_SECONDS = 10.0
+
+
+def identifier(service: str, task: str) -> str:
+    """For `journalctl -t`."""
+    return f"{service}.{task}"
+
+
+def to_journal(job: Job) -> Job:
+    """The job with its Docker and raw_exec tasks logging to the journal."""
+    groups = [
+        {**group, "Tasks": [_journaled(job["ID"], task) for task in group.get("Tasks") or ()]}
+        for group in job["TaskGroups"]
+    ]
+    return {**job, "TaskGroups": groups}
+
+
+def _journaled(service: str, task: dict[str, Any]) -> dict[str, Any]:
+    name, config = identifier(service, task["Name"]), task.get("Config") or {}
+    if task.get("Driver") == "docker":
+        changed: dict[str, Any] = {"logging": [{"type": "journald", "config": [{"tag": name}]}]}
+    elif task.get("Driver") == "raw_exec":
+        options = [
+            f"--identifier={name}", f"--priority={PRIORITIES[STDOUT]}",
+            f"--stderr-priority={PRIORITIES[STDERR]}", "--level-prefix=false",
+        ]  # fmt: skip
+        words = [*options, "--", config["command"], *config.get("args", ())]
+        changed = {"command": "systemd-cat", "args": words}
+    else:
+        return task
+    logs = {**(task.get("LogConfig") or {}), "Disabled": True}
+    return {**task, "Config": config | changed, "LogConfig": logs}
+
+
+def read_logs(
+    nomad: Nomad, service: str, places: Sequence[TaskPlace], stream: str, size: int
+) -> dict[TaskPlace, str | BobError]:
+    """The last `size` bytes of each task's log, wherever it is kept, or why it cannot be read."""
+    job = nomad.jobs.get(service)
+    journaled = {
+        task["Name"]
+        for group in (job["TaskGroups"] if job else ())
+        for task in group.get("Tasks") or ()
+        if (task.get("LogConfig") or {}).get("Disabled")
+    }
+    asked = [place for place in places if place.task in journaled]
+    texts = _read_journals(nomad, service, asked, stream, size) if asked else {}
+    found: dict[TaskPlace, str | BobError] = {}
+    for place in places:
+        if place in asked:
+            found[place] = texts.get((place.node_name, place.task), _unread(service, place))
+            continue
+        try:
+            found[place] = nomad.rollouts.log(place.allocation, place.task, stream, size)
+        except (Refused, Unreachable) as error:
+            found[place] = error
+    return found
+
+
+def _unread(service: str, place: TaskPlace) -> BobError:
+    return Temporary(
+        f"{place.node_name} is down, in maintenance or overloaded; on that host run: "
+        f"journalctl -t {identifier(service, place.task)}"
+    )
+
+
+def _read_journals(
+    nomad: Nomad, service: str, places: Sequence[TaskPlace], stream: str, size: int
+) -> dict[tuple[str, str], str]:
+    """By node and task. Nodes that do not answer in time are left out."""
+    nodes, tasks = sorted({p.node_name for p in places}), sorted({p.task for p in places})
+    job = BatchJob(nomad, f"logs-{secrets.token_hex(8)}", TASK)
+    words = [job.id, PRIORITIES[stream], str(size), *(identifier(service, task) for task in tasks)]
+    values = {"id": job.id, "nodes": ",".join(nodes), "words": words}
+    variables = "".join(f"{name} = {json.dumps(value)}\n" for name, value in values.items())
+    found: dict[tuple[str, str], str] = {}
+    try:
+        job.begin(own_catalogue().shared(READER), variables)
+        for each in job.await_all(Deadline(READ_SECONDS), Deadline(PLACED_SECONDS)):
+            if each.status == COMPLETE:
+                with suppress(Refused, Unreachable):
+                    whole = (size + len(job.id)) * len(tasks)
+                    texts = nomad.rollouts.log(each.id, TASK, STDOUT, whole).split(job.id)
+                    found |= {(each.node_name, t): x for t, x in zip(tasks, texts, strict=False)}
+    finally:
+        with suppress(BobError):  # Nomad collects a dead job in the end
+            job.end()
+    return found

@@ -1,0 +1,53 @@
+"""Paces the start of services by the load of the hosts.
+
+Programs that all start at once on saturated CPUs finish no sooner, and starve the servers of Consul
+and Nomad meanwhile.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import contextmanager
+
+from bob.clients.nomad import JobState
+from bob.clients.nomad.state import SERVICE
+from bob.operations.step import OperationContext
+from bob.state.cluster_records import saturated_hosts
+from bob.waiting import Deadline, sleep
+
+AT_ONCE = 3  # services that may be starting while most hosts are saturated
+PATIENCE_SECONDS = 120.0  # a service that never comes up must not hold up the others
+LOOK_SECONDS = 2.0
+_STARTING = threading.Lock()  # steps in parallel would all see the same free turn
+
+
+def starting(jobs: Iterable[JobState]) -> list[str]:
+    """The services of which Nomad has an instance that is not yet known to be healthy."""
+    return sorted(
+        job.id
+        for job in jobs
+        if job.type == SERVICE
+        and not job.stopped
+        and (not job.allocations or any(not a.over and a.healthy is None for a in job.allocations))
+    )
+
+
+def must_wait(saturated: Collection[bool], others: Collection[str]) -> bool:
+    """Whether another service has to wait for the `others`, which are starting."""
+    return len(others) >= AT_ONCE and 2 * sum(saturated) > len(saturated)
+
+
+@contextmanager
+def paced(context: OperationContext, name: str) -> Iterator[None]:
+    """Register a new service within this, once the hosts can take it."""
+    limit = Deadline(PATIENCE_SECONDS, context.clock)
+    while True:
+        with _STARTING:
+            saturated = saturated_hosts(context.consul).values()
+            others = starting(context.nomad.state.job_states()) if any(saturated) else []
+            if limit.passed() or not must_wait(saturated, others):
+                yield
+                return
+        context.say(f"{name}: the CPUs are saturated; waiting for {', '.join(others)} to start")
+        sleep(LOOK_SECONDS, context.clock)
