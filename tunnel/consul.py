@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import base64
-import time
 from collections.abc import Callable
+from datetime import UTC, datetime
 
 from localconsul import Consul, Session, Unreachable
 
@@ -61,7 +61,7 @@ class Records:
             self._register(service, status)
 
     def _register(self, service: str, status: str) -> None:
-        note = f"said at {time.strftime('%F %T', time.gmtime())}"
+        note = f"said at {datetime.now(UTC).isoformat(sep=' ')}"
         check = {"TTL": f"{CHECK_SECONDS:g}s", "Status": status, "Notes": note}
         body = {"ID": service, "Name": service, "Tags": [ROLE, SAYS_WHY], "Check": check}
         self._consul.call("PUT", "agent/service/register", body)
