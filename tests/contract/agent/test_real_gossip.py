@@ -46,6 +46,7 @@ class Hosts:
         self.cluster = Cluster.model_validate(
             {
                 "name": "c1",
+                "versions": toolchain.sandbox_versions(),
                 "networks": {"mgmt": {"cidr": f"10.{self.net}.0/24"}},
                 "nodes": [
                     {"name": name, "zone": name, "addresses": {"mgmt": f"10.{self.net}.{number}"}}

@@ -132,7 +132,7 @@ def test_an_instance_at_rest_is_told_of_a_new_image(site: Site) -> None:
     """Without that it would be looked for in an hour."""
     copied = shutil.copytree(PROGRAMS, site.home / "jobs" / "registry") / "registry.py"
     text = copied.read_text()
-    for name, before, after in (("BUSY", "60.0", "1.0"), ("REST", "5.0", "3600.0")):
+    for name, before, after in (("BUSY", "60.0", "1.0"), ("REST", "60.0", "3600.0")):
         assert f"{name}_SECONDS = {before}" in text
         text = text.replace(f"{name}_SECONDS = {before}", f"{name}_SECONDS = {after}")
     copied.write_text(text)

@@ -76,7 +76,7 @@ def test_the_services_travel_along(installed: Path, tmp_path: Path) -> None:
         "healthcheck/node/links.py",
         "bob/toolchain/bundle/requirements.lock",
         "bob/toolchain/modules/consul/go.sum",
-        "bob/toolchain/modules/nomad/go.mod",
+        "bob/toolchain/modules/consul-template/go.mod",
         "jobs/demo/job.nomad.hcl.j2",
         "images/base.yaml",
         "bob/images/layer.sh",

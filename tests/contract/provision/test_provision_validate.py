@@ -25,6 +25,7 @@ def rendered(tmp_path_factory: pytest.TempPathFactory) -> Path:
     cluster = Cluster.model_validate(
         {
             "name": "c1",
+            "versions": toolchain.sandbox_versions(),
             "networks": {name: {"cidr": f"10.{third}.0.0/16"} for name, third in THIRD.items()},
             "nodes": [
                 {
