@@ -13,7 +13,7 @@ from rich.markup import escape
 
 from bob import console
 from bob.commands._cluster import ClusterOption, load_context, openstack_environment
-from bob.errors import BobError
+from bob.errors import BobError, UsageError
 
 if TYPE_CHECKING:
     from bob.clients.http import Http
@@ -34,7 +34,7 @@ def shellenv(
     if openstack:
         exports |= openstack_environment(context)
     lines = [f"export {name}={shlex.quote(value)}" for name, value in exports.items()]
-    if missing := _missing_folders():
+    if missing := _missing_folders(context):
         lines.append(f'export PATH={shlex.quote(os.pathsep.join(missing))}:"$PATH"')
     sys.stdout.write("\n".join(lines) + "\n")
 
@@ -66,10 +66,16 @@ def _live(http: Http, ask: Callable[[], str]) -> str:
     return http.address
 
 
-def _missing_folders() -> list[str]:
+def _missing_folders(context: Context) -> list[str]:
     """Folders of Bob's own programs that are not on PATH yet."""
     from bob import toolchain
 
     known = os.environ.get("PATH", "").split(os.pathsep)
-    folders = (str(tool.path.parent) for tool in toolchain.status().values() if tool is not None)
+    try:
+        wanted = context.inventory().versions
+        versions = {"consul": wanted.consul, "nomad": wanted.nomad}
+    except UsageError:  # this machine does not have it: the defaults
+        versions = None
+    tools = toolchain.status(versions=versions).values()
+    folders = (str(tool.path.parent) for tool in tools if tool is not None)
     return [folder for folder in dict.fromkeys(folders) if folder not in known]

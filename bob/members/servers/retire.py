@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bob import logs
 from bob.clients.api import Operator, RaftConfiguration, RaftPeer, majority
-from bob.clients.http import Unreachable
+from bob.clients.http import Refused, Unreachable
 from bob.errors import Temporary
 from bob.members.servers import judge
 from bob.members.servers.configure import configure, servers_of
@@ -85,7 +85,7 @@ def hand_over(operator: Operator, node: str, deadline: Deadline) -> None:
         raise Temporary(f"no healthy server can lead in the place of {node}")
     try:
         operator.transfer_leadership(heirs[0].id)
-    except Unreachable as error:
+    except (Unreachable, Refused) as error:  # Consul 1.14 does not have the call
         logs.get().warning("leadership not handed over", node=node, error=str(error))
         return
 

@@ -12,14 +12,16 @@ import subprocess
 from collections.abc import Mapping
 from functools import partial
 from typing import Any
+from urllib.parse import urlsplit
 
 import pytest
 import requests
 
+from bob.clients.consul.dialect import Dialect, dialect_of
 from bob.provision import secrets as secrets_file
 from bob.provision.agents import NOMAD_HTTP_PORT, consul_agent
 from bob.provision.secrets import Secrets
-from inventory import NetworkName
+from inventory import NetworkName, load
 from tests.lab.harness import LONG, Lab, await_true
 
 pytestmark = pytest.mark.keys
@@ -124,7 +126,20 @@ def test_without_a_token_no_agent_of_any_host_tells_or_does_anything(cluster: La
         for request, (status, _) in zip(refused, answers, strict=False):
             assert status == REFUSED, (node.name, request)
         for request, (status, body) in zip(empty, answers[len(refused) :], strict=True):
-            assert status == REFUSED or json.loads(body) in ([], {}), (node.name, request)
+            if not answered_for_dns(cluster, request[1]):
+                assert status == REFUSED or json.loads(body) in ([], {}), (node.name, request)
+
+
+def dialect(lab: Lab) -> Dialect:
+    return dialect_of(load(lab.inventory).cluster.versions.consul)
+
+
+def answered_for_dns(lab: Lab, url: str) -> bool:
+    """Before Consul 1.17, DNS needs a default token on mgmt that lists nodes and services."""
+    mgmt, place = consul_agent(NetworkName.MGMT), urlsplit(url)
+    listing = place.path.startswith(("/v1/agent/", "/v1/catalog/", "/v1/health/", "/v1/session/"))
+    on_mgmt = place.port in (mgmt.http_port, mgmt.https_port)
+    return listing and on_mgmt and dialect(lab).dns_token == "default"
 
 
 def test_nothing_but_tls_answers_outside_of_the_hosts(cluster: Lab) -> None:
@@ -182,9 +197,10 @@ def test_the_operator_sees_the_cluster_but_no_secret_and_changes_nothing(
             ("PUT", "/v1/event/fire/stranger"),
             ("PUT", "/v1/session/create"),
             ("PUT", "/v1/agent/force-leave/n2"),
-            ("POST", "/v1/operator/raft/transfer-leader"),
         ]:
             assert operator.status(method, path) == REFUSED, (network, path)
+        # Consul 1.14 has no such endpoint.
+        assert operator.status("POST", "/v1/operator/raft/transfer-leader") in (REFUSED, 404)
     operator = Asker(cluster, secrets.operator.get_secret_value())
     assert operator.status("GET", "/v1/kv/bob/cluster") == 200
     keys = operator("GET", "/v1/kv/?keys").json()

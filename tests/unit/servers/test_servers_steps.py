@@ -9,7 +9,7 @@ from typing import Any, cast
 import pytest
 
 from bob.clients.api import AutopilotHealth, Operator, Quorum, RaftConfiguration
-from bob.clients.http import Unreachable
+from bob.clients.http import Refused, Unreachable
 from bob.errors import Temporary
 from bob.keys import CLUSTER_KEY, FACTS, OPERATIONS, TASKS
 from bob.members.servers import configure, settle
@@ -72,6 +72,17 @@ def test_a_leader_hands_over_to_a_healthy_voter() -> None:
     raft, asked = operator(quorum(sick=["n2"]))
     hand_over(asked, "n1", deadline())
     assert raft.asked == ["lead id-n3"]
+
+
+def test_a_consul_without_leadership_transfer_holds_nothing_up() -> None:
+    def unknown(peer: str) -> None:
+        raise Refused("404 page not found", status=404)
+
+    raft, asked = operator(quorum())
+    raft.transfer_leadership = unknown  # type: ignore[method-assign]
+    hand_over(asked, "n1", deadline())
+    leave(asked, "n1", "Consul mgmt")
+    assert raft.asked == ["remove id-n1"]
 
 
 def test_a_leader_that_cannot_be_replaced_on_request_may_leave_as_such() -> None:
