@@ -150,12 +150,11 @@ def test_the_simulation_finds_an_engine_that_trusts_its_record(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Planted bug: a step that the record calls done is not probed again."""
-    original: Callable[..., Operation] = Engine._run_step
+    original: Callable[..., None] = Engine._run_step
 
-    def trusting(self: Engine[World], operation: Operation, step: Step[World], c: World) -> object:
-        if operation.step(step.name).state is StepState.DONE:
-            return operation
-        return original(self, operation, step, c)
+    def trusting(self: Engine[World], step: Step[World], world: World) -> None:
+        if self._saved.step(step.name).state is not StepState.DONE:
+            original(self, step, world)
 
     monkeypatch.setattr(Engine, "_run_step", trusting)
     with pytest.raises(AssertionError):
