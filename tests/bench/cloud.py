@@ -12,23 +12,22 @@ import os
 import socket
 import tempfile
 import time
+from collections import Counter
 from collections.abc import Callable
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 
 from bob.waiting import wait_for
+from tests.bench import evacuation, idle
 from tests.lab.clouds import SMALL, Cloud, behind_router, given, new_key, of_bare_hosts, said
 from tests.lab.harness import Lab, power
 from tests.lab.sandboxes import sandboxes
 
 PATIENCE = 1800.0
-REST_SECONDS = 60.0
-SYSTEM_HZ = os.sysconf("SC_CLK_TCK")
-# Of each process: the CPU time with that of its ended children, and the memory that is its own.
-# What has another list of processes than the host is in a container.
+KIND = "deploy-cloud"
+# The memory that each process has for itself. One in another PID namespace is in a container.
 USED = r"""
-cat /proc/[0-9]*/stat 2>/dev/null |
-  awk '{ sub(/.*\) /, ""); used += $12 + $13 + $14 + $15 } END { print used }'
 own=$(readlink /proc/1/ns/pid)
 for each in /proc/[0-9]*; do
   case $(tr '\0' ' ' <$each/cmdline) in
@@ -51,48 +50,45 @@ def main() -> None:
             began = time.monotonic()
             cloud = of_bare_hosts(lab, home)
             tell("three bare hosts are a cloud, and a trial answered", since(began), 480)
+            phases(cloud)
         rest(cloud)
         key = new_key(home)
+        evacuation.measure(cloud, key)
         reroute(cloud, key)
         heal(cloud, key)
 
 
+def phases(cloud: Cloud) -> None:
+    """The deployment by its record, which ends before the test VM."""
+    (record,) = (op for op in cloud.asked("op", "ls", "--all")["operations"] if op["kind"] == KIND)
+    steps = [step for step in record["steps"] if step["started"]]
+    first = min(datetime.fromisoformat(step["started"]) for step in steps)
+    last = 0.0
+    for step in steps:
+        start, end = (datetime.fromisoformat(step[key]) - first for key in ("started", "finished"))
+        print(f"  {start.total_seconds():4.0f} to {end.total_seconds():4.0f} s  {step['title']}")
+        last = max(last, end.total_seconds())
+    tell("bob deploy cloud, without the test VM", last, 360)
+
+
 def rest(cloud: Cloud) -> None:
     """What all hosts use together while nobody asks for anything."""
-    before, began = used(cloud), time.monotonic()
-    time.sleep(REST_SECONDS)
-    after = used(cloud)
-    cores = (after.pop("cpu") - before["cpu"]) / SYSTEM_HZ / since(began)
-    parts = ", ".join(f"{kind} {kib / 2**20:.1f} GB" for kind, kib in sorted(after.items()))
-    print(f"at rest: {cores:.2f} cores; memory: {parts} (goal for containers 6 GB)", flush=True)
-
-
-def used(cloud: Cloud) -> dict[str, int]:
-    """Ticks of the processors, and KiB of memory by kind."""
-    found = {"cpu": 0}
+    idle.show(idle.measure(cloud.lab.sandbox))
+    memory: Counter[str] = Counter()
     for node in cloud.lab.sandbox.nodes:
-        ticks, *lines = cloud.lab.on(node.name, USED).splitlines()
-        found["cpu"] += int(ticks)
-        for kind, kib in map(str.split, lines):
-            found[kind] = found.get(kind, 0) + int(kib)
-    return found
+        for kind, kib in map(str.split, cloud.lab.on(node.name, USED).splitlines()):
+            memory[kind] += int(kib)
+    parts = ", ".join(f"{kind} {kib / 2**20:.1f} GB" for kind, kib in sorted(memory.items()))
+    print(f"memory at rest: {parts} (goal for containers 6 GB)", flush=True)
 
 
 def heal(cloud: Cloud, key: str) -> None:
-    """One virtual machine through its start, the loss of its host, and a power cut of all."""
+    """One virtual machine through its start, and a power cut of all hosts."""
     words = ("launch", "--key", key, *SMALL, "-o", "json")
     (machine,) = json.loads(cloud.bob(*words))["machines"]
     launch: float = machine["answered"]
     tell("bob launch: the virtual machine runs", machine["started"], 30)
     print(f"and it answers: {launch:.1f} s", flush=True)
-    host = cloud.asked("vm", "show", machine["name"])["machines"][0]["host"]
-
-    began = time.monotonic()
-    with cloud.without(host):
-        runs = until(began, lambda: has_process(machine["id"]))
-        tell("its host lost its power -> it runs elsewhere", runs, 6, launch)
-        answers = until(began, lambda: said(machine, key, "hostname"))
-        print(f"and it answers: {answers:.1f} s", flush=True)
 
     hosts = [node.name for node in cloud.lab.sandbox.nodes]
     power(cloud.lab.sandbox, hosts, "off")
@@ -119,19 +115,6 @@ def listens(address: str) -> bool:
             return True
     except OSError:
         return False
-
-
-def has_process(machine: str) -> bool:
-    """Whether a host runs it: hosts of a sandbox are processes of this machine."""
-
-    def line(process: Path) -> str:
-        try:
-            return (process / "cmdline").read_text()
-        except OSError:  # it has ended
-            return ""
-
-    lines = map(line, Path("/proc").glob("[0-9]*"))
-    return any("qemu-system" in each and machine in each for each in lines)
 
 
 def until(began: float, condition: Callable[[], Any]) -> float:
