@@ -65,9 +65,10 @@ apt() {
     -o Acquire::GzipIndexes=false -o Acquire::Languages=none -o Acquire::Retries=1 \
     -o Acquire::http::Timeout=15 -o Acquire::https::Timeout=15 -o Dpkg::Use-Pty=0 "$@" </dev/null
 }
-# A source that fails is no reason to stop: another may have the package.
+# A source that fails is no reason to stop: another may have the package. $1: seconds. apt
+# itself gives up on a silent mirror, so an installation can afford to wait for a busy host.
 fetch() {
-  limit=60; apt update >"$d/update" 2>&1 || [ $? != 124 ] || echo "E: timed out" >>"$d/update"
+  limit=$1; apt update >"$d/update" 2>&1 || [ $? != 124 ] || echo "E: timed out" >>"$d/update"
   limit=; grep '^[EW]:' "$d/update" >&2; :
 }
 # From Debian 13 on the command is a package of its own, which docker.io only recommends.
@@ -79,7 +80,7 @@ add() { apt -y --no-install-recommends --no-remove "$@"; }
 """
 # It would not name what the host has loaded already, hence another folder for that.
 _LOOK = r"""
-fetch; add -q=2 -o Dir::Cache::archives="$d/archives" --print-uris install "$@"
+fetch 60; add -q=2 -o Dir::Cache::archives="$d/archives" --print-uris install "$@"
 """
 # A package of somebody else may be broken for good: ours can be there all the same. apt and dpkg
 # name the process that has the lock; its command line says more. One sync at the end takes the
@@ -87,7 +88,7 @@ fetch; add -q=2 -o Dir::Cache::archives="$d/archives" --print-uris install "$@"
 _ADD = r"""
 {
   dpkg --force-confdef --force-confold --configure -a </dev/null || ! grep -q 'was locked' "$d/said"
-} >"$d/said" 2>&1 && fetch 2>>"$d/said" &&
+} >"$d/said" 2>&1 && fetch 600 2>>"$d/said" &&
   add -o DPkg::Lock::Timeout=60 -o Dpkg::Options::=--force-confdef \
     -o Dpkg::Options::=--force-confold -o Dpkg::Options::=--force-unsafe-io \
     --fix-broken install "$@" >>"$d/said" 2>&1 && sync -f /usr /etc /var/lib/dpkg && exit
