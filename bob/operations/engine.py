@@ -186,7 +186,8 @@ class Engine(Generic[C]):
     def _run_step(self, step: Step[C], context: C) -> None:
         try:
             applied = self._apply(step, context)
-            done = self._change(step, state=StepState.DONE, finished=self._utc(), error="")
+            finished = self._saved.step(step.name).finished or self._utc()  # of an earlier run
+            done = self._change(step, state=StepState.DONE, finished=finished, error="")
         except (LockLost, Conflict):
             raise
         except BobError as error:

@@ -91,3 +91,18 @@ def test_without_progress_it_backs_off_and_fails_in_the_end(tmp_path):
         run()
     assert sum(bench.slept) >= 60
     assert max(bench.slept) > 4 * bench.slept[0]
+
+
+def test_a_second_run_keeps_the_times_of_what_was_done(tmp_path):
+    def fail(name):
+        if name == "two":
+            raise Permanent("no room")
+
+    bench, world = Bench(tmp_path), World(before=fail)
+    with pytest.raises(Permanent):
+        bench.run(world)
+    first = bench.store.read(bench.id)[0].step("one")
+    world.before = lambda name: None
+    assert (
+        Engine(bench.store, bench.steps, bench.observer).run(bench.id, world).step("one") == first
+    )
