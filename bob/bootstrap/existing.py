@@ -76,8 +76,13 @@ def refuse_changed(cluster: Cluster, found: Existing) -> None:
 def reshaped(cluster: Cluster, found: Existing) -> str:
     """What the robot has made otherwise than `bob init` would; empty when nothing."""
     for operation in reversed(found.operations):
-        if operation.kind not in HARMLESS and operation.state is not State.ABORTED:
+        if not _harmless(operation) and operation.state is not State.ABORTED:
             return f"{operation.kind} {operation.target}"
     if found.servers != frozenset(choose_servers(cluster.in_order_of(found.inventory))):
         return f"its servers are {', '.join(sorted(found.servers))}"
     return ""
+
+
+def _harmless(operation: Operation) -> bool:
+    services_only = operation.kind == "deploy-cloud" and not operation.params.get("ceph")
+    return services_only or operation.kind in HARMLESS
