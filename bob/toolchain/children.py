@@ -6,7 +6,6 @@ long; if this process is killed outright, the kernel kills the child (`setpriv -
 
 from __future__ import annotations
 
-import contextlib
 import shutil
 import threading
 from collections import deque
@@ -60,12 +59,11 @@ class Children:
         seconds: float,
         cwd: Path | None = None,
         env: Mapping[str, str] | None = None,
-        feed: str = "",
         on_line: Callable[[str], None] = lambda _: None,
     ) -> str:
         """Run a program to its end and return its output, stdout and stderr together.
 
-        `feed` becomes its input. Raises `ChildFailed` with the last lines of the output.
+        Raises `ChildFailed` with the last lines of the output.
         """
         child = self._start([str(word) for word in arguments], cwd, env)
         late = threading.Event()
@@ -78,7 +76,7 @@ class Children:
         timer.daemon = True
         timer.start()
         try:
-            output = _converse(child, feed, on_line)
+            output = _read(child, on_line)
             code = child.wait()
         finally:
             timer.cancel()
@@ -112,11 +110,10 @@ class Children:
         return child
 
 
-def _converse(child: Popen[str], feed: str, on_line: Callable[[str], None]) -> str:
+def _read(child: Popen[str], on_line: Callable[[str], None]) -> str:
     if child.stdin is None or child.stdout is None:
         raise RuntimeError("a child without pipes")
-    with contextlib.suppress(BrokenPipeError), child.stdin:
-        child.stdin.write(feed)
+    child.stdin.close()
     lines = []
     with child.stdout:
         for line in child.stdout:

@@ -35,12 +35,12 @@ def gone(pid: int) -> bool:
         return True
 
 
-def test_output_input_and_lines() -> None:
+def test_output_and_lines() -> None:
     lines: list[str] = []
-    command = ["sh", "-c", "cat; echo err >&2"]
-    output = Children().run(command, seconds=10, feed="in\n", on_line=lines.append)
-    assert output == "in\nerr\n"
-    assert lines == ["in", "err"]
+    command = ["sh", "-c", "cat; echo out; echo err >&2"]
+    output = Children().run(command, seconds=10, on_line=lines.append)
+    assert output == "out\nerr\n"
+    assert lines == ["out", "err"]
 
 
 def test_failure_shows_the_last_lines() -> None:
