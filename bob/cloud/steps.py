@@ -157,12 +157,11 @@ class UnpackCompute(Step[OperationContext]):
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         job = self._job(context)
         if not job.begun:
-            values = {
+            variables = {
                 "id": job.id,
                 "image": self._specs(context)[COMPUTE].image,
                 "script": self._catalogue.text(COMPUTE, "unpack.sh"),
             }
-            variables = "".join(f"{name} = {json.dumps(text)}\n" for name, text in values.items())
             job.begin(self._catalogue.text(COMPUTE, UNPACK_JOB), variables)
         job.await_all(deadline, Deadline(PLACED_SECONDS, deadline.clock))
         job.end()

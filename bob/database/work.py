@@ -22,7 +22,7 @@ from bob.provision.agents import DATA_ROOT
 from bob.provision.certificates import LeafRequest
 from bob.services.batch import COMPLETE, FAILED, LOOK_SECONDS, BatchJob
 from bob.services.catalogue import own_catalogue
-from bob.services.catalogue.render import as_hcl, own
+from bob.services.catalogue.render import own
 from bob.waiting import Clock, Deadline, sleep
 
 JOB, TASK = "work.nomad.hcl", "work"
@@ -101,8 +101,7 @@ class Work:
                 for each in parts
             ],
         }  # fmt: skip
-        lines = "\n".join(f"{name} = {as_hcl(value)}" for name, value in variables.items())
-        self.job.begin(own_catalogue().text(SERVICE, JOB), lines)
+        self.job.begin(own_catalogue().text(SERVICE, JOB), variables)
 
     def follow(
         self, parts: Sequence[Part], deadline: Deadline, say: Callable[[str], None]

@@ -7,12 +7,13 @@ another host, and other work needs the very host that it had.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from bob.clients.http import Refused, Unreachable
 from bob.clients.nomad import Allocation, Nomad
 from bob.clients.nomad.jobs import STDERR
+from bob.services.catalogue.render import as_hcl
 from bob.waiting import Deadline, sleep
 
 COMPLETE, FAILED = "complete", "failed"  # Nomad's words for how an allocation ended
@@ -34,9 +35,10 @@ class BatchJob:
         known = self.nomad.jobs.get(self.id)
         return known is not None and not known["Stop"]
 
-    def begin(self, text: str, variables: str) -> None:
+    def begin(self, text: str, variables: Mapping[str, object]) -> None:
         """Have Nomad do what a job in HCL says."""
-        self.nomad.jobs.register(self.nomad.jobs.parse(text, variables))
+        lines = "".join(f"{name} = {as_hcl(value)}\n" for name, value in variables.items())
+        self.nomad.jobs.register(self.nomad.jobs.parse(text, lines))
 
     def looks(self, deadline: Deadline) -> Iterator[tuple[Allocation, ...]]:
         """Its allocations every second until the deadline; once at least, if Nomad answers."""

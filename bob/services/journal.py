@@ -6,7 +6,6 @@ The journal is read by a batch job, so that reading needs nothing but Nomad's AP
 
 from __future__ import annotations
 
-import json
 import secrets
 from collections.abc import Sequence
 from contextlib import suppress
@@ -96,8 +95,7 @@ def _read_journals(
     nodes, tasks = sorted({p.node_name for p in places}), sorted({p.task for p in places})
     job = BatchJob(nomad, f"logs-{secrets.token_hex(8)}", TASK)
     words = [job.id, PRIORITIES[stream], str(size), *(identifier(service, task) for task in tasks)]
-    values = {"id": job.id, "nodes": ",".join(nodes), "words": words}
-    variables = "".join(f"{name} = {json.dumps(value)}\n" for name, value in values.items())
+    variables = {"id": job.id, "nodes": ",".join(nodes), "words": words}
     found: dict[tuple[str, str], str] = {}
     try:
         job.begin(own_catalogue().shared(READER), variables)

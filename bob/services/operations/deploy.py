@@ -226,7 +226,7 @@ class BuildImages(Step[OperationContext]):
         names = self._missing(context) or sorted({*self._images.values()})
         job = _job(context)
         if not job.begun:
-            variables = f"id = {json.dumps(job.id)}\nimages = {json.dumps(names)}\n"
+            variables = {"id": job.id, "images": names}
             job.begin(self._catalogue.text(REGISTRY_SERVICE, JOB), variables)
         try:
             _follow(context, job, deadline)
