@@ -17,7 +17,7 @@ from urllib.parse import urlsplit
 import pytest
 import requests
 
-from bob.clients.consul.dialect import Dialect, dialect_of
+from bob.clients.consul.dialect import dialect_of
 from bob.provision import secrets as secrets_file
 from bob.provision.agents import NOMAD_HTTP_PORT, consul_agent
 from bob.provision.secrets import Secrets
@@ -130,8 +130,8 @@ def test_without_a_token_no_agent_of_any_host_tells_or_does_anything(cluster: La
                 assert status == REFUSED or json.loads(body) in ([], {}), (node.name, request)
 
 
-def dialect(lab: Lab) -> Dialect:
-    return dialect_of(load(lab.inventory).cluster.versions.consul)
+def consul_version(lab: Lab) -> str:
+    return load(lab.inventory).cluster.versions.consul
 
 
 def answered_for_dns(lab: Lab, url: str) -> bool:
@@ -139,7 +139,7 @@ def answered_for_dns(lab: Lab, url: str) -> bool:
     mgmt, place = consul_agent(NetworkName.MGMT), urlsplit(url)
     listing = place.path.startswith(("/v1/agent/", "/v1/catalog/", "/v1/health/", "/v1/session/"))
     on_mgmt = place.port in (mgmt.http_port, mgmt.https_port)
-    return listing and on_mgmt and dialect(lab).dns_token == "default"
+    return listing and on_mgmt and dialect_of(consul_version(lab)).dns_token == "default"
 
 
 def test_nothing_but_tls_answers_outside_of_the_hosts(cluster: Lab) -> None:
@@ -200,7 +200,8 @@ def test_the_operator_sees_the_cluster_but_no_secret_and_changes_nothing(
         ]:
             assert operator.status(method, path) == REFUSED, (network, path)
         # Consul 1.14 has no such endpoint.
-        assert operator.status("POST", "/v1/operator/raft/transfer-leader") in (REFUSED, 404)
+        expected = 404 if consul_version(cluster).startswith("1.14.") else REFUSED
+        assert operator.status("POST", "/v1/operator/raft/transfer-leader") == expected
     operator = Asker(cluster, secrets.operator.get_secret_value())
     assert operator.status("GET", "/v1/kv/bob/cluster") == 200
     keys = operator("GET", "/v1/kv/?keys").json()

@@ -74,12 +74,12 @@ def test_a_leader_hands_over_to_a_healthy_voter() -> None:
     assert raft.asked == ["lead id-n3"]
 
 
-def test_a_consul_without_leadership_transfer_holds_nothing_up() -> None:
+def test_a_consul_without_leadership_transfer_holds_nothing_up(monkeypatch) -> None:
     def unknown(peer: str) -> None:
         raise Refused("404 page not found", status=404)
 
     raft, asked = operator(quorum())
-    raft.transfer_leadership = unknown  # type: ignore[method-assign]
+    monkeypatch.setattr(raft, "transfer_leadership", unknown)
     hand_over(asked, "n1", deadline())
     leave(asked, "n1", "Consul mgmt")
     assert raft.asked == ["remove id-n1"]
