@@ -179,7 +179,7 @@ def answer_checks(address: str, health: Callable[[str], tuple[int, str]]) -> Non
     """Serve the health checks of a program at `address` (HOST:PORT), on a thread of its own.
 
     `health` gives for the path of a check an HTTP status and the reason. Load balancers ask many
-    times a second, and `http.server` costs five times as much for each answer.
+    times a second, and `http.server` starts a thread for each answer.
     """
     host, _, port = address.rpartition(":")
     listener = socket.create_server((host, int(port)), backlog=128)
