@@ -6,7 +6,8 @@ workers() { cat "/proc/$master/task/$master/children"; }
 # haproxy loses a signal that comes while it reloads: one at a time.
 exec 9>reload.lock && flock 9 || exit
 # haproxy.cfg may change at any moment, also back to what it was: only the copy is looked at.
-cp haproxy.cfg next.cfg || exit
+# Not cp: it refuses a file that is replaced while it opens it.
+cat haproxy.cfg >next.cfg || exit
 [ "$(layout next.cfg)" != "$(layout loaded.cfg)" ] || exit 0
 # The first change may come before haproxy has its first worker. The file is empty for a moment.
 for _ in $(seq 50); do
