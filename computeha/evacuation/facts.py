@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
 from bob.daemon.codec import added
-from computeha.model import Lease, Record, ending
+from computeha.model import Lease, Phase, Record, Stage, ending
 
 
 class VmState(enum.StrEnum):
@@ -203,5 +203,11 @@ class Task:
     silent: frozenset[str] = frozenset()
 
     def may_start(self, vm: str) -> bool:
-        """Whether a VM of the host may start elsewhere."""
-        return self.proven or ending(vm) in self.cut_off
+        """Whether a VM of the host may start elsewhere.
+
+        A host that is about to be unfenced has a new order, so no proof, but is still fenced.
+        """
+        own = self.leases.get(self.record.node)
+        fenced = own is not None and own.phase is Phase.FENCED
+        unfencing = self.record.stage is Stage.UNFENCING
+        return self.proven or ending(vm) in self.cut_off or (unfencing and fenced)

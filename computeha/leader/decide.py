@@ -202,8 +202,10 @@ def _fallen(situation: Situation, now: float, patience: Patience) -> Record:
 
     While a network is dead for everybody, they would not run elsewhere either.
     """
-    if situation.shut_out and not situation.storm and not situation.away:
-        return _fence(situation, _still_refused(situation), now)
+    if situation.shut_out:  # its VMs could not write
+        if situation.storm or situation.away:
+            return _held(situation.record, f"{_still_refused(situation)}; {situation.hands_off}")
+        return _fence_blocklisted(situation, now)
     if situation.host_state.well:
         return _open(situation, "the host is well and waits to be opened")
     if (
@@ -224,7 +226,7 @@ def _lost(situation: Situation, now: float, patience: Patience) -> Record | None
     if situation.away or situation.heard is None:
         return None
     if situation.shut_out and not situation.storm:  # its VMs cannot write, and may run elsewhere
-        return _fence(situation, _still_refused(situation), now)
+        return _fence_blocklisted(situation, now)
     host_state = situation.host_state
     if host_state.action not in (Action.FENCE, Action.MIGRATE):
         return None
@@ -243,6 +245,12 @@ def _lost(situation: Situation, now: float, patience: Patience) -> Record | None
 
 def _still_refused(situation: Situation) -> str:
     return f"Ceph still refuses {', '.join(situation.shut_out)}"
+
+
+def _fence_blocklisted(situation: Situation, now: float) -> Record:
+    """A host is blocklisted together with its power-off, so a record that has lost the one (a
+    restore) has lost the other: nobody would power it on again."""
+    return replace(_fence(situation, _still_refused(situation), now), switched_off=True)
 
 
 def _fence(situation: Situation, reason: str, now: float) -> Record:

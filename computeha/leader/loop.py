@@ -117,6 +117,8 @@ class LeaderLoop:
             return None
         if self._now() - judged > JUDGEMENT_SECONDS:
             return None
+        if situation.shut_out and situation.record.stage is Stage.UNFENCING:
+            return None  # its VMs could not write
         try:
             self._leadership()
         except LockLost:

@@ -6,6 +6,7 @@ import pytest
 
 from tests import FULL
 from tests.sim.ha.ha_campaign import campaign
+from tests.sim.ha.ha_run import check
 
 pytestmark = pytest.mark.computeha
 
@@ -18,3 +19,17 @@ def test_no_vm_runs_twice_and_all_run_in_the_end() -> None:
     assert not report.broken, next(iter(report.broken.values()))
     assert report.schedules == SCHEDULES
     assert report.fences >= SCHEDULES // 4, "the schedules are too calm to show anything"
+
+
+@pytest.mark.parametrize(
+    "seed",
+    [
+        pytest.param(27785, id="a restore forgets that a host was powered off"),
+        pytest.param(35893, id="a restore forgets the blocklist while another host is lost"),
+        pytest.param(47525, id="the target of an evacuation restarts unseen"),
+    ],
+)
+def test_schedules_that_once_failed(seed: int) -> None:
+    run = check(seed)
+    assert all(len(hosts) <= 1 for hosts in run.world.copies.values())
+    assert run.restored_midway or run.settled()
