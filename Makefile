@@ -67,10 +67,15 @@ lab: setup apt-test
 	@$(PYTEST) --durations=25 --numprocesses=2 -m 'not alone' tests/lab
 	@$(PYTEST) --durations=5 -m alone tests/lab
 
-campaign: $(if $(filter galera,$(ONLY)),setup apt-test,$(BIN)/.ready) ## Thousands of simulated outages (SEEDS, FIRST), or N real ones of a database: ONLY=galera
-	@$(if $(filter galera,$(ONLY)),\
-	  $(BIN)/python -m tests.contract.galera.campaign $(N) $(FIRST),\
-	  $(BIN)/python tests/sim/ha/ha_campaign.py $(SEEDS) $(FIRST))
+campaign: $(if $(filter galera power-cuts,$(ONLY)),setup apt-test,$(BIN)/.ready) ## Simulated outages (SEEDS, FIRST), or N real ones: ONLY=galera, ONLY=power-cuts
+ifeq ($(ONLY),galera)
+	@$(BIN)/python -m tests.contract.galera.campaign $(N) $(FIRST)
+else ifeq ($(ONLY),power-cuts)
+	@$(BIN)/python -m tests.contract.power_cuts mariadb $(N) $(FIRST)
+	@$(BIN)/python -m tests.contract.power_cuts rabbitmq $(N) $(FIRST)
+else
+	@$(BIN)/python tests/sim/ha/ha_campaign.py $(SEEDS) $(FIRST)
+endif
 
 bench: setup ## Measure: commands, init and demo against their floors, healing, services, cost of operations
 	@$(BIN)/python tests/bench/init.py

@@ -198,12 +198,13 @@ def _last_groups(nodes: Iterable[NodeFacts]) -> list[tuple[View, int]]:
 
 
 def _first_of(names: Iterable[str], now: Situation, history: History) -> str:
-    """One of several with the same data: alive, then the last writer, then in their order."""
+    """One of several with the same data: alive, able to start, the last writer, member order."""
     order = {name: place for place, name in enumerate(now.members)}
     return min(
         names,
         key=lambda name: (
             now.nodes[name].server is not Server.CUT_OFF,
+            now.nodes[name].cannot_start,
             name not in history.writers[:1],
             order.get(name, len(order)),
             name,

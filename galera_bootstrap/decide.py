@@ -171,6 +171,8 @@ def _beside(own: NodeFacts, now: Situation, running: Mapping[str, NodeFacts]) ->
         return Decision(Do.WAIT, refused)
     if own.data is Data.SINGLE:
         beyond = "its database was never part of this cluster"
+    if not beyond and own.data is Data.WHOLE and own.cannot_start:
+        beyond = f"its server failed to start {own.failed_starts} times with this data"
     if beyond and own.free < max(each.size for each in running.values()) * ROOM:
         return Decision(Do.ASK, f"{beyond}; its disk has no room for a copy beside that", SETTLE)
     if beyond:

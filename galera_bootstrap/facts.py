@@ -15,6 +15,7 @@ from typing import Any
 
 SCHEMA = 1  # rises when an older reader would take a new record for something else
 EPOCHS_KEPT = 100  # a node that was away for longer than so many gets a new copy
+MAX_FAILED_STARTS = 3
 NOBODY = "00000000-0000-0000-0000-000000000000"  # the cluster of a node that lost its state
 
 _RECOVERED = re.compile(rb"WSREP: Recovered position: *([0-9a-fA-F-]{36}):(-?\d+)")
@@ -105,6 +106,13 @@ class NodeFacts:
     """For people: why the data is torn, what the last start ended with."""
     patience: float = 0.0
     """So many seconds it waits for a node that may have newer data; 0: until a person decides."""
+    failed_starts: int = 0
+    """How many times in a row the server exited before it was synced."""
+
+    @property
+    def cannot_start(self) -> bool:
+        """Another attempt with the same files is unlikely to help."""
+        return self.failed_starts >= MAX_FAILED_STARTS
 
 
 @dataclass(frozen=True)

@@ -12,8 +12,9 @@ from pathlib import Path
 
 from galera_bootstrap import facts
 from galera_bootstrap.facts import Data, NodeFacts, Position, SavedState, Server, View
+from localconsul import write_durably
 
-GRASTATE, GVWSTATE = "grastate.dat", "gvwstate.dat"
+GRASTATE, GVWSTATE, GCACHE = "grastate.dat", "gvwstate.dat", "galera.cache"
 # Galera would form a group by itself from this file, whatever is decided: it is read, and put away.
 VIEW_KEPT = "bob-view.dat"
 EPOCH_KEPT = "bob-epoch"
@@ -47,6 +48,8 @@ class Files:
         self._asked = False
         self._silent = ""  # why the server did not say it
         self._size = (0.0, 0)
+        self._allowed = False  # we set safe_to_bootstrap for a start that has not succeeded yet
+        self.failed_starts = 0
         self.position: Position | None = None
 
     def observe(self, note: str) -> NodeFacts:
@@ -151,11 +154,11 @@ class Files:
     def keep_epoch(self, epoch: int) -> None:
         """Note it beside the data, to survive a loss of power."""
         if epoch != self.epoch():
-            _write(self._folder / EPOCH_KEPT, f"{epoch}\n")
+            write_durably(self._folder / EPOCH_KEPT, f"{epoch}\n")
 
     def keep_joined(self, epoch: int) -> None:
         """Note that from now on this data may get transactions of that epoch."""
-        _write(self._folder / JOINED_KEPT, f"{epoch}\n")
+        write_durably(self._folder / JOINED_KEPT, f"{epoch}\n")
 
     def found(self) -> None:
         """Make an empty database. Raises `Failed`."""
@@ -185,13 +188,37 @@ class Files:
         part.rename(kept)
         _empty(self._folder)
         self.forget()
+        self.failed_starts = 0
         return kept
 
     def allow_beginning(self) -> None:
         """Let Galera begin a group with this data."""
+        self._allowed = self._set_bootstrap_flag(1)
+
+    def start_succeeded(self) -> None:
+        """The server is synced."""
+        self._allowed, self.failed_starts = False, 0
+
+    def start_failed(self) -> None:
+        """Prepare the next start.
+
+        Galera syncs its write-set cache only at shutdown, and crashes on one that a power cut has
+        torn. Without the cache, joiners get a full state transfer instead of an incremental one.
+        """
+        self.failed_starts += 1
+        (self._folder / GCACHE).unlink(missing_ok=True)
+        if self._allowed:  # or this node would claim to have been the last one running
+            self._set_bootstrap_flag(0)
+        self._allowed = False
+
+    def _set_bootstrap_flag(self, value: int) -> bool:
+        """True when that changed the file."""
         state = self._folder / GRASTATE
-        if text := _read(state):
-            _write(state, re.sub(r"(?m)^safe_to_bootstrap:.*$", "safe_to_bootstrap: 1", text))
+        text = _read(state) or ""
+        wanted = re.sub(r"(?m)^safe_to_bootstrap:.*$", f"safe_to_bootstrap: {value}", text)
+        if wanted != text:
+            write_durably(state, wanted)
+        return wanted != text
 
     def made_for(self, copied_from: str) -> str:
         """The version that the system tables are of.
@@ -201,7 +228,7 @@ class Files:
         """
         mark = self._folder / MADE_FOR
         if copied_from and not mark.exists():
-            _write(mark, copied_from)
+            write_durably(mark, copied_from)
         return _read(mark) or ""
 
     def forget(self) -> None:
@@ -214,16 +241,6 @@ def _read(path: Path) -> str | None:
         return path.read_text(encoding="utf-8", errors="replace")
     except OSError:
         return None
-
-
-def _write(path: Path, text: str) -> None:
-    """Replace a file so that a loss of power leaves the old or the new one."""
-    part = path.with_name(f".{path.name}.part")
-    with part.open("w", encoding="utf-8") as file:
-        file.write(text)
-        file.flush()
-        os.fsync(file.fileno())
-    part.replace(path)
 
 
 def _size(path: Path) -> int:

@@ -6,16 +6,13 @@ a record from which the next one goes on.
 
 from __future__ import annotations
 
-import contextlib
-import json
 import shutil
 import signal
 import socket
 import sys
 import threading
 import time
-from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 
 from galera_bootstrap import facts
@@ -23,6 +20,7 @@ from galera_bootstrap.decide import all_well, choose_writers, decide, only_advan
 from galera_bootstrap.facts import Data, History, NodeFacts, Server
 from galera_bootstrap.files import Failed, Files
 from galera_bootstrap.server import Database, Place
+from galera_bootstrap.settings import Settings
 from galera_bootstrap.situation import (
     ACCEPTED,
     HISTORY,
@@ -43,78 +41,11 @@ LAZY_SECONDS = 60.0
 STALE_SECONDS = 10.0  # a program that stands still must not vouch for its server
 HOLD_SECONDS = 1.5  # below the check timeout of HAProxy
 LOCK = "joining"
-ADDRESSES = "addresses.json"
 LONGEST_PAUSE = 60.0  # seconds between starts that fail
 STARTS = (Do.FOUND, Do.SEED, Do.JOIN)
 # Beyond it the server's own way of copying keeps the giving node from serving for too long.
 QUICK_COPY = 1 << 30
 UNDECIDED = Decision(Do.WAIT, "just started")
-
-
-@dataclass(frozen=True)
-class Settings:
-    """What the job says of this node."""
-
-    name: str
-    members: dict[str, str]
-    """Addresses by node; "" for one that nobody knows any more."""
-    cluster: str
-    consul: str
-    token: Path
-    folder: Path
-    aside: Path
-    port: int
-    health_port: int
-    databases: Path
-    """SQL that makes databases and users of other services; it changes while the server runs."""
-    cache: int
-    patience: float
-    """As in `NodeFacts`."""
-
-    @classmethod
-    def read(cls, path: Path) -> Settings:
-        """From a file. Raises `ValueError` that says what is wrong."""
-        try:
-            body = json.loads(path.read_text(encoding="utf-8"))
-            members = remembered(Path(body["aside"]) / ADDRESSES, body["members"])
-            made = cls(
-                name=body["name"],
-                members=members,
-                cluster=body["cluster"],
-                consul=body["consul"],
-                token=Path(body["token"]),
-                folder=Path(body["folder"]),
-                aside=Path(body["aside"]),
-                port=int(body["port"]),
-                health_port=int(body["health_port"]),
-                databases=Path(body["databases"]),
-                cache=int(body["cache"]),
-                patience=60 * float(body["wait_minutes"]),
-            )
-        except (OSError, KeyError, TypeError, ValueError, AttributeError) as error:
-            raise ValueError(f"{path}: {error!r}") from error
-        if not members.get(made.name):
-            raise ValueError(f"{path}: {made.name} is not one of the members {', '.join(members)}")
-        return made
-
-
-def remembered(file: Path, members: Mapping[str, str]) -> dict[str, str]:
-    """Members with the addresses that they had last.
-
-    When all servers of Consul were off, it forgets the nodes that do not come back with them. One
-    of these may have taken the last writes, so it has to be waited for all the same.
-    """
-    try:
-        before = json.loads(file.read_text(encoding="utf-8"))
-    except (OSError, ValueError):
-        before = {}
-    found = {name: address or str(before.get(name, "")) for name, address in members.items()}
-    if found != before:
-        with contextlib.suppress(OSError):  # a full disk must not keep the data from serving
-            part = file.with_suffix(".part")
-            part.write_text(json.dumps(found), encoding="utf-8")
-            part.replace(file)
-    return found
 
 
 class Program:

@@ -7,9 +7,10 @@ import os
 import select
 import signal
 import subprocess
+import sys
 import time
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from galera_bootstrap import facts
@@ -53,6 +54,7 @@ class Database:
         self._process: subprocess.Popen[bytes] | None = None
         self._client: Client | None = None
         self._lost_since: float | None = None
+        self._synced = False  # since its last start
         self._upgrade: subprocess.Popen[bytes] | None = None
         self.note = ""
 
@@ -61,11 +63,19 @@ class Database:
     def observe(self) -> NodeFacts:
         """The facts of this node now."""
         if self.runs():
-            return self._files.with_sizes(self._running())
+            found = self._running()
+            if found.server is Server.PRIMARY:
+                self._synced = True
+                self._files.start_succeeded()
+            return self._files.with_sizes(found)
         if self._process is not None:
             self.note = f"the server ended with {self._process.returncode}"
             self.kill()  # what it started may hold its ports
-        return self._files.with_sizes(self._files.observe(self.note))
+            if not self._synced:
+                sys.stderr.write(f"{self.note} before it was synced; its cache is deleted\n")
+                self._files.start_failed()
+        found = self._files.with_sizes(self._files.observe(self.note))
+        return replace(found, failed_starts=self._files.failed_starts)
 
     def runs(self) -> bool:
         """Whether there is a process of the server."""
@@ -159,7 +169,7 @@ class Database:
             # Without it a crashed server takes part with whatever it has, and says nothing.
             options.append(f"--wsrep-start-position={position}")
         self._files.forget()
-        self.note = ""
+        self.note, self._synced = "", False
         self._process = subprocess.Popen([*PROGRAM, *options, *more], start_new_session=True)
 
     def _provider(self) -> list[str]:

@@ -100,6 +100,8 @@ def write(file: Path, text: str) -> None:
     part.unlink(missing_ok=True)
     with os.fdopen(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as output:
         output.write(text)
+        output.flush()
+        os.fsync(output.fileno())
     _give(part)
     part.replace(file)
 

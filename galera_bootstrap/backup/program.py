@@ -171,11 +171,21 @@ def keep(work: dict[str, Any], tls: Path) -> dict[str, Any]:
         _clear(RESTORED)
     untried.replace(file)
     archive.sync_folder(BACKUPS)
-    known = {file.name, *(f"{other}{archive.ENDING}" for other in work["others"])}
-    for old in BACKUPS.glob(f"*{archive.ENDING}"):
-        if old.name not in known:
-            old.unlink()
+    prune(BACKUPS, work["backup"], work["others"])
     return {**found, "label": label, "bytes": file.stat().st_size}
+
+
+def prune(directory: Path, new: str, others: list[str]) -> None:
+    """Delete the backups that are older than all that are kept. Their names sort by time.
+
+    A file that the record does not list may be newer than the record, after `bob restore`.
+    """
+    if not others:
+        return
+    oldest = min(new, *others)
+    for file in directory.glob(f"*{archive.ENDING}"):
+        if file.name.removesuffix(archive.ENDING) < oldest:
+            file.unlink()
 
 
 def unfold(work: dict[str, Any], tls: Path) -> dict[str, Any]:

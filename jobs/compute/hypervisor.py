@@ -74,7 +74,10 @@ def write(place: Path, text: str) -> bool:
         return False
     place.parent.mkdir(parents=True, exist_ok=True)
     new = place.with_name(f".{place.name}.new")
-    new.write_text(text)
+    with new.open("w") as file:
+        file.write(text)
+        file.flush()
+        os.fsync(file.fileno())
     new.replace(place)
     return True
 

@@ -5,9 +5,12 @@
                                   nobody has data, and nobody may come    founds one, under a lock
     has data                      they run, and no longer know it         puts it aside, and joins
                                   anything else                           starts
+    has data, and keeps crashing  one of them starts, or none does        puts it aside, and joins
     waits for lost members        too few are missing to have gone on     starts alone, under a lock
+                                  most members have lost their data       puts its own aside, too
     runs, as the first by name    a member has left                       has it forgotten
                                   a queue has no copy on a member         has one made
+    runs, as do all members       a queue has no leader                   starts an election
 
 By itself a node waits for ever for members that are lost: each may have been the last one that ran.
 But a minority pauses (`pause_minority`), so while no majority is missing nobody has gone on alone.
@@ -23,6 +26,8 @@ from typing import Any
 
 SOON = 5.0  # seconds: the records of others may be one round old
 BOOT = 20.0  # hosts that were switched on together come within it
+MAX_FAILED_STARTS = 3
+RETRY = 60.0  # seconds before each further start
 ROLLBACK = 600.0  # the version before cannot read what a new feature has written
 
 
@@ -54,6 +59,10 @@ class Node:
     """Features that are not enabled."""
     epoch: int = 0
     """Of the last majority that it was in: see `History`."""
+    leaderless: int = 0
+    """Quorum queues whose replica here knows no leader."""
+    failed_starts: int = 0
+    """How many times in a row the server exited before it served."""
 
 
 @dataclass(frozen=True)
@@ -90,6 +99,7 @@ class Do(StrEnum):
     FORGET = "forget"
     GROW = "grow"
     FLAGS = "flags"
+    ELECT = "elect"
 
 
 @dataclass(frozen=True)
@@ -118,6 +128,12 @@ def decide(me: str, now: Situation) -> Decision:
     if peers and all(me not in now.nodes[name].members for name in peers):
         why = f"{_list(peers)} went on without this node, and forgot it"
         return Decision(Do.ASIDE, why, after=SOON)
+    if own.phase is Phase.STOPPED and _has_torn_data(me, now):
+        why = f"the server failed to start {own.failed_starts} times with this data"
+        return Decision(Do.ASIDE, why, after=SOON)
+    if own.phase is Phase.STOPPED and own.failed_starts >= MAX_FAILED_STARTS:
+        # A crash ends this program and its record: it pauses, so that other such nodes see it.
+        return Decision(Do.START, "it keeps crashing, and members are silent", after=RETRY)
     if own.phase is Phase.STOPPED:
         return Decision(Do.START, "it has data")
     hosts = [name for name in running if me in now.nodes[name].members]
@@ -133,9 +149,25 @@ def all_well(now: Situation) -> bool:
     """Every wanted node runs, sees all the others, and has no alarm."""
     names = tuple(sorted(now.nodes))
     return len(names) == now.count and all(
-        node.phase is Phase.RUNNING and node.there == node.members == names and not node.alarms
+        node.phase is Phase.RUNNING
+        and node.there == node.members == names
+        and not (node.alarms or node.leaderless)
         for node in now.nodes.values()
     )
+
+
+def _has_torn_data(me: str, now: Situation) -> bool:
+    """Whether a crashing node should go on without its data.
+
+    It keeps trying while a member that may have the same messages has not been heard from.
+    """
+    own = now.nodes[me]
+    if own.failed_starts < MAX_FAILED_STARTS:
+        return False
+    others = [name for name in own.members if name != me]
+    if any(name in now.nodes and now.nodes[name].phase is Phase.RUNNING for name in others):
+        return True
+    return all(name in now.nodes or _lost(name, now) for name in others)
 
 
 def _enter(me: str, now: Situation, running: list[str]) -> Decision:
@@ -183,6 +215,10 @@ def _begin(me: str, now: Situation) -> Decision:
             f"{_list(absent)} may have gone on without this node: switch on what is off, or remove "
             "it (bob remove-node)",
         )
+    emptied = [name for name in members if name in now.nodes and name not in holders]
+    if 2 * len(emptied) > len(members):
+        why = f"{_list(emptied)} lost their data, so no quorum queue could elect a leader"
+        return Decision(Do.ASIDE, why, after=BOOT)
     if newest != me:
         return Decision(Do.WAIT, f"{_host(newest)} has the newest data, and begins")
     if late := sorted(n for n, node in holders.items() if node.phase is not Phase.WAITING):
@@ -201,6 +237,8 @@ def _tend(me: str, now: Situation) -> Decision:
     )
     if strangers:
         return Decision(Do.WAIT, f"runs, but {_list(strangers)} is a cluster of its own")
+    if own.leaderless and set(own.there) == set(own.members):
+        return Decision(Do.ELECT, "quorum queues have no leader", after=2 * SOON)
     if me != min(own.there, default=me):
         return Decision(Do.WAIT, f"runs with {_list(own.there)}")
     for name in sorted(set(own.members) - set(own.there)):

@@ -30,8 +30,8 @@ from jobs.rabbitmq.decide import (
     load_node,
     written,
 )
-from jobs.rabbitmq.server import COMMAND_SECONDS, EPOCH, UNFINISHED, Server, read, say, write
-from localconsul import Consul, Entry, Session, Unreachable, answer_checks
+from jobs.rabbitmq.server import COMMAND_SECONDS, EPOCH, UNFINISHED, Server, read, say
+from localconsul import Consul, Entry, Session, Unreachable, answer_checks, write_durably
 
 PREFIX = "rabbitmq/bob/"
 NODES, HISTORY, BEGINNER = "nodes/", "history", "beginner"
@@ -179,7 +179,7 @@ class Program:
             index = entries[HISTORY].index if HISTORY in entries else 0
             self._consul.change(HISTORY, dump(changed), index)
         elif self._name in now.history.there and self._own.epoch != now.history.epoch:
-            write(EPOCH, str(now.history.epoch))
+            write_durably(EPOCH, str(now.history.epoch))
 
     def _without_consul(self, why: str) -> Decision:
         """Nothing is decided for others; but a cluster that is there needs no Consul."""
@@ -214,6 +214,8 @@ class Program:
             self._server.command("rabbitmqctl", "forget_cluster_node", target)
         elif decision.do is Do.GROW:
             self._server.command("rabbitmq-queues", "grow", target, "all")
+        elif decision.do is Do.ELECT:
+            self._server.elect()
         elif decision.do is Do.FLAGS:
             self._server.command("rabbitmqctl", "enable_feature_flag", "all")
 

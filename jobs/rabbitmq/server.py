@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from jobs.rabbitmq.decide import Node, Phase
+from localconsul import write_durably
 
 ASK_SECONDS = 5.0
 COMMAND_SECONDS = 120.0
@@ -25,12 +26,17 @@ HOME = Path("/var/lib/rabbitmq")
 DATA = HOME / "mnesia"
 FORGOTTEN = HOME / "forgotten"
 EPOCH = HOME / "epoch"
+FAILED_STARTS = HOME / "failed-starts"  # on disk: this program exits with the server
 # From the first start until it has joined, or until Consul knows of the cluster that it founded.
 # Such data is worth nothing: meanwhile another node may have founded one.
 UNFINISHED = HOME / "unfinished"
 PROGRAMS = Path("/usr/lib/rabbitmq/bin")
 CONFIG = Path("/etc/rabbitmq/rabbitmq.conf")
 
+# The Raft servers on this node that know no leader.
+LEADERLESS = """[{R, node()} || Queue <- rabbit_amqqueue:list_by_type(rabbit_quorum_queue),
+  {R, _} <- [amqqueue:get_pid(Queue)], is_pid(whereis(R)),
+  ra_leaderboard:lookup_leader(R) =:= undefined]"""
 # One question for all: a command of RabbitMQ takes a second of processor time, this one none.
 # Names of functions differ between versions.
 QUESTION = """
@@ -49,10 +55,11 @@ Found = case rabbit:is_running() of
     #{running => true, members => Texts(Members), there => Texts(There),
       lacking => Texts([N || N <- There, not lists:all(fun(Q) -> Has(N, Q) end, Queues)]),
       alarms => Texts([R || {{resource_limit, R, _}, _} <- rabbit_alarm:get_local_alarms()]),
+      leaderless => Try(fun() -> length(LEADERLESS) end, fun() -> 0 end),
       flags => maps:size(rabbit_feature_flags:list(disabled))}
 end,
 binary_to_list(iolist_to_binary(rabbit_json:encode(Found))).
-"""
+""".replace("LEADERLESS", LEADERLESS)
 
 
 def say(text: str) -> None:
@@ -64,16 +71,15 @@ def say(text: str) -> None:
 def read(path: Path) -> str:
     """The text of a file; "" when there is none."""
     try:
-        return path.read_text(encoding="utf-8")
+        return path.read_text(encoding="utf-8", errors="replace")
     except OSError:
         return ""
 
 
-def write(path: Path, text: str) -> None:
-    """Replace a file at once."""
-    new = path.with_suffix(".new")
-    new.write_text(text, encoding="utf-8")
-    new.replace(path)
+def number(path: Path) -> int:
+    """The number in a file; 0 when it is missing or torn."""
+    text = read(path).strip()
+    return int(text) if text.isdecimal() else 0
 
 
 class Server:
@@ -87,12 +93,14 @@ class Server:
 
     def observe(self) -> Node:
         """How this node is. Raises `SystemExit` when the server has ended by itself."""
-        epoch = int(read(EPOCH) or 0)
+        epoch, failed = number(EPOCH), number(FAILED_STARTS)
         if self._process is None:
             if not (DATA / self._name / "schema.DAT").exists():
                 return Node(Phase.EMPTY)
-            return Node(Phase.STOPPED, self._members(), epoch=epoch)
+            return Node(Phase.STOPPED, self._members(), epoch=epoch, failed_starts=failed)
         if (code := self._process.poll()) is not None:
+            if not self._ran:
+                write_durably(FAILED_STARTS, str(failed + 1))
             sys.exit(f"bob: the server ended with {code}")
         found = self._ask()
         if not found.get("running"):
@@ -109,11 +117,14 @@ class Server:
         if self._joins or epoch:
             UNFINISHED.unlink(missing_ok=True)
         self._ran, self._joins = True, ""
+        if failed:
+            FAILED_STARTS.unlink()
         lists = ("members", "there", "lacking", "alarms")
         return Node(
             Phase.RUNNING,
             **{each: tuple(sorted(found[each])) for each in lists},
             flags=found["flags"],
+            leaderless=found["leaderless"],
             epoch=epoch,
         )
 
@@ -124,7 +135,7 @@ class Server:
     def start(self, joins: str = "") -> None:
         """Start it. A node without data joins the cluster of this member, or founds one."""
         if not (DATA / self._name / "schema.DAT").exists():
-            UNFINISHED.touch()
+            write_durably(UNFINISHED, "")
         if joins:
             with CONFIG.open("a") as file:
                 file.write(f"\ncluster_formation.discovery_retry_limit = {TRIES}\n")
@@ -135,9 +146,9 @@ class Server:
         """End it in order, or after `STOP_SECONDS` by force."""
         if self._process is None:
             return
-        for number in (signal.SIGTERM, signal.SIGKILL):
+        for each in (signal.SIGTERM, signal.SIGKILL):
             try:
-                os.killpg(self._process.pid, number)
+                os.killpg(self._process.pid, each)
                 self._process.wait(STOP_SECONDS)
             except (ProcessLookupError, subprocess.TimeoutExpired):
                 continue
@@ -149,10 +160,16 @@ class Server:
         if self.command("rabbitmqctl", "force_boot"):
             self.start()
 
+    def elect(self) -> None:
+        """Start elections. A queue declared just before a power cut comes back with empty Raft
+        servers, which wait for ever for somebody to begin."""
+        self.command("rabbitmqctl", "eval", f"[ra:trigger_election(S) || S <- {LEADERLESS}].")
+
     def aside(self) -> None:
         """Begin without data. What there is stays beside, until the next time."""
         shutil.rmtree(FORGOTTEN, ignore_errors=True)
         DATA.rename(FORGOTTEN)
+        FAILED_STARTS.unlink(missing_ok=True)
         EPOCH.unlink(missing_ok=True)
 
     def clean(self) -> None:

@@ -18,7 +18,8 @@ import time
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from tests.contract.galera.site import NAMES, Site, Writer
+from tests.contract.galera.site import Site, Writer
+from tests.contract.hosts import NAMES
 
 PAUSES = (0.0, 0.5, 2.0, 6.0, 20.0)
 ROW_SECONDS = 0.2  # each row is a new client, and the servers need the processor, too

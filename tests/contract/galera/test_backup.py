@@ -13,7 +13,8 @@ import pytest
 
 from bob.database.work import certificate
 from galera_bootstrap.backup import archive
-from tests.contract.galera.site import NETWORK, Site
+from tests.contract.galera.site import Site
+from tests.contract.hosts import NETWORK
 
 pytestmark = pytest.mark.full
 AT = f"{NETWORK}.3:3309"

@@ -8,7 +8,9 @@ import pytest
 
 from bob.waiting import wait_for
 from galera_bootstrap.facts import release
-from tests.contract.galera.site import NAMES, Site, Writer
+from tests.contract.galera.site import Site, Writer
+from tests.contract.hosts import NAMES
+from tests.contract.power_cuts import cut_database
 
 pytestmark = pytest.mark.full
 
@@ -161,3 +163,9 @@ def test_an_updated_server_gets_its_system_tables_once(site: Site) -> None:
         lambda: release(mark.read_text()) == release(made_for), what="new tables", deadline=300
     )
     assert site.serving() == [*NAMES]
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_no_row_is_lost_when_a_power_cut_tears_the_cache(site: Site, seed: int) -> None:
+    torn, lost = cut_database(site, seed)
+    assert not lost, torn

@@ -10,7 +10,8 @@ import pytest
 from bob.clients.consul import Consul, KvEntry
 from bob.waiting import wait_for
 from galera_bootstrap.facts import Data, NodeFacts, Position, Server
-from galera_bootstrap.node import Program, Settings
+from galera_bootstrap.node import Program
+from galera_bootstrap.settings import Settings
 from localconsul import Unreachable
 
 KEY = "galera/c1/nodes/n1"

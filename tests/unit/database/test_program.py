@@ -83,7 +83,7 @@ def test_a_copy_counts_once_a_server_has_run_with_it(
     monkeypatch.setattr(program, "_unfold", unfold)
     source = tmp_path / "source"
     shutil.copytree(program.BACKUPS, source)
-    for name in ("2", "3"):
+    for name in ("0", "2"):
         backup(name)
     for attempt in range(2):
         (program.BACKUPS / "1.backup").unlink(missing_ok=True)

@@ -368,3 +368,16 @@ def test_only_a_new_position_may_be_published_late() -> None:
     assert only_advanced(runs(5), runs(9, size=2 * GB))
     assert not only_advanced(runs(5), node(9))
     assert not only_advanced(runs(5), runs(9, position=Position(OTHER, 9)))
+
+
+@pytest.mark.parametrize(("other", "seed"), [(20, "n2"), (19, "n1")])
+def test_a_node_that_cannot_start_yields_only_to_equal_data(other: int, seed: str) -> None:
+    nodes = {"n1": node(20, failed_starts=3), "n2": node(other), "n3": node(other)}
+    now = Situation(MEMBERS, nodes, HISTORY)
+    assert [name for name in MEMBERS if decide(name, now).do is Do.SEED] == [seed]
+
+
+@pytest.mark.parametrize(("failed", "do"), [(2, Do.JOIN), (3, Do.SET_ASIDE)])
+def test_a_joiner_that_cannot_start_sets_its_data_aside(failed: int, do: Do) -> None:
+    nodes = {"n1": runs(20, "n1"), "n2": node(19, failed_starts=failed)}
+    assert decide("n2", Situation(MEMBERS, nodes, HISTORY)).do is do

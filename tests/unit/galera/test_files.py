@@ -7,6 +7,8 @@ from pathlib import Path
 import pytest
 
 from galera_bootstrap import facts
+from galera_bootstrap.backup.archive import ENDING
+from galera_bootstrap.backup.program import prune
 from galera_bootstrap.facts import Data, Position, Server
 from galera_bootstrap.files import Files
 
@@ -87,3 +89,26 @@ def test_a_copy_is_of_the_version_of_who_gave_it(files: Files) -> None:
     assert files.made_for("") == ""
     assert files.made_for("10.11.6-MariaDB") == "10.11.6-MariaDB"
     assert files.made_for("11.4.2-MariaDB") == "10.11.6-MariaDB"
+
+
+def test_a_failed_start_drops_the_cache_and_the_claim_to_have_run_last(
+    files: Files, folder: Path
+) -> None:
+    state(folder)
+    (folder / "galera.cache").touch()
+    files.allow_beginning()
+    files.start_failed()
+    assert not (folder / "galera.cache").exists()
+    assert (files.failed_starts, files.observe("").alone) == (1, False)
+    files.start_succeeded()
+    assert files.failed_starts == 0
+
+
+@pytest.mark.parametrize(("others", "left"), [(["0102"], ["0102", "0103", "0104"]), ([], None)])
+def test_only_backups_older_than_all_kept_ones_are_deleted(tmp_path: Path, others, left) -> None:
+    """The record does not know 0103: `bob restore` has rolled it back."""
+    names = ["0101", "0102", "0103", "0104"]
+    for name in names:
+        (tmp_path / f"{name}{ENDING}").touch()
+    prune(tmp_path, "0104", others)
+    assert sorted(file.name.removesuffix(ENDING) for file in tmp_path.iterdir()) == (left or names)

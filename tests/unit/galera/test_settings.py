@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from galera_bootstrap.node import Settings
+from galera_bootstrap.settings import Settings
 
 ALL = {"n1": "10.0.0.1", "n2": "10.0.0.2", "n3": "10.0.0.3"}
 

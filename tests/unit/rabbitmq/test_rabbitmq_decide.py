@@ -43,7 +43,12 @@ def now(history: History = NOTED, places: tuple[str, ...] = ALL, beginner: str =
 
 FIRST = History()
 
+TORN = replace(STOPPED, failed_starts=3)
+
 CASES = {
+    "torn data is put aside": (A, now(a=TORN, b=WAITING, c=WAITING), Do.ASIDE),
+    "not while a member with the same is off": (A, now(a=TORN, b=WAITING), Do.START),
+    "a queue has no leader": (B, now(b=runs(*ALL, leaderless=1)), Do.ELECT),
     "the first node of all founds": (A, now(FIRST, a=EMPTY, b=EMPTY), Do.FOUND),
     "one founds, the others wait": (B, now(FIRST, a=EMPTY, b=EMPTY, beginner=A), Do.WAIT),
     "what is being founded is waited for": (B, now(FIRST, a=STARTING, b=EMPTY), Do.WAIT),
@@ -75,7 +80,7 @@ CASES = {
     "the others join it": (A, now(a=replace(WAITING, epoch=2), b=WAITING), Do.WAIT),
     "two of three are lost": (A, now(a=WAITING), Do.WAIT),
     "two of three were replaced": (A, now(a=WAITING, d=EMPTY, places=(A, D, E)), Do.FORCE),
-    "two of three have lost their disks": (A, now(a=WAITING, b=EMPTY, c=EMPTY), Do.FORCE),
+    "two of three have lost their disks": (A, now(a=WAITING, b=EMPTY, c=EMPTY), Do.ASIDE),
     "others went on without it, and are off": (
         A, now(History(4, (B, C)), a=WAITING, places=(A, B), b=EMPTY), Do.FORCE,
     ),

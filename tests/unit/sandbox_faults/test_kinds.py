@@ -24,6 +24,7 @@ EXAMPLES = {
     "pair:n1:n2": ("pair", {"first": "n2", "second": "n1"}),
     "power:n1": ("power", ONE | {"action": "cycle"}),
     "process:n1:ssh.service": ("process", ONE | {"pattern": "ssh.service", "blow": "kill"}),
+    "torn:n1": ("torn", ONE | {"seed": 3}),
 }
 
 
