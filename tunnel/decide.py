@@ -107,10 +107,16 @@ def _connected(now: Situation) -> Decision:
     return Decision(Do.WAIT, "has the tunnel")
 
 
-def pause(failures: int, chance: float) -> float:
-    """Seconds before the next attempt. `chance` (0 to 1) keeps clusters from coming all at once."""
+def pause(failures: int, chance: float, *, denied: bool = False) -> float:
+    """Seconds before the next attempt. `chance` (0 to 1) keeps clusters from coming all at once.
+
+    Debian 13's sshd locks out an address whose logins are `denied` in quick succession, and with it
+    other clusters behind the same NAT.
+    """
     if not failures:
         return 0.0
+    if denied:
+        return LONGEST_PAUSE * (1 + chance)
     full: float = min(FIRST_PAUSE * 2.0 ** min(failures, 16), LONGEST_PAUSE)
     return full * (0.5 + chance / 2)
 

@@ -152,7 +152,8 @@ class Tunnel:
             else:
                 self._failures += 1
                 self._tries += 1
-                self._next = now + pause(self._failures, random.random())  # noqa: S311
+                denied = self._broken.part == "login"
+                self._next = now + pause(self._failures, random.random(), denied=denied)  # noqa: S311
         self._ran = self._ssh.runs
 
     def _act(self, do: Do, now: float, holder: str | None) -> None:

@@ -147,6 +147,8 @@ def status(
     broken = [row for row in (*view["clusters"], *view["managers"]) if row["broken"]]
     if broken:
         raise Degraded(f"{broken[0]['name']}: {broken[0]['broken']}", cure=broken[0]["cure"])
+    if warning := view.get("certificate_warning"):
+        raise Degraded(warning, cure="Renew it, and give it to Bob again: docs/tunnel.md")
 
 
 def _ways(context: Context) -> tuple[Way, ...]:
@@ -165,6 +167,8 @@ def _row(way: Way) -> dict[str, str]:
 def _draw(view: dict[str, Any]) -> None:
     if view["address"]:
         console.out.print(f"Clusters connect to {escape(view['address'])}:")
+    if until := view.get("certificate_until"):
+        console.out.print(f"  certificate valid until {time.strftime('%F', time.gmtime(until))}")
     for row in view["clusters"]:
         state = row["broken"] or row["state"]
         console.out.print(f"  {row['name']:16} {row['public']:40} {escape(state)}")

@@ -8,7 +8,7 @@ import ssl
 import time
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, contextmanager, suppress
 from functools import cached_property, partial
 from http.client import HTTPConnection, HTTPSConnection
 from pathlib import Path
@@ -20,6 +20,7 @@ from cryptography.hazmat.primitives.serialization import load_ssh_private_key
 from bob.clients.consul import Consul
 from bob.clients.nomad import Variables
 from bob.errors import UsageError
+from bob.provision.certificates import end_of
 from bob.services.catalogue import own_catalogue
 from bob.services.catalogue.render import value
 from bob.services.configuration.store import newest, reveal, set_secret
@@ -33,6 +34,7 @@ from tunnel.manager import ANSWER_SECONDS, answer, ask
 
 SERVICE, ADDRESS = "tunnel-end", "address"
 ASKED_AT_ONCE = 16
+WARN_DAYS, DAY = 21, 86400.0
 DEPLOY = f"bob deploy {SERVICE}"
 
 
@@ -61,6 +63,9 @@ class End(Protocol):
 
     def ask(self, cluster: Cluster) -> str:
         """Why users get no answer from a cluster, or ""."""
+
+    def certificate(self) -> bytes:
+        """What it shows to users, as PEM; empty without TLS, or when that cannot be seen now."""
 
 
 class Folder:
@@ -92,6 +97,10 @@ class Folder:
 
     def ask(self, cluster: Cluster) -> str:
         return ask(self._folder, cluster.host)
+
+    def certificate(self) -> bytes:
+        file = self.settings().certificate
+        return Path(file).read_bytes() if file else b""
 
 
 class Hosts:
@@ -153,6 +162,13 @@ class Hosts:
         except OSError as error:
             return f"this machine cannot connect to {host}, port {port}, as users do: {error}"
         return answer(way, cluster.host)
+
+    def certificate(self) -> bytes:
+        host, port, tls = self._door
+        with suppress(OSError):
+            if host and tls:
+                return ssl.get_server_certificate((host, port), timeout=ANSWER_SECONDS).encode()
+        return b""
 
     @cached_property
     def _door(self) -> tuple[str, int, ssl.SSLContext | None]:
@@ -243,6 +259,8 @@ def look(end: End, now: float) -> dict[str, Any]:
         settings, known = end.settings(), dict(sorted(end.clusters().items()))
         with ThreadPoolExecutor(ASKED_AT_ONCE) as pool:
             said = list(pool.map(lambda each: end.ask(each) if each.key else "", known.values()))
+        pem = end.certificate()
+        until = end_of(pem).timestamp() if pem else None
     cure = f"In the cluster: bob tunnel status. Here: {end.log}"
     rows = [
         {
@@ -251,7 +269,20 @@ def look(end: End, now: float) -> dict[str, Any]:
         }
         for (name, cluster), broken in zip(known.items(), said, strict=True)
     ]  # fmt: skip
-    return {"address": f"{settings.address}:{settings.port}", "clusters": rows}
+    return {
+        "address": f"{settings.address}:{settings.port}",
+        "clusters": rows,
+        "certificate_until": until,
+        "certificate_warning": expiry_warning(until, now),
+    }
+
+
+def expiry_warning(until: float | None, now: float) -> str:
+    """What to say of a certificate that expires soon; "" when there is time."""
+    if until is None or until - now > WARN_DAYS * DAY:
+        return ""
+    when = f"expires in {(until - now) // DAY:.0f} days" if until > now else "has expired"
+    return f"the manager's certificate {when}"
 
 
 @contextmanager
