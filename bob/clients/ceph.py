@@ -30,6 +30,9 @@ try:
     cluster = rados.Rados(name=asked["name"], conf=asked["conf"])
     cluster.connect(timeout={CONNECT_SECONDS})
     answers = []
+    if pool := asked.get("images"):
+        import rbd
+        answers = rbd.RBD().list(cluster.open_ioctx(pool))
     for command, data, manager, may_fail in asked["commands"]:
         ask = cluster.mgr_command if manager else cluster.mon_command
         words = json.dumps(command)
@@ -83,33 +86,16 @@ class Ceph:
 
     def ask(self, *commands: Ask) -> tuple[str, ...]:
         """The answers, as long as each command succeeds. Raises `Silent` and `CephRefused`."""
-        asked = {
-            "name": self.name,
-            "conf": {
-                "mon_host": self.mons,
-                "key": self.key,
-                "rados_mon_op_timeout": str(CONNECT_SECONDS),
-                "log_to_stderr": "false",
-            },
-            "commands": [
-                [
-                    {"format": "json", **each.args, "prefix": each.prefix},
-                    each.data,
-                    each.manager,
-                    each.may_fail,
-                ]
-                for each in commands
-            ],
-        }
-        seconds = CONNECT_SECONDS + ANSWER_SECONDS * len(commands)
-        try:
-            ended = attempt(PYTHON, "-c", _PROGRAM, text=json.dumps(asked), seconds=seconds)
-        except DeadlinePassed:
-            raise Silent("the storage does not answer", cure=LOST_CURE) from None
-        if ended.code:
-            said = (ended.errors.strip().splitlines() or ["no reason given"])[-1]
-            raise Silent(f"the storage does not answer: {said}", cure=LOST_CURE)
-        answers = json.loads(ended.output)
+        asked = [
+            [
+                {"format": "json", **each.args, "prefix": each.prefix},
+                each.data,
+                each.manager,
+                each.may_fail,
+            ]
+            for each in commands
+        ]
+        answers = self._run(len(commands), commands=asked)
         code, _, said = answers[-1]
         if code:
             what = commands[len(answers) - 1].prefix
@@ -119,3 +105,25 @@ class Ceph:
     def get(self, prefix: str, **args: Any) -> Any:
         """The answer to one question, as JSON values."""
         return json.loads(self.ask(Ask(prefix, args))[0])
+
+    def images(self, pool: str) -> list[str]:
+        """The names of the RBD images in a pool. Raises `Silent`."""
+        return list(self._run(1, commands=[], images=pool))
+
+    def _run(self, answers: int, **asked: Any) -> Any:
+        conf = {
+            "mon_host": self.mons,
+            "key": self.key,
+            "rados_mon_op_timeout": str(CONNECT_SECONDS),
+            "log_to_stderr": "false",
+        }
+        text = json.dumps({"name": self.name, "conf": conf, **asked})
+        seconds = CONNECT_SECONDS + ANSWER_SECONDS * answers
+        try:
+            ended = attempt(PYTHON, "-c", _PROGRAM, text=text, seconds=seconds)
+        except DeadlinePassed:
+            raise Silent("the storage does not answer", cure=LOST_CURE) from None
+        if ended.code:
+            said = (ended.errors.strip().splitlines() or ["no reason given"])[-1]
+            raise Silent(f"the storage does not answer: {said}", cure=LOST_CURE)
+        return json.loads(ended.output)

@@ -56,9 +56,10 @@ def backup(
 def _left_out(context: Context) -> list[str]:
     """The services of the cluster that keep data on their nodes."""
     from bob.commands._cluster import catalogue_of
-    from bob.keys import SERVICES
+    from bob.keys import SERVICES, STORAGE
 
     consul = context.consul()
     known = catalogue_of(consul)
     deployed = [key.removeprefix(SERVICES) for key in consul.kv.keys(SERVICES)]
-    return [name for name in deployed if name in known.names() and known.service(name).stays]
+    kept = [name for name in deployed if name in known.names() and known.service(name).stays]
+    return [*kept, "ceph"] if consul.kv.keys(STORAGE) else kept

@@ -16,6 +16,7 @@ from bob.errors import UsageError
 
 if TYPE_CHECKING:
     from bob.state.operator_context import Context
+    from bob.storage.record import Storage
 
 SCHEMA = "bob/disks/1"
 
@@ -50,7 +51,7 @@ def list_disks(
 def replace(
     disk: Annotated[str, typer.Argument(metavar="HOST:DISK", help="The old one, like n2:sdb.")],
     by: Annotated[
-        str, typer.Option(metavar="DISK", help="The new one; else the next empty disk.")
+        str, typer.Option(metavar="DISK", help="The new one; else an empty disk of a similar size.")
     ] = "",
     *,
     options: Options,
@@ -60,14 +61,30 @@ def replace(
     Put the new disk in at any time: the robot waits for it.
     """
     host, name = host_and_disk(disk)
-    rows, _ = _look(load_context(options.cluster), host)
-    found = [row for row in rows if row["osd"] and name in (row["name"], row["disk"], row["osd"])]
+    context = load_context(options.cluster)
+    rows, _ = _look(context, host)
+    found = [row for row in rows if row["osd"] and name in _names(row)]
     if not found:
         raise UsageError(
             f"{host} has no disk {name} that the storage uses", cure=f"See them: bob disk ls {host}"
         )
-    params = {"osd": found[0]["uuid"], "node": host, "disk": found[0]["disk"], "by": by}
+    key = found[0]["uuid"]
+    old = _storage(context)[0].osds[key].model_dump(exclude={"id"})
+    params = {**old, "osd": key, "by": by, "reuse": by in _names(found[0])}
     options.run("replace-disk", disk, params=params, question=f"Take {name} of {host} out?")
+
+
+def _names(row: dict[str, Any]) -> tuple[str, ...]:
+    return row["name"], f"/dev/{row['name']}", row["disk"], row["osd"], *row["links"]
+
+
+def _storage(context: Context) -> tuple[Storage, dict[int, bool]]:
+    """The record, empty without storage, and which OSDs are up."""
+    from bob.storage.record import Storage
+    from bob.storage.report import latest
+
+    storage, report = latest(context.consul())
+    return storage or Storage(), {disk.id: disk.up for disk in report.disks} if report else {}
 
 
 def host_and_disk(text: str) -> tuple[str, str]:
@@ -82,7 +99,8 @@ def _look(context: Context, host: str | None) -> tuple[list[dict[str, Any]], dic
     """A row for each disk, and why hosts do not tell theirs: what the storage knows is there."""
     from bob.clients.ssh import make_fleet
     from bob.discovery import hardware
-    from bob.storage.report import latest
+    from bob.storage.disks import mark_shared
+    from bob.storage.listing import rows_of
 
     inventory = context.inventory()
     names = [node.name for node in inventory.nodes if host in (None, node.name)]
@@ -93,35 +111,14 @@ def _look(context: Context, host: str | None) -> tuple[list[dict[str, Any]], dic
         found, errors = fleet.attempt(hardware.look, names)
     finally:
         fleet.close()
-    storage, report = latest(context.consul())
-    works = {disk.id: disk.up for disk in report.disks} if report else {}
-    rows = []
-    for name in names:
-        own = {o.disk: (key, o) for key, o in storage.disks_of(name).items()} if storage else {}
-        seen = {disk.alias: disk for disk in found[name].disks} if name in found else {}
-        for alias in dict.fromkeys([*own, *seen]):
-            key, osd = own.get(alias, ("", None))
-            disk = seen.get(alias)
-            state = "storage" if osd else disk.state if disk else ""
-            if osd and name in found and not disk and not alias.startswith("file:"):
-                state = "missing"
-            rows.append(
-                {
-                    "host": name,
-                    "name": disk.name if disk else alias.rsplit("/", 1)[-1],
-                    "disk": alias,
-                    "size": disk.size if disk else osd.size if osd else 0,
-                    "state": state,
-                    "osd": f"osd.{osd.id}" if osd and osd.id is not None else None,
-                    "works": works.get(osd.id) if osd and osd.id is not None else None,
-                    "uuid": key or None,
-                }
-            )
+    storage, works = _storage(context)
+    seen = mark_shared({name: each.disks for name, each in found.items()})
+    rows = [row for name in names for row in rows_of(name, seen.get(name), storage, works)]
     return rows, {name: error.message for name, error in errors.items()}
 
 
 def _draw(rows: list[dict[str, Any]], silent: Collection[str]) -> None:
-    table = console.table("HOST", "DISK", "SIZE", "STATE", "LASTING NAME")
+    table = console.table("HOST", "DISK", "SIZE", "STATE", "STABLE NAME")
     for row in rows:
         state = f"{row['state']} ({row['osd']})" if row["osd"] else row["state"]
         if row["works"] is False:

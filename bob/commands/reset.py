@@ -100,7 +100,7 @@ def _confirm(cluster: Cluster, name: str | None) -> None:
     hosts = ", ".join(node.name for node in cluster.nodes)
     console.err.print(
         f"[bold red]Everything[/] of the cluster {cluster.name} on {hosts} will be deleted: "
-        "services, their data, Consul, Nomad."
+        "services, their data, Consul, Nomad, and the disks of Ceph with all VMs and volumes."
     )
     if name is None:
         if not sys.stdin.isatty():

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 from rich.markup import escape
@@ -64,6 +64,39 @@ def make_room(*, options: Options) -> None:
     the disks are less than 90% full.
     """
     options.run("make-room", "ceph", question="Open the reserve of the storage?")
+
+
+@app.command()
+@operation()
+def place(
+    pool: Annotated[str, typer.Argument(help="images, volumes or vms.")],
+    device_class: Annotated[str, typer.Argument(metavar="CLASS", help="ssd, hdd or any.")],
+    *,
+    options: Options,
+) -> None:
+    """Move a pool to the SSDs, to the HDDs, or to all disks."""
+    question = f"Move the pool {pool} to {device_class}?"
+    options.run("place-pool", pool, params={"class": device_class}, question=question)
+
+
+@app.command()
+@operation()
+def purge(*, options: Options) -> None:
+    """Have Ceph forget the OSDs of replaced disks and removed hosts now.
+
+    The robot does so by itself once their data has all its copies. No disk is erased.
+    """
+    options.run("purge-osds", "ceph", question="Purge the retired OSDs?")
+
+
+@app.command()
+@operation()
+def recover(*, options: Options) -> None:
+    """Rebuild the monitors from the data disks, after all servers were reinstalled.
+
+    Run `bob restore` first: the backup has the keys. No disk is erased.
+    """
+    options.run("recover-storage", "ceph", question="Rebuild the monitors from the OSDs?")
 
 
 def _read(cluster: str | None) -> tuple[str, Storage, Report]:
@@ -157,9 +190,11 @@ def _draw_explanation(report: Report) -> None:
     console.out.print(f"Placement groups: {groups}")
     for pool, stored in report.pools.items():
         console.out.print(f"Pool {pool}: {console.size(stored)}")
-    table = console.table("OSD", "HOST", "DISK", "WORKS", "GETS DATA", "USED", "SIZE")
+    table = console.table("OSD", "HOST", "DISK", "CLASS", "WORKS", "GETS DATA", "USED", "SIZE")
     for disk in report.disks:
         works, taken = ("yes" if each else "[red]no[/]" for each in (disk.up, disk.taken))
         sizes = (console.size(disk.used), console.size(disk.size))
-        table.add_row(str(disk.id), disk.node, escape(disk.disk), works, taken, *sizes)
+        table.add_row(
+            str(disk.id), disk.node, escape(disk.disk), disk.device_class, works, taken, *sizes
+        )
     console.out.print(table)

@@ -9,9 +9,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 
-from bob.discovery.hardware import Disk, Hardware, Nic
+from bob.discovery.hardware import Hardware, Nic
 from bob.discovery.targets import Target
 from bob.provision.host.fitness import Finding
+from bob.storage.disks import Disk, mark_shared
 from inventory import NetworkName
 from inventory.values import LABEL, AddressRange
 
@@ -80,12 +81,13 @@ def decide(found: Sequence[tuple[Target, Hardware]]) -> Proposal | tuple[Finding
         return findings
     named = list(zip(names([hardware.hostname for _, hardware in found]), found, strict=True))
     networks = _networks(found)
+    disks = mark_shared({name: hardware.disks for name, (_, hardware) in named})
     places = tuple(
         Place(
             name=name,
             target=target,
             hardware=hardware,
-            disks=tuple(disk for disk in hardware.disks if is_empty(disk)),
+            disks=tuple(disk for disk in disks[name] if is_empty(disk)),
             vm_nic=_vm_nic(hardware),
             addresses={
                 network: next(a for _, a in _addresses(hardware, cidr))

@@ -13,8 +13,9 @@ from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 
 from bob.clients.ssh import Host
 from bob.errors import Permanent
+from bob.machine.blockdev import EDGE, HEAD, IDENTITY_FILES, VIRTUAL
 from bob.provision.host_report import CLAIM_FILE, SANDBOX_MARK
-from bob.storage.placement import EMULATED, EMULATED_BYTES
+from bob.storage.disks import EMPTY, EMULATED, EMULATED_BYTES, Disk, one_per_wwid, stable_name
 
 SECONDS = 45.0  # a BMC may take ten for its address
 SECTOR = 512
@@ -34,18 +35,34 @@ say memory "$(awk '/^MemTotal:/ {{ print $2 }}' /proc/meminfo)"
 [ -e {SANDBOX_MARK} ] && say sandbox yes
 systemd-detect-virt --container >/dev/null 2>&1 && say container yes
 
-for node in /dev/*; do
-  [ -b "$node" ] && [ ! -L "$node" ] || continue
-  case ${{node#/dev/}} in loop*|ram*|zram*|sr*|fd*|dm-*|md*|nbd*|drbd*|rbd*|bcache*) continue;; esac
-  set -- $(stat -c '%t %T' "$node")
-  at=/sys/dev/block/$((0x$1)):$((0x$2))
-  [ -e "$at" ] && [ ! -e "$at/partition" ] || continue
-  used= found=
-  for part in "$at"/*/partition "$at"/holders/*; do [ -e "$part" ] && used=partitions; done
-  [ -z "$used" ] && {{ found=$(wipefs --no-act --noheadings "$node" 2>&1) || found=unreadable; }}
-  [ -n "$used$found" ] && used=data
-  [ "$(one "$at/removable")$(one "$at/ro")" = 00 ] || used=removable
-  say disk "$node $(one "$at/size") ${{used:-empty}}"
+multipath() {{ case $(one "$1/dm/uuid") in mpath-*) ;; *) return 1 ;; esac; }}
+zeros() {{ cmp -s -n {EDGE} -i "$2:0" "$1" /dev/zero; }}
+for at in /sys/block/*; do
+  node=/dev/${{at##*/}} size=$(one "$at/size")
+  [ -b "$node" ] && [ "${{size:-0}}" -gt 0 ] || continue
+  case ${{at##*/}} in {"*|".join(VIRTUAL)}*) continue ;; dm-*) multipath "$at" || continue ;; esac
+  for holder in "$at"/holders/*; do multipath "$holder" && continue 2; done
+  identity=
+  for file in {" ".join(IDENTITY_FILES)}; do
+    [ -n "$identity" ] ||
+      identity=$(one "$at/$file" | tr -cd '\1-\177' | awk -v OFS=_ '{{ $1 = $1 }} 1')
+  done
+  state=empty label= sum= end=$((size * {SECTOR} - {EDGE}))
+  case $(readlink -f "$at") in */usb*|*/mmc*) state=removable ;; esac
+  if timeout 10 dd if="$node" of=/dev/null iflag=nocache count=0 2>/dev/null &&
+    timeout 10 head -c {HEAD} "$node" >/dev/null 2>&1; then
+    zeros "$node" 0 && zeros "$node" $((end > 0 ? end : 0)) || state=data
+    sum=$(head -c {HEAD} "$node" | sha256sum)
+    label=$(head -c 60 "$node" | tr -c 'a-z0-9-' ' ' | sed -n 's/^bluestore block device //p')
+  else
+    state=unreadable
+  fi
+  for part in "$at"/*/partition "$at"/holders/*; do [ -e "$part" ] && state=data; done
+  [ "$(one "$at/ro")" = 0 ] || state=read-only
+  say disk "$node $size $state"
+  say identity "$node $identity"
+  say label "$node $label"
+  say fingerprint "$node ${{sum%% *}}"
   for name in /dev/disk/by-id/*; do
     [ "$(readlink -f "$name")" = "$node" ] && say alias "$node $name"
   done
@@ -77,22 +94,6 @@ awk '$1 == "nameserver" {{ print "neighbour\t" $2 }}' /etc/resolv.conf 2>/dev/nu
   timeout 10 ipmitool lan print 2>/dev/null | awk -F ': *' '/^IP Address  / {{ print "bmc\t" $2 }}'
 echo end
 """
-
-
-@dataclass(frozen=True)
-class Disk:
-    """A whole disk. `state` is empty, or what speaks against taking it; `alias` keeps its meaning
-    when disks are counted in another order."""
-
-    path: str
-    size: int
-    state: str
-    alias: str
-
-    @property
-    def name(self) -> str:
-        """As people know it: nvme1n1."""
-        return "file" if self.path == EMULATED else self.path.removeprefix("/dev/")
 
 
 @dataclass(frozen=True)
@@ -168,7 +169,7 @@ def _report(found: dict[str, list[list[str]]]) -> Hardware:
         cores=int(one("cores")),
         memory=int(one("memory")) * 1024,
         watchdog=bool(found["watchdog"]),
-        disks=tuple(_disks(found)),
+        disks=one_per_wwid(_disks(found)),
         nics=tuple(_nics(found)),
         neighbours=frozenset(
             address
@@ -182,13 +183,17 @@ def _report(found: dict[str, list[list[str]]]) -> Hardware:
 
 
 def _disks(found: dict[str, list[list[str]]]) -> Iterable[Disk]:
+    def of(path: str, key: str) -> tuple[str, ...]:
+        return tuple(word for row in found[key] if row[0] == path for word in row[1:])
+
     for path, sectors, state in found["disk"]:
-        names = [row[1] for row in found["alias"] if row[0] == path]
-        # Names with maker and serial number say most to people.
-        names.sort(key=lambda name: (name.split("/")[-1].startswith(("wwn-", "nvme-eui.")), name))
-        yield Disk(path, int(sectors) * SECTOR, state, names[0] if names else path)
-    if found["container"]:  # to try it out; its drives are those of its machine
-        yield Disk(EMULATED, EMULATED_BYTES, "empty", EMULATED)
+        links = of(path, "alias")
+        yield Disk(
+            path, stable_name(path, links), int(sectors) * SECTOR, state, links,
+            *("".join(of(path, key)) for key in ("identity", "label", "fingerprint")),
+        )  # fmt: skip
+    if found["container"] and not found["disk"]:
+        yield Disk(EMULATED, EMULATED, EMULATED_BYTES, EMPTY)
 
 
 def _nics(found: dict[str, list[list[str]]]) -> Iterable[Nic]:

@@ -21,6 +21,9 @@ from bob.operations.step import OperationContext, Step, records_of
 from bob.operations.watch import failure
 from bob.state.view import ClusterView
 
+DATA_LOSS = "data-loss"
+"""The name of every guard that stands before a loss of data."""
+
 
 @dataclass(frozen=True)
 class Guard:

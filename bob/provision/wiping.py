@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from importlib import resources
+
 from bob.clients.ssh import quote
 from bob.provision.agents import (
     BIN_DIR,
@@ -51,12 +53,18 @@ def _end_vms() -> str:
     return render("end-vms.sh.j2", unit_dir=UNIT_DIR, home=COMPUTE_HOME, libvirt=LIBVIRT_CONFIG)
 
 
-def wipe_script(claim: str, *, leave: bool = False) -> str:
+def blockdev_script() -> str:
+    """`bob.machine.blockdev`, for a host's own Python."""
+    return resources.files("bob.machine").joinpath("blockdev.py").read_text(encoding="utf-8")
+
+
+def wipe_script(claim: str, *, leave: bool = False, erase_osds: bool = False) -> str:
     """Shell script that makes a host bare, provided that it holds `claim` ("<cluster> <id>").
 
     It prints `BARE` or `WIPED`, fails with a reason when something could not be removed, and may
     be repeated. `leave`: Consul's agents say goodbye first, so that nobody takes the node for lost;
     for a node that is no server. Takes a few seconds, 90 s more for each unit that hangs.
+    The disks of OSDs keep their data, unless `erase_osds`.
     """
     return render(
         "wipe.sh.j2",
@@ -64,6 +72,7 @@ def wipe_script(claim: str, *, leave: bool = False) -> str:
         claim_file=CLAIM_FILE,
         wiping=WIPING,
         leave=leave,
+        blockdev=blockdev_script() if erase_osds else "",
         leave_seconds=LEAVE_SECONDS,
         unit_dir=UNIT_DIR,
         bob_unit=BOB_UNIT,

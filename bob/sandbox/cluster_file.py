@@ -6,6 +6,7 @@ from typing import Any
 
 import yaml
 
+from bob.sandbox.drives import stable_name
 from bob.sandbox.equipment import ADMIN, Equipment
 from bob.sandbox.layout import BMC_USER, Layout
 from bob.toolchain import sandbox_versions
@@ -71,6 +72,7 @@ def document(layout: Layout, equipment: Equipment = _STANDARD) -> dict[str, Any]
                     "password_file": inside(node.bmc_password_file),
                 },
                 "roles": ["compute"],
+                "disks": [stable_name(node.name, drive) for drive in equipment.drives[:1]],
             }
             for node in layout
         ],

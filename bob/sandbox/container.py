@@ -79,7 +79,7 @@ class Container:
         self.process: subprocess.Popen[bytes] | None = None
         # Held open as long as this process lives: its end takes the devices away.
         files = [self.dir / "drives" / name for name in host.drives]
-        self._drives = drives.attach(files, self.dir / "devices", self.dir / "run/sys")
+        self._drives = drives.attach(host.name, files, self.dir / "devices", self.dir / "run/sys")
 
     def start(self) -> None:
         """Boot the host, as after pressing the power button."""
@@ -118,7 +118,7 @@ class Container:
             f"--bind={folder}/run:/run/bmc",
             f"--bind={folder}/run/watchdog:/dev/watchdog",
             *(f"--bind={bind}" for bind in host.binds),
-            *(f"--bind={folder}/devices/{name}:/dev/{name}" for name in host.drives),
+            *(f"--bind={folder}/devices/{name}:/dev/{name}" for name in (*host.drives, "disk")),
             *(f"--bind={dev}" for dev in ("/dev/kvm", "/dev/net/tun") if Path(dev).exists()),
         ]
         return [

@@ -10,14 +10,13 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from bob.machine.programs import run
-from bob.sandbox import drives, installation
+from bob.sandbox import installation
 from bob.sandbox.container import Host, Nic
 from bob.sandbox.layout import SPARE, Layout, NodeLayout
 from bob.sandbox.record import Sandbox
 from bob.waiting import wait_for
 
 _HOST_KEY = "etc/ssh/ssh_host_ed25519_key"
-_DRIVES = ("vdb", "vdc")  # of a bare host
 _DRIVE_BYTES = 100 << 30  # it takes only what is written
 _UNMOUNT_SECONDS = 60.0
 
@@ -37,7 +36,7 @@ def prepare(sandbox: Sandbox, node: NodeLayout, image: str) -> None:
     shared = [sandbox.layout.shared(path) for path in sandbox.equipment.shared]
     for folder in (node.work, node.root, node.docker, node.run, node.bmc, *shared):
         folder.mkdir(parents=True, exist_ok=True)
-    for name in _DRIVES if sandbox.equipment.bare else ():
+    for name in sandbox.equipment.drives:
         node.drives.mkdir(exist_ok=True)
         (node.drives / name).touch()
         os.truncate(node.drives / name, _DRIVE_BYTES)
@@ -78,7 +77,7 @@ def describe(sandbox: Sandbox, node: NodeLayout, image: str) -> Host:
         image=image,
         binds=tuple(f"{sandbox.layout.shared(path)}:{path}" for path in sandbox.equipment.shared),
         serial_port=node.serial_port,
-        drives=_DRIVES if sandbox.equipment.bare and drives.CONTROL.exists() else (),
+        drives=sandbox.equipment.drives,
     )
 
 

@@ -23,20 +23,32 @@ _LOOP_MAJOR = 7
 _CONFIG = "=II5Q4I64s64s32s2Q8Q"
 
 
-def attach(files: Sequence[Path], folder: Path, sysfs: Path) -> list[int]:
-    """Make block devices of the files: a node for each in `folder`, and the host's `sysfs`.
+def stable_name(host: str, drive: str) -> str:
+    """The link that udev would make for a drive."""
+    return f"/dev/disk/by-id/virtio-{_serial(host, drive)}"
+
+
+def _serial(host: str, drive: str) -> str:
+    return f"SANDBOX-{host}-{drive}".upper()
+
+
+def attach(host: str, files: Sequence[Path], folder: Path, sysfs: Path) -> list[int]:
+    """Make block devices of the files: nodes and `disk/by-id` in `folder`, and the host's `sysfs`.
 
     They exist as long as somebody holds the returned file descriptors open, or uses them.
     """
     shutil.rmtree(sysfs, ignore_errors=True)
     for part in ("block", "dev"):
         (sysfs / part).mkdir(parents=True)
-    folder.mkdir(exist_ok=True)
+    shutil.rmtree(folder / "disk", ignore_errors=True)
+    (folder / "disk/by-id").mkdir(parents=True)
     held = []
     for file in files:
         number, descriptor = _loop(file, folder / file.name)
         held.append(descriptor)
-        _describe(file.name, number, sysfs)
+        _describe(file.name, number, sysfs, _serial(host, file.name))
+        link = folder / stable_name(host, file.name).removeprefix("/dev/")
+        link.symlink_to(f"../../{file.name}")
     return held
 
 
@@ -66,7 +78,7 @@ def _loop(file: Path, node: Path) -> tuple[int, int]:
         os.close(control)
 
 
-def _describe(name: str, number: int, sysfs: Path) -> None:
+def _describe(name: str, number: int, sysfs: Path, serial: str) -> None:
     """What /sys says of a drive: copied from the loop device, but with a drive's name and model."""
     real, shown = Path(f"/sys/block/loop{number}"), sysfs / "block" / name
     for folder in ("queue", "holders", "slaves", "device"):
@@ -81,5 +93,5 @@ def _describe(name: str, number: int, sysfs: Path) -> None:
     )
     (shown / "queue/rotational").write_text("0\n")
     (shown / "device/model").write_text("Sandbox drive\n")
-    (shown / "device/serial").write_text(f"SANDBOX-{name.upper()}\n")
+    (shown / "device/serial").write_text(f"{serial}\n")
     (sysfs / "dev" / device).symlink_to(f"../../block/{name}")

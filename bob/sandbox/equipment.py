@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from bob.errors import UsageError
-from bob.sandbox import recipe
+from bob.sandbox import drives, recipe
 from bob.sandbox.node_layout import NETWORKS, SPARE
 from bob.sandbox.recipe import Recipe
 
@@ -24,7 +24,8 @@ class Equipment:
     `bare` hosts have what a hoster delivers, the others also all that Bob needs. `debian` is the
     release. Hosts with a `firewall` let only SSH and ping in. `resolved` hosts ask the site's DNS
     server by systemd-resolved. `sudo` hosts have a user `admin` instead of root, and do not know
-    their own name. `one_nic` hosts have mgmt alone.
+    their own name. `one_nic` hosts have mgmt alone. Hosts have one empty drive, and a second one
+    when they are `bare` or have a `spare_drive`.
     """
 
     layers: tuple[str, ...] = ()
@@ -35,6 +36,7 @@ class Equipment:
     resolved: bool = False
     sudo: bool = False
     one_nic: bool = False
+    spare_drive: bool = False
 
     def check(self) -> None:
         """Raise `UsageError` for what no host can be."""
@@ -70,6 +72,13 @@ class Equipment:
     def nics(self) -> tuple[str, ...]:
         """The networks into which hosts are plugged."""
         return (*self.networks, *([SPARE] if self.bare and not self.one_nic else []))
+
+    @property
+    def drives(self) -> tuple[str, ...]:
+        """The names of a host's block devices; none on a machine without loop devices."""
+        if not drives.CONTROL.exists():
+            return ()
+        return ("vdb", "vdc") if self.bare or self.spare_drive else ("vdb",)
 
     @property
     def has_nameserver(self) -> bool:

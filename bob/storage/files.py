@@ -8,6 +8,7 @@ from typing import Any
 from bob.clients.ceph import ADMIN
 from bob.provision.agents import UNIT_DIR
 from bob.provision.rendering import NodeFile
+from bob.provision.wiping import blockdev_script
 from bob.storage.placement import COPIES, HOST, RACK
 from bob.storage.record import Storage
 from computeha import ceph as compute_ha
@@ -49,6 +50,7 @@ itself, and their hosts have the key of one."""
 CLIENT_ITEM = "ceph"
 """What a service is given: all that `client_config` says."""
 MANAGER_CAPS = {"mon": "allow profile mgr", "osd": "allow *", "mds": "allow *"}
+OSD_CAPS = {"mon": "allow profile osd", "mgr": "allow profile osd", "osd": "allow *"}
 
 TUNED = {
     "global": {
@@ -115,8 +117,17 @@ if found:
     except ImportError:
         sys.modules[__name__] = own
 """
-# A disk belongs to root after each boot.
-_OWN_DISK = "ExecStartPre=/bin/chown ceph:ceph /var/lib/ceph/osd/ceph-%i/block\n"
+BLOCKDEV = "/etc/ceph/bob-blockdev.py"
+# Disks may change their names at each boot. For restarts beyond the limit: `bob.storage.restarts`.
+_OSD_UNIT = f"""\
+# Written by Bob; changes are lost.
+[Unit]
+StartLimitIntervalSec=30min
+StartLimitBurst=5
+[Service]
+RestartSec=2
+ExecStartPre=/usr/bin/python3 -I {BLOCKDEV} link /var/lib/ceph/osd/ceph-%i
+"""
 
 
 def storage_network(cluster: Cluster) -> NetworkName:
@@ -137,7 +148,7 @@ def files_of(
     units = (
         NodeFile(
             f"{UNIT_DIR}/ceph-{kind}@.service.d/{DROP_IN}.conf",
-            (_UNIT + {"osd": _OWN_DISK, "mgr": _OWN_PYTHON}.get(kind, "")).encode(),
+            {"osd": _OSD_UNIT, "mgr": _UNIT + _OWN_PYTHON}.get(kind, _UNIT).encode(),
         )
         for kind in DAEMONS
     )
@@ -148,6 +159,7 @@ def files_of(
         NodeFile(CONFIG, config(storage, cluster, cluster.node(node)).encode()),
         NodeFile(SETTINGS, _ENVIRONMENT.encode()),
         NodeFile(f"{_PYTHON}/bcrypt.py", _BCRYPT.encode()),
+        NodeFile(BLOCKDEV, blockdev_script().encode()),
         *units,
         *own,
     )
@@ -238,6 +250,7 @@ def keyring(keys: Mapping[str, str], rights: bool = False) -> str:
     lines: list[str] = []
     for entity, key in keys.items():
         lines += [f"[{entity}]", f"key = {key}"]
-        caps = CAPS.get(entity, MANAGER_CAPS) if rights else {}
+        daemon = OSD_CAPS if entity.startswith("osd.") else MANAGER_CAPS
+        caps = CAPS.get(entity, daemon) if rights else {}
         lines += [f'caps {service} = "{words}"' for service, words in caps.items()]
     return "\n".join((*lines, ""))

@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator
 
-from bob.clients.ceph import Ask, Ceph, CephRefused
+from bob.clients.ceph import Ask
 from bob.errors import Temporary
 from bob.keys import CEPH_KEYS
 from bob.operations.kind import Guard
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.state.view import ClusterView
-from bob.storage import record
+from bob.storage import osds, record, report
+from bob.storage.capacity import BACKFILL_FULL
 from bob.storage.monitors import CEPH, forget_monitor, monitors
 from bob.storage.placement import COPIES
-from bob.storage.steps import Pools
-from bob.waiting import Deadline, sleep, wait_for
+from bob.storage.pools import Pools
+from bob.storage.record import Osd
+from bob.waiting import Deadline, wait_for
 
 STORAGE = "storage"
 """The name of the guards."""
@@ -48,6 +50,20 @@ def leaves(view: ClusterView, node: str) -> Iterator[Guard]:
             "one more fails, nothing can be written",
             cure="Add a host with disks first (bob add-node).",
         )
+    yield from overfills(view, known.disks_of(node).values())
+
+
+def overfills(view: ClusterView, leaving: Iterable[Osd]) -> Iterator[Guard]:
+    """Whether the other disks have room for the data of these."""
+    fill = report.fill_without(
+        report.of_view(view), [osd.id for osd in leaving if osd.id is not None]
+    )
+    if fill is not None and fill >= BACKFILL_FULL:
+        yield Guard(
+            STORAGE,
+            f"the other disks would be {fill:.0%} full, and Ceph stops copying at 90%",
+            cure="Add disks first (bob deploy ceph), or delete data.",
+        )
 
 
 class Rest(Step[OperationContext]):
@@ -67,7 +83,7 @@ class Rest(Step[OperationContext]):
             return
         ceph, accepted = record.ceph(context), STORAGE in context.operation.accepted
         wait_for(
-            lambda: accepted or _agrees(ceph, "osd ok-to-stop", numbers),
+            lambda: accepted or osds.agrees(ceph, osds.OK_TO_STOP, numbers),
             what=f"the storage can do without {context.target}",
             meanwhile=lambda: context.say("waiting until the storage can do without its disks"),
             deadline=deadline, interval=LOOK_SECONDS, late=Temporary,
@@ -94,8 +110,9 @@ class Wake(Rest):
 
 
 class GiveBack(Step[OperationContext]):
-    """A host leaves for good, alive or dead. What is on its disks is copied first, when others can
-    hold it; if they cannot, an operator has accepted that, and the copies that they have must do.
+    """A host leaves for good, alive or dead. Its disks are erased once others have all their data.
+
+    The OSDs of a dead host, or whose data no other can hold, are retired; the robot purges them.
     """
 
     name = "storage"
@@ -110,29 +127,28 @@ class GiveBack(Step[OperationContext]):
         return needed("it is a part of it") if context.target in is_in else DONE
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
-        node, ceph = context.target, record.ceph(context)
-        numbers = _numbers(context)
-        if numbers:
-            ceph.ask(Ask("osd out", {"ids": numbers}))
-            known = record.read(context)
-            others = {osd.node for osd in known.osds.values()} - {node}
+        node, known = context.target, record.read(context)
+        if numbers := _numbers(context):
+            record.ceph(context).ask(Ask("osd out", {"ids": numbers}))
             Pools(leaving=node).apply(context, deadline)
-            await_copies(context, numbers, deadline, others=len(others))
+            others = {osd.node for osd in known.osds.values()} - {node}
+            question = osds.SAFE_TO_DESTROY if len(others) >= COPIES else osds.OK_TO_STOP
+            if context.view().alive(node):
+                osds.await_consent(context, question, numbers, deadline)
+        osds.retire(context, known.disks_of(node), deadline)
+        retired = [key for key, osd in record.read(context).retired.items() if osd.node == node]
+        if not osds.purge(context, retired, deadline, erase=True):
+            context.say("its OSDs are retired, and purged when their data has all its copies")
         if context.view().alive(node):
-            args = {"remove": ["mon", "mgr"], "remove_osds": numbers}
-            context.tasks.run(node, self.name, CEPH, Deadline(REST_SECONDS, deadline.clock), args)
-        for number in numbers:
-            purge(context, number, deadline)
+            limit = Deadline(REST_SECONDS, deadline.clock)
+            context.tasks.run(node, self.name, CEPH, limit, {"remove": ["mon", "mgr"]})
         if node in monitors(context)[0]:
             forget_monitor(context, node, deadline)
-        ceph = record.ceph(context)
-        ceph.ask(
+        record.ceph(context).ask(
             Ask("osd crush rm", {"name": node}, may_fail=True),
             Ask("auth rm", {"entity": f"mgr.{node}"}, may_fail=True),
         )
-        own = record.read(context).disks_of(node)
-        for entity in (f"mgr.{node}", *(f"osd.{key}" for key in own)):
-            context.records.put(CEPH_KEYS + entity, None)
+        context.records.put(f"{CEPH_KEYS}mgr.{node}", None)
         record.change(context, lambda now: now.without(node))
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
@@ -141,59 +157,13 @@ class GiveBack(Step[OperationContext]):
             record.ceph(context).ask(Ask("osd in", {"ids": numbers}))
 
 
-def await_copies(
-    context: OperationContext, numbers: Sequence[str], deadline: Deadline, *, others: int
-) -> None:
-    """Until nobody needs these disks any more.
-
-    When there are too few `others` (hosts with disks) to hold all copies, nothing is copied: it is
-    enough then that all data can be read and written without them.
-    """
-    ceph = record.ceph(context)
-    question = "osd safe-to-destroy" if others >= COPIES else "osd ok-to-stop"
-
-    def tell() -> None:
-        groups = ceph.get("status")["pgmap"]
-        part = max(groups.get("misplaced_ratio", 0.0), groups.get("degraded_ratio", 0.0))
-        context.say(f"copying what they hold to other disks, {part:.0%} to go")
-
-    wait_for(
-        lambda: _agrees(ceph, question, numbers), what="other disks have what these hold",
-        meanwhile=tell, deadline=deadline, interval=LOOK_SECONDS, late=Temporary,
-    )  # fmt: skip
-
-
-def purge(context: OperationContext, number: str, deadline: Deadline) -> None:
-    """Have Ceph forget a disk. It refuses as long as it takes the daemon for alive."""
-    args = {"id": int(number), "yes_i_really_mean_it": True}
-    forget = Ask("osd purge-actual", args)  # without "actual" the manager would judge once more
-    while True:
-        try:
-            record.ceph(context).ask(Ask("osd down", {"ids": [number]}), forget)
-        except CephRefused as error:
-            if deadline.passed():
-                raise Temporary(error.message) from error
-            sleep(LOOK_SECONDS, deadline.clock)
-        else:
-            return
-
-
 def _numbers(context: OperationContext) -> list[str]:
     """Ceph's numbers of the disks of the target; none without storage."""
     known = record.find(context)
     own = known.disks_of(context.target).values() if known and known.founded else ()
-    return [str(osd.id) for osd in own if osd.id is not None]
+    return osds.numbers_of(own)
 
 
 def _told(context: OperationContext) -> bool:
     flags = record.ceph(context).get("osd dump").get("crush_node_flags", {})
     return NOOUT in flags.get(context.target, ())
-
-
-def _agrees(ceph: Ceph, question: str, numbers: Sequence[str]) -> bool:
-    """It answers with an error when it does not."""
-    try:
-        ceph.ask(Ask(question, {"ids": list(numbers)}, manager=True))
-    except CephRefused:
-        return False
-    return True

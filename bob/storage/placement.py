@@ -1,4 +1,4 @@
-"""Which host gets which daemon, and which disk. Pure.
+"""Which host gets which daemon, and where the pools lie. Pure.
 
 Monitors are where the cluster's servers are: both are majorities over the same failure domains, and
 a server that is lost gets a successor, so its monitor does, too.
@@ -6,49 +6,17 @@ a server that is lost gets a successor, so its monitor does, too.
 
 from __future__ import annotations
 
-import re
-from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-GB = 10**9
-LEAST_BYTES = 10 * GB
-EMULATED_BYTES = 10 * GB
-EMULATED = f"file:{EMULATED_BYTES // GB}GB"  # what a host without drives of its own gets
 MANAGERS = 2  # one works, the other one waits
 COPIES = 3
 RACK, HOST = "rack", "host"  # Ceph's words for what may fail as a whole
+RULE = "bob"
+HDD, SSD = "hdd", "ssd"
 POOLS = {"images": 1, "volumes": 3, "vms": 4}
 """Pools, and their parts of the data."""
 GROUPS_PER_DISK = 64  # copies of placement groups, all pools together
-
-
-@dataclass(frozen=True)
-class Disk:
-    """A disk as its host tells of it; `state` is "empty", or what speaks against taking it."""
-
-    path: str
-    alias: str
-    size: int
-    state: str
-
-    @property
-    def name(self) -> str:
-        """As people know it: sdb."""
-        return self.path.removeprefix("/dev/")
-
-    def called(self, word: str) -> bool:
-        """Whether people mean this disk by a word."""
-        return word in (self.path, self.alias, self.name)
-
-
-@dataclass(frozen=True)
-class Choice:
-    """The disks that a host gives, and why it does not give others that were asked for."""
-
-    disks: tuple[Disk, ...] = ()
-    wiped: tuple[str, ...] = ()
-    refused: tuple[str, ...] = ()
 
 
 def managers(servers: Sequence[str], zones: Mapping[str, str]) -> tuple[str, ...]:
@@ -58,71 +26,23 @@ def managers(servers: Sequence[str], zones: Mapping[str, str]) -> tuple[str, ...
     return (*first, *(elsewhere or servers[1:])[: MANAGERS - 1])
 
 
-def choose(
-    wanted: Sequence[str],
-    found: Sequence[Disk],
-    taken: Collection[str],
-    wipe: Collection[str] = (),
-    *,
-    emulated: bool = False,
-) -> Choice:
-    """What storage takes of a host: `wanted` as in the inventory, `taken` are the disks it has.
-
-    A disk with any trace of data is taken only when `wipe` names it.
-    """
-    wanted = wanted or ([EMULATED] if emulated else [])
-    chosen: dict[str, Disk] = {}
-    refused = []
-    own = {disk.path for disk in found if disk.alias in taken or disk.path in taken}
-    for word in (*wanted, *wipe):
-        named = [disk for disk in found if disk.called(word)]
-        if word.startswith("file:"):
-            continue
-        if word.startswith("empty"):
-            chosen |= {d.path: d for d in found if _is_free(d) and _fits(word, d.size)}
-            continue
-        if not named:
-            refused.append(f"there is no {word}")
-        for disk in named:
-            if disk.path in own:
-                continue
-            if disk.state == "empty" or any(disk.called(each) for each in wipe):
-                chosen[disk.path] = disk
-            else:
-                refused.append(f"{disk.name} is not empty ({disk.state})")
-    files = tuple(_files(wanted, taken))
-    kept = [disk for path, disk in chosen.items() if path not in own]
-    wiped = tuple(disk.alias for disk in kept if disk.state != "empty")
-    return Choice((*kept, *files), wiped, tuple(dict.fromkeys(refused)))
-
-
-def _is_free(disk: Disk) -> bool:
-    return disk.state == "empty" and disk.size >= LEAST_BYTES
-
-
-def _fits(word: str, size: int) -> bool:
-    """Whether a disk has the size that `empty>=1TB` asks for."""
-    limit = re.fullmatch(r"empty([<>])=([0-9.]+)([GT])B", word)
-    if limit is None:
-        return True
-    sign, number, unit = limit.groups()
-    edge = float(number) * GB * (1000 if unit == "T" else 1)
-    return size >= edge if sign == ">" else size <= edge
-
-
-def _files(wanted: Iterable[str], taken: Collection[str]) -> Iterable[Disk]:
-    """Files that are still to be made; two of one size are two files."""
-    for word, count in Counter(word for word in wanted if word.startswith("file:")).items():
-        size = int(word.removeprefix("file:").removesuffix("GB")) * GB
-        for number in range(1, count + 1):
-            name = word if number == 1 else f"{word}#{number}"
-            if name not in taken:
-                yield Disk(name, name, size, "empty")
-
-
 def failure_domain(zones: Iterable[str]) -> str:
     """What two copies never share; `zones` has that of each host with disks."""
     return RACK if len(set(zones)) >= COPIES else HOST
+
+
+def rule_name(domain: str, device_class: str) -> str:
+    """The name of a CRUSH rule: bob-host, bob-rack-ssd."""
+    return "-".join(filter(None, (RULE, domain, device_class)))
+
+
+def default_class(pool: str, hosts_by_class: Mapping[str, int]) -> str:
+    """The device class of a new pool; "" when no class is on enough hosts.
+
+    With both, volumes go to HDDs. Root disks are clones of images, so the two share the SSDs.
+    """
+    order = (HDD, SSD) if pool == "volumes" else (SSD, HDD)
+    return next((each for each in order if hosts_by_class.get(each, 0) >= COPIES), "")
 
 
 def groups(disks: int) -> dict[str, int]:

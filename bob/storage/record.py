@@ -11,7 +11,7 @@ import secrets as random
 import struct
 import time
 import uuid
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Any, Protocol
 
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
@@ -29,10 +29,12 @@ RECORD = f"{STORAGE}{NAME}"
 SCOPE = f"service/{NAME}"
 """Held by whatever changes monitors or disks."""
 KEY_BYTES = 16
+VERSION = 1
+"""Rises when the robot has to deploy an existing storage again. 1: OSDs are found by label."""
 
 
 class Osd(BaseModel):
-    """A disk in use. `disk` is its lasting name on the host, or file:10GB; `id` is Ceph's number,
+    """A disk in use. `disk` is its stable name on the host, or file:10GB; `id` is Ceph's number,
     None until Ceph knows it."""
 
     model_config = ConfigDict(frozen=True, extra="ignore")
@@ -41,8 +43,10 @@ class Osd(BaseModel):
     disk: str
     size: int
     id: int | None = None
-    wipe: bool = False
-    """A person has allowed to take it with what is on it."""
+    identity: str = ""
+    """The disk's WWID or serial, if it has one."""
+    inventory_name: str = ""
+    """The entry of the inventory that it was taken by, whatever that name leads to today."""
 
 
 class Host(BaseModel):
@@ -58,6 +62,8 @@ class Host(BaseModel):
     emulated: bool = False
     aes: bool = False
     joined: bool = False
+    refused: tuple[str, ...] = ()
+    """Why disks that the inventory names are not in use."""
 
 
 class Storage(BaseModel):
@@ -77,6 +83,14 @@ class Storage(BaseModel):
     mons: Mapping[str, str] = Field(default_factory=dict)
     hosts: Mapping[str, Host] = Field(default_factory=dict)
     osds: Mapping[str, Osd] = Field(default_factory=dict)
+    retired: Mapping[str, Osd] = Field(default_factory=dict)
+    """OSDs that are stopped for good. They are purged once Ceph says that this is safe."""
+    classes: Mapping[str, str] = Field(default_factory=dict)
+    """The device class of each pool; a pool without one uses all disks."""
+    zones: Mapping[str, str] = Field(default_factory=dict)
+    """The zone of each host, while pools are spread over zones."""
+    version: int = 0
+    """The `VERSION` that the hosts were last deployed with."""
 
     @property
     def mon_host(self) -> str:
@@ -87,6 +101,17 @@ class Storage(BaseModel):
         """The record when all works, with these hosts."""
         hosts = {n: self.hosts.get(n, Host()).model_copy(update={"joined": True}) for n in nodes}
         return self.model_copy(update={"ready": True, "hosts": {**self.hosts, **hosts}})
+
+    def retiring(self, keys: Collection[str]) -> Storage:
+        """The record when these OSDs are retired."""
+        osds = {key: osd for key, osd in self.osds.items() if key not in keys}
+        gone = {key: osd for key, osd in self.osds.items() if key in keys and osd.id is not None}
+        return self.model_copy(update={"osds": osds, "retired": {**self.retired, **gone}})
+
+    def purged(self, keys: Collection[str]) -> Storage:
+        """The record when Ceph has forgotten these retired OSDs."""
+        left = {key: osd for key, osd in self.retired.items() if key not in keys}
+        return self.model_copy(update={"retired": left})
 
     def without(self, node: str) -> Storage:
         """The record when a host has left."""
@@ -152,6 +177,11 @@ def change(context: Holder, changed: Callable[[Storage], Storage]) -> Storage:
 
     context.records.change(RECORD, lambda entry: new(entry.value if entry else None))
     return read(context)
+
+
+def update(context: Holder, **fields: Any) -> Storage:
+    """Set fields of the record."""
+    return change(context, lambda now: now.model_copy(update=fields))
 
 
 def keys_of(context: LeaderContext, entities: Iterable[str]) -> dict[str, str]:

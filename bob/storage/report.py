@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -17,8 +17,10 @@ from bob.clients.ceph import Ask, Ceph, Silent
 from bob.clients.consul import Consul
 from bob.keys import STORAGE, STORAGE_REPORT_KEY
 from bob.state.view import ClusterView
-from bob.storage.placement import COPIES
-from bob.storage.record import NAME, RECORD, Storage, of_view, parse
+from bob.storage import capacity, record
+from bob.storage import osds as osd_life
+from bob.storage.placement import COPIES, POOLS
+from bob.storage.record import NAME, RECORD, Storage, parse
 
 STALE_SECONDS = 150.0
 NEAR_FULL, FULL = 0.85, 0.95  # Ceph's own limits: it warns, it lets nobody write
@@ -55,6 +57,14 @@ class DiskFacts(BaseModel):
     taken: bool
     size: int = 0
     used: int = 0
+    device_class: str = ""
+    zone: str = ""
+    """Only while the pools are spread over zones."""
+
+    @property
+    def domain(self) -> str:
+        """What no two copies share."""
+        return self.zone or self.node
 
 
 class Report(BaseModel):
@@ -85,12 +95,41 @@ class Report(BaseModel):
     pools: Mapping[str, int] = Field(default_factory=dict)
     reserve_open: bool = False
     needed: tuple[str, ...] = ()
+    by_class: bool = False
+    """Every pool is bound to one device class."""
+    purgeable: bool = False
+    """There are retired OSDs, and Ceph no longer needs them."""
     troubles: tuple[Trouble, ...] = ()
 
     @property
     def stopped(self) -> int:
         """So many groups can be neither read nor written."""
         return sum(count for state, count in self.states.items() if "active" not in state)
+
+
+def of_view(view: ClusterView) -> Report:
+    """The latest report; an empty one when there is none."""
+    return Report.model_validate(view.storage.get("report") or {"at": 0.0})
+
+
+def fill_without(report: Report, lost: Collection[int]) -> float | None:
+    """See `capacity.fill_without`. Data stays within its device class."""
+    fills = [
+        capacity.fill_without(peers, lost)
+        for peers in _by_class(report, lost)
+        if any(disk.id in lost for disk in peers)
+    ]
+    return None if None in fills else max(filter(None, fills), default=0.0)
+
+
+def _by_class(report: Report, also: Collection[int] = ()) -> list[list[DiskFacts]]:
+    """The disks that hold data, in groups that take over for each other."""
+    disks = [disk for disk in report.disks if disk.taken or disk.id in also]
+    if not report.by_class:
+        return [disks]
+    return [
+        [d for d in disks if d.device_class == kind] for kind in {d.device_class for d in disks}
+    ]
 
 
 def latest(consul: Consul) -> tuple[Storage | None, Report | None]:
@@ -117,11 +156,13 @@ def _look(ceph: Ceph, storage: Storage, now: float) -> Report:
     asked = [Ask(prefix) for prefix in ("status", "quorum_status", "mgr dump", "osd dump", "df")]
     # A manager that has just begun refuses: then there are no sizes for a moment.
     asked.append(Ask("osd df", manager=True, may_fail=True))
+    retired = [str(osd.id) for osd in storage.retired.values()]
     asked += [
         Ask("osd ok-to-stop", {"ids": [str(number) for number in ids]}, manager=True, may_fail=True)
         for ids in hosts.values()
     ]
     try:
+        purgeable = bool(retired) and osd_life.agrees(ceph, osd_life.SAFE_TO_DESTROY, retired)
         status, quorum, managers, osds, df, sizes, *stops = map(_json, ceph.ask(*asked))
     except Silent as error:
         return Report(at=now, silent=error.message)
@@ -148,6 +189,8 @@ def _look(ceph: Ceph, storage: Storage, now: float) -> Report:
         used=df["stats"]["total_used_raw_bytes"],
         free=min((pool["stats"]["max_avail"] for pool in df["pools"]), default=0),
         pools={pool["name"]: pool["stats"]["stored"] for pool in df["pools"]},
+        by_class=all(storage.classes.get(pool) for pool in POOLS),
+        purgeable=purgeable,
         reserve_open=is_reserve_open(osds),
         needed=tuple(sorted(_needed(quorum, dict(zip(hosts, stops, strict=True))))),
     )
@@ -175,6 +218,8 @@ def _disks(
 ) -> Iterator[DiskFacts]:
     kilobytes = {each["id"]: each for each in sizes.get("nodes", ())}
     for each in osds["osds"]:
+        if each["uuid"] in storage.retired:
+            continue
         known = storage.osds.get(each["uuid"])
         found = kilobytes.get(each["osd"], {})
         yield DiskFacts(
@@ -185,6 +230,8 @@ def _disks(
             taken=bool(each["in"]),
             size=found.get("kb", 0) * 1024,
             used=found.get("kb_used", 0) * 1024,
+            zone=storage.zones.get(known.node, "") if known else "",
+            device_class=found.get("device_class", ""),
         )
 
 
@@ -206,9 +253,13 @@ def judge(report: Report, storage: Storage, now: float) -> Judged:
     """What all of it means. HEALTH_OK alone is not believed."""
     if report.silent:
         up = "its monitors have no majority: nothing can be written"
-        cure = "Bring back the hosts with monitors: " + ", ".join(storage.mons)
+        cure = (
+            f"Bring back the hosts with monitors: {', '.join(storage.mons)}. If all of them were "
+            "reinstalled: bob storage recover"
+        )
         return Judged((Trouble(f"{up} ({report.silent})", cure),), "nothing more may fail", "")
-    return Judged(tuple(_troubles(report, now)), _may_fail(report), _repairs(report))
+    troubles = (*_troubles(report, now), *_unused(report, storage))
+    return Judged(troubles, _may_fail(report), _repairs(report))
 
 
 def _troubles(report: Report, now: float) -> Iterator[Trouble]:
@@ -252,6 +303,7 @@ def _troubles(report: Report, now: float) -> Iterator[Trouble]:
 def _fullness(report: Report) -> Iterator[Trouble]:
     part = fullest(report)
     if part < NEAR_FULL:
+        yield from _no_room_for_a_loss(report)
         return
     worst = max(report.disks, key=_full)
     largest = max(report.pools, key=lambda name: report.pools[name], default="")
@@ -266,6 +318,35 @@ def _fullness(report: Report) -> Iterator[Trouble]:
     elif part >= FULL:
         delete = f"{delete}, which needs first: bob storage make-room"
     yield Trouble(what, f"Add disks or hosts, or {delete}; {eats}.")
+
+
+def full(report: Report) -> Trouble | None:
+    """Why nothing can be written for lack of room; None when something can."""
+    stopped = fullest(report) >= (RESERVE if report.reserve_open else FULL)
+    return next(_fullness(report)) if stopped else None
+
+
+def _no_room_for_a_loss(report: Report) -> Iterator[Trouble]:
+    for peers in _by_class(report):
+        disk, fill = capacity.worst_loss(peers) or (None, 0.0)
+        if disk and fill >= capacity.BACKFILL_FULL:
+            yield Trouble(
+                f"if a disk of {disk.node} failed, the others would be {fill:.0%} full",
+                "Add disks or hosts, or delete data: at 95% all writes stop.",
+            )
+
+
+def _unused(report: Report, storage: Storage) -> Iterator[Trouble]:
+    """Disks that hold nothing, though somebody has put them there."""
+    for name, host in storage.hosts.items():
+        for why in host.refused:
+            yield Trouble(f"{name}: {why}", "See: bob disk ls; then: bob deploy ceph", name)
+    kinds = Counter(kind for kind, _ in {(d.device_class, d.node) for d in report.disks if d.up})
+    bound = set(storage.classes.values())
+    if report.by_class and all(kinds[kind] >= COPIES for kind in bound):
+        for kind in sorted(set(filter(None, kinds)) - bound):
+            wanted = kind if kinds[kind] >= COPIES else "any"
+            yield Trouble(f"no pool uses the {kind} disks", f"bob storage place POOL {wanted}")
 
 
 def fullest(report: Report) -> float:
@@ -306,7 +387,7 @@ def row(view: ClusterView | None, *, known: bool = True) -> dict[str, Any]:
 
     `view` is None without a cluster; `known` is False when there is one that does not answer.
     """
-    storage = of_view(view) if view else None
+    storage = record.of_view(view) if view else None
     found = view.storage.get("report") if view else None
     report = Report.model_validate(found) if found else None
     hosts = sorted({osd.node for osd in storage.osds.values()}) if storage else []

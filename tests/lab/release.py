@@ -14,6 +14,7 @@ from importlib.metadata import distributions
 from pathlib import Path
 
 import pytest
+import yaml
 
 from bob.clients.consul.dialect import ACL_NOT_FOUND
 from bob.toolchain import ensure_for_sandbox
@@ -36,6 +37,16 @@ class Released(Lab):
         """Without the folder that the tests run in, which holds today's packages."""
         own = {"PYTHONPATH": str(self.packages), "PYTHONSAFEPATH": "1"}
         return super().environment | own
+
+    @property
+    def inventory(self) -> Path:
+        """Without the keys that the release does not know."""
+        today = super().inventory
+        content = yaml.safe_load(today.read_text())
+        for node in content["nodes"]:
+            node.pop("disks", None)
+        today.write_text(yaml.safe_dump(content, sort_keys=False))
+        return today
 
 
 def unpacked(folder: Path) -> Path:

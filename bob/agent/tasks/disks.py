@@ -2,8 +2,7 @@
 
     args      {"light": path, "on": bool}: the light at the bay of this disk, if its case has one
               that `ledctl` (Debian's package ledmon) can switch
-    result    {"disks": [{"path", "alias", "size", "state"}], "memory": bytes, "emulated": bool,
-              "aes": bool}
+    result    {"disks": [Disk], "memory": bytes, "emulated": bool, "aes": bool}
 
 `emulated`: a container, which has no drives of its own but those it was given. `aes`: the processor
 encrypts, so that it costs next to nothing.

@@ -9,7 +9,7 @@ from bob.operations.duty import Action, Do, Memory
 from bob.operations.step import LeaderContext
 from bob.state.view import ClusterView
 from bob.storage import record
-from bob.storage.report import FULL, ROOM, Report, fullest
+from bob.storage.report import FULL, ROOM, fullest, of_view
 
 INTERVAL = 30.0
 
@@ -21,7 +21,7 @@ class ReserveKeeper:
     interval = INTERVAL
 
     def decide(self, view: ClusterView, now: float, memory: Memory) -> Sequence[Action]:
-        report = Report.model_validate(view.storage.get("report") or {"at": 0.0})
+        report = of_view(view)
         if not report.reserve_open or fullest(report) >= ROOM:
             return ()
         return (Do("close the reserve of the storage", _close),)

@@ -50,6 +50,8 @@ def lacking(view: ClusterView, known: Storage | None) -> str:
         return f"{change.node} is {'a server without' if more else 'no server and has'} a monitor"
     if new := [name for name in up if not known.hosts.get(name, Host()).joined]:
         return f"{', '.join(new)} {'is' if len(new) == 1 else 'are'} new"
+    if known.version < record.VERSION and set(known.hosts) <= set(up):
+        return "an earlier version of Bob has deployed it"
     return ""
 
 

@@ -11,12 +11,13 @@ from bob.operations.step import OperationContext, Step
 from bob.state.view import ClusterView
 from bob.storage import record
 from bob.storage.placement import COPIES
-from bob.storage.steps import STEPS, WIPE
+from bob.storage.planning import WIPE, WipeDisks
+from bob.storage.steps import STEPS
 from inventory import NetworkName
 
 
 class DeployStorage(Kind):
-    """The target is `ceph`. Parameter `wipe`: by host, disks that are taken whatever is on them.
+    """The target is `ceph`. Parameter `wipe`: by host, disks that are erased and taken.
 
     It may be done again at any time: it takes new disks, and has monitors follow the servers.
     """
@@ -49,7 +50,8 @@ class DeployStorage(Kind):
             yield f"what is on {', '.join(disks)} of {name} is lost"
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
-        return STEPS
+        plan, *rest = STEPS
+        return (plan, WipeDisks(), *rest) if request.params.get(WIPE) else STEPS
 
 
 KIND = DeployStorage()

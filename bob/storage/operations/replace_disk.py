@@ -8,25 +8,30 @@ from itertools import count
 
 from bob.clients.ceph import Ask
 from bob.errors import UsageError
-from bob.operations.kind import Guard, Kind
+from bob.operations.kind import DATA_LOSS, Guard, Kind
 from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.state.view import ClusterView
-from bob.storage import placement, record
-from bob.storage.hosts import COPY_SECONDS, REST_SECONDS, STORAGE, await_copies, purge
-from bob.storage.monitors import CEPH
-from bob.storage.placement import Disk
+from bob.storage import disks, osds, record, report
+from bob.storage.capacity import BACKFILL_FULL
+from bob.storage.disks import Disk
+from bob.storage.hosts import COPY_SECONDS, STORAGE, overfills
+from bob.storage.planning import DISKS, osd_on
+from bob.storage.pools import Pools
 from bob.storage.record import Osd
-from bob.storage.steps import DISKS, Disks, Ready
+from bob.storage.steps import Ready
 from bob.waiting import Deadline, wait_for
 from inventory import Cluster
 
 LOOK_SECONDS = 5.0
-OSD, BY = "osd", "by"
+OSD, BY, REUSE = "osd", "by", "reuse"
 
 
 class Retire(Step[OperationContext]):
-    """What is on it is copied to other disks first, if any can hold it."""
+    """A working disk is drained and erased, if other disks can hold its data.
+
+    Otherwise it is stopped and left as it is, and the robot purges it when the new disk is filled.
+    """
 
     name = "retire"
     title = "Copy what the disk holds to others, and take it out of the storage"
@@ -38,19 +43,13 @@ class Retire(Step[OperationContext]):
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         key, known = str(context.request.params[OSD]), record.read(context)
-        osd = known.osds[key]
-        if osd.id is not None:
-            number = str(osd.id)
-            record.ceph(context).ask(Ask("osd out", {"ids": [number]}))
-            others = {each.node for name, each in known.osds.items() if name != key}
-            await_copies(context, [number], deadline, others=len(others))
-            if context.view().alive(osd.node):
-                args = {"remove_osds": [number]}
-                limit = Deadline(REST_SECONDS, deadline.clock)
-                context.tasks.run(osd.node, self.name, CEPH, limit, args)
-            purge(context, number, deadline)
-        rest = {name: each for name, each in record.read(context).osds.items() if name != key}
-        record.change(context, lambda now: now.model_copy(update={"osds": rest}))
+        if (number := known.osds[key].id) is not None:
+            seen = report.look(record.ceph(context), known, 0.0)
+            if seen.silent or _works(seen, number):
+                record.ceph(context).ask(Ask("osd out", {"ids": [str(number)]}))
+                question = osds.SAFE_TO_DESTROY if _drains(seen, number) else osds.OK_TO_STOP
+                osds.await_consent(context, question, [str(number)], deadline)
+        osds.retire(context, [key], deadline)
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
         """It gets data again, unless it is gone already."""
@@ -59,53 +58,57 @@ class Retire(Step[OperationContext]):
             record.ceph(context).ask(Ask("osd in", {"ids": [str(osd.id)]}))
 
 
+def _works(seen: report.Report, number: int) -> bool:
+    return any(disk.id == number and disk.up for disk in seen.disks)
+
+
+def _drains(seen: report.Report, number: int) -> bool:
+    """Whether all its data can be copied to other disks before it leaves."""
+    fill = report.fill_without(seen, [number])
+    return _works(seen, number) and fill is not None and fill < BACKFILL_FULL
+
+
 class AwaitNew(Step[OperationContext]):
     """The new one is noted in the inventory in the place of the old one."""
 
     name = "new"
-    title = "Wait for the new disk"
+    title = "Erase the old disk if that is safe, and wait for the new one"
     timeout = COPY_SECONDS
 
     def probe(self, context: OperationContext) -> Probe:
-        node, _ = _place(context.request)
         noted = _next(context.request) in record.read(context).osds
-        return DONE if noted else needed(f"put it into {node}")
+        return DONE if noted else needed(f"put it into {_old(context.request).node}")
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
-        node, old = _place(context.request)
-        by = str(context.request.params.get(BY, ""))
-        looks = count(1)
+        old, by = _old(context.request), str(context.request.params.get(BY, ""))
+        node, looks = old.node, count(1)
+        if not osds.purge(context, [context.request.params[OSD]], deadline, erase=True):
+            context.say(f"{old.disk} is stopped and not erased: its data has one copy less")
 
         def find() -> Disk | None:
             if deadline.passed():
                 return None  # the host would be blamed for not answering at once
-            args = {"look": next(looks), "light": old, "on": True}
+            args = {"look": next(looks), "light": old.disk, "on": True}
             told = context.tasks.run(node, self.name, DISKS, deadline, args)
-            known = [osd.disk for osd in record.read(context).disks_of(node).values()]
-            found = [Disk(**disk) for disk in told["disks"]]
-            return successor(old, by, found, known)
+            found = [Disk.parse(disk) for disk in told["disks"]]
+            known = record.read(context).osds
+            used = {disks.locate(key, o, found) for key, o in known.items() if o.node == node}
+            others = {osd.identity for osd in known.values()}
+            free = [d for d in found if d not in used and not (d.wwid and d.identity in others)]
+            return disks.successor(old, by, free, context.view().cluster.node(node).disks)
 
-        waiting = f"waiting for an empty disk in {node}, in the place of {old}"
+        wanted = (
+            by or f"an empty disk of at least {disks.SIMILAR_SIZE * old.size / disks.GB:.0f} GB"
+        )
+        waiting = f"waiting for {wanted} in {node}, to replace {old.disk}"
         disk = wait_for(
             find, what=f"a new disk in {node}", cure="Put it in; bob op retry",
             meanwhile=lambda: context.say(waiting), deadline=deadline, interval=LOOK_SECONDS,
         )  # fmt: skip
-        new = {_next(context.request): Osd(node=node, disk=disk.alias, size=disk.size)}
+        new = {_next(context.request): osd_on(node, disk, old.inventory_name or old.disk)}
         context.tasks.run(node, self.name, DISKS, deadline, {"light": disk.alias, "on": False})
-        context.records.change_cluster(lambda now: _with_disk(now, node, old, disk.alias))
+        context.records.change_cluster(lambda now: _with_disk(now, old, disk.alias))
         record.change(context, lambda now: now.model_copy(update={"osds": {**now.osds, **new}}))
-
-
-def successor(old: str, by: str, found: Iterable[Disk], known: Iterable[str]) -> Disk | None:
-    """The disk that takes the place of `old`: the one that is called `by`, else an empty one."""
-    if old.startswith("file:"):
-        (file,) = placement.choose([old.partition("#")[0]], [], []).disks
-        return Disk(old, old, file.size, "empty")
-    taken = set(known)
-    free = [disk for disk in found if disk.state == "empty" and disk.alias not in taken]
-    if by:
-        return next((disk for disk in free if disk.called(by)), None)
-    return next((disk for disk in free if disk.size >= placement.LEAST_BYTES), None)
 
 
 def _next(request: Request) -> str:
@@ -113,15 +116,17 @@ def _next(request: Request) -> str:
     return str(uuid.uuid5(uuid.UUID(str(request.params[OSD])), "next"))
 
 
-def _place(request: Request) -> tuple[str, str]:
-    return str(request.params["node"]), str(request.params["disk"])
+def _old(request: Request) -> Osd:
+    """The old disk, which the record forgets on the way."""
+    return Osd.model_validate({"size": 0, **request.params})
 
 
-def _with_disk(cluster: Cluster, node: str, old: str, new: str) -> Cluster:
+def _with_disk(cluster: Cluster, old: Osd, new: str) -> Cluster:
     """The inventory with the new disk where it named the old one."""
+    names = (old.disk, old.inventory_name)
     nodes = tuple(
-        each.model_copy(update={"disks": tuple(new if d == old else d for d in each.disks)})
-        if each.name == node
+        each.model_copy(update={"disks": tuple(new if d in names else d for d in each.disks)})
+        if each.name == old.node
         else each
         for each in cluster.nodes
     )
@@ -129,8 +134,8 @@ def _with_disk(cluster: Cluster, node: str, old: str, new: str) -> Cluster:
 
 
 class ReplaceDisk(Kind):
-    """The target is for people ("n2:sdb"). Parameters: `osd`, the UUID of the disk, with its `node`
-    and lasting name `disk`; `by`, which disk is to be the next one."""
+    """The target is for people ("n2:sdb"). Parameters: `osd`, the UUID of the disk, with the fields
+    of its record; `by`, which disk is to be the next one; `reuse`, when that is the old one."""
 
     name = "replace-disk"
 
@@ -141,7 +146,7 @@ class ReplaceDisk(Kind):
         known = record.of_view(view)
         if known is None:
             raise UsageError("this cluster has no storage", cure="Deploy it: bob deploy ceph")
-        node, disk = _place(request)
+        node, disk = request.params["node"], request.params["disk"]
         if request.params[OSD] not in known.osds:
             raise UsageError(f"{disk} of {node} is not in use by the storage", cure="bob disk ls")
         if not view.alive(node):
@@ -151,19 +156,28 @@ class ReplaceDisk(Kind):
             )
 
     def guards(self, request: Request, view: ClusterView) -> Iterable[Guard]:
-        node, disk = _place(request)
-        seen = view.storage.get("report", {})
-        works = any(each["up"] and each["disk"] == disk for each in seen.get("disks", ()))
-        if works and node in seen.get("needed", ()):
+        known, seen = record.of_view(view), report.of_view(view)
+        old = known.osds.get(request.params[OSD]) if known else None
+        if old is None or old.id is None:
+            return
+        if _works(seen, old.id):
+            yield from overfills(view, [old])
+            if old.node in seen.needed:
+                yield Guard(
+                    STORAGE,
+                    f"without {old.disk} of {old.node} some data could be neither read nor written",
+                    cure="Wait until the missing copies are there again: bob storage status.",
+                    may_pass=True,
+                )
+        if request.params.get(REUSE) and not _drains(seen, old.id):
             yield Guard(
-                STORAGE,
-                f"without {disk} of {node} some data could be neither read nor written",
-                cure="Wait until the copies that are missing are there again: bob storage status.",
-                may_pass=True,
+                DATA_LOSS,
+                f"{old.disk} would be erased before other disks have a copy of its data",
+                cure="Use another disk.",
             )
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
-        return (Retire(), AwaitNew(), Disks(), Ready())
+        return (Retire(), AwaitNew(), osds.StartOsds(), Pools(), Ready())
 
 
 KIND = ReplaceDisk()

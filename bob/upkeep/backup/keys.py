@@ -4,6 +4,8 @@ They may have been rotated since it was made. The agents know only their own, so
 put back has to learn them, and must not let former ones in again. It learns them before the next
 network is put back: a compute node that can renew its lease on none of them kills its VMs.
 
+A restore does not roll back disks, so the records of Ceph and of database backups stay, too.
+
 before-restore.json    in the cluster's folder while a restore is not through: what the agents have
 """
 
@@ -12,17 +14,19 @@ from __future__ import annotations
 import json
 from http import HTTPStatus
 
-from bob.clients.consul import Acl, Token
+from bob.clients.consul import Acl, Consul, KvEntry, Token
 from bob.clients.http import Refused
 from bob.errors import Permanent, Temporary, UsageError
-from bob.keys import CLUSTER_KEY, SECRETS_KEY
+from bob.keys import BACKUPS, CEPH_KEYS, CLUSTER_KEY, SECRETS_KEY
 from bob.paths import read_private
 from bob.provision.access import consul_access
 from bob.provision.renewing import outdated_accessors
 from bob.provision.secrets import Secrets, dump, parse
+from bob.state.backups import Backups
 from bob.state.cluster_records import ClusterRecords
 from bob.state.operator_context import Context, merged_secrets
 from bob.state.view import SERVER
+from bob.storage import record as storage
 from bob.upkeep.recover.context import inventory_of
 from bob.waiting import wait_for
 from inventory import Cluster, NetworkName
@@ -45,6 +49,8 @@ def before(context: Context, last_index: int) -> tuple[Cluster, Secrets, bytes]:
     }
     kv = context.management().kv
     entries = {key: kv.get(key) for key in found}
+    for record in _records_of_disks(context.management()):
+        entries[record.key], found[record.key] = record, record.value.decode()
     try:
         kept = json.loads(read_private(path) or b"{}")
         if kept:
@@ -65,6 +71,34 @@ def before(context: Context, last_index: int) -> tuple[Cluster, Secrets, bytes]:
             "they have changed since; then delete it.",
         ) from None
     return inventory, secrets, json.dumps(kept).encode()
+
+
+def _records_of_disks(consul: Consul) -> list[KvEntry]:
+    """What describes Ceph and the database's backups. A reinstalled cluster has none of it."""
+    found = [e for e in consul.kv.list(BACKUPS) if Backups.model_validate(e.json()).backups]
+    entry = consul.kv.get(storage.RECORD)
+    if entry and (known := storage.parse(entry.json())) and known.founded:
+        found += [entry, *consul.kv.list(CEPH_KEYS)]
+    return found
+
+
+def keep_records(context: Context, document: bytes) -> None:
+    """Write back the records of disks that `before` has kept. Safe to repeat."""
+    records = {
+        key: kept["content"]
+        for key, kept in json.loads(document).items()
+        if key not in (CLUSTER_KEY, SECRETS_KEY)
+    }
+
+    def written() -> bool:
+        try:
+            for key, content in records.items():
+                context.management().kv.put(key, content)
+        except Temporary:
+            return False
+        return True
+
+    wait_for(written, what="mgmt has the present records of disks", deadline=SECONDS)
 
 
 def some_are_old(context: Context, present: Cluster, secrets: Secrets) -> bool:
@@ -105,10 +139,7 @@ def keep_present(
 def _keep(context: Context, network: NetworkName, present: Cluster, known: Secrets) -> None:
     consul, records = context.management(network), ClusterRecords(context.management())
     secrets = records.change_secrets(lambda kept: merged_secrets(kept, known))
-    # The nodes run these versions, and computeha as it was desired last: what the backup says of
-    # them is over, and an upgrade could go back to an older version unnoticed.
-    running = {"compute_ha": present.compute_ha, "versions": present.versions}
-    cluster = records.change_cluster(lambda kept: kept.model_copy(update=running))
+    cluster = records.change_cluster(lambda kept: _with_present(kept, present))
     servers = tuple(name for name, spec in records.nodes().items() if spec.role == SERVER)
     access = consul_access(cluster, network, servers, secrets)
     # Before any is made: of a node that was taken out since, the new one has the secret of the old.
@@ -118,6 +149,16 @@ def _keep(context: Context, network: NetworkName, present: Cluster, known: Secre
         consul.acl.ensure_policy(policy)
     for token in access.tokens:
         _ensure(consul.acl, token)
+
+
+def _with_present(kept: Cluster, present: Cluster) -> Cluster:
+    """The nodes run these versions with these disks, and computeha as it was desired last."""
+    disks = {node.name: node.disks for node in present.nodes}
+    nodes = tuple(
+        node.model_copy(update={"disks": disks.get(node.name) or node.disks}) for node in kept.nodes
+    )
+    running = {"compute_ha": present.compute_ha, "versions": present.versions, "nodes": nodes}
+    return kept.model_copy(update=running)
 
 
 def _former(

@@ -16,7 +16,7 @@ from bob.errors import DeadlinePassed, ScopeHeld, UsageError
 from bob.members.removal.judge import VIRTUAL_MACHINES
 from bob.members.servers.snapshot import write_whole
 from bob.operations.file_store import alone
-from bob.operations.kind import Guard, refuse_guarded
+from bob.operations.kind import DATA_LOSS, Guard, refuse_guarded
 from bob.operations.record import ConsulStore
 from bob.paths import write_private
 from bob.state.operator_context import CLUSTER_ID_FILE, Context
@@ -24,12 +24,11 @@ from bob.state.status.decide import decide
 from bob.state.status.snapshot import sense
 from bob.upkeep.backup import content, keys, sealing
 from bob.waiting import Deadline, wait_for
-from inventory import Cluster
+from inventory import Cluster, NetworkName
 from inventory.names import COMPUTE
 
 HEALTHY_SECONDS = 180.0
 RAFT_SECONDS = 60.0  # a new leader is elected within ten
-DATA_LOSS = "data-loss"
 OLD_OPERATIONS = "old-operations"
 OLD_TOKENS = "old-tokens"
 UNKNOWN = b"Unknown allocation"
@@ -108,6 +107,8 @@ def restore(
             if network := content.network_of(name):
                 say(f"giving every agent its present rights on {network.value} again")
                 keys.keep_present(context, network, present, secrets)
+            if network is NetworkName.MGMT:
+                keys.keep_records(context, document)
         (context.folder / keys.BEFORE).unlink(missing_ok=True)
     say("waiting until the cluster is healthy")
     _await_healthy(context)

@@ -69,7 +69,7 @@ def wipe_all(
 
     Never raises for what a host does. Hosts of other clusters are left as they are.
     """
-    script, cluster = wipe_script(claim), claim.split()[0]
+    script, cluster = wipe_script(claim, erase_osds=True), claim.split()[0]
     let_go = let_go_script(claim)
     fleet.attempt(lambda host: host.run(let_go))  # whoever does not answer is told of below
 

@@ -5,12 +5,15 @@ from __future__ import annotations
 import hashlib
 import json
 import subprocess
+import time
 from collections.abc import Iterator
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 
 import pytest
 
+from bob.sandbox import lifecycle
 from bob.sandbox.equipment import Equipment
 from bob.storage.steps import NAMES
 from tests.lab.harness import DEGRADED, LONG, Factory, Lab, await_none, power
@@ -23,7 +26,8 @@ pytestmark = [pytest.mark.alone, pytest.mark.timeout(2 * BUILD_SECONDS)]
 
 @pytest.fixture(scope="module")
 def lab(sandbox_factory: Factory, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
-    like = Equipment(debian="trixie")  # the tests of the cloud have Ceph on Debian 12
+    # The tests of the cloud have Ceph on Debian 12.
+    like = Equipment(debian="trixie", spare_drive=True)
     packages = installed("ceph", NAMES, print, like.recipe)
     like = replace(like, layers=(str(packages),))
     made = Lab(sandbox_factory("ceph", len(NODES), like), tmp_path_factory.mktemp("state"))
@@ -47,11 +51,15 @@ def storage(lab: Lab) -> dict[str, Any]:
 def await_well(lab: Lab, hosts: int = 0) -> None:
     """Until nothing is missing, and so many hosts hold data."""
 
+    began = time.time()
+
     def troubles() -> list[str]:
         try:
             found = storage(lab)
         except AssertionError as error:  # after a power cut the servers need a moment
             return [str(error)]
+        if found["seen"] < began:
+            return ["the report is from before"]
         left = [each["what"] for each in found["troubles"]]
         holders = [host["name"] for host in found["hosts"] if host["working"]]
         few = [f"only {holders} hold data"] if len(holders) < hosts else []
@@ -98,33 +106,98 @@ def test_it_comes_back_when_all_power_was_lost(lab: Lab) -> None:
     lab.sound()
 
 
+def disks(lab: Lab, node: str) -> dict[str, dict[str, Any]]:
+    words = ("disk", "ls", node, "-o", "json", "--cluster", lab.sandbox.name)
+    return {disk["name"]: disk for disk in json.loads(lab.bob(*words).stdout)["disks"]}
+
+
+def test_an_osd_finds_its_disk_by_label_and_is_restarted_after_a_clean_exit(lab: Lab) -> None:
+    """After a reboot its link leads to another disk; a flapping OSD exits with code 0."""
+    number = disks(lab, "n2")["vdb"]["osd"].removeprefix("osd.")
+    block, unit = f"/var/lib/ceph/osd/ceph-{number}/block", f"ceph-osd@{number}"
+    lab.on("n2", f"ln -sfn /dev/vdc {block} && systemctl kill {unit}")
+
+    def wrong() -> list[str]:
+        found = lab.on("n2", f"readlink {block}; systemctl is-active {unit} || true").split()
+        return [] if found == ["/dev/vdb", "active"] else found
+
+    await_none(wrong, "the OSD is not back", LONG, interval=1.0)
+    await_well(lab)
+    assert disks(lab, "n2")["vdc"]["state"] == "empty"
+
+
+def await_purged(lab: Lab, left: int) -> None:
+    def surplus() -> list[str]:
+        return lab.on("n1", "ceph osd ls").split()[left:]
+
+    await_none(surplus, "retired OSDs are not purged", LONG, interval=3.0)
+
+
+def states(lab: Lab, node: str) -> list[str]:
+    return [disks(lab, node)[name]["state"] for name in ("vdb", "vdc")]
+
+
 @pytest.mark.full
-def test_a_disk_is_replaced_without_a_loss(lab: Lab) -> None:
+def test_a_disk_is_drained_before_it_is_erased(lab: Lab) -> None:
+    """n1 is in the same zone, and takes its data."""
     written = write(lab, "n1", "kept")
-    words = ("disk", "ls", "n2", "-o", "json", "--cluster", lab.sandbox.name)
-    (old,) = json.loads(lab.bob(*words).stdout)["disks"]
-    lab.bob("disk", "replace", f"n2:{old['osd']}", "--yes", seconds=BUILD_SECONDS)
-    (new,) = json.loads(lab.bob(*words).stdout)["disks"]
-    assert new["uuid"] != old["uuid"]
+    lab.bob("disk", "replace", "n4:vdb", "--yes", seconds=BUILD_SECONDS)
+    assert states(lab, "n4") == ["empty", "storage"]
     await_well(lab)
-    power(lab.sandbox, ["n1"], "off")
-    assert read(lab, "n2", "kept") == written, "the new disk has no copy of its own"
-    power(lab.sandbox, ["n1"], "on")
+    assert read(lab, "n2", "kept") == written
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(("node", "dead"), [("n2", False), ("n3", True)])
+def test_a_disk_that_cannot_be_drained_is_left_as_it_is(lab: Lab, node: str, dead: bool) -> None:
+    """It is the only one of its zone. It is purged when the new disk has its data."""
+    written, old = write(lab, "n1", node), disks(lab, node)["vdb"]
+    if dead:
+        unit = f"ceph-osd@{old['osd'].removeprefix('osd.')}"
+        lab.on(node, f"systemctl stop {unit}; echo junk | dd of=/dev/vdb conv=fsync")
+    start = lab.on(node, "head -c 60 /dev/vdb | sha256sum")
+    lab.patiently("disk", "replace", f"{node}:vdb", "--yes")
     await_well(lab)
+    await_purged(lab, len(NODES))
+    assert lab.on(node, "head -c 60 /dev/vdb | sha256sum") == start
+    assert disks(lab, node)["vdc"]["state"] == "storage"
+    assert read(lab, "n1", node) == written
+
+
+@pytest.mark.full
+def test_monitors_are_rebuilt_from_the_disks_of_reinstalled_hosts(lab: Lab, tmp_path: Path) -> None:
+    written, file, secret = write(lab, "n1", "reborn"), tmp_path / "backup", tmp_path / "secret"
+    secret.write_text("correct horse battery staple")
+    secret.chmod(0o600)
+    lab.bob("backup", str(file), "--passphrase-file", str(secret))
+    later = write(lab, "n1", "after-the-backup")
+    power(lab.sandbox, NODES, "off")
+    for node in NODES:
+        lifecycle.reinstall(lab.sandbox, lab.sandbox.node(node), print)
+    lab.init()
+    accepted = ("--accept", "data-loss", "--yes")
+    lab.bob("restore", str(file), "--passphrase-file", str(secret), *accepted)
+    lab.bob("storage", "recover", "--yes", seconds=BUILD_SECONDS)
+    await_well(lab, hosts=len(NODES))
+    assert [read(lab, "n2", name) for name in ("reborn", "after-the-backup")] == [written, later]
 
 
 @pytest.mark.full
 def test_a_server_that_is_gone_for_good_is_replaced_and_comes_back_bare(lab: Lab) -> None:
     """It has a monitor and a disk, and remembers both: what it kept must not count any more."""
     written = write(lab, "n1", "long")
+    (used,) = (name for name, disk in disks(lab, "n3").items() if disk["osd"])
     lab.sound()  # not only the storage: a server that has just come back has no vote yet
     power(lab.sandbox, ["n3"], "off")
     lab.await_missed("n3")
     accepted = ("--accept", "not-wiped", "--accept", "zone-spread")
     lab.patiently("remove-node", "n3", "--yes", *accepted)
     await_well(lab)
+    await_purged(lab, len(NODES) - 1)
     power(lab.sandbox, ["n3"], "on")
     lab.patiently("add-node", "n3", "-f", str(lab.inventory), "--yes")
+    assert disks(lab, "n3")[used]["state"] == "data", "nobody has named it"
+    lab.patiently("deploy", "ceph", "--wipe", "n3:vdb", "--wipe", "n3:vdc", "--yes")
     await_well(lab, hosts=len(NODES))
     assert read(lab, "n1", "long") == written
 
@@ -143,5 +216,7 @@ def test_storage_survives_the_loss_of_most_servers(lab: Lab) -> None:
     assert read(lab, left, "most") == written
     power(lab.sandbox, lost, "on")
     lab.patiently("add-node", *lost, "-f", str(lab.inventory), "--yes")
+    lab.patiently("storage", "purge", "--yes", "--accept", "data-loss")
+    lab.patiently("deploy", "ceph", *(f"--wipe={name}:vdb" for name in lost), "--yes")
     await_well(lab, hosts=len(NODES))
     assert read(lab, left, "most") == written

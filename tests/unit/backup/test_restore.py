@@ -261,3 +261,29 @@ def test_two_restores_at_once_are_refused(tmp_path: Path, monkeypatch: pytest.Mo
     context.folder.mkdir(parents=True)
     with alone(context.folder, context.cluster), pytest.raises(ScopeHeld):
         run.restore(context, tmp_path / "b", KEY, (), lambda _: None)
+
+
+@pytest.mark.parametrize("founded", [True, False])
+def test_records_of_disks_are_not_rolled_back(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, founded: bool
+) -> None:
+    """A reinstalled cluster has none, and takes those of the backup."""
+    monkeypatch.setenv("BOB_STATE", str(tmp_path))
+    context, consul = Context.of(cluster(), ("n1",)), FakeConsul(ConsulState(SimClock()))
+    write_private(context.folder / "inventory.json", cluster().model_dump_json().encode())
+    write_private(context.folder / "secrets.json", dump(complete(None, cluster())))
+    monkeypatch.setattr(Context, "management", lambda *_: consul)
+    backups = [{"id": "20260101-000000", "node": "n1", "made": 1}] * founded
+    present = {
+        "bob/storage/ceph": json.dumps({"founded": founded}),
+        "bob/secret/ceph/osd.new": "key",
+        "bob/backups/mariadb": json.dumps({"backups": backups}),
+    }
+    for key, value in present.items():
+        consul.kv.put(key, value)
+    *_, document = run.keys.before(context, 0)
+    for key in present:
+        consul.kv.put(key, "of the backup")
+    run.keys.keep_records(context, document)
+    after = {key: consul.kv.get(key).value.decode() for key in present}
+    assert after == (present if founded else dict.fromkeys(present, "of the backup"))

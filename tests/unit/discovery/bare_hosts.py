@@ -6,8 +6,9 @@ from dataclasses import replace
 from ipaddress import IPv4Address, IPv4Interface
 from typing import Any
 
-from bob.discovery.hardware import Disk, Hardware, Nic
+from bob.discovery.hardware import Hardware, Nic
 from bob.discovery.targets import Target
+from bob.storage.disks import Disk
 
 TB = 10**12
 
@@ -18,7 +19,7 @@ def nic(name: str, *addresses: str, **changes: Any) -> Nic:
 
 
 def disk(name: str = "nvme1n1", size: int = 2 * TB, state: str = "empty") -> Disk:
-    return Disk(f"/dev/{name}", size, state, f"/dev/disk/by-id/{name}-serial")
+    return Disk(f"/dev/{name}", f"/dev/disk/by-id/{name}-serial", size, state)
 
 
 def host(number: int, *more: Nic, **changes: Any) -> tuple[Target, Hardware]:

@@ -46,7 +46,7 @@ logout
 def test_what_a_host_says(address: str) -> None:
     found = parse("n1", ANSWER.format(address=address))
     assert (found.hostname, found.claim, found.cores, found.watchdog) == ("n1", "c1 01JZ", 8, True)
-    assert [disk.alias for disk in found.disks] == ["/dev/sda", "/dev/disk/by-id/ata-MAKER_123"]
+    assert [disk.alias for disk in found.disks] == ["/dev/sda", "/dev/disk/by-id/wwn-0x5000"]
     assert found.disks[1].size == 2_048_000_000_000
     first, second = found.nics
     assert first.addresses == (IPv4Interface("10.0.0.11/24"),)
@@ -55,11 +55,11 @@ def test_what_a_host_says(address: str) -> None:
     assert (found.has_bmc, found.bmc) == (True, IPv4Address("10.0.0.111"))
 
 
-def test_a_container_has_a_file_for_a_disk() -> None:
+def test_a_container_without_drives_has_a_file_for_a_disk() -> None:
     answer = ANSWER.format(address="").replace("bmc	there", "container	yes")
-    assert [disk.alias for disk in parse("n1", answer).disks if disk.state == "empty"][-1] == (
-        "file:10GB"
-    )
+    assert "file:10GB" not in [disk.alias for disk in parse("n1", answer).disks]
+    (file,) = parse("n1", answer.replace("\ndisk", "\nnone")).disks
+    assert (file.alias, file.state) == ("file:10GB", "empty")
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,8 @@ from bob.clients.ceph import Ask, CephRefused
 from bob.operations.tasks import Tasks
 from bob.state.view import ClusterView
 from bob.storage import record
-from bob.storage.placement import GB
+from bob.storage.disks import GB
+from bob.storage.files import TUNED
 from bob.storage.record import Host, Osd, Storage
 from tests.unit.services.service_world import NODE_NAMES, SERVERS, World
 
@@ -30,12 +31,22 @@ class FakeCeph:
         self.mons = [*SERVERS]
         self.flags: dict[str, list[str]] = {}
         self.busy = 2
+        self.safe = True
+        self.pools: list[dict[str, Any]] = []
         self.ignores = 1  # so many removals of a monitor have no effect
         self.said: list[str] = []
         self.limit = 0.94999998807907104  # as Ceph writes it
 
     def ask(self, *commands: Ask) -> tuple[str, ...]:
-        return tuple(json.dumps(self._answer(each.prefix, each.args)) for each in commands)
+        return tuple(map(self._answered, commands))
+
+    def _answered(self, ask: Ask) -> str:
+        try:
+            return json.dumps(self._answer(ask.prefix, ask.args))
+        except CephRefused:
+            if ask.may_fail:
+                return ""
+            raise
 
     def get(self, prefix: str, **args: Any) -> Any:
         return json.loads(self.ask(Ask(prefix, args))[0])
@@ -43,7 +54,24 @@ class FakeCeph:
     def _answer(self, prefix: str, args: Mapping[str, Any]) -> Any:
         self.said.append(prefix)
         match prefix:
-            case "osd ok-to-stop" | "osd safe-to-destroy" if self.busy:
+            case "osd safe-to-destroy":
+                safe, self.busy = self.safe and not self.busy, max(self.busy - 1, 0)
+                return {"safe_to_destroy": [int(number) for number in args["ids"] if safe]}
+            case "osd crush dump":
+                return {"devices": [{"id": number, "class": "ssd"} for number in self.up]}
+            case "osd pool create":
+                self.pools.append(
+                    {"pool_name": args["pool"], "crush_rule": args["rule"],
+                     "pg_num_target": args["pg_num"], "application_metadata": {"rbd": {}}}
+                )  # fmt: skip
+            case "osd crush rule dump":
+                rules = [pool["crush_rule"] for pool in self.pools]
+                return [{"rule_id": rule, "rule_name": rule} for rule in rules]
+            case "config dump":
+                return [{"section": who, "name": n} for who, names in TUNED.items() for n in names]
+            case "osd df":
+                return {"nodes": [{"id": number, "kb": 100, "kb_used": 1} for number in self.up]}
+            case "osd ok-to-stop" if self.busy:
                 self.busy -= 1
                 raise CephRefused("not yet", errno.EBUSY)
             case "osd set-group":
@@ -68,7 +96,7 @@ class FakeCeph:
                     {"osd": n, "uuid": self.uuids[n], "up": int(up), "in": 1, "up_from": 5}
                     for n, up in self.up.items()
                 ]
-                return {"osds": osds, "pools": [], "crush_node_flags": self.flags,
+                return {"osds": osds, "pools": self.pools, "crush_node_flags": self.flags,
                         "full_ratio": self.limit}  # fmt: skip
             case "osd set-full-ratio":
                 self.limit = args["ratio"]
@@ -106,7 +134,7 @@ class StorageWorld(World):
         self.consul.kv.put(record.RECORD, known.model_dump_json())
         patch.setattr(record, "ceph", lambda context: self.ceph)
 
-        told = {"lost": [], "disks": []}
+        self.told = told = {"lost": [], "disks": []}
 
         def run(_: Tasks, node: str, step: str, kind: str, *more: Any) -> dict[str, Any]:
             args = next((a for a in more if isinstance(a, dict)), {})
@@ -118,6 +146,11 @@ class StorageWorld(World):
         patch.setattr(Tasks, "run", run)
         patch.setattr(Tasks, "start", run)
         patch.setattr(Tasks, "wait", lambda *_: told)
+
+    def osd_tasks(self) -> list[str]:
+        """What agents were told to do with OSDs."""
+        asked = (verb for _, kind, args in self.tasks if kind == "osds" for verb in args)
+        return [verb for verb in asked if verb != "seconds"]
 
     def view(self) -> ClusterView:
         entry = self.consul.kv.get(record.RECORD)

@@ -1,78 +1,19 @@
-"""Which host gets which daemon, and which disk is taken."""
+"""Which host gets which daemon."""
 
 from __future__ import annotations
 
 import pytest
 
 from bob.storage.placement import (
-    GB,
     HOST,
     RACK,
     Add,
-    Disk,
     Remove,
-    choose,
     failure_domain,
     groups,
     managers,
     next_change,
 )
-
-SDA = Disk("/dev/sda", "/dev/disk/by-id/ata-A", 500 * GB, "data")
-SDB = Disk("/dev/sdb", "/dev/disk/by-id/ata-B", 500 * GB, "empty")
-SDC = Disk("/dev/sdc", "/dev/disk/by-id/ata-C", 4000 * GB, "empty")
-SMALL = Disk("/dev/sdd", "/dev/sdd", 2 * GB, "empty")
-ALL = (SDA, SDB, SDC, SMALL)
-
-
-@pytest.mark.parametrize(
-    ("wanted", "taken", "wipe", "names"),
-    [
-        ((), (), (), []),
-        (("empty",), (), (), ["sdb", "sdc"]),
-        (("empty>=1TB",), (), (), ["sdc"]),
-        (("empty<=0.5TB",), (), (), ["sdb"]),
-        (("/dev/sdb",), (), (), ["sdb"]),
-        (("/dev/disk/by-id/ata-B", "/dev/sdb"), (), (), ["sdb"]),
-        (("/dev/sdd",), (), (), ["sdd"]),  # whoever names it wants it
-        (("empty",), ("/dev/disk/by-id/ata-B",), (), ["sdc"]),
-        ((), (), ("sda",), ["sda"]),
-        (("/dev/sda",), (), ("sda",), ["sda"]),
-    ],
-)
-def test_disks_are_chosen(
-    wanted: tuple[str, ...], taken: tuple[str, ...], wipe: tuple[str, ...], names: list[str]
-) -> None:
-    choice = choose(wanted, ALL, taken, wipe)
-    assert [disk.name for disk in choice.disks] == names
-    assert not choice.refused
-    assert choice.wiped == ((SDA.alias,) if wipe else ())
-
-
-def test_a_disk_with_data_is_left_alone_unless_named() -> None:
-    choice = choose(["/dev/sda", "/dev/sdb"], ALL, ())
-    assert [disk.name for disk in choice.disks] == ["sdb"]
-    assert choice.refused == ("sda is not empty (data)",)
-
-
-def test_a_disk_in_use_by_the_storage_is_no_fault_of_anybody() -> None:
-    used = Disk("/dev/sdb", "/dev/disk/by-id/ata-B", 500 * GB, "data")
-    choice = choose([used.alias], [used], [used.alias], ["sdb"])
-    assert not choice.disks
-    assert not choice.refused
-
-
-def test_what_is_not_there_is_told() -> None:
-    assert choose(["/dev/sdz"], ALL, ()).refused == ("there is no /dev/sdz",)
-    assert choose([], ALL, (), ["sdz"]).refused == ("there is no sdz",)
-
-
-def test_an_emulated_host_gives_a_file_once() -> None:
-    (file,) = choose([], [], [], emulated=True).disks
-    assert (file.alias, file.size) == ("file:10GB", 10 * GB)
-    assert not choose([], [], [file.alias], emulated=True).disks
-    two = choose(["file:20GB", "file:20GB"], [], []).disks
-    assert [disk.alias for disk in two] == ["file:20GB", "file:20GB#2"]
 
 
 def test_managers_are_in_two_zones() -> None:

@@ -15,7 +15,7 @@ EVERYBODY = {name: {"memory": 1, "joined": True} for name in ZONES}
 
 def with_storage(seen: ClusterView, **changes: Any) -> ClusterView:
     mons = dict.fromkeys(SERVERS, "10.0.0.1")
-    content = {"founded": True, "mons": mons, "hosts": EVERYBODY, **changes}
+    content = {"founded": True, "mons": mons, "hosts": EVERYBODY, "version": 1, **changes}
     return changed(seen, storage={"ceph": Storage.model_validate(content).model_dump(mode="json")})
 
 
@@ -59,3 +59,8 @@ def test_what_came_to_nothing_is_not_tried_all_the_time() -> None:
 
 def test_it_waits_for_others_that_change_the_servers() -> None:
     assert not asked(view(storage="ceph", held={"servers": "op"}))
+
+
+def test_a_storage_of_an_earlier_release_is_deployed_again_when_all_hosts_are_there() -> None:
+    assert "earlier version" in asked(with_storage(view(), version=0))
+    assert not asked(with_storage(view(down=["n5"]), version=0))

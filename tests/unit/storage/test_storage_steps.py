@@ -11,15 +11,18 @@ from bob.members.operations.maintain import KIND as MAINTAIN
 from bob.operations.duty import Do
 from bob.operations.record import Request
 from bob.services.catalogue.render import given
+from bob.storage.duties import osds as osd_duty
 from bob.storage.duties import reserve
 from bob.storage.files import CLIENTS, TUNED
 from bob.storage.hosts import GiveBack
 from bob.storage.monitors import Monitors
 from bob.storage.operations.make_room import KIND as MAKE_ROOM
+from bob.storage.operations.purge_osds import Purge
 from bob.storage.operations.replace_disk import KIND as REPLACE
+from bob.storage.pools import untuned
 from bob.storage.record import change
-from bob.storage.report import FULL, RESERVE
-from bob.storage.steps import Clients, _untuned
+from bob.storage.report import FULL, RESERVE, look
+from bob.storage.steps import Clients
 from bob.waiting import Deadline
 from tests.unit.storage.ceph_world import UUIDS, StorageWorld
 
@@ -44,7 +47,8 @@ def test_a_host_that_leaves_is_emptied_first_and_then_forgotten(world: StorageWo
     last_question = len(said) - said[::-1].index("osd safe-to-destroy")
     assert said.index("osd out") < last_question < said.index("osd purge-actual")
     assert said.count("mon remove") == 2, "the first one had no effect"
-    assert ("n3", "ceph", {"remove": ["mon", "mgr"], "remove_osds": ["2"]}) in world.tasks
+    assert ("n3", "ceph", {"remove": ["mon", "mgr"]}) in world.tasks
+    assert world.osd_tasks() == ["stop", "erase", "remove"]
     assert world.ceph.mons == ["n1", "n2"]
     assert UUIDS["n3"] not in world.storage.osds
     assert "n3" not in {*world.storage.mons, *world.storage.hosts}
@@ -67,6 +71,34 @@ def test_a_disk_is_replaced_by_the_next_one(world: StorageWorld) -> None:
     assert new != UUIDS["n2"]
     assert world.storage.osds[new].id == 4
     assert 1 not in world.ceph.up
+
+
+def test_a_dead_disk_is_neither_erased_nor_purged_before_that_is_safe(world: StorageWorld) -> None:
+    world.ceph.up[1], world.ceph.safe, world.ceph.busy = False, False, 0
+    params = {"osd": UUIDS["n2"], "node": "n2", "disk": "file:10GB", "by": ""}
+    world.carry_out(REPLACE, Request("replace-disk", "n2:osd.1", params))
+    assert 1 in world.ceph.up
+    assert [*world.storage.retired] == [UUIDS["n2"]]
+    assert not osd_duty.DUTY.decide(reported(world), 0.0, {})
+    world.ceph.safe = True
+    (action,) = osd_duty.DUTY.decide(reported(world), 0.0, {})
+    Purge().apply(world.context(action.request), Deadline(60, world.clock))
+    assert (1 in world.ceph.up, world.storage.retired) == (False, {})
+    assert "erase" not in world.osd_tasks()
+
+
+def reported(world: StorageWorld, **changes: Any) -> Any:
+    seen = look(cast("Any", world.ceph), world.storage, 0.0).model_copy(update=changes)
+    return replace(world.view(), storage={**world.view().storage, "report": seen.model_dump()})
+
+
+def test_an_upgrade_is_finalised_when_all_osds_are_up(world: StorageWorld) -> None:
+    said = "all OSDs are running reef or later but require_osd_release < reef"
+    checks = {"OSD_UPGRADE_FINISHED": said}
+    (action,) = osd_duty.DUTY.decide(reported(world, checks=checks), 0.0, {})
+    assert action.title == "require Ceph reef of all OSDs"
+    world.ceph.up[2] = False
+    assert not osd_duty.DUTY.decide(reported(world, checks=checks), 0.0, {})
 
 
 def test_the_reserve_is_open_until_there_is_room(world: StorageWorld) -> None:
@@ -99,9 +131,9 @@ def test_settings_that_are_missing_are_set_and_those_of_people_stay() -> None:
         for who, settings in TUNED.items()
         for name, value in settings.items()
     ]
-    assert not _untuned(found)
-    assert _untuned(found[1:])
-    assert not _untuned([{**found[0], "value": "20"}, *found[1:]]), "somebody has chosen that"
+    assert not untuned(found)
+    assert untuned(found[1:])
+    assert not untuned([{**found[0], "value": "20"}, *found[1:]]), "somebody has chosen that"
 
 
 def test_services_learn_where_their_disks_are(world: StorageWorld) -> None:

@@ -1,0 +1,66 @@
+"""The directories and units of Ceph's daemons on this host."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from pathlib import Path
+
+from bob.agent.units import Units
+from bob.agent.work import Work
+from bob.errors import Temporary
+
+ROOT = "/var/lib/ceph"
+USER = "ceph"
+# It would print hundreds of lines about its database otherwise.
+QUIET = ("--log-to-stderr=false", "--err-to-stderr=false", "--log-to-file=false")
+
+
+def remove(work: Work, units: Units, kind: str, name: str) -> None:
+    """Stop a daemon for good and delete its directory. No disk is written to."""
+    units.stop(f"ceph-{kind}@{name}", disable=True)
+    shutil.rmtree(directory_of(work, kind, name), ignore_errors=True)
+
+
+def keep_key(directory: Path, entity: str, key: str) -> None:
+    """Write a daemon's keyring."""
+    make_directory(directory)
+    new = directory / ".keyring.new"
+    descriptor = os.open(new, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
+    with os.fdopen(descriptor, "w") as file:
+        file.write(f"[{entity}]\nkey = {key}\n")
+        file.flush()
+        os.fsync(descriptor)
+    own(new)
+    new.replace(directory / "keyring")
+
+
+def directory_of(work: Work, kind: str, name: str) -> Path:
+    """Where a daemon keeps its files."""
+    return work.machine.path(f"{ROOT}/{kind}/ceph-{name}")
+
+
+def make_directory(directory: Path) -> None:
+    """Make a directory for Ceph's user."""
+    directory.mkdir(mode=0o750, exist_ok=True)
+    own(directory)
+
+
+def own(*places: Path) -> None:
+    """Give files to Ceph's user."""
+    for place in places:
+        shutil.chown(place, USER, USER)
+
+
+def as_ceph(work: Work, *argv: str) -> str:
+    """Daemons write as this user, and could not open what root has made."""
+    return check_run(work, "setpriv", f"--reuid={USER}", f"--regid={USER}", "--init-groups", *argv)
+
+
+def check_run(work: Work, *argv: str) -> str:
+    """The output of a program. Raises `Temporary` when it fails."""
+    ran = work.machine.run(*argv, timeout=work.deadline.left())
+    if ran.code:
+        said = " ".join(ran.output.splitlines()[-3:])
+        raise Temporary(f"{' '.join(argv[:6])}: ended with {ran.code}: {said}")
+    return ran.output

@@ -1,0 +1,91 @@
+"""The store of this host's Ceph monitor: a new one, or one rebuilt from the maps on OSDs."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import tempfile
+import time
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Any
+
+from bob.agent import ceph_daemons as daemons
+from bob.agent.work import Work
+from bob.errors import Temporary
+
+COLLECTED = f"{daemons.ROOT}/mon/.collected"
+
+
+def exists(work: Work) -> bool:
+    """Whether this host has a monitor's store."""
+    return (daemons.directory_of(work, "mon", work.node) / "keyring").exists()
+
+
+def create(
+    work: Work, mon: Mapping[str, Any], secrets: Mapping[str, str], *, rebuild: bool = False
+) -> None:
+    """Make the store atomically, unless there is one. `rebuild` uses what `collect` has found."""
+    if exists(work):
+        return
+    directory = daemons.directory_of(work, "mon", work.node)
+    new = directory.with_name(f".{directory.name}.new")
+    for old in (directory, new):
+        shutil.rmtree(old, ignore_errors=True)
+    with tempfile.TemporaryDirectory(prefix="bob-ceph-", dir=work.machine.path("/run")) as name:
+        keys, monmap = Path(name, "keyring"), Path(name, "monmap")
+        keys.write_text(secrets["keyring"])
+        if known := secrets.get("monmap"):
+            monmap.write_bytes(known.encode("latin-1"))
+        else:
+            _make_map(work, mon, monmap)
+        daemons.own(Path(name), keys, monmap)
+        daemons.make_directory(new)
+        inputs = ("--monmap", str(monmap), "--keyring", str(keys))
+        mkfs = ("ceph-mon", "--mkfs", "-i", work.node, "--mon-data", str(new))
+        daemons.as_ceph(work, *mkfs, *inputs, *daemons.QUIET)
+        if rebuild:
+            shutil.rmtree(new / "store.db")
+            shutil.copytree(work.machine.path(COLLECTED) / "store.db", new / "store.db")
+            daemons.own(*new.rglob("*"))
+            daemons.as_ceph(work, "ceph-monstore-tool", str(new), "rebuild", "--", *inputs)
+    daemons.check_run(work, "sync", "--file-system", str(new))
+    new.replace(directory)
+
+
+def _make_map(work: Work, mon: Mapping[str, Any], file: Path) -> None:
+    members = [
+        word
+        for name, at in mon["mons"].items()
+        for word in ("--addv", name, f"[v2:{at}:3300/0,v1:{at}:6789/0]")
+    ]
+    daemons.check_run(work, "monmaptool", "--create", "--fsid", mon["fsid"], *members, str(file))
+
+
+def collect(work: Work, osds: Iterable[Path]) -> int:
+    """Gather the OSD maps that these stopped OSDs keep; the newest epoch, 0 without any."""
+    store, read = work.machine.path(COLLECTED), False
+    shutil.rmtree(store, ignore_errors=True)
+    daemons.make_directory(store)
+    for directory in osds:
+        try:
+            daemons.as_ceph(
+                work, "ceph-objectstore-tool", "--no-mon-config", "--data-path", str(directory),
+                "--op", "update-mon-db", "--mon-store-path", str(store),
+            )  # fmt: skip
+        except Temporary as error:
+            work.say(f"ceph: {error.message}")
+        else:
+            read = True
+    if not read:
+        return 0
+    tool = ("ceph-monstore-tool", str(store), "show-versions", "--", "--map-type", "osdmap")
+    found = re.search(r"last\s+committed:\s*(\d+)", daemons.as_ceph(work, *tool))
+    return int(found[1]) if found else 0
+
+
+def set_aside(work: Work) -> None:
+    """Keep the present store under another name."""
+    directory = daemons.directory_of(work, "mon", work.node)
+    if directory.exists():
+        directory.rename(directory.with_name(f".{directory.name}.{time.time():.0f}.aside"))

@@ -1,0 +1,153 @@
+"""One OSD of this host: create it, start it, stop it, or erase its disk."""
+
+from __future__ import annotations
+
+import shutil
+from dataclasses import dataclass
+from pathlib import Path
+
+from bob.agent import ceph_daemons as daemons
+from bob.agent.units import Units
+from bob.agent.work import Work
+from bob.errors import Permanent, Temporary
+from bob.machine.blockdev import Devices, Refused, Target, relink
+from bob.storage.disks import GB, is_file
+
+CHECK = (
+    "Check the disk and its cable: dmesg; lsblk -o +SERIAL,WWN. If it has failed: bob disk replace"
+)
+
+
+@dataclass(frozen=True)
+class Spec:
+    """An OSD as the robot describes it. `worked`: it has been up, so its disk holds data."""
+
+    id: int
+    uuid: str
+    disk: str
+    size: int = 0
+    identity: str = ""
+    worked: bool = True
+
+
+class LocalOsd:
+    """Every method resumes unfinished work."""
+
+    def __init__(self, work: Work, spec: Spec) -> None:
+        self._work = work
+        self._spec = spec
+        self._units = Units(work.machine, work.deadline)
+        self._devices = Devices(work.machine.path("/"))
+        self._number = str(int(spec.id))
+        self._unit = f"ceph-osd@{self._number}"
+        self.directory = daemons.directory_of(work, "osd", self._number)
+        self._block = self.directory / "block"
+
+    def start(self, key: str) -> bool:
+        """Have it run. False when its disk is there and reads as blank: its data is gone."""
+        if self._belongs_to_another():  # Ceph reuses the number of a purged OSD
+            daemons.remove(self._work, self._units, "osd", self._number)
+        if not self._units.active(self._unit) and not self.prepare(key):
+            self.stop()
+            return False
+        self._units.bring_up(self._unit, wait=False)
+        return True
+
+    def prepare(self, key: str) -> bool:
+        """Make its directory ready for a start; the result is that of `start`."""
+        try:
+            prepared = self._prepare_file(key) if is_file(self._spec.disk) else self._prepare(key)
+        except (Refused, OSError) as error:
+            raise Temporary(f"{self._spec.disk}: {error}; left untouched", cure=CHECK) from error
+        return prepared
+
+    def stop(self) -> None:
+        """Stop it for good. Its disk and directory stay."""
+        if not self._belongs_to_another():
+            self._units.stop(self._unit, disable=True)
+
+    def remove(self) -> None:
+        """Stop it and delete its directory. A disk stays as it is."""
+        if not self._belongs_to_another():
+            daemons.remove(self._work, self._units, "osd", self._number)
+
+    def erase(self) -> str:
+        """Stop it and erase the disk that carries its label. Returns why that failed, or ""."""
+        self.stop()
+        if is_file(self._spec.disk):
+            return ""
+        try:
+            disk = self._devices.find(self._spec.uuid, self._block)
+            if disk is None:
+                return "" if self._is_blank() else "no readable disk carries its label"
+            self._devices.erase(Target(str(disk), self._spec.identity, osd=self._spec.uuid))
+        except (Refused, OSError) as error:
+            return str(error)
+        return ""
+
+    def _prepare(self, key: str) -> bool:
+        spec = self._spec
+        disk = self._devices.find(spec.uuid, self._block if self._block.exists() else None)
+        if disk is None and not self._is_blank():
+            raise self._not_ours()
+        if disk is None and spec.worked:
+            return False
+        disk = disk or Path(spec.disk).resolve()
+        daemons.make_directory(self.directory)
+        if spec.worked and not (self.directory / "ready").exists():  # the host was reinstalled
+            self._block.unlink(missing_ok=True)
+            daemons.check_run(
+                self._work, "ceph-bluestore-tool", "prime-osd-dir", "--no-mon-config",
+                "--dev", str(disk), "--path", str(self.directory),
+            )  # fmt: skip
+            daemons.own(*self.directory.iterdir())
+        daemons.keep_key(self.directory, f"osd.{self._number}", key)
+        relink(self._block, disk)
+        daemons.own(disk)
+        if not spec.worked:
+            self._format()
+        daemons.check_run(self._work, "sync", *map(str, self._files()), str(self.directory))
+        return True
+
+    def _prepare_file(self, key: str) -> bool:
+        spec = self._spec
+        if spec.worked:
+            return self._block.exists()
+        daemons.keep_key(self.directory, f"osd.{self._number}", key)
+        free = shutil.disk_usage(self.directory).free
+        if not self._block.exists() and free < spec.size:
+            raise Permanent(
+                f"{spec.disk}: {self.directory} has room for {free // GB} GB only",
+                cure="Make room there, or name a smaller file in the inventory.",
+            )
+        self._format(f"--bluestore-block-size={int(spec.size)}")
+        return True
+
+    def _format(self, *options: str) -> None:
+        """`--mkfs` finishes what it has begun, and does nothing to what it has finished."""
+        self._work.say(f"ceph: {self._spec.disk}")
+        words = ("ceph-osd", "--mkfs", "-i", self._number, "--osd-uuid", self._spec.uuid)
+        daemons.as_ceph(self._work, *words, *options, *daemons.QUIET)
+
+    def _is_blank(self) -> bool:
+        """Whether its name still leads to its disk, and that reads as zeros. Raises `OSError`."""
+        disk, identity = Path(self._spec.disk), self._spec.identity
+        same = disk.exists() and identity in ("", self._devices.identity(disk))
+        return same and self._devices.is_blank(disk)
+
+    def _not_ours(self) -> Exception:
+        spec = self._spec
+        if spec.worked:
+            return Temporary(f"no readable disk carries the label of osd.{spec.id}", cure=CHECK)
+        return Permanent(
+            f"{spec.disk} is missing or not empty; it was left untouched",
+            cure=f"If nobody needs its data: bob deploy ceph --wipe {self._work.node}:{spec.disk}",
+        )
+
+    def _files(self) -> list[Path]:
+        return [file for file in self.directory.iterdir() if not file.is_symlink()]
+
+    def _belongs_to_another(self) -> bool:
+        file = self.directory / "fsid"
+        found = file.read_text(errors="replace").strip("\0\n") if file.exists() else ""
+        return found not in ("", self._spec.uuid)

@@ -1,0 +1,53 @@
+"""The host's part in `bob storage recover`. No disk is written to.
+
+args      {}: only report whether there is a monitor
+          {"collect": [OSD]}: stop these OSDs and the monitor, and read their maps
+          {"mon": {"fsid": …, "mons": {node: address}}}: start a monitor with those maps
+payload   {"osds": {uuid: key}} to collect, {"keyring": text} for the monitor
+result    {"monitor": bool} or {"epoch": the newest map, "missing": [numbers of unread OSDs]}
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from bob.agent import monitor
+from bob.agent.osds import LocalOsd, Spec
+from bob.agent.units import Units
+from bob.agent.work import Work
+from bob.errors import Temporary
+
+NAME = "rebuild-monitor"
+
+
+def run(work: Work) -> dict[str, Any]:
+    """See above."""
+    secrets = json.loads(work.payload or b"{}")
+    units, unit = Units(work.machine, work.deadline), f"ceph-mon@{work.node}"
+    if "collect" in work.args:
+        units.stop(unit, disable=True)
+        monitor.set_aside(work)
+        return _collect(work, [Spec(**osd) for osd in work.args["collect"]], secrets["osds"])
+    if mon := work.args.get("mon"):
+        monitor.create(work, mon, secrets, rebuild=True)
+        units.bring_up(unit, wait=False)
+    return {"monitor": monitor.exists(work)}
+
+
+def _collect(work: Work, specs: Iterable[Spec], keys: Mapping[str, str]) -> dict[str, Any]:
+    directories, missing = [], []
+    for spec in specs:
+        osd = LocalOsd(work, spec)
+        osd.stop()
+        try:
+            found = osd.prepare(keys[spec.uuid])
+        except Temporary as error:
+            work.say(f"ceph: {error.message}")
+            found = False
+        if found:
+            directories.append(osd.directory)
+        else:
+            missing.append(spec.id)
+    return {"epoch": monitor.collect(work, directories), "missing": missing}

@@ -1,0 +1,252 @@
+"""Block devices: what they hold, and the only function that erases one.
+
+Uses the standard library alone, because hosts also run it as a script:
+
+    blockdev.py link DIRECTORY       before an OSD starts: point `block` at the disk with its label
+    blockdev.py erase DIRECTORY...   `bob reset`: erase the disks that carry these OSDs' labels
+"""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import hashlib
+import os
+import re
+import shutil
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+MIB = 2**20
+EDGE = 16 * MIB
+"""Partition tables, superblocks and labels lie within so many bytes of a disk's ends."""
+HEAD = MIB
+"""The part that a fingerprint covers."""
+SPARE_LABELS = tuple(count * 2**30 for count in (1, 10, 100, 1000))  # BlueStore, since Squid
+LABEL = re.compile(rb"bluestore block device\n([0-9a-f-]{36})\n")
+IDENTITY_FILES = ("wwid", "device/wwid", "dm/uuid", "serial", "device/serial")
+VIRTUAL = ("loop", "ram", "zram", "sr", "fd", "md", "nbd", "drbd", "rbd", "bcache")
+LOCK_SECONDS = 2.0  # udev locks a disk for a moment while it probes it
+
+
+class Refused(Exception):
+    """The disk was not touched; the message says why."""
+
+
+@dataclass(frozen=True)
+class Target:
+    """A disk to erase, as it was when a person named it.
+
+    `identity` is its WWID or serial, "" when it has none. It must still carry the label of `osd`,
+    or still have this `fingerprint`.
+    """
+
+    path: str
+    identity: str = ""
+    osd: str = ""
+    fingerprint: str = ""
+
+
+class Devices:
+    """The disks of the host whose file system begins at `root`."""
+
+    def __init__(self, root: Path = Path("/")) -> None:
+        self._root = root
+
+    def identity(self, disk: Path) -> str:
+        """The WWID or serial of a disk; "" when it has none."""
+        for name in IDENTITY_FILES:
+            if words := _text(self._sysfs(disk) / name).split():
+                return "_".join(words)
+        return ""
+
+    def label(self, disk: Path) -> str:
+        """The UUID of the OSD on a disk; "" without one. Raises `OSError`."""
+        with _opened(disk, os.O_RDONLY) as device:
+            return _label(device)
+
+    def is_blank(self, disk: Path) -> bool:
+        """Whether both ends read as zeros. Raises `OSError`: a failed read proves nothing."""
+        with _opened(disk, os.O_RDONLY) as device:
+            return _is_blank(device)
+
+    def find(self, osd: str, likely: Path | None = None) -> Path | None:
+        """The disk with an OSD's label. Others are read only if the `likely` one has changed.
+
+        Raises `Refused` when two different disks carry it.
+        """
+        disks = self._disks()
+        if likely and likely.resolve() in disks and self._carries(likely, osd):
+            return likely.resolve()
+        found = [disk for disk in disks if self._carries(disk, osd)]
+        if len({self.identity(disk) or str(disk) for disk in found}) > 1:
+            raise Refused(f"{' and '.join(map(str, found))} are copies of one OSD: remove one")
+        return found[0] if found else None
+
+    def erase(self, target: Target) -> None:
+        """Zero both ends of a disk, after checking it through the descriptor that writes.
+
+        Safe to repeat. Raises `Refused` when the disk is in use or is another one, and `OSError`.
+        """
+        disk = Path(target.path).resolve()
+        with _exclusive(disk) as device:
+            found = self.identity(disk)
+            if target.identity and found != target.identity:
+                raise Refused(f"{target.path} is now {found or 'another disk'}")
+            if _is_blank(device):
+                return
+            ours = bool(target.osd) and _label(device) == target.osd
+            if not ours and _fingerprint(device) != target.fingerprint:
+                raise Refused(f"{target.path} holds other data than when it was named")
+            size = _size(device)
+            spans = [(size - EDGE, size), *((at, at + MIB) for at in SPARE_LABELS), (0, EDGE)]
+            for start, end in spans:
+                _zero(device, max(start, HEAD), min(end, size))
+            # The head goes last: after an interruption the disk is still recognised.
+            os.fsync(device)
+            _zero(device, 0, min(HEAD, size))
+            os.fsync(device)
+
+    def link(self, directory: Path) -> Path:
+        """Point an OSD's `block` at the disk with its label. Raises `Refused` without one."""
+        block, osd = directory / "block", _text(directory / "fsid").strip()
+        disk = self.find(osd, block)
+        if disk is None:
+            raise Refused(f"no readable disk carries the label of {directory.name} ({osd})")
+        relink(block, disk)
+        return disk
+
+    def _carries(self, disk: Path, osd: str) -> bool:
+        try:
+            return bool(osd) and self.label(disk) == osd
+        except OSError:
+            return False
+
+    def _disks(self) -> list[Path]:
+        """Whole disks. A multipath device stands for its paths."""
+        found = []
+        for entry in sorted((self._root / "sys/block").iterdir()):
+            mapped = entry.name.startswith("dm-") and not _is_multipath(entry)
+            path_of_one = any(_is_multipath(holder) for holder in entry.glob("holders/*"))
+            if not (entry.name.startswith(VIRTUAL) or mapped or path_of_one):
+                found.append(self._root / "dev" / entry.name)
+        return found
+
+    def _sysfs(self, disk: Path) -> Path:
+        return self._root / "sys/block" / disk.resolve().name
+
+
+def relink(link: Path, target: Path) -> None:
+    """Replace a symbolic link atomically."""
+    new = link.with_name(f".{link.name}.new")
+    new.unlink(missing_ok=True)
+    new.symlink_to(target)
+    new.replace(link)
+
+
+def _is_multipath(entry: Path) -> bool:
+    return _text(entry / "dm/uuid").startswith("mpath-")
+
+
+def _text(file: Path) -> str:
+    try:
+        return file.read_text(encoding="ascii", errors="ignore").replace("\0", "")
+    except OSError:
+        return ""
+
+
+@contextmanager
+def _opened(disk: Path, flags: int) -> Iterator[int]:
+    device = os.open(disk, flags)
+    try:
+        # Ceph writes past the page cache, which may still hold what the disk had before.
+        os.posix_fadvise(device, 0, 0, os.POSIX_FADV_DONTNEED)
+        yield device
+    finally:
+        os.close(device)
+
+
+@contextmanager
+def _exclusive(disk: Path) -> Iterator[int]:
+    """O_EXCL fails for a disk that is mounted, swap, or part of LVM or RAID. Ceph and QEMU lock."""
+    in_use = Refused(f"{disk} is mounted or in use")
+    try:
+        with _opened(disk, os.O_RDWR | os.O_EXCL) as device:
+            deadline = time.monotonic() + LOCK_SECONDS
+            while not _lock(device):
+                if time.monotonic() > deadline:
+                    raise in_use
+                time.sleep(0.1)
+            yield device
+    except OSError as error:
+        if error.errno == errno.EBUSY:
+            raise in_use from None
+        raise
+
+
+def _lock(device: int) -> bool:
+    with suppress(BlockingIOError, PermissionError):
+        fcntl.flock(device, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        fcntl.lockf(device, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        return True
+    return False
+
+
+def _size(device: int) -> int:
+    size = os.lseek(device, 0, os.SEEK_END)
+    if not size:  # it went offline
+        raise OSError(errno.ENOMEDIUM, os.strerror(errno.ENOMEDIUM))
+    return size
+
+
+def _read(device: int, start: int, length: int) -> bytes:
+    wanted = min(length, _size(device) - start)
+    content = os.pread(device, wanted, start)
+    if len(content) != wanted:
+        raise OSError(errno.EIO, os.strerror(errno.EIO))
+    return content
+
+
+def _label(device: int) -> str:
+    found = LABEL.match(_read(device, 0, 4096))
+    return found[1].decode() if found else ""
+
+
+def _fingerprint(device: int) -> str:
+    return hashlib.sha256(_read(device, 0, HEAD)).hexdigest()
+
+
+def _is_blank(device: int) -> bool:
+    ends = (_read(device, start, EDGE) for start in (0, max(_size(device) - EDGE, 0)))
+    return all(end == bytes(len(end)) for end in ends)
+
+
+def _zero(device: int, start: int, end: int) -> None:
+    while start < end:
+        start += os.pwrite(device, bytes(min(MIB, end - start)), start)
+
+
+def main(verb: str, *directories: str) -> int:
+    """See the module. OSDs on files have no disk."""
+    devices, failed = Devices(), False
+    for directory in map(Path, directories):
+        if not (directory / "block").is_symlink():
+            continue
+        try:
+            disk = devices.link(directory)
+            if verb == "erase":
+                devices.erase(Target(str(disk), osd=_text(directory / "fsid").strip()))
+            else:
+                shutil.chown(disk, "ceph", "ceph")  # it belongs to root after each boot
+        except (Refused, OSError) as error:
+            sys.stderr.write(f"{directory}: {error}\n")
+            failed = True
+    return int(failed)
+
+
+if __name__ == "__main__":
+    sys.exit(main(*sys.argv[1:]))

@@ -1,0 +1,55 @@
+"""`bob storage purge`, which the robot also asks for: Ceph forgets retired OSDs."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from bob.errors import Permanent
+from bob.operations.kind import DATA_LOSS, Guard, Kind
+from bob.operations.record import Request
+from bob.operations.step import DONE, OperationContext, Probe, Step, needed
+from bob.state.view import ClusterView
+from bob.storage import osds, record, report
+from bob.waiting import Deadline
+
+
+class Purge(Step[OperationContext]):
+    """No disk is erased."""
+
+    name = "purge"
+    title = "Have Ceph forget the retired OSDs"
+
+    def probe(self, context: OperationContext) -> Probe:
+        left = record.read(context).retired
+        return needed(f"{len(left)} are retired") if left else DONE
+
+    def apply(self, context: OperationContext, deadline: Deadline) -> None:
+        if not osds.purge(context, record.read(context).retired, deadline):
+            raise Permanent("Ceph may still need their data", cure="bob storage status")
+
+
+class PurgeOsds(Kind):
+    """The target is `ceph`."""
+
+    name = "purge-osds"
+
+    def scopes(self, request: Request, view: ClusterView) -> tuple[str, ...]:
+        return (record.SCOPE,)
+
+    def done(self, request: Request, view: ClusterView) -> str:
+        known = record.of_view(view)
+        return "" if known and known.retired else "no OSD is retired"
+
+    def guards(self, request: Request, view: ClusterView) -> Iterable[Guard]:
+        if not report.of_view(view).purgeable:
+            yield Guard(
+                DATA_LOSS,
+                "retired OSDs may hold data that has too few copies elsewhere",
+                cure="The robot purges them when the copies are made: bob storage status.",
+            )
+
+    def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
+        return (Purge(),)
+
+
+KIND = PurgeOsds()

@@ -1,0 +1,129 @@
+"""`bob storage recover`: all monitors are gone, and are rebuilt from the maps on the OSDs."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from bob.clients.ceph import Silent
+from bob.errors import Permanent, UsageError
+from bob.operations.kind import DATA_LOSS, Guard, Kind
+from bob.operations.record import Request
+from bob.operations.step import DONE, OperationContext, Probe, Step, needed
+from bob.state.view import ClusterView
+from bob.storage import files, osds, record
+from bob.storage.monitors import Managers, Monitors, addresses, hosts, monitors
+from bob.storage.pools import Pools
+from bob.storage.steps import Clients, Configure, Install, Ready
+from bob.waiting import Deadline
+
+REBUILD = "rebuild-monitor"  # task of agents
+MONITORS = "monitors"  # the guard
+
+
+class Rebuild(Step[OperationContext]):
+    """Each OSD keeps the recent OSD maps, and Bob has all keys: the newest maps make a monitor."""
+
+    name = "rebuild"
+    title = "Rebuild one monitor from the OSDs"
+    timeout = 3600.0
+
+    def probe(self, context: OperationContext) -> Probe:
+        try:
+            monitors(context)
+        except Silent:
+            return needed("no monitor answers")
+        return DONE
+
+    def apply(self, context: OperationContext, deadline: Deadline) -> None:
+        self._refuse_existing(context, deadline)
+        view, known = context.view(), record.read(context)
+        told = self._collect(context, deadline)
+        node = max(told, key=lambda name: (told[name]["epoch"], name in view.servers))
+        context.say(f"{node} has the newest map: epoch {told[node]['epoch']}")
+        mons = addresses(view, [node])
+        numbered = {
+            f"osd.{key}": f"osd.{o.id}" for key, o in known.osds.items() if o.id is not None
+        }
+        keys = record.keys_of(context, [*files.users(()), *numbered])
+        keyring = files.keyring({numbered.get(n, n): key for n, key in keys.items()}, rights=True)
+        args = {"mon": {"fsid": known.fsid, "mons": mons}, "seconds": self.timeout}
+        payload = json.dumps({"keyring": keyring}).encode()
+        context.tasks.run(node, f"{self.name}-monitor", REBUILD, deadline, args, payload)
+        record.update(context, mons=mons)
+        self.wait_until_done(context, deadline, interval=1.0)
+
+    def _refuse_existing(self, context: OperationContext, deadline: Deadline) -> None:
+        there = [
+            name
+            for name in hosts(context.view())
+            if context.tasks.run(name, f"{self.name}-survey", REBUILD, deadline)["monitor"]
+        ]
+        if there and MONITORS not in context.operation.accepted:
+            raise Permanent(
+                f"{', '.join(there)} still have a monitor's store: a rebuild is the last resort",
+                cure="See why they do not answer: journalctl -u 'ceph-mon@*'. If the stores are "
+                f"damaged, repeat this command with --accept {MONITORS}; they are set aside.",
+            )
+
+    def _collect(
+        self, context: OperationContext, deadline: Deadline
+    ) -> dict[str, Mapping[str, Any]]:
+        known, names = record.read(context), hosts(context.view())
+        for name in names:
+            own = {key: osd for key, osd in known.disks_of(name).items() if osd.id is not None}
+            keys = record.keys_of(context, [f"osd.{key}" for key in own])
+            args = {
+                "collect": [osds.spec(key, osd) for key, osd in own.items()],
+                "seconds": self.timeout,
+                "failures": context.operation.failures,
+            }
+            payload = json.dumps({"osds": {key: keys[f"osd.{key}"] for key in own}}).encode()
+            context.tasks.start(name, self.name, REBUILD, args, payload)
+        told = {name: context.tasks.wait(name, self.name, deadline) for name in names}
+        if not any(each["epoch"] for each in told.values()):
+            raise Permanent("no OSD can be read", cure="Put the old disks in: bob disk ls")
+        missing = [f"osd.{n} of {name}" for name, each in told.items() for n in each["missing"]]
+        if missing and DATA_LOSS not in context.operation.accepted:
+            raise Permanent(
+                f"the disks of {', '.join(missing)} were not found; they may have the newest data",
+                cure=f"Put them in, or repeat this command with --accept {DATA_LOSS}.",
+            )
+        return dict(told)
+
+
+class RecoverStorage(Kind):
+    """The target is `ceph`."""
+
+    name = "recover-storage"
+
+    def scopes(self, request: Request, view: ClusterView) -> tuple[str, ...]:
+        return (record.SCOPE,)
+
+    def check(self, request: Request, view: ClusterView) -> None:
+        known = record.of_view(view)
+        if known is None or not known.founded:
+            raise UsageError(
+                "this cluster knows of no storage",
+                cure="Its keys are in a backup of the cluster: bob restore FILE",
+            )
+
+    def guards(self, request: Request, view: ClusterView) -> Iterable[Guard]:
+        known = record.of_view(view)
+        holders = {osd.node for osd in known.osds.values()} if known else set()
+        if away := sorted(holders - set(hosts(view))):
+            yield Guard(
+                DATA_LOSS,
+                f"{', '.join(away)} cannot be reached, and may have the newest data",
+                cure="Bring them back first.",
+            )
+
+    def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
+        return (
+            Install(), Configure(), Rebuild(), Monitors(), Managers(), osds.StartOsds(), Pools(),
+            Ready(), Clients(),
+        )  # fmt: skip
+
+
+KIND = RecoverStorage()

@@ -1,0 +1,220 @@
+"""The life of an OSD as the robot leads it: start, drain, retire, purge.
+
+An OSD is purged only when Ceph calls that safe, or a person has accepted the loss. Until then it is
+retired: stopped and out, with its disk untouched.
+"""
+
+from __future__ import annotations
+
+import json
+import uuid
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any
+
+from bob.clients.ceph import Ask, Ceph, CephRefused
+from bob.errors import Temporary
+from bob.keys import CEPH_KEYS
+from bob.operations.kind import DATA_LOSS
+from bob.operations.step import DONE, OperationContext, Probe, Step, needed
+from bob.storage import record
+from bob.storage.monitors import hosts
+from bob.storage.record import Osd, Storage
+from bob.waiting import Deadline, sleep, wait_for
+
+OSDS = "osds"  # task of agents
+TASK_SECONDS = 600.0
+POLL_SECONDS = 2.0
+SAFE_TO_DESTROY, OK_TO_STOP = "osd safe-to-destroy", "osd ok-to-stop"
+
+
+class StartOsds(Step[OperationContext]):
+    """New OSDs have to come up. One that has failed is tried once, and holds nothing up."""
+
+    name = "osds"
+    title = "Take the disks into use"
+    timeout = 900.0
+
+    def probe(self, context: OperationContext) -> Probe:
+        up, states = hosts(context.view()), _states(context)
+        tried = {n for n, task in context.tasks.of_step(self.name).items() if task.state == "done"}
+        missing = [
+            osd
+            for key, osd in record.read(context).osds.items()
+            if osd.node in up
+            and not states.get(key, {}).get("up")
+            and not (states.get(key, {}).get("up_from") and osd.node in tried)
+        ]
+        left = ", ".join(f"{osd.disk} of {osd.node}" for osd in missing[:3])
+        return needed(f"{len(missing)} disks do not work yet: {left}") if missing else DONE
+
+    def apply(self, context: OperationContext, deadline: Deadline) -> None:
+        while lost := self._start(context, deadline):
+            context.say(f"{len(lost)} disks have lost their data, and become new OSDs")
+            self._replace(context, lost)
+        self.wait_until_done(context, deadline, interval=0.5)
+
+    def _start(self, context: OperationContext, deadline: Deadline) -> list[str]:
+        """On all hosts at once. Returns the OSDs whose disks are blank."""
+        known, states = _numbered(context), _states(context)
+        names = [name for name in hosts(context.view()) if known.disks_of(name)]
+        for name in names:
+            own = known.disks_of(name)
+            keys = record.keys_of(context, [f"osd.{key}" for key in own])
+            start = [
+                spec(key, osd) | {"worked": bool(states[key]["up_from"])}
+                for key, osd in own.items()
+            ]
+            payload = json.dumps({key: keys[f"osd.{key}"] for key in own}).encode()
+            args = {"start": start, "seconds": self.timeout}
+            context.tasks.start(name, self.name, OSDS, args, payload)
+        told = {name: context.tasks.wait(name, self.name, deadline) for name in names}
+        for name, result in told.items():
+            _warn(context, name, result)
+        return [key for result in told.values() for key in result["lost"]]
+
+    def _replace(self, context: OperationContext, lost: Sequence[str]) -> None:
+        """Under its former number an empty disk would vouch for data that it has lost."""
+        osds = record.read(context).osds
+        new = {str(uuid.uuid4()): osds[key].model_copy(update={"id": None}) for key in lost}
+        _take_out(context, [osds[key] for key in lost])
+
+        def replaced(now: Storage) -> Storage:
+            without = now.retiring(lost)
+            return without.model_copy(update={"osds": {**without.osds, **new}})
+
+        record.change(context, replaced)
+
+
+def _states(context: OperationContext) -> dict[str, Mapping[str, Any]]:
+    """Ceph's own list of OSDs, by UUID."""
+    return {each["uuid"]: each for each in record.ceph(context).get("osd dump")["osds"]}
+
+
+def _numbered(context: OperationContext) -> Storage:
+    """The record, with Ceph's number of each OSD. The same UUID always gets the same number."""
+    states, osds = _states(context), record.read(context).osds
+    numbers = {key: states[key]["osd"] for key in osds if key in states}
+    if new := [key for key in osds if key not in states]:
+        keys = record.keys_of(context, [f"osd.{key}" for key in new])
+        asked = [
+            Ask("osd new", {"uuid": key}, json.dumps({"cephx_secret": keys[f"osd.{key}"]}))
+            for key in new
+        ]
+        answers = record.ceph(context).ask(*asked)
+        numbers |= {key: json.loads(out)["osdid"] for key, out in zip(new, answers, strict=True)}
+    numbered = {key: osd.model_copy(update={"id": numbers[key]}) for key, osd in osds.items()}
+    return record.update(context, osds=numbered)
+
+
+def spec(key: str, osd: Osd) -> dict[str, Any]:
+    """An OSD as the agent's task takes it."""
+    return {"uuid": key, **osd.model_dump(include={"id", "disk", "size", "identity"})}
+
+
+def numbers_of(osds: Collection[Osd]) -> list[str]:
+    """Their ids, as Ceph's commands take them."""
+    return [str(osd.id) for osd in osds if osd.id is not None]
+
+
+def agrees(ceph: Ceph, question: str, numbers: Sequence[str]) -> bool:
+    """Asked in JSON, `safe-to-destroy` succeeds either way, and lists the OSDs that are safe."""
+    try:
+        (answer,) = ceph.ask(Ask(question, {"ids": list(numbers)}, manager=True))
+    except CephRefused:
+        return False
+    if question == SAFE_TO_DESTROY:
+        return set(map(int, numbers)) <= set(json.loads(answer)["safe_to_destroy"])
+    return True
+
+
+def await_consent(
+    context: OperationContext, question: str, numbers: Sequence[str], deadline: Deadline
+) -> None:
+    """Wait until Ceph answers `SAFE_TO_DESTROY` or `OK_TO_STOP` with yes."""
+    ceph = record.ceph(context)
+
+    def tell() -> None:
+        groups = ceph.get("status")["pgmap"]
+        part = max(groups.get("misplaced_ratio", 0.0), groups.get("degraded_ratio", 0.0))
+        context.say(f"copying what they hold to other disks, {part:.0%} to go")
+
+    wait_for(
+        lambda: agrees(ceph, question, numbers), what="other disks have what these hold",
+        meanwhile=tell, deadline=deadline, interval=POLL_SECONDS, late=Temporary,
+    )  # fmt: skip
+
+
+def retire(context: OperationContext, keys: Collection[str], deadline: Deadline) -> None:
+    """Stop these OSDs and have their data copied elsewhere."""
+    osds = {key: osd for key, osd in record.read(context).osds.items() if key in keys}
+    _take_out(context, osds.values())
+    _on_hosts(context, osds, ("stop",), deadline)
+    record.change(context, lambda now: now.retiring(keys))
+
+
+def purge(
+    context: OperationContext, keys: Collection[str], deadline: Deadline, *, erase: bool = False
+) -> bool:
+    """Have Ceph forget retired OSDs; False, with nothing done, while that is not safe.
+
+    `erase` their disks only when a person has named them in this operation.
+    """
+    osds = {key: osd for key, osd in record.read(context).retired.items() if key in keys}
+    states = _states(context)  # Ceph may have given the number to another OSD already
+    numbers = [str(states[key]["osd"]) for key in osds if key in states]
+    accepted = DATA_LOSS in context.operation.accepted
+    if numbers and not accepted and not agrees(record.ceph(context), SAFE_TO_DESTROY, numbers):
+        return False
+    _on_hosts(context, osds, ("erase", "remove") if erase else ("remove",), deadline)
+    for number in numbers:
+        _forget(context, number, deadline)
+    for key in osds:
+        context.records.put(f"{CEPH_KEYS}osd.{key}", None)
+    record.change(context, lambda now: now.purged(keys))
+    return True
+
+
+def _take_out(context: OperationContext, osds: Collection[Osd]) -> None:
+    """With a CRUSH weight of 0 the later purge moves no data."""
+    if numbers := numbers_of(osds):
+        weights = (
+            Ask("osd crush reweight", {"name": f"osd.{number}", "weight": 0.0}, may_fail=True)
+            for number in numbers
+        )
+        record.ceph(context).ask(Ask("osd out", {"ids": numbers}), *weights)
+
+
+def _on_hosts(
+    context: OperationContext, osds: Mapping[str, Osd], verbs: Sequence[str], deadline: Deadline
+) -> None:
+    view = context.view()
+    for node in sorted({osd.node for osd in osds.values()}):
+        own = [
+            spec(key, osd) for key, osd in osds.items() if osd.node == node and osd.id is not None
+        ]
+        if own and node in view.specs and view.alive(node):
+            limit = Deadline(TASK_SECONDS, deadline.clock)
+            told = context.tasks.run(
+                node, f"{OSDS}-{verbs[0]}", OSDS, limit, dict.fromkeys(verbs, own)
+            )
+            _warn(context, node, told)
+
+
+def _warn(context: OperationContext, node: str, result: Mapping[str, Any]) -> None:
+    for warning in result.get("warnings", ()):
+        context.say(f"warning: {node}: {warning}")
+
+
+def _forget(context: OperationContext, number: str, deadline: Deadline) -> None:
+    """Ceph refuses as long as it takes the daemon for alive."""
+    args = {"id": int(number), "yes_i_really_mean_it": True}
+    forget = Ask("osd purge-actual", args)  # without "actual" the manager would judge once more
+    while True:
+        try:
+            record.ceph(context).ask(Ask("osd down", {"ids": [number]}), forget)
+        except CephRefused as error:
+            if deadline.passed():
+                raise Temporary(error.message) from error
+            sleep(POLL_SECONDS, deadline.clock)
+        else:
+            return

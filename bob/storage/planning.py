@@ -1,0 +1,170 @@
+"""The steps that choose the disks of new OSDs, and erase those that a person has named."""
+
+from __future__ import annotations
+
+import uuid
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict
+
+from bob.errors import Permanent
+from bob.machine.blockdev import Target
+from bob.operations.record import ROBOT
+from bob.operations.step import DONE, OperationContext, Probe, Step, needed
+from bob.storage import disks, placement, record
+from bob.storage.disks import Disk
+from bob.storage.monitors import addresses, hosts
+from bob.storage.record import Host, Osd, Storage
+from bob.waiting import Deadline
+
+DISKS, ERASE = "disks", "erase"  # tasks of agents
+WIPE = "wipe"
+
+
+class PlanDisks(Step[OperationContext]):
+    """Nothing is changed on any host before all of them have told what they have."""
+
+    name = "disks"
+    title = "Look at the disks of every host, and choose those that are empty"
+
+    def probe(self, context: OperationContext) -> Probe:
+        found = context.view().storage.get(record.NAME, {})
+        return DONE if found.get("planned") == context.operation.id else needed("nobody has looked")
+
+    def apply(self, context: OperationContext, deadline: Deadline) -> None:
+        view = context.view()
+        names = hosts(view)
+        wipe = {n: [d.alias for d in named] for n, named in _named(context, deadline).items()}
+        args = {"failures": context.operation.failures}
+        for name in names:
+            context.tasks.start(name, self.name, DISKS, args)
+        told = {name: context.tasks.wait(name, self.name, deadline) for name in names}
+        found = {name: [Disk.parse(disk) for disk in one["disks"]] for name, one in told.items()}
+        wanted = {
+            name: view.cluster.node(name).disks or ([disks.EMULATED] if one["emulated"] else [])
+            for name, one in told.items()
+        }
+        known = record.find(context) or Storage()
+        osds, refused = plan(known, found, wanted, wipe)
+        reasons = "; ".join(f"{name}: {why}" for name, each in refused.items() for why in each)
+        if reasons and context.operation.requested_by == ROBOT:
+            context.say(reasons)  # it has come for something else
+        elif reasons:
+            raise Permanent(
+                reasons,
+                cure="Name other disks in the inventory (bob apply). What nobody needs any more is "
+                "overwritten with: bob deploy ceph --wipe HOST:DISK",
+            )
+        if not known.ready:  # later on, a storage with few hosts needs its monitors moved, too
+            _refuse_few({osd.node for osd in osds.values()})
+        reports = {
+            name: known.hosts.get(name, Host()).model_copy(
+                update={key: one[key] for key in ("memory", "emulated", "aes") if key in one}
+                | {"refused": refused[name]}
+            )
+            for name, one in told.items()
+        }
+        record.update(
+            context,
+            planned=context.operation.id,
+            mons=known.mons if known.founded else addresses(view, view.servers),
+            hosts={**known.hosts, **reports},
+            osds=osds,
+        )
+
+
+def plan(
+    known: Storage,
+    found: Mapping[str, Sequence[Disk]],
+    wanted: Mapping[str, Sequence[str]],
+    wipe: Mapping[str, Sequence[str]],
+) -> tuple[dict[str, Osd], dict[str, tuple[str, ...]]]:
+    """All OSDs by UUID, under their stable names, and what each host refuses. No I/O."""
+    found = disks.mark_shared(found)
+    osds = {key: _renamed(key, osd, found.get(osd.node, ())) for key, osd in known.osds.items()}
+    users = {
+        disk.wwid: osd.node
+        for key, osd in osds.items()
+        if (disk := disks.locate(key, osd, found.get(osd.node, ())))
+    }
+    refused = {}
+    for name, seen in found.items():
+        own = {key: osd for key, osd in osds.items() if osd.node == name}
+        elsewhere = {wwid for wwid, user in users.items() if user != name}
+        choice = disks.choose(wanted[name], seen, own, wipe.get(name, ()), elsewhere)
+        refused[name] = choice.refused
+        for disk, word in choice.disks.items():
+            osds[str(uuid.uuid4())] = osd_on(name, disk, word)
+            users[disk.wwid] = name
+    return osds, refused
+
+
+def osd_on(node: str, disk: Disk, inventory_name: str = "") -> Osd:
+    """A new OSD."""
+    return Osd(
+        node=node, disk=disk.alias, size=disk.size, identity=disk.identity,
+        inventory_name=inventory_name,
+    )  # fmt: skip
+
+
+def _renamed(key: str, osd: Osd, found: Sequence[Disk]) -> Osd:
+    """The OSD under the name of the disk that carries its label."""
+    disk = next((disk for disk in found if disk.osd == key), None)
+    if disk is None:
+        return osd
+    named = osd.inventory_name or (osd.disk if osd.disk != disk.alias else "")
+    return osd_on(osd.node, disk, named).model_copy(update={"id": osd.id})
+
+
+def _refuse_few(names: set[str]) -> None:
+    if len(names) < placement.COPIES:
+        there = f"only {', '.join(sorted(names))} {'has' if len(names) == 1 else 'have'} one"
+        raise Permanent(
+            f"{placement.COPIES} hosts need an empty disk, {there if names else 'none has one'}",
+            cure="Name disks in the inventory (disks: [empty]), then: bob apply; bob deploy ceph",
+        )
+
+
+class WipeDisks(Step[OperationContext]):
+    """The permission ends with this operation, and holds for these very disks alone."""
+
+    name = "wipe"
+    title = "Erase the disks that --wipe names"
+
+    def probe(self, context: OperationContext) -> Probe:
+        done = {n for n, task in context.tasks.of_step(self.name).items() if task.state == "done"}
+        left = sorted(set(context.request.params.get(WIPE, {})) - done)
+        return needed(f"not yet on {', '.join(left)}") if left else DONE
+
+    def apply(self, context: OperationContext, deadline: Deadline) -> None:
+        in_use = record.read(context).osds
+        for node, named in _named(context, deadline).items():
+            targets = [
+                asdict(Target(disk.alias, disk.identity, fingerprint=disk.fingerprint))
+                for disk in named
+                if disk.osd not in in_use
+            ]
+            context.tasks.run(node, self.name, ERASE, deadline, {"disks": targets})
+
+
+def _named(context: OperationContext, deadline: Deadline) -> dict[str, list[Disk]]:
+    """The disks of `--wipe`. Their task runs once, so a retry after a reboot means the same ones.
+
+    Raises `Permanent` for a disk that must not be erased.
+    """
+    named: dict[str, list[Disk]] = {}
+    retired = known.retired if (known := record.find(context)) else {}
+    for node, words in context.request.params.get(WIPE, {}).items():
+        told = context.tasks.run(node, f"{WIPE}-survey", DISKS, deadline)
+        found = [Disk.parse(disk) for disk in told["disks"]]
+        for word in words:
+            disk = next((disk for disk in found if disk.called(word)), None)
+            if disk is None or disks.is_file(disk.path):
+                raise Permanent(f"{node}: there is no {word}", cure=f"bob disk ls {node}")
+            if disk.osd in retired:
+                raise Permanent(
+                    f"{node}: {word} holds osd.{retired[disk.osd].id}, whose data has not all been "
+                    "copied yet",
+                    cure="Wait for the copies, or: bob storage purge --accept data-loss",
+                )
+            named.setdefault(node, []).append(disk)
+    return named

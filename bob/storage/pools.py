@@ -1,0 +1,173 @@
+"""The pools, and the CRUSH rules that spread them over the disks."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from bob.clients.ceph import Ask, CephRefused
+from bob.errors import Temporary
+from bob.operations.step import DONE, OperationContext, Probe, Step, needed
+from bob.storage import capacity, files, placement, record
+from bob.storage.monitors import zones
+from bob.storage.placement import COPIES, HOST, POOLS, RACK
+from bob.waiting import Deadline
+
+LEAST_KEPT = 0.5  # of the capacity, for a switch from hosts to zones
+MOST_FILLED = 0.7  # after that switch
+
+
+@dataclass(frozen=True)
+class Device:
+    """An OSD, as far as rules depend on it."""
+
+    node: str
+    zone: str
+    size: int
+    device_class: str
+
+
+@dataclass(frozen=True)
+class Layout:
+    """Where a pool lies. `device_class` is "" for all disks."""
+
+    domain: str
+    device_class: str
+    groups: int
+
+    @property
+    def rule(self) -> str:
+        """The name of its CRUSH rule."""
+        return placement.rule_name(self.domain, self.device_class)
+
+
+def hosts_by_class(devices: Iterable[Device]) -> Counter[str]:
+    """On how many hosts each device class is."""
+    return Counter(kind for kind, _ in {(each.device_class, each.node) for each in devices})
+
+
+def layout(pool: str, wanted: str, devices: Sequence[Device], domain: str, stored: int) -> Layout:
+    """Where a pool is to lie. Pure.
+
+    `wanted` is its device class, `domain` its failure domain now ("" for a new pool), and `stored`
+    the bytes in all pools. A small third zone would cap the storage at its own size, so an existing
+    pool switches to zones only when they are large enough.
+    """
+    device_class = wanted if hosts_by_class(devices)[wanted] >= COPIES else ""
+    used = [each for each in devices if device_class in ("", each.device_class)]
+    by_zone, by_host = Counter[str](), Counter[str]()
+    for each in used:
+        by_zone[each.zone] += each.size
+        by_host[each.node] += each.size
+    best, room = placement.failure_domain(by_zone), capacity.usable(by_zone.values())
+    roomy = room >= LEAST_KEPT * capacity.usable(by_host.values()) and stored <= MOST_FILLED * room
+    return Layout(
+        HOST if domain == HOST and not roomy else best,
+        device_class,
+        placement.groups(len(used))[pool],
+    )
+
+
+class Pools(Step[OperationContext]):
+    """They follow the cluster: more disks mean more groups, three zones that no two copies meet.
+
+    `leaving` is a host that does not count any more: without it there may be two zones only.
+    """
+
+    name = "pools"
+    title = "Have the pools images, volumes and vms, spread over hosts or zones"
+
+    def __init__(self, leaving: str = "") -> None:
+        self._leaving = leaving
+
+    def probe(self, context: OperationContext) -> Probe:
+        pools = _pools(context)
+        layouts, _ = self._layouts(context, pools)
+        if record.read(context).zones != _zones_in_use(context, layouts):
+            return needed("the zones are not noted")
+        for name, wanted in layouts.items():
+            found = pools.get(name)
+            if found is None or "rbd" not in found["application_metadata"]:
+                return needed(f"there is no pool {name}")
+            if found["rule"] != wanted.rule or found["pg_num_target"] < wanted.groups:
+                return needed(f"{name} is spread as for other disks")
+        tuned = record.ceph(context).get("config dump")
+        return needed("its settings are others") if untuned(tuned) else DONE
+
+    def apply(self, context: OperationContext, deadline: Deadline) -> None:
+        there = _pools(context)
+        layouts, classes = self._layouts(context, there)
+        record.update(context, classes=classes, zones=_zones_in_use(context, layouts))
+        asked = [Ask("config assimilate-conf", data=files.ini(files.TUNED))]
+        for wanted in {each.rule: each for each in layouts.values()}.values():
+            rule = {"name": wanted.rule, "root": "default", "type": wanted.domain}
+            only = {"class": wanted.device_class} if wanted.device_class else {}
+            asked.append(Ask("osd crush rule create-replicated", rule | only))
+        for name, wanted in layouts.items():
+            if name not in there:
+                new = {"pool": name, "pg_num": wanted.groups, "rule": wanted.rule}
+                asked.append(Ask("osd pool create", new))
+            else:
+                asked.append(_set(name, "crush_rule", wanted.rule))
+                if there[name]["pg_num_target"] < wanted.groups:
+                    asked.append(_set(name, "pg_num", str(wanted.groups)))
+            asked.append(Ask("osd pool application enable", {"pool": name, "app": "rbd"}))
+        try:
+            record.ceph(context).ask(*asked)
+        except CephRefused as error:
+            raise Temporary(error.message) from error
+
+    def _layouts(
+        self, context: OperationContext, pools: Mapping[str, Mapping[str, Any]]
+    ) -> tuple[dict[str, Layout], dict[str, str]]:
+        """The layout of each pool, and the device class that is wanted for it."""
+        known, zone, ceph = record.read(context), zones(context.view()), record.ceph(context)
+        crush, df = ceph.get("osd crush dump"), ceph.get("df")
+        kinds = {each["id"]: each.get("class", "") for each in crush["devices"]}
+        devices = [
+            Device(osd.node, zone.get(osd.node, ""), osd.size, kinds.get(osd.id, ""))
+            for osd in known.osds.values()
+            if osd.node != self._leaving
+        ]
+        spread = hosts_by_class(devices)
+        new = {name: placement.default_class(name, spread) for name in POOLS if name not in pools}
+        classes = {**known.classes, **new}
+        stored = sum(pool["stats"]["stored"] for pool in df["pools"])
+        layouts = {
+            name: layout(name, classes.get(name, ""), devices, _domain(pools.get(name)), stored)
+            for name in POOLS
+        }
+        return layouts, classes
+
+
+def _zones_in_use(context: OperationContext, layouts: Mapping[str, Layout]) -> dict[str, str]:
+    by_zone = any(each.domain == RACK for each in layouts.values())
+    return zones(context.view()) if by_zone else {}
+
+
+def _pools(context: OperationContext) -> dict[str, Mapping[str, Any]]:
+    """Ceph's pools by name, each with the name of its `rule`."""
+    ceph = record.ceph(context)
+    rules = {one["rule_id"]: one["rule_name"] for one in ceph.get("osd crush rule dump")}
+    return {
+        pool["pool_name"]: {**pool, "rule": rules.get(pool["crush_rule"], "")}
+        for pool in ceph.get("osd dump")["pools"]
+    }
+
+
+def _domain(pool: Mapping[str, Any] | None) -> str:
+    if pool is None:
+        return ""
+    return RACK if pool["rule"].startswith(placement.rule_name(RACK, "")) else HOST
+
+
+def _set(pool: str, name: str, value: str) -> Ask:
+    return Ask("osd pool set", {"pool": pool, "var": name, "val": value})
+
+
+def untuned(found: Iterable[Mapping[str, str]]) -> bool:
+    """Whether one of our settings is missing. One with another value is what people have chosen."""
+    known = {(one["section"], one["name"]) for one in found}
+    return any((who, name) not in known for who, names in files.TUNED.items() for name in names)
