@@ -11,6 +11,7 @@ from bob.agent.programs import Programs
 from bob.clients.api import DEFAULT_TIMEOUT
 from bob.clients.consul import Consul, MemberStatus
 from bob.clients.nomad import Nomad
+from bob.cloud.audit import Auditor
 from bob.daemon.metrics import Sample
 from bob.daemon.parts import Beat, Works, repeated
 from bob.election import BOOT_CLOCK, Elector, SessionFile, Timing
@@ -105,6 +106,7 @@ class Leading:
         )
         mgmt = self._networks[NetworkName.MGMT]
         self._storage = reporting.Reporting(mgmt, self.leads, self._elector.commit)
+        self._auditor = Auditor(mgmt, self._nomad, self.leads, self._elector.commit)
         self._robot_over = threading.Event()
         self._over = threading.Event()
 
@@ -114,6 +116,7 @@ class Leading:
             "election": self._elect,
             "robot": self._lead,
             "forgetting": self._forgetting.run,
+            "cloud-audit": self._auditor.run,
             **repeated("storage", self._storage.look, reporting.SECONDS, (Exception,)),
         }
 

@@ -51,7 +51,7 @@ _DOING = {
 @dataclass(frozen=True)
 class Wish:
     """What somebody wants; `names` are free ones. `finished`: no hardware adds checksums to what
-    the virtual machine sends, so it has to do that itself."""
+    the virtual machine sends, so it has to do that itself. `on_ceph`: all hosts share the disks."""
 
     names: tuple[str, ...]
     size: Size
@@ -59,6 +59,7 @@ class Wish:
     user_data: bytes = b""
     ports: tuple[int, ...] = ()
     finished: bool = False
+    on_ceph: bool = False
 
 
 @dataclass(frozen=True)
@@ -170,7 +171,7 @@ def check_addresses(cloud: Cloud, network: Any, count: int) -> None:
             )
 
 
-def start(cloud: Cloud, wish: Wish, image: Any) -> list[Any]:
+def start(cloud: Cloud, wish: Wish, image: Any, warn: Say | None = None) -> list[Any]:
     """Ask for the virtual machines, after a look at what could be in their way.
 
     One after another: Nova chooses the emptiest host, and does not count there what is still on its
@@ -180,7 +181,15 @@ def start(cloud: Cloud, wish: Wish, image: Any) -> list[Any]:
     if network is None:
         raise UsageError("the cloud has no network yet", cure="Run: bob deploy cloud")
     check_addresses(cloud, network, len(wish.names))
-    room.refuse(wish.size, _rooms(cloud), image.architecture or "")
+    rooms = _rooms(cloud)
+    room.refuse(wish.size, rooms, image.architecture or "")
+    if wish.on_ceph:
+        room.refuse_shared_disk(wish.size.disk * len(wish.names), rooms)
+    if warn:
+        there = (described(cloud, each, {}) for each in cloud.compute.servers(all_projects=True))
+        vms = ((each.host, each.size) for each in there)
+        if warning := room.failover_warning([wish.size] * len(wish.names), rooms, vms):
+            warn(warning)
     flavor = defaults.ensure_size(cloud, wish.size)
     group = defaults.ensure_group(cloud, wish.ports)
     key = defaults.ensure_key(cloud, wish.key.public)

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from bob.cloud.defaults import MEGABYTES, Cloud, Size, memory
+from bob.cloud.failover import Load, stranded_after
 from bob.errors import BobError, DeadlinePassed, Permanent, Temporary, UsageError
 
 RESOURCES = ("VCPU", "MEMORY_MB", "DISK_GB")
@@ -18,7 +19,7 @@ MORE = "Remove one (bob vm ls, bob vm rm), or add a host (bob add-node)."
 class Room:
     """A host of virtual machines: the largest one it could ever have, and what is free now.
 
-    `closed` says why it takes none.
+    `closed` says why it takes none. `disk_used` are the GB that its VMs' disks have.
     """
 
     host: str
@@ -26,6 +27,7 @@ class Room:
     free: Size
     arch: str = ""
     closed: str = ""
+    disk_used: int = 0
 
 
 def look(cloud: Cloud) -> tuple[Room, ...]:
@@ -45,7 +47,10 @@ def look(cloud: Cloud) -> tuple[Room, ...]:
         free = [_free(units[name], used.get(name, 0)) if name in units else 0 for name in RESOURCES]
         service = host.service_details or {}
         name = service.get("host") or provider.name
-        rooms.append(Room(name, Size(*largest), Size(*free), _arch(host.cpu_info), _closed(host)))
+        sizes = Size(*largest), Size(*free)
+        rooms.append(
+            Room(name, *sizes, _arch(host.cpu_info), _closed(host), used.get("DISK_GB", 0))
+        )
     return tuple(sorted(rooms, key=lambda room: room.host))
 
 
@@ -88,6 +93,36 @@ def refuse(size: Size, rooms: Sequence[Room], arch: str = "") -> None:
     if all(reasons.values()):
         said = "; ".join(f"{host} {reason}" for host, reason in reasons.items())
         raise Permanent(f"no host has room for {size}: {said}", cure=MORE)
+
+
+def refuse_shared_disk(disk: int, rooms: Sequence[Room]) -> None:
+    """Raise `Permanent` when Ceph has not so many GB left.
+
+    Each host offers all of it, so that disk space never stands in the way of an evacuation.
+    """
+    offered = max(room.free.disk + room.disk_used for room in rooms)
+    left = offered - sum(room.disk_used for room in rooms)
+    if disk > left:
+        raise Permanent(
+            f"the storage has {max(left, 0)} GB left for VMs, and {disk} GB are wanted",
+            cure="Remove a VM, add disks, or overcommit: bob config set compute disk_ratio=N",
+        )
+
+
+def failover_warning(
+    new: Sequence[Size], rooms: Sequence[Room], vms: Iterable[tuple[str, Size]]
+) -> str:
+    """What to tell before these VMs are started beside `vms` on their hosts; "" when nothing."""
+    free = {room.host: _load(room.free) for room in rooms if not room.closed}
+    placed: dict[str, list[Load]] = {}
+    for host, size in vms:
+        placed.setdefault(host, []).append(_load(size))
+    hosts = " or ".join(stranded_after(map(_load, new), free, placed))
+    return f"if {hosts} fails, its VMs will not all fit on the other hosts" if hosts else ""
+
+
+def _load(size: Size) -> Load:
+    return Load(size.memory, size.cores)
 
 
 _PARTS: tuple[tuple[Callable[[Size], int], str, Callable[[int], str]], ...] = (

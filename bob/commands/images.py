@@ -136,6 +136,7 @@ def add(
     from bob.cloud.connection import connected
     from bob.cloud.defaults import find_image, send_image
     from bob.cloud.launch import user_of_name
+    from bob.commands import _storage_gate
     from bob.commands._cluster import load_context
     from bob.commands.launch import login
     from bob.errors import UsageError
@@ -144,10 +145,9 @@ def add(
     remote = disks.is_address(source)
     if not remote:
         disks.format_of(Path(source).expanduser())  # what cannot be used is told before all else
-    with (
-        console.err.status("asking the cloud") as status,
-        connected(login(load_context(cluster))) as cloud,
-    ):
+    context = load_context(cluster)
+    _storage_gate.check_storage(context)
+    with console.err.status("asking the cloud") as status, connected(login(context)) as cloud:
         if find_image(cloud, called):
             raise UsageError(
                 f"the cloud has an image {called} already", cure="Choose another --name."

@@ -8,8 +8,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
+from rich.markup import escape
 
 from bob import console
+from bob.commands import _storage_gate
 from bob.commands._cluster import ClusterOption, load_context, openstack_environment
 from bob.console import Format, OutputOption
 from bob.errors import UsageError
@@ -62,14 +64,15 @@ def launch(
     began = time.monotonic()
     with console.err.status("asking the cloud") as status:
         context = load_context(cluster)
+        on_ceph = _storage_gate.check_storage(context)
         own = own_key(key, Path.home(), _note)
         with connected(login(context)) as cloud:
             finished = ready(context, cloud, status.update)
             taken = {each.name for each in cloud.compute.servers(all_projects=True, details=False)}
             names = work.free_names(name, count, taken)
             found = work.wanted_image(cloud, image, size, status.update)
-            wish = work.Wish(names, size, own, content, tuple(opened or ()), finished)
-            servers = work.start(cloud, wish, found)
+            wish = work.Wish(names, size, own, content, tuple(opened or ()), finished, on_ceph)
+            servers = work.start(cloud, wish, found, _warn)
             if output is Format.TEXT:
                 for each in names:
                     console.out.print(f"{each}: {work.title(found)}, {size}, your key {own.name}")
@@ -115,6 +118,10 @@ def _read(file: Path | None) -> bytes:
         raise UsageError(f"cannot read {file}: {error.strerror}", cure="Name a file.") from error
     check_user_data(content, str(file))
     return content
+
+
+def _warn(text: str) -> None:
+    console.err.print(f"[yellow]warning:[/] {escape(text)}")
 
 
 def _note(text: str) -> None:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from bob import console
+from bob.commands import _storage_gate
 from bob.commands._cluster import ClusterOption, load_context
 from bob.commands.launch import login
 from bob.console import Format, OutputOption, YesOption
@@ -68,6 +69,7 @@ def rm(
     """Remove virtual machines with their disks."""
     from bob.cloud.launch import find, remove
 
+    _storage_gate.check_storage(load_context(cluster))
     with _cloud(cluster) as cloud:
         found = [find(cloud, name) for name in dict.fromkeys(names)]
         said = ", ".join(each.name for each in found)

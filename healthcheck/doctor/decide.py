@@ -115,6 +115,7 @@ def _cluster(seen: Seen) -> Iterator[Finding]:
             Level.WARNING, f"backup of {service}", what,
             "bob op ls tells why the robot makes none; bob db backup makes one now.",
         )  # fmt: skip
+    yield from told.cloud
     heard = _heard(told, CLUSTERCHECK)
     if told.cluster is None or not heard:
         yield Finding(

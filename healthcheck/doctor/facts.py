@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 from bob.clients.consul import Check
 from bob.state.status.view import ClusterStatus
+from healthcheck.findings import Finding
 from healthcheck.records import Record
 
 
@@ -15,7 +16,8 @@ class Told:
     """What Consul's KV and catalog tell of the checks.
 
     `outdated`: nodes whose certificates ended while they were away. `late`: services without a new
-    backup, and of which day the last one is ("" without one).
+    backup, and of which day the last one is ("" without one). `cloud`: what the robot's audit of
+    the cloud has found.
     """
 
     nodes: Mapping[str, Record]
@@ -23,6 +25,7 @@ class Told:
     checks: tuple[Check, ...]
     outdated: frozenset[str] = frozenset()
     late: Mapping[str, str] = field(default_factory=dict)
+    cloud: tuple[Finding, ...] = ()
 
 
 @dataclass(frozen=True)

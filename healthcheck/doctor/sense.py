@@ -10,7 +10,7 @@ from math import inf
 from bob import logs
 from bob.clients.consul import Consul
 from bob.errors import BobError
-from bob.keys import BACKUPS, HEALTH, SERVICES
+from bob.keys import BACKUPS, CLOUD_AUDIT_KEY, HEALTH, SERVICES
 from bob.provision.agents import HEALTH_ECHO_PORT
 from bob.state.backups import Backups
 from bob.state.cluster_records import ClusterRecords
@@ -20,6 +20,7 @@ from bob.state.status.snapshot import sense as sense_status
 from healthcheck import records
 from healthcheck.config import OwnNetwork
 from healthcheck.doctor.facts import Seen, Told
+from healthcheck.findings import Finding, Level
 from healthcheck.node import echo
 from inventory import NetworkName
 
@@ -70,6 +71,12 @@ def _told(context: Context) -> Told | str:
             name for name, spec in specs.items() if (spec.certificates_until or inf) < time.time()
         ),
         late=late,
+        cloud=tuple(
+            Finding(Level.WARNING, found["subject"], found["what"], found["cure"])
+            for entry in entries
+            if entry.key == CLOUD_AUDIT_KEY
+            for found in entry.json()["findings"]
+        ),
     )
 
 

@@ -30,6 +30,7 @@ from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Any
 
+from jobs.compute import capacity
 from jobs.compute.units import (
     CEPH,
     CONFIG,
@@ -41,7 +42,7 @@ from jobs.compute.units import (
     units,
     version_of,
 )
-from localconsul import Consul, Unreachable, answer_checks
+from localconsul import Consul, Unreachable, answer_checks, write_durably
 
 LOG = logging.getLogger("compute")
 ROOTS = HOME / "root"  # the images, unpacked
@@ -155,11 +156,7 @@ def write(place: Path, text: str) -> bool:
     """Replace a file that is not to be read by others; True when it was another one."""
     if place.exists() and place.read_text() == text:
         return False
-    new = place.with_name(f".{place.name}.new")
-    new.unlink(missing_ok=True)
-    new.touch(mode=0o600)
-    new.write_text(text)
-    new.replace(place)
+    write_durably(place, text, 0o600)
     return True
 
 
@@ -265,6 +262,7 @@ def main(root: Path, name: str, address: str) -> None:
     for program in PROGRAMS:
         config[program] = (task / program).read_text()
         write(HOME / program, config[program])
+    wanted = json.loads((task / "capacity.json").read_text())
     routes = (UNITS / f"{ROUTER}.service").exists()
     is_server = rarely(lambda: consul.is_server(name))
     told, seen = 0, ()
@@ -277,6 +275,9 @@ def main(root: Path, name: str, address: str) -> None:
             # Asking systemd starts a process; it notes each start and stop of a unit in /run.
             now = routes, invocations(), time.monotonic() // CALM_SECONDS
             if state["fault"] or now != seen:
+                offer = capacity.settings(wanted, capacity.osd_memory(), on_ceph=bool(host.storage))
+                write(CONFIG / capacity.FILE, offer)
+                config[capacity.FILE] = offer
                 down = bring_up(units(host, root, config, routes=routes))
                 state["fault"] = f"{down[0]} does not run: journalctl -u {down[0]}" if down else ""
                 if not down:

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
+from bob.database import vms
 from bob.database.state import EXPLAIN, RECORDS, SERVICE, Database, look, refusal
 from bob.errors import PreflightRefused, Temporary, UsageError
-from bob.operations.kind import Guard, Kind
+from bob.operations.kind import DATA_LOSS, Guard, Kind
 from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.services.catalogue import own_catalogue
@@ -16,7 +17,6 @@ from bob.waiting import Deadline
 from galera_bootstrap.facts import dump
 from galera_bootstrap.situation import ACCEPTED, HISTORY, NODES
 
-DATA_LOSS = "data-loss"
 BEGIN_SECONDS = 900.0  # a large database reads its log back first
 
 
@@ -147,9 +147,13 @@ class Accept(Kind):
                     "services make their tables when they start. Then restart them, in this "
                     f"order (bob service restart): {', '.join(theirs)}"
                 )
+        else:
+            yield from vms.warnings(view)
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
-        return (RecordEmpty() if request.params.get("empty") else Record(), Begin())
+        if request.params.get("empty"):  # Nova knows no VM then, so it starts none
+            return (RecordEmpty(), Begin())
+        return (vms.HoldCompute(), Record(), Begin(), vms.ReconcileVms())
 
 
 KIND = Accept()

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from typing import Any
 
+from bob.database import vms
 from bob.database.backups import name_of
-from bob.database.operations.db_accept import DATA_LOSS
 from bob.database.operations.db_backup import (
     DRIVER,
     address,
@@ -21,7 +21,7 @@ from bob.database.operations.db_backup import (
 from bob.database.state import RECORDS, SERVICE, Database, look
 from bob.database.work import BACKUPS, HOST, PORT, RESTORED, SECONDS, TRY_MEMORY, Part
 from bob.errors import BobError, Conflict, LockLost, Permanent, PreflightRefused, UsageError
-from bob.operations.kind import Guard, Kind
+from bob.operations.kind import DATA_LOSS, Guard, Kind
 from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.services.jobs import register_as_planned, remember_version
@@ -261,9 +261,13 @@ class Restore(Kind):
 
     def warnings(self, request: Request, view: ClusterView) -> Iterable[str]:
         yield "services that need the database fail for a minute or more"
+        yield from vms.warnings(view)
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
-        return (Unfold(), StopServers(), Swap(), Commit(), StartServers(), Follow())
+        return (
+            Unfold(), vms.HoldCompute(), StopServers(), Swap(), Commit(), StartServers(),
+            vms.ReconcileVms(), Follow(),
+        )  # fmt: skip
 
 
 def place(database: Database, ready: Collection[str], keeper: str) -> str:

@@ -281,6 +281,9 @@ def spare_of(
         needs.append(
             Need(robot.storage.needed, "some data of the storage is on too few hosts to lose one")
         )
+    if not isinstance(robot, Unknown) and robot.stranded:
+        hosts = " or ".join(sorted(robot.stranded))
+        needs.append(Need(robot.stranded, f"the VMs of {hosts} would not fit on the other hosts"))
     zones = () if needs else tuple(_whole_zones(parts, nodes, voters))
     operations = () if isinstance(robot, Unknown) else robot.operations
     until = _until(lost, operations, replaced=replaced) if needs else ""

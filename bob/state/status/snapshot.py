@@ -23,7 +23,7 @@ from bob.clients.consul import SERF_HEALTH, Check, Consul, KvEntry, Member, Memb
 from bob.clients.consul.kv import leader_of
 from bob.clients.nomad import Allocation, JobState, Node, Nomad
 from bob.errors import BobError
-from bob.keys import LEADER_KEY, OPERATIONS, PAUSE_KEY, SERVICES, STORAGE
+from bob.keys import CLOUD_AUDIT_KEY, LEADER_KEY, OPERATIONS, PAUSE_KEY, SERVICES, STORAGE
 from inventory import NetworkName
 
 if TYPE_CHECKING:
@@ -77,6 +77,8 @@ class RobotView:
     operations: tuple[OperationLine, ...] = ()
     places: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     storage: StorageLine | None = None
+    stranded: frozenset[str] = frozenset()
+    """Hosts whose VMs would not fit on the others."""
 
 
 def at_work(operations: Iterable[OperationLine]) -> tuple[OperationLine, ...]:
@@ -313,8 +315,9 @@ def _robot(context: Context, tokens: Tokens) -> RobotView:
 
 
 def look_at_robot(consul: Consul) -> RobotView:
-    """Five reads. Raises what the client raises."""
+    """Six reads. Raises what the client raises."""
     lock, stop = consul.kv.get(LEADER_KEY), consul.kv.get(PAUSE_KEY)
+    audit = consul.kv.get(CLOUD_AUDIT_KEY)
     return RobotView(
         leader=leader_of(lock),
         epoch=lock.lock_index if lock else 0,
@@ -326,6 +329,7 @@ def look_at_robot(consul: Consul) -> RobotView:
             if (nodes := entry.json().get("nodes"))
         },
         storage=_storage(consul.kv.get(f"{STORAGE}report")),
+        stranded=frozenset(audit.json()["stranded"] if audit else ()),
     )
 
 

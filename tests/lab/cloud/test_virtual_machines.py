@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import subprocess
 from collections.abc import Iterator
 from typing import Any
 
@@ -74,6 +75,41 @@ def test_they_leave_a_host_in_maintenance_alive(
         await_same_boot(moved, key, before)
     finally:
         cloud.bob("maintain", host, "--off", "--yes")
+
+
+def test_none_runs_twice_after_the_database_has_gone_back_in_time(
+    cloud: Cloud, machines: list[dict[str, Any]], key: str
+) -> None:
+    """Since the backup one VM has moved, and another one was created."""
+    moved, host = machines[0], host_of(cloud, machines[0])
+    cloud.bob("db", "backup", "--yes")
+    cloud.bob("maintain", host, "--yes")
+    cloud.bob("maintain", host, "--off", "--yes")
+    (late,) = json.loads(cloud.bob("launch", "--key", key, *SMALL, "-o", "json"))["machines"]
+    cloud.bob("db", "restore", "last", "--yes", "--accept", "data-loss")
+
+    def runs_on(machine: dict[str, Any]) -> list[str]:
+        names = (node.name for node in cloud.lab.sandbox.nodes)
+        return [n for n in names if machine["id"] in cloud.lab.on(n, "virsh list --uuid")]
+
+    assert set(runs_on(moved)) <= {host}
+    await_true(lambda: said(moved, key, "hostname"), what="it answers", deadline=2 * LONG)
+    assert runs_on(moved) == [host] == [host_of(cloud, moved)]
+
+    def cures() -> dict[str, str]:
+        told = subprocess.run(
+            cloud.lab.command("doctor", "-o", "json", "--cluster", cloud.lab.sandbox.name),
+            capture_output=True, env=cloud.lab.environment, timeout=LONG, check=False,
+        )  # fmt: skip
+        findings = json.loads(told.stdout)["findings"]
+        return {f["subject"]: f["cure"] for f in findings if f["subject"].startswith("unknown")}
+
+    await_true(lambda: len(cures()) == 2, what="the doctor lists it", deadline=LONG, interval=10.0)
+    found = cures()
+    cloud.lab.on(late["host"], found["unknown VM"].rpartition(": ")[2])
+    cloud.lab.on(late["host"], found["unknown disk"].rpartition(": ")[2])
+    cloud.lab.on(late["host"], f"rbd rm vms/{late['id']}_disk.config || true")
+    assert runs_on(late) == []
 
 
 def test_they_start_elsewhere_when_their_host_loses_its_power(

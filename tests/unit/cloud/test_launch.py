@@ -21,8 +21,8 @@ from bob.cloud import __main__ as on_host
 from bob.cloud import connection, defaults, first_use, guest, launch
 from bob.cloud.defaults import Site, Size
 from bob.cloud.ssh_key import own_key
+from bob.commands import _storage_gate, vm
 from bob.commands import launch as command
-from bob.commands import vm
 from bob.errors import Temporary, UsageError
 from bob.machine.programs import Ended
 from bob.state.operator_context import inventory_content
@@ -62,6 +62,7 @@ def cloud(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeOpenS
         for place in (command, vm):
             monkeypatch.setattr(place, "load_context", lambda cluster: None)
             monkeypatch.setattr(place, "login", lambda context: made.login)
+        monkeypatch.setattr(_storage_gate, "check_storage", lambda context: False)
         monkeypatch.setattr(first_use, "ready", lambda context, cloud, say: True)
         monkeypatch.setattr("bob.commands._cluster.load_context", lambda cluster: None)
         with connection.connected(made.login) as client:

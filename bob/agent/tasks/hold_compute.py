@@ -1,0 +1,64 @@
+"""Keep nova-compute from running on this host, and stop VMs that Nova places elsewhere.
+
+args      {"hold": bool, "stop": [uuids]}; a hold ends with the next boot at the latest
+result    {"vms": [uuids]}: those that run afterwards
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Any
+
+from bob.agent import files
+from bob.agent.units import QUICK_SECONDS, Units
+from bob.agent.work import Work
+from bob.errors import DeadlinePassed, Temporary
+from bob.provision.rendering import NodeFile
+from bob.provision.wiping import COMPUTE_HOME
+from bob.waiting import Deadline, wait_for
+
+NAME = "hold-compute"
+UNIT = "nova-compute"
+DROP_IN = f"/run/systemd/system/{UNIT}.service.d/bob-hold.conf"
+SHUTDOWN_SECONDS = 60.0
+
+
+def run(work: Work) -> dict[str, Any]:
+    """Raises `Temporary` when a VM does not stop."""
+    if not work.machine.path(COMPUTE_HOME).exists():
+        return {"vms": []}
+    units = Units(work.machine, work.deadline)
+    _stop(work, set(work.names("stop")))
+    if work.args["hold"]:
+        condition = f"[Unit]\nConditionPathExists=!{DROP_IN}\n"
+        files.replace(work.machine, NodeFile(DROP_IN, condition.encode()))
+        units.reload()
+        units.stop(UNIT)
+    else:
+        work.machine.path(DROP_IN).unlink(missing_ok=True)
+        units.reload()
+        work.machine.run("systemctl", "start", "--no-block", UNIT, timeout=QUICK_SECONDS)
+    return {"vms": sorted(_running(work))}
+
+
+def _running(work: Work) -> set[str]:
+    from computeha.node.vms import Processes
+
+    processes = Processes(work.machine.path("/proc"))
+    return set(filter(None, map(processes.vm_id, processes.vms())))
+
+
+def _stop(work: Work, vms: set[str]) -> None:
+    """Ask the guests to shut down first."""
+
+    def left() -> list[str]:
+        return sorted(vms & _running(work))
+
+    for verb in ("shutdown", "destroy"):
+        for vm in left():
+            work.machine.run("virsh", verb, vm, timeout=SHUTDOWN_SECONDS)
+        with suppress(DeadlinePassed):
+            limit = Deadline(SHUTDOWN_SECONDS, work.deadline.clock)
+            wait_for(lambda: not left(), what="VMs stop", deadline=limit, interval=1.0)
+            return
+    raise Temporary(f"{', '.join(left())} do not stop", cure="See: virsh list")

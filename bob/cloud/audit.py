@@ -1,0 +1,185 @@
+"""The leader compares Nova with the hosts and with Ceph, for `bob status` and `bob doctor`.
+
+It asks Nova when the set of running VMs has changed, and otherwise every `CALM_SECONDS`.
+"""
+
+from __future__ import annotations
+
+import json
+import threading
+import time
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from bob import logs
+from bob.clients.ceph import ADMIN, Ceph
+from bob.clients.consul import Consul, MemberStatus, Txn, TxnResult
+from bob.clients.nomad import Nomad
+from bob.cloud import failover
+from bob.cloud.failover import Load
+from bob.cloud.plan import COMPUTE
+from bob.daemon.parts import Beat
+from bob.keys import CEPH_KEYS, CLOUD_AUDIT_KEY, HA_LEASES, SERVICES
+from bob.services.catalogue import own_catalogue
+from bob.services.nova import NovaReader, Server
+from bob.services.openstack import environment, login_of
+from bob.storage import record
+from computeha.model import UNNAMED, UNSEEN, ending
+
+GLANCE_SECONDS, CALM_SECONDS = 60.0, 900.0
+PATIENCE = 180.0
+POOL = "vms"
+UUID_LENGTH = 36
+
+
+@dataclass(frozen=True)
+class Facts:
+    """`capacities` as Placement has them. `running` has the VMs of each host, by `ending`.
+
+    `unknown_disks` are the images of VMs that Nova says it does not know.
+    """
+
+    servers: Sequence[Server]
+    capacities: Mapping[str, Mapping[str, int]]
+    running: Mapping[str, Collection[str]] = field(default_factory=dict)
+    unknown_disks: Sequence[str] = ()
+    on_ceph: bool = False
+
+
+def judge(facts: Facts) -> dict[str, Any]:
+    """`stranded`: hosts whose VMs would not fit elsewhere. `findings`: for the doctor. Pure."""
+    vms: dict[str, list[Load]] = defaultdict(list)
+    for server in facts.servers:
+        vms[server.host].append(Load(server.memory, server.cores))
+    free = {
+        host: Load(
+            units["MEMORY_MB"] - sum(vm.memory for vm in vms[host]),
+            units["VCPU"] - sum(vm.cores for vm in vms[host]),
+        )
+        for host, units in facts.capacities.items()
+    }
+    stranded = failover.stranded(free, vms)
+    findings = (*_capacity(facts, free, stranded), *_unknown(facts))
+    return {
+        "stranded": stranded,
+        "findings": [dict(zip(("subject", "what", "cure"), f, strict=True)) for f in findings],
+    }
+
+
+def _capacity(
+    facts: Facts, free: Mapping[str, Load], stranded: Sequence[str]
+) -> Iterator[tuple[str, str, str]]:
+    if stranded:
+        what = f"the VMs of {' or '.join(stranded)} would not all fit on the other hosts"
+        yield "failover", what, "Add a host (bob add-node), or remove VMs."
+    for host, room in free.items():
+        if room.memory < 0:
+            yield (
+                "memory", f"the VMs of {host} have {-room.memory} MiB more than it offers",
+                "They keep running. Move some away, or raise memory_ratio of the service compute.",
+            )  # fmt: skip
+    offered = max((units.get("DISK_GB", 0) for units in facts.capacities.values()), default=0)
+    given = sum(server.disk for server in facts.servers)
+    if facts.on_ceph and 0 < offered < given:
+        yield (
+            "disk", f"the VMs' disks have {given} GB, and the storage offers {offered} GB",
+            "Add disks, or raise disk_ratio of the service compute.",
+        )  # fmt: skip
+
+
+def _unknown(facts: Facts) -> Iterator[tuple[str, str, str]]:
+    known = {ending(server.id) for server in facts.servers} | {UNNAMED, UNSEEN}
+    for host, vms in facts.running.items():
+        for vm in sorted(set(vms) - known):
+            yield (
+                "unknown VM", f"{host} runs a VM that Nova does not know; its id ends in {vm}",
+                f"To stop it, on {host}: virsh destroy $(virsh list --uuid | grep {vm})",
+            )  # fmt: skip
+    for image in facts.unknown_disks:
+        cure = (
+            f"On a server, to keep a copy: rbd export {POOL}/{image} FILE. To remove it once its "
+            f"VM is stopped: rbd rm {POOL}/{image}"
+        )
+        yield "unknown disk", f"{POOL}/{image} belongs to no VM that Nova knows", cure
+
+
+class Auditor:
+    """`consul` needs the rights of the robot, `commit` writes only while this agent leads."""
+
+    def __init__(
+        self,
+        consul: Consul,
+        nomad: Callable[[], Nomad],
+        leads: Callable[[], bool],
+        commit: Callable[[Txn], TxnResult],
+    ) -> None:
+        self._consul = consul
+        self._nomad = nomad
+        self._leads = leads
+        self._commit = commit
+        self._reader: NovaReader | None = None
+        self._last: tuple[object, float] = (None, 0.0)
+
+    def run(self, stop: threading.Event, beat: Beat) -> None:
+        """Until `stop`. Nova may be away for long, so no error ends it."""
+        fault = logs.Fault("cloud audit")
+        beat(GLANCE_SECONDS + PATIENCE)
+        while not stop.wait(GLANCE_SECONDS):
+            try:
+                if self._leads():
+                    self.look(lambda: beat(PATIENCE))
+                fault.passed()
+            except Exception as error:
+                self._reader = None  # the password may have changed
+                fault.failed(error)
+            beat(GLANCE_SECONDS + PATIENCE)
+
+    def look(self, alive: Callable[[], None]) -> None:
+        """Write the result down, if an audit is due and the result is new."""
+        before = self._consul.kv.get(CLOUD_AUDIT_KEY)
+        if self._consul.kv.get(SERVICES + COMPUTE) is None:
+            if before:
+                self._commit(self._consul.txn().delete(CLOUD_AUDIT_KEY))
+            return
+        running, (seen, at) = self._running(), self._last
+        complains = before is not None and before.json()["findings"]
+        if running == seen and not complains and time.monotonic() - at < CALM_SECONDS:
+            return
+        found = judge(self._sense(running, alive))
+        if before is None or before.json() != found:
+            self._commit(self._consul.txn().set(CLOUD_AUDIT_KEY, json.dumps(found, indent=2)))
+        self._last = running, time.monotonic()
+
+    def _sense(self, running: Mapping[str, set[str]], alive: Callable[[], None]) -> Facts:
+        """Only what is there before and after Nova's answer counts: VMs come and go meanwhile."""
+        if self._reader is None:
+            login = login_of(environment(own_catalogue(), self._consul, self._nomad().variables))
+            self._reader = NovaReader(login, alive)
+        nova, ceph = self._reader, self._ceph()
+        disks = set(ceph.images(POOL)) if ceph else set()
+        servers = nova.servers()
+        owners = {image[:UUID_LENGTH] for image in disks if image[UUID_LENGTH:].startswith("_disk")}
+        gone = {vm for vm in owners - {s.id for s in servers} if nova.server(vm) is None}
+        left = disks.intersection(ceph.images(POOL)) if ceph and gone else set()
+        return Facts(
+            servers,
+            nova.capacities(),
+            {host: vms & running.get(host, set()) for host, vms in self._running().items()},
+            sorted(image for image in left if image[:UUID_LENGTH] in gone),
+            on_ceph=ceph is not None,
+        )
+
+    def _running(self) -> dict[str, set[str]]:
+        """Of the hosts that compute HA watches, and that are alive."""
+        alive = {m.name for m in self._consul.agent.members() if m.status is MemberStatus.ALIVE}
+        leases = {e.key.removeprefix(HA_LEASES): e.json() for e in self._consul.kv.list(HA_LEASES)}
+        return {host: set(lease.get("vms", ())) for host, lease in leases.items() if host in alive}
+
+    def _ceph(self) -> Ceph | None:
+        entry, key = self._consul.kv.get(record.RECORD), self._consul.kv.get(CEPH_KEYS + ADMIN)
+        storage = record.parse(entry.json()) if entry else None
+        if storage is None or key is None or not storage.ready:
+            return None
+        return Ceph(storage.mon_host, key.value.decode())

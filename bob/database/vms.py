@@ -1,0 +1,120 @@
+"""Steps around a database that goes back in time, so that no VM runs twice.
+
+Nova may then place a VM on the host that it has left since. RBD's lock passes between writers, so
+a second copy would destroy the guest's file system. nova-compute is therefore held on all hosts
+until the copies that Nova does not expect are stopped.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from bob.errors import BobError, Permanent
+from bob.operations.step import DONE, OperationContext, Probe, Step, needed
+from bob.services.catalogue import own_catalogue
+from bob.services.nova import NovaReader
+from bob.services.openstack import environment, login_of
+from bob.state.view import ClusterView
+from bob.waiting import Deadline, sleep
+
+COMPUTE = "compute"
+HOLD = "hold-compute"  # task of agents
+PAUSE_SECONDS = 5.0
+UNCHECKED = "unchecked-vms"
+"""Accepting this releases nova-compute without the comparison."""
+
+
+def warnings(view: ClusterView) -> Iterator[str]:
+    """What the operator should know beforehand."""
+    if COMPUTE in view.services:
+        yield "a VM that has moved since is restarted on the host where the database has it"
+        if away := [name for name in view.specs if not view.alive(name)]:
+            yield f"make sure that no VM runs on {', '.join(away)}: it cannot be checked"
+
+
+def _tell_all(
+    context: OperationContext, step: str, deadline: Deadline, *, hold: bool,
+    stop: Mapping[str, Sequence[str]] | None = None,
+) -> dict[str, list[str]]:  # fmt: skip
+    """The VMs that run on each host afterwards."""
+    view = context.view()
+    names = [name for name in view.specs if view.alive(name)]
+    for name in names:
+        args = {"hold": hold, "stop": [*(stop or {}).get(name, ())]}
+        context.tasks.start(name, step, HOLD, args | {"failures": context.operation.failures})
+    return {name: context.tasks.wait(name, step, deadline)["vms"] for name in names}
+
+
+def _probe(context: OperationContext, step: str, reason: str) -> Probe:
+    view = context.view()
+    done = {n for n, task in context.tasks.of_step(step).items() if task.state == "done"}
+    left = [name for name in view.specs if view.alive(name) and name not in done]
+    return needed(reason) if COMPUTE in view.services and left else DONE
+
+
+class HoldCompute(Step[OperationContext]):
+    """VMs keep running."""
+
+    name = "hold"
+    title = "Stop nova-compute on all hosts, if there is a cloud"
+    timeout = 300.0
+
+    def probe(self, context: OperationContext) -> Probe:
+        return _probe(context, self.name, "it could start a VM twice")
+
+    def apply(self, context: OperationContext, deadline: Deadline) -> None:
+        _tell_all(context, self.name, deadline, hold=True)
+
+    def undo(self, context: OperationContext, deadline: Deadline) -> None:
+        if COMPUTE in context.view().services:
+            _tell_all(context, f"{self.name}-undo", deadline, hold=False)
+
+
+class ReconcileVms(Step[OperationContext]):
+    """A VM that Nova does not know keeps running, and `bob doctor` lists it."""
+
+    name = "reconcile"
+    title = "Stop the VMs that Nova places elsewhere, then start nova-compute"
+    timeout = 900.0
+
+    def probe(self, context: OperationContext) -> Probe:
+        return _probe(context, self.name, "nova-compute is held")
+
+    def apply(self, context: OperationContext, deadline: Deadline) -> None:
+        if UNCHECKED not in context.operation.accepted and not context.tasks.of_step(self.name):
+            running = _tell_all(context, f"{self.name}-survey", deadline, hold=True)
+            strays = self._await_strays(context, running, deadline)
+            _tell_all(context, f"{self.name}-stop", deadline, hold=True, stop=strays)
+        _tell_all(context, self.name, deadline, hold=False)
+
+    def _await_strays(
+        self, context: OperationContext, running: Mapping[str, Sequence[str]], deadline: Deadline
+    ) -> dict[str, list[str]]:
+        """Nova and Keystone need a moment to find the database again."""
+        while True:
+            try:
+                return self._strays(context, running)
+            except BobError as error:
+                if deadline.passed():
+                    raise Permanent(
+                        f"Nova cannot say where VMs belong, so nova-compute stays stopped: {error}",
+                        cure=f"If the database has no cloud, repeat this with --accept {UNCHECKED}",
+                    ) from error
+                context.say("waiting for Nova")
+                sleep(PAUSE_SECONDS, deadline.clock)
+
+    def _strays(
+        self, context: OperationContext, running: Mapping[str, Sequence[str]]
+    ) -> dict[str, list[str]]:
+        strays: dict[str, list[str]] = {}
+        variables = environment(own_catalogue(), context.consul, context.nomad.variables)
+        nova = NovaReader(login_of(variables))
+        for host, vms in running.items():
+            for vm in vms:
+                server = nova.server(vm)
+                if server is None:
+                    context.say(f"Nova does not know the VM {vm} on {host}: see bob doctor")
+                elif server.host != host:
+                    context.say(f"stopping {server.name} on {host}: Nova places it elsewhere")
+                    strays.setdefault(host, []).append(vm)
+        return strays

@@ -1,0 +1,79 @@
+"""What Nova and Placement know of all VMs and hosts, for the robot."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+from http import HTTPStatus
+from typing import Any
+
+from computeha.evacuation.nova import VERSION, Entrance, Login, host_name
+
+ANSWER_SECONDS = 30.0
+
+
+@dataclass(frozen=True)
+class Server:
+    """A VM. `memory` is in MiB, `disk` in GiB."""
+
+    id: str
+    name: str
+    host: str
+    cores: int = 0
+    memory: int = 0
+    disk: int = 0
+
+
+class NovaReader:
+    """Raises what `Entrance.ask` raises. `alive` is called before each request."""
+
+    def __init__(self, login: Mapping[str, str], alive: Callable[[], None] = lambda: None) -> None:
+        self._nova = Entrance(Login(**login), ANSWER_SECONDS)
+        self._placement = Entrance(Login(**login), ANSWER_SECONDS, kind="placement")
+        self._alive = alive
+
+    def servers(self) -> list[Server]:
+        """The VMs of all projects."""
+        return [_server(each) for each in self._pages("servers", {"all_tenants": 1})]
+
+    def server(self, ident: str) -> Server | None:
+        """One VM; None only when Nova says that there is none. Its list may be incomplete."""
+        self._alive()
+        answer = self._nova.ask("GET", f"/servers/{ident}", VERSION, accept=(HTTPStatus.NOT_FOUND,))
+        return _server(answer.json()["server"]) if answer.status == HTTPStatus.OK else None
+
+    def capacities(self) -> dict[str, dict[str, int]]:
+        """Of each host that takes VMs: how much of each resource class it offers in all."""
+        found = {}
+        for each in self._pages("hypervisors", {}, "os-hypervisors"):
+            if (each["state"], each["status"]) != ("up", "enabled"):
+                continue
+            self._alive()
+            path = f"/resource_providers/{each['id']}/inventories"
+            answer = self._placement.ask("GET", path, accept=(HTTPStatus.NOT_FOUND,))
+            units = answer.json()["inventories"] if answer.status == HTTPStatus.OK else {}
+            if "VCPU" in units:  # or it is a bare-metal node
+                found[host_name(each["service"]["host"])] = {
+                    name: int((unit["total"] - unit["reserved"]) * unit["allocation_ratio"])
+                    for name, unit in units.items()
+                }
+        return found
+
+    def _pages(
+        self, kind: str, params: Mapping[str, str | int], path: str = ""
+    ) -> Iterator[Mapping[str, Any]]:
+        while True:
+            self._alive()
+            page = self._nova.ask("GET", f"/{path or kind}/detail", VERSION, params=params).json()
+            yield from page[kind]
+            if not page[kind] or f"{kind}_links" not in page:
+                return
+            params = {**params, "marker": page[kind][-1]["id"]}
+
+
+def _server(found: Mapping[str, Any]) -> Server:
+    flavor = found.get("flavor") or {}
+    return Server(
+        found["id"], found.get("name", ""), host_name(found.get("OS-EXT-SRV-ATTR:host")),
+        flavor.get("vcpus", 0), flavor.get("ram", 0), flavor.get("disk", 0),
+    )  # fmt: skip
