@@ -11,7 +11,8 @@ if TYPE_CHECKING:
 def check_storage(context: Context) -> bool:
     """Whether the cluster has Ceph. Raises `Permanent` when that takes no writes."""
     from bob.errors import Permanent
-    from bob.storage.report import full, latest
+    from bob.storage.judging import full
+    from bob.storage.report import latest
 
     storage, report = latest(context.consul())
     if report and (trouble := full(report)):

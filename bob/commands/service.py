@@ -177,9 +177,9 @@ def with_storage(
     tell: Callable[[str], dict[str, Any]], seen: ClusterView | None, *, known: bool = True
 ) -> Callable[[str], dict[str, Any]]:
     """`tell` that knows the storage, too, which is no job. `known`: somebody could be asked."""
-    from bob.storage.report import row
+    from bob.storage.listing import service_row
 
-    return lambda name: row(seen, known=known) if name == CEPH else tell(name)
+    return lambda name: service_row(seen, known=known) if name == CEPH else tell(name)
 
 
 @dataclass(frozen=True)

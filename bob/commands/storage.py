@@ -119,7 +119,7 @@ def _read(cluster: str | None) -> tuple[str, Storage, Report]:
 
 
 def _status_view(name: str, storage: Storage, report: Report) -> dict[str, Any]:
-    from bob.storage.report import judge
+    from bob.storage.judging import judge
 
     judged = judge(report, storage, time.time())
     hosts = dict.fromkeys(osd.node for osd in storage.osds.values())

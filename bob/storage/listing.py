@@ -1,12 +1,14 @@
-"""The rows of `bob disk ls`. Pure."""
+"""The storage's rows in `bob disk ls` and `bob service ls`. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from bob.state.view import ClusterView
 from bob.storage.disks import Disk, is_file, locate
-from bob.storage.record import Storage
+from bob.storage.record import NAME, Storage, of_view
+from bob.storage.report import Report
 
 
 def rows_of(
@@ -39,4 +41,29 @@ def _row(host: str, disk: Disk, state: str) -> dict[str, Any]:
         "osd": None,
         "works": None,
         "uuid": None,
+    }
+
+
+def service_row(view: ClusterView | None, *, known: bool = True) -> dict[str, Any]:
+    """The storage as `bob service ls` has services: an instance is a host with disks.
+
+    `view` is None without a cluster; `known` is False when there is one that does not answer.
+    """
+    storage = of_view(view) if view else None
+    found = view.storage.get("report") if view else None
+    report = Report.model_validate(found) if found else None
+    hosts = sorted({osd.node for osd in storage.osds.values()}) if storage else []
+    bad = {disk.node for disk in report.disks if not disk.up} if report else set(hosts)
+    return {
+        "name": NAME,
+        "title": "storage for virtual machines that survives its hosts (bob storage status)",
+        "driver": "systemd",
+        "from": "bob",
+        "deployed": storage is not None if known else None,
+        "instances": {"wanted": len(hosts), "healthy": len(set(hosts) - bad)} if storage else None,
+        "count": "every host with disks for it",
+        "generation": None,
+        "newest_generation": 0,
+        "image": None,
+        "nodes": hosts,
     }

@@ -9,7 +9,7 @@ from bob.clients.ceph import ADMIN, Ceph
 from bob.clients.consul import Consul, Txn, TxnResult
 from bob.keys import CEPH_KEYS, STORAGE_REPORT_KEY
 from bob.storage.record import RECORD, parse
-from bob.storage.report import look
+from bob.storage.sensing import look
 from bob.waiting import Deadline, sleep
 
 SECONDS = 15.0

@@ -16,11 +16,13 @@ from bob.provision.policies import node_policy
 from bob.services.catalogue.render import given
 from bob.services.configuration.store import keep_items
 from bob.state.node_material import encode_files
-from bob.storage import files, record, report
+from bob.storage import files, record
+from bob.storage.judging import judge
 from bob.storage.monitors import LOOK_SECONDS, Managers, Monitors, addresses, hosts
 from bob.storage.osds import StartOsds
-from bob.storage.planning import PlanDisks
+from bob.storage.planning import PlanDisks, WipeDisks
 from bob.storage.pools import Pools
+from bob.storage.sensing import look
 from bob.waiting import Deadline, sleep
 
 CONFIGURE, PACKAGES = "configure", "packages"  # tasks of agents
@@ -120,9 +122,9 @@ class Ready(Step[OperationContext]):
         self._await(context, deadline)
         up = hosts(context.view())
         known = record.change(context, lambda now: now.joined_by(up))
-        seen = report.look(record.ceph(context), known, time.time())
+        seen = look(record.ceph(context), known, time.time())
         context.records.put(STORAGE_REPORT_KEY, seen.model_dump_json(indent=2))
-        if repairs := report.judge(seen, known, seen.at).repairs:
+        if repairs := judge(seen, known, seen.at).repairs:
             context.say(f"{repairs}: bob storage status")
 
     def _await(self, context: OperationContext, deadline: Deadline) -> None:
@@ -177,7 +179,11 @@ def lacking(status: Mapping[str, Any], *, new: bool = False) -> str:
     return ""
 
 
-STEPS: tuple[Step[OperationContext], ...] = (
-    PlanDisks(), Install(), Configure(), Monitors(), Managers(), StartOsds(), Pools(), Ready(),
-    Clients(),
+def choosing(*, wipe: bool) -> tuple[Step[OperationContext], ...]:
+    """The steps before `DEPLOYING`. `wipe`: the request names disks to erase."""
+    return (PlanDisks(), WipeDisks()) if wipe else (PlanDisks(),)
+
+
+DEPLOYING: tuple[Step[OperationContext], ...] = (
+    Install(), Configure(), Monitors(), Managers(), StartOsds(), Pools(), Ready(), Clients(),
 )  # fmt: skip

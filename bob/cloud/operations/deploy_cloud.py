@@ -49,8 +49,9 @@ class DeployCloud(Kind):
         everything = partial(self._specs, names=plan.services, dependencies=True)
         early = [REGISTRY_SERVICE] if plan.registry else []
         files = [StoreFiles(lambda _: plan.catalogue)] if plan.catalogue else []
+        choice = ceph.choosing(wipe=bool(plan.wipe))
         preparation: list[Step[OperationContext] | bool] = [
-            plan.ceph and Phase("disks", "Choose empty disks for Ceph", ceph.STEPS[0], after=()),
+            plan.ceph and Phase("disks", "Choose empty disks for Ceph", *choice, after=()),
             Phase(
                 "settings", "Set the VIP and generate secrets", *files,
                 SetVip(self._catalogue, plan.vip), ProvideSecrets(self._catalogue, plan.services),
@@ -66,7 +67,7 @@ class DeployCloud(Kind):
                 InstallPackages("late", self._catalogue, plan.services, with_ceph=plan.ceph),
                 after=("packages",),
             ),
-            plan.ceph and Phase("ceph", "Start Ceph", *ceph.STEPS[1:], after=("hypervisor",)),
+            plan.ceph and Phase("ceph", "Start Ceph", *ceph.DEPLOYING, after=("hypervisor",)),
             plan.registry and Phase(
                 "registry", "Start the image registry", *start(REGISTRY_SERVICE),
                 after=("packages",),

@@ -9,7 +9,8 @@ from bob.operations.duty import Action, Do, Memory
 from bob.operations.step import LeaderContext
 from bob.state.view import ClusterView
 from bob.storage import record
-from bob.storage.report import FULL, ROOM, fullest, of_view
+from bob.storage.judging import fullest
+from bob.storage.report import FULL, ROOM, of_view
 
 INTERVAL = 30.0
 

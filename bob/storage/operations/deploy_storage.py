@@ -11,8 +11,8 @@ from bob.operations.step import OperationContext, Step
 from bob.state.view import ClusterView
 from bob.storage import record
 from bob.storage.placement import COPIES
-from bob.storage.planning import WIPE, WipeDisks
-from bob.storage.steps import STEPS
+from bob.storage.planning import WIPE
+from bob.storage.steps import DEPLOYING, choosing
 from inventory import NetworkName
 
 
@@ -50,8 +50,7 @@ class DeployStorage(Kind):
             yield f"what is on {', '.join(disks)} of {name} is lost"
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
-        plan, *rest = STEPS
-        return (plan, WipeDisks(), *rest) if request.params.get(WIPE) else STEPS
+        return (*choosing(wipe=bool(request.params.get(WIPE))), *DEPLOYING)
 
 
 KIND = DeployStorage()

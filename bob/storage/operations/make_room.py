@@ -9,7 +9,8 @@ from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.state.view import ClusterView
 from bob.storage import record
-from bob.storage.report import FULL, RESERVE, is_reserve_open
+from bob.storage.report import FULL, RESERVE
+from bob.storage.sensing import is_reserve_open
 from bob.waiting import Deadline
 
 

@@ -12,7 +12,7 @@ from bob.operations.kind import DATA_LOSS, Guard, Kind
 from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.state.view import ClusterView
-from bob.storage import disks, osds, record, report
+from bob.storage import disks, osds, record, report, sensing
 from bob.storage.capacity import BACKFILL_FULL
 from bob.storage.disks import Disk
 from bob.storage.hosts import COPY_SECONDS, STORAGE, overfills
@@ -44,7 +44,7 @@ class Retire(Step[OperationContext]):
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         key, known = str(context.request.params[OSD]), record.read(context)
         if (number := known.osds[key].id) is not None:
-            seen = report.look(record.ceph(context), known, 0.0)
+            seen = sensing.look(record.ceph(context), known, 0.0)
             if seen.silent or _works(seen, number):
                 record.ceph(context).ask(Ask("osd out", {"ids": [str(number)]}))
                 question = osds.SAFE_TO_DESTROY if _drains(seen, number) else osds.OK_TO_STOP

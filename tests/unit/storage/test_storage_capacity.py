@@ -6,6 +6,7 @@ import pytest
 
 from bob.storage import report
 from bob.storage.capacity import usable
+from bob.storage.judging import judge
 from bob.storage.placement import HOST, RACK, default_class
 from bob.storage.pools import Device, hosts_by_class, layout
 from bob.storage.record import Host, Storage
@@ -29,7 +30,7 @@ def cluster(used, per_host=2, hosts=3, **more):
 
 
 def troubles(seen, storage=None):
-    return [each.what for each in report.judge(seen, storage or Storage(), 0.0).troubles]
+    return [each.what for each in judge(seen, storage or Storage(), 0.0).troubles]
 
 
 def test_three_hosts_of_two_disks_are_too_full_from_45_percent_on():

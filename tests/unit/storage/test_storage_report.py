@@ -6,8 +6,9 @@ from typing import Any
 
 import pytest
 
+from bob.storage.judging import judge
 from bob.storage.record import Storage
-from bob.storage.report import DiskFacts, Report, judge
+from bob.storage.report import DiskFacts, Report
 from healthcheck.cluster.services import parse_report
 
 NOW = 1000.0

@@ -21,7 +21,8 @@ from bob.storage.operations.purge_osds import Purge
 from bob.storage.operations.replace_disk import KIND as REPLACE
 from bob.storage.pools import untuned
 from bob.storage.record import change
-from bob.storage.report import FULL, RESERVE, look
+from bob.storage.report import FULL, RESERVE
+from bob.storage.sensing import look
 from bob.storage.steps import Clients
 from bob.waiting import Deadline
 from tests.unit.storage.ceph_world import UUIDS, StorageWorld

@@ -1,0 +1,172 @@
+"""What a report of the storage means for people. Pure."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from bob.storage import capacity
+from bob.storage.placement import COPIES
+from bob.storage.record import Storage
+from bob.storage.report import FULL, NEAR_FULL, RESERVE, DiskFacts, Report, Trouble, by_class
+
+STALE_SECONDS = 150.0
+# What is told in other words, or follows from what is.
+TOLD = (
+    "OSD_DOWN", "OSD_HOST_DOWN", "OSD_RACK_DOWN", "PG_DEGRADED", "PG_AVAILABILITY", "MON_DOWN",
+    "OSD_NEARFULL", "OSD_FULL", "OSD_BACKFILLFULL", "POOL_NEARFULL", "POOL_FULL",
+    "POOL_BACKFILLFULL", "OBJECT_MISPLACED", "PG_BACKFILL_FULL", "OSDMAP_FLAGS", "OSD_FLAGS",
+    "TOO_FEW_OSDS",
+)  # fmt: skip
+
+
+@dataclass(frozen=True)
+class Judged:
+    """The storage in words. `fails`: what may fail now. `repairs`: what is being mended."""
+
+    troubles: tuple[Trouble, ...]
+    fails: str
+    repairs: str
+
+    @property
+    def healthy(self) -> bool:
+        """Nothing needs attention."""
+        return not self.troubles
+
+
+def judge(report: Report, storage: Storage, now: float) -> Judged:
+    """What all of it means. HEALTH_OK alone is not believed."""
+    if report.silent:
+        up = "its monitors have no majority: nothing can be written"
+        cure = (
+            f"Bring back the hosts with monitors: {', '.join(storage.mons)}. If all of them were "
+            "reinstalled: bob storage recover"
+        )
+        return Judged((Trouble(f"{up} ({report.silent})", cure),), "nothing more may fail", "")
+    troubles = (*_troubles(report, now), *_unused(report, storage))
+    return Judged(troubles, _may_fail(report), _repairs(report))
+
+
+def _troubles(report: Report, now: float) -> Iterator[Trouble]:
+    if (age := now - report.at) > STALE_SECONDS:
+        yield Trouble(
+            f"nobody has looked for {age:.0f} s", "See whether the robot works: bob status"
+        )
+    if report.stopped:
+        part = f"{report.stopped} of {sum(report.states.values())} parts of the data"
+        yield Trouble(
+            f"{part} can be neither read nor written now",
+            "Bring back hosts that are off; one that never returns: bob remove-node.",
+        )
+    down = Counter(disk.node or "an unknown host" for disk in report.disks if not disk.up)
+    for host, count in down.items():
+        every = sum(disk.node == host for disk in report.disks)
+        which = "no disk" if count == every else f"only {every - count} of {every} disks"
+        yield Trouble(
+            f"{host}: {which} of the storage works",
+            "See whether it is on: bob status. If it is: bob disk ls",
+            host,
+        )
+    hosts = {disk.node for disk in report.disks}
+    if len(hosts) < COPIES:
+        yield Trouble(
+            f"only {len(hosts)} hosts have disks, and all data should have {COPIES} copies",
+            "Add hosts with disks: bob add-node",
+        )
+    gone = hosts - {disk.node for disk in report.disks if disk.up}
+    for name in report.mons:
+        if name not in report.quorum and name not in gone:
+            yield Trouble(f"the monitor of {name} does not take part", host=name)
+    if not report.managers:
+        yield Trouble("there is no manager: nobody repairs, and figures are old", "bob deploy ceph")
+    yield from _fullness(report)
+    for code, message in report.checks.items():
+        if code not in TOLD:
+            yield Trouble(f"Ceph says: {message} ({code})", "bob storage explain")
+
+
+def _fullness(report: Report) -> Iterator[Trouble]:
+    part = fullest(report)
+    if part < NEAR_FULL:
+        yield from _no_room_for_a_loss(report)
+        return
+    worst = max(report.disks, key=_full)
+    largest = max(report.pools, key=lambda name: report.pools[name], default="")
+    eats = f"most of it is in the pool {largest}" if largest else ""
+    what = f"a disk of {worst.node} is {part:.0%} full"
+    delete = "delete what nobody needs"
+    if part >= (RESERVE if report.reserve_open else FULL):
+        what += ", and nobody can write: what writes waits until there is room"
+    if report.reserve_open:
+        what += "; the reserve is open"
+        delete = f"{delete} now"
+    elif part >= FULL:
+        delete = f"{delete}, which needs first: bob storage make-room"
+    yield Trouble(what, f"Add disks or hosts, or {delete}; {eats}.")
+
+
+def full(report: Report) -> Trouble | None:
+    """Why nothing can be written for lack of room; None when something can."""
+    stopped = fullest(report) >= (RESERVE if report.reserve_open else FULL)
+    return next(_fullness(report)) if stopped else None
+
+
+def _no_room_for_a_loss(report: Report) -> Iterator[Trouble]:
+    for peers in by_class(report):
+        disk, fill = capacity.worst_loss(peers) or (None, 0.0)
+        if disk and fill >= capacity.BACKFILL_FULL:
+            yield Trouble(
+                f"if a disk of {disk.node} failed, the others would be {fill:.0%} full",
+                "Add disks or hosts, or delete data: at 95% all writes stop.",
+            )
+
+
+def _unused(report: Report, storage: Storage) -> Iterator[Trouble]:
+    """Disks that hold nothing, though somebody has put them there."""
+    for name, host in storage.hosts.items():
+        for why in host.refused:
+            yield Trouble(f"{name}: {why}", "See: bob disk ls; then: bob deploy ceph", name)
+    kinds = Counter(kind for kind, _ in {(d.device_class, d.node) for d in report.disks if d.up})
+    bound = set(storage.classes.values())
+    if report.by_class and all(kinds[kind] >= COPIES for kind in bound):
+        for kind in sorted(set(filter(None, kinds)) - bound):
+            wanted = kind if kinds[kind] >= COPIES else "any"
+            yield Trouble(f"no pool uses the {kind} disks", f"bob storage place POOL {wanted}")
+
+
+def fullest(report: Report) -> float:
+    """How full the fullest disk is, from 0 to 1."""
+    return max(map(_full, report.disks), default=0.0)
+
+
+def _full(disk: DiskFacts) -> float:
+    return disk.used / disk.size if disk.size else 0.0
+
+
+def _may_fail(report: Report) -> str:
+    if not report.needed:
+        return "any one host may fail"
+    hosts = sorted({disk.node for disk in report.disks if disk.up})
+    free = [host for host in hosts if host not in report.needed]
+    bad = f"without {' or '.join(report.needed)} some data could be neither read nor written now"
+    return f"{bad}; {', '.join(free)} may fail" if free else bad
+
+
+def _repairs(report: Report) -> str:
+    """What is mended, and how long that takes."""
+    if not report.missing_copies:
+        moving = sum(count for state, count in report.states.items() if "remapped" in state)
+        return f"{moving} parts of the data move to other disks" if moving else ""
+    part = report.missing_copies / max(report.copies, 1)
+    what = f"{part:.1%} of all copies are missing"
+    if report.speed:
+        size = sum(report.pools.values()) * COPIES * part
+        return f"{what}; they are made anew, for about {_duration(size / report.speed)} more"
+    if any("recover" in state or "backfill" in state for state in report.states):
+        return f"{what}; they are made anew"
+    return f"{what}; they wait for their host, or for another one to hold them"
+
+
+def _duration(seconds: float) -> str:
+    return f"{seconds:.0f} s" if seconds < 100 else f"{seconds / 60:.0f} min"
