@@ -167,8 +167,15 @@ class Engine(Generic[C]):
         return self._save(operation.with_state(state))
 
     def _run_in_parallel(self, context: C) -> None:
-        """After a failure no further step starts; those that run are waited for."""
-        waiting, done = prerequisites(self._steps), set[str]()
+        """After a failure no further step starts; those that run are waited for.
+
+        A new leader does not go through finished steps again: overload may be why the leader has
+        changed, and more work would add to it. A retry after a failure probes all of them.
+        """
+        stored = self._saved.steps
+        failed = any(step.state is StepState.FAILED for step in stored)
+        done = {step.name for step in stored if step.state is StepState.DONE and not failed}
+        waiting = {n: first for n, first in prerequisites(self._steps).items() if n not in done}
         running: dict[Future[None], str] = {}
         errors: list[BaseException] = []
         with ThreadPoolExecutor(len(self._steps), "step") as pool:

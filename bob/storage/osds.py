@@ -28,22 +28,30 @@ SAFE_TO_DESTROY, OK_TO_STOP = "osd safe-to-destroy", "osd ok-to-stop"
 
 
 class StartOsds(Step[OperationContext]):
-    """New OSDs have to come up. One that has failed is tried once, and holds nothing up."""
+    """New OSDs have to come up. One that has failed is tried once, and holds nothing up.
+
+    `stale_map`: a rebuilt monitor takes OSDs for up that were so when its map was written.
+    """
 
     name = "osds"
     title = "Take the disks into use"
     timeout = 900.0
 
+    def __init__(self, *, stale_map: bool = False) -> None:
+        self._stale_map = stale_map
+
     def probe(self, context: OperationContext) -> Probe:
         up, states = hosts(context.view()), _states(context)
         tried = {n for n, task in context.tasks.of_step(self.name).items() if task.state == "done"}
-        missing = [
-            osd
-            for key, osd in record.read(context).osds.items()
-            if osd.node in up
-            and not states.get(key, {}).get("up")
-            and not (states.get(key, {}).get("up_from") and osd.node in tried)
-        ]
+
+        def settled(key: str, osd: Osd) -> bool:
+            state = states.get(key, {})
+            if osd.node in tried:
+                return bool(state.get("up_from"))
+            return bool(state.get("up")) and not self._stale_map
+
+        known = record.read(context).osds.items()
+        missing = [osd for key, osd in known if osd.node in up and not settled(key, osd)]
         left = ", ".join(f"{osd.disk} of {osd.node}" for osd in missing[:3])
         return needed(f"{len(missing)} disks do not work yet: {left}") if missing else DONE
 

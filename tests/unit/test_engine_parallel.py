@@ -5,7 +5,7 @@ import threading
 import pytest
 
 from bob.clients.http import Unreachable
-from bob.errors import Permanent
+from bob.errors import LockLost, Permanent
 from bob.operations.engine import Engine, prerequisites
 from bob.operations.record import State, StepState
 from bob.operations.step import DONE, Phase, Step, needed
@@ -48,6 +48,19 @@ def test_a_failure_lets_the_others_finish_and_a_second_run_goes_on(tmp_path):
     world.before = lambda name: None
     bench.run(world)
     assert world.applied == ["right", "left", "last"]
+
+
+def test_a_new_leader_does_not_go_through_finished_phases_again(tmp_path):
+    def lose_the_lead(name):
+        if name == "last":
+            raise LockLost("another agent leads")
+
+    bench = Bench(tmp_path, phases(first=(), last=("first",)))
+    with pytest.raises(LockLost):
+        bench.run(World(before=lose_the_lead))
+    forgetful = World()
+    assert bench.run(forgetful).state is State.DONE
+    assert forgetful.applied == ["last"]
 
 
 def test_a_phase_applies_only_the_parts_that_are_missing(tmp_path):

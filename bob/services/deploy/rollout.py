@@ -231,10 +231,11 @@ def _obstacle(nomad: Nomad, service: str, verdict: Verdict) -> str:
     """What Nomad says of one instance that does not serve yet, if it says something."""
     for event in nomad.rollouts.events(service):
         if not any(event.allocation in instance.id for instance in verdict.passing):
-            if event.kind == TEMPLATE:
+            if event.kind == TEMPLATE or event.message.startswith(TEMPLATE):
                 logs.get().info("template", service=service, task=event.task, said=event.message)
                 return f" ({event.node_name}, task {event.task}: rendering its configuration)"
-            return f" ({event.node_name}, task {event.task}: {event.message})"
+            first_line = event.message.partition("\n")[0]
+            return f" ({event.node_name}, task {event.task}: {first_line})"
     return ""
 
 

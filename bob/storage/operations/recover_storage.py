@@ -121,8 +121,8 @@ class RecoverStorage(Kind):
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
         return (
-            Install(), Configure(), Rebuild(), Monitors(), Managers(), osds.StartOsds(), Pools(),
-            Ready(), Clients(),
+            Install(), Configure(), Rebuild(), Monitors(), Managers(),
+            osds.StartOsds(stale_map=True), Pools(), Ready(), Clients(),
         )  # fmt: skip
 
 
