@@ -33,6 +33,8 @@ job "unpack" {
         entrypoint = ["/bin/sh"]
         args       = ["-c", var.script, "unpack", replace(replace(substr(var.image, -40, -1), "/", "-"), ":", "-")]
         volumes    = ["/var/lib/bob/compute:/host"]
+
+        image_pull_timeout = "1h"
       }
 
       resources {
