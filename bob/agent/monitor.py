@@ -49,7 +49,7 @@ def create(
             shutil.copytree(work.machine.path(COLLECTED) / "store.db", new / "store.db")
             daemons.own(*new.rglob("*"))
             daemons.as_ceph(work, "ceph-monstore-tool", str(new), "rebuild", "--", *inputs)
-    daemons.check_run(work, "sync", "--file-system", str(new))
+    daemons.check_run(work, "sync", *map(str, new.rglob("*")), str(new))
     new.replace(directory)
 
 

@@ -1,6 +1,7 @@
 """The leader compares Nova with the hosts and with Ceph, for `bob status` and `bob doctor`.
 
-It asks Nova when the set of running VMs has changed, and otherwise every `CALM_SECONDS`.
+It asks Nova when the set of running VMs has changed or its last result was deleted, and otherwise
+every `CALM_SECONDS`.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ from computeha.model import UNNAMED, UNSEEN, ending
 
 GLANCE_SECONDS, CALM_SECONDS = 60.0, 900.0
 PATIENCE = 180.0
-POOL = "vms"
+POOL, UNKNOWN = "vms", "unknown"
 UUID_LENGTH = 36
 
 
@@ -94,7 +95,7 @@ def _unknown(facts: Facts) -> Iterator[tuple[str, str, str]]:
     for host, vms in facts.running.items():
         for vm in sorted(set(vms) - known):
             yield (
-                "unknown VM", f"{host} runs a VM that Nova does not know; its id ends in {vm}",
+                f"{UNKNOWN} VM", f"{host} runs a VM that Nova does not know; its id ends in {vm}",
                 f"To stop it, on {host}: virsh destroy $(virsh list --uuid | grep {vm})",
             )  # fmt: skip
     for image in facts.unknown_disks:
@@ -102,7 +103,7 @@ def _unknown(facts: Facts) -> Iterator[tuple[str, str, str]]:
             f"On a server, to keep a copy: rbd export {POOL}/{image} FILE. To remove it once its "
             f"VM is stopped: rbd rm {POOL}/{image}"
         )
-        yield "unknown disk", f"{POOL}/{image} belongs to no VM that Nova knows", cure
+        yield f"{UNKNOWN} disk", f"{POOL}/{image} belongs to no VM that Nova knows", cure
 
 
 class Auditor:
@@ -144,8 +145,9 @@ class Auditor:
                 self._commit(self._consul.txn().delete(CLOUD_AUDIT_KEY))
             return
         running, (seen, at) = self._running(), self._last
-        complains = before is not None and before.json()["findings"]
-        if running == seen and not complains and time.monotonic() - at < CALM_SECONDS:
+        # Somebody may be removing what it has listed.
+        urgent = not before or any(UNKNOWN in f["subject"] for f in before.json()["findings"])
+        if running == seen and not urgent and time.monotonic() - at < CALM_SECONDS:
             return
         found = judge(self._sense(running, alive))
         if before is None or before.json() != found:

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 
 from bob.errors import BobError, Permanent
+from bob.keys import CLOUD_AUDIT_KEY
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.services.catalogue import own_catalogue
 from bob.services.nova import NovaReader
@@ -85,6 +86,7 @@ class ReconcileVms(Step[OperationContext]):
             running = _tell_all(context, f"{self.name}-survey", deadline, hold=True)
             strays = self._await_strays(context, running, deadline)
             _tell_all(context, f"{self.name}-stop", deadline, hold=True, stop=strays)
+        context.records.put(CLOUD_AUDIT_KEY, None)
         _tell_all(context, self.name, deadline, hold=False)
 
     def _await_strays(
