@@ -20,6 +20,8 @@ from bob.waiting import Deadline, wait_for
 NAME = "hold-compute"
 UNIT = "nova-compute"
 DROP_IN = f"/run/systemd/system/{UNIT}.service.d/bob-hold.conf"
+# Neutron's agents cache ports, and ignore what the database says with an older revision.
+AGENTS = ("bob-vm-switch", "bob-vm-router", "bob-vm-dhcp")
 SHUTDOWN_SECONDS = 60.0
 
 
@@ -37,6 +39,7 @@ def run(work: Work) -> dict[str, Any]:
     else:
         work.machine.path(DROP_IN).unlink(missing_ok=True)
         units.reload()
+        work.machine.run("systemctl", "try-restart", "--no-block", *AGENTS, timeout=QUICK_SECONDS)
         work.machine.run("systemctl", "start", "--no-block", UNIT, timeout=QUICK_SECONDS)
     return {"vms": sorted(_running(work))}
 

@@ -1,0 +1,38 @@
+"""nova-compute is held while the database goes back in time, and stray VMs are stopped."""
+
+from __future__ import annotations
+
+from bob.agent.machine import Ran
+from bob.agent.tasks import hold_compute
+from bob.provision.wiping import COMPUTE_HOME
+from tests.unit.agent.agent_doubles import PlayedMachine, work
+
+
+class Host(PlayedMachine):
+    """Its guests shut down when asked."""
+
+    def __init__(self, root, monkeypatch):
+        super().__init__(root, running=(hold_compute.UNIT,))
+        self.path(COMPUTE_HOME).mkdir(parents=True)
+        self.vms = {"stray", "at-home"}
+        monkeypatch.setattr(hold_compute, "_running", lambda work: set(self.vms))
+
+    def run(self, *argv, timeout) -> Ran:
+        if argv[:2] == ("virsh", "shutdown"):
+            self.vms.discard(argv[2])
+        return super().run(*argv, timeout=timeout)
+
+
+def test_a_hold_stops_nova_compute_and_only_the_named_vms(tmp_path, monkeypatch):
+    host = Host(tmp_path, monkeypatch)
+    assert hold_compute.run(work(host, hold=True, stop=["stray"])) == {"vms": ["at-home"]}
+    assert not host.running
+    assert host.path(hold_compute.DROP_IN).exists()
+
+
+def test_the_release_restarts_the_network_agents_before_nova_compute(tmp_path, monkeypatch):
+    host = Host(tmp_path, monkeypatch)
+    for hold in (True, False):
+        hold_compute.run(work(host, hold=hold))
+    assert not host.path(hold_compute.DROP_IN).exists()
+    assert [line.split()[1] for line in host.asked[-2:]] == ["try-restart", "start"]
