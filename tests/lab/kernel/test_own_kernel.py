@@ -13,6 +13,7 @@ from tests.lab.kernel.host import KernelHost
 pytestmark = [pytest.mark.full, pytest.mark.alone]
 OSD, DIRECTORY = "11111111-0000-4000-8000-000000000000", "/var/lib/ceph/osd/ceph-0"
 WWN = "0x5000c500a1b2c3d4"
+NAMESPACE = "nvme-nvme.1b36-4e31-51454d55204e564d65204374726c-0000000"  # vendor, serial, model
 SECTORS_4K = "logical_block_size=4096,physical_block_size=4096"
 
 
@@ -31,8 +32,8 @@ def test_each_kind_of_disk_gets_a_stable_name_and_the_right_state(host):
         *host.drive("sas"), "-device", f"scsi-hd,drive=sas,wwn={WWN},removable=on",
         *host.drive("sas", path="again"), "-device", f"scsi-hd,drive=again,wwn={WWN}",
         "-device", "nvme,serial=N1",
-        *host.drive("first"), "-device", "nvme-ns,drive=first,eui64=0x0025380000000001",
-        *host.drive("second"), "-device", "nvme-ns,drive=second,eui64=0x0025380000000002",
+        *host.drive("first"), "-device", "nvme-ns,drive=first",
+        *host.drive("second"), "-device", "nvme-ns,drive=second",
         "-device", "qemu-xhci", *host.drive("usb"), "-device", "usb-storage,drive=usb,serial=U1",
     )  # fmt: skip
     host.run("pvcreate /dev/nvme0n2 && udevadm settle && modprobe openvswitch")
@@ -42,8 +43,8 @@ def test_each_kind_of_disk_gets_a_stable_name_and_the_right_state(host):
         "virtio-V1": "empty",
         "virtio-DYING": "unreadable",
         f"wwn-{WWN}": "empty",
-        "nvme-eui.0025380000000001": "empty",
-        "nvme-eui.0025380000000002": "data",
+        f"{NAMESPACE}1": "empty",
+        f"{NAMESPACE}2": "data",
         "usb-QEMU": "removable",
     }
     host.run(f"modprobe dm-multipath; multipath {found[f'wwn-{WWN}'].path}; udevadm settle")
