@@ -36,7 +36,7 @@ def test_each_kind_of_disk_gets_a_stable_name_and_the_right_state(host):
         *host.drive("second"), "-device", "nvme-ns,drive=second",
         "-device", "qemu-xhci", *host.drive("usb"), "-device", "usb-storage,drive=usb,serial=U1",
     )  # fmt: skip
-    host.run("pvcreate /dev/nvme0n2 && udevadm settle && modprobe openvswitch")
+    host.run(f"pvcreate /dev/disk/by-id/{NAMESPACE}2 && udevadm settle && modprobe openvswitch")
     found = host.disks()
     assert {name.partition("_")[0]: disk.state for name, disk in found.items()} == {
         "vda": "data",
