@@ -84,7 +84,7 @@ def place(
 def purge(*, options: Options) -> None:
     """Have Ceph forget the OSDs of replaced disks and removed hosts now.
 
-    The robot does so by itself once their data has all its copies. No disk is erased.
+    The robot does so automatically once their data has all its copies. No disk is erased.
     """
     options.run("purge-osds", "ceph", question="Purge the retired OSDs?")
 
