@@ -48,7 +48,7 @@ def _tell_all(
 
 def _probe(context: OperationContext, step: str, reason: str) -> Probe:
     view = context.view()
-    done = {n for n, task in context.tasks.of_step(step).items() if task.state == "done"}
+    done = context.tasks.done_by(step)
     left = [name for name in view.specs if view.alive(name) and name not in done]
     return needed(reason) if COMPUTE in view.services and left else DONE
 

@@ -179,6 +179,10 @@ class Tasks:
             if entry.key.endswith(ending)
         }
 
+    def done_by(self, step: str) -> set[str]:
+        """The nodes that have finished their task of one step."""
+        return {node for node, task in self.of_step(step).items() if task.state is TaskState.DONE}
+
     def settle(self, deadline: Deadline) -> None:
         """Take back what no agent has begun and wait for what runs, before anything is undone.
 

@@ -42,7 +42,7 @@ class StartOsds(Step[OperationContext]):
 
     def probe(self, context: OperationContext) -> Probe:
         up, states = hosts(context.view()), _states(context)
-        tried = {n for n, task in context.tasks.of_step(self.name).items() if task.state == "done"}
+        tried = context.tasks.done_by(self.name)
 
         def settled(key: str, osd: Osd) -> bool:
             state = states.get(key, {})

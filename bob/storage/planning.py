@@ -131,7 +131,7 @@ class WipeDisks(Step[OperationContext]):
     title = "Erase the disks that --wipe names"
 
     def probe(self, context: OperationContext) -> Probe:
-        done = {n for n, task in context.tasks.of_step(self.name).items() if task.state == "done"}
+        done = context.tasks.done_by(self.name)
         left = sorted(set(context.request.params.get(WIPE, {})) - done)
         return needed(f"not yet on {', '.join(left)}") if left else DONE
 

@@ -46,7 +46,7 @@ class OnEveryHost(Step[OperationContext]):
         """Arguments and payload of the task of one host."""
 
     def probe(self, context: OperationContext) -> Probe:
-        done = {n for n, each in context.tasks.of_step(self.name).items() if each.state == "done"}
+        done = context.tasks.done_by(self.name)
         left = [name for name in hosts(context.view()) if name not in done]
         return needed(f"{', '.join(left)} not yet") if left else DONE
 
