@@ -12,12 +12,16 @@ from itertools import product
 from bob.clients.api import AutopilotHealth
 from bob.clients.consul import Consul
 from bob.errors import BobError
-from inventory import NetworkName
+from inventory import NetworkName, load
 from tests.lab.end_state import consul, nomad
 from tests.lab.ghosts import consul_of
 from tests.lab.harness import LONG, Lab, await_true
 
 WITHOUT_LEADER = 20.0  # seconds that an election may take on a loaded machine; 2 to 4 are usual
+
+
+def consul_version(lab: Lab) -> str:
+    return load(lab.inventory).cluster.versions.consul
 
 
 def led(lab: Lab) -> bool:
@@ -37,8 +41,10 @@ def pass_around(lab: Lab, servers: Iterable[str]) -> None:
     """Have every agent of these servers ask for the lead, on each network, and get it.
 
     The request goes by gRPC to a server of the agent's choice: one that has gone, and that it did
-    not hear of, would be asked for minutes.
+    not hear of, would be asked for minutes. Consul 1.14 has no such request.
     """
+    if consul_version(lab).startswith("1.14."):
+        return
     for network, name in product(NetworkName, servers):
         client = consul_of(lab, name, network)
         peer = next(peer for peer in client.operator.raft().peers if peer.name == name)

@@ -6,6 +6,7 @@ import http.client
 import http.server
 import json
 import os
+import signal
 import subprocess
 import threading
 from collections.abc import Iterator
@@ -40,9 +41,9 @@ class ConsulServers:
         """Wait until all of them are there."""
         wait_for(self._complete, what="three voters", deadline=SECONDS)
 
-    def client(self) -> Consul:
+    def client(self, server: str = OURS) -> Consul:
         """A client of its own."""
-        return Consul(f"http://127.0.0.1:{self.port}")
+        return Consul(f"http://127.0.0.1:{self._http[server]}")
 
     def leader(self) -> str:
         """Name of the leader, "" when there is none."""
@@ -54,12 +55,7 @@ class ConsulServers:
 
     def lose_the_leader(self) -> str:
         """Kill the server that leads; its name. The others elect another one by themselves."""
-        if self.leader() == OURS:
-            operator = self.client().operator
-            other = next(peer for peer in operator.raft().peers if peer.name != OURS)
-            operator.transfer_leadership(other.id)
-        wait_for(lambda: self.leader() not in ("", OURS), what="another leads", deadline=SECONDS)
-        lost = self.leader()
+        lost = wait_for(self._other_leader, what="another server leads", deadline=SECONDS)
         self._processes[lost].kill()
         self._processes[lost].wait()
         return lost
@@ -79,6 +75,24 @@ class ConsulServers:
             except subprocess.TimeoutExpired:
                 process.kill()
                 process.wait()
+
+    def _other_leader(self) -> str:
+        """The leader, unless it is ours; that one is made to step down."""
+        leader = self.leader()
+        if leader != OURS:
+            return leader
+        # Consul 1.14 cannot transfer leadership: pause the leader until another is elected.
+        self._processes[OURS].send_signal(signal.SIGSTOP)
+        try:
+            wait_for(self._deposed, what="an election", deadline=SECONDS)
+        finally:
+            self._processes[OURS].send_signal(signal.SIGCONT)
+        return ""
+
+    def _deposed(self) -> bool:
+        # Answered from the follower's own state, not forwarded to the paused leader.
+        other = next(name for name in NAMES if name != OURS)
+        return self.client(other).leader() not in ("", f"127.0.0.1:{self._rpc[OURS]}")
 
     def _complete(self) -> bool:
         try:

@@ -21,8 +21,9 @@ from bob.clients.consul.dialect import dialect_of
 from bob.provision import secrets as secrets_file
 from bob.provision.agents import NOMAD_HTTP_PORT, consul_agent
 from bob.provision.secrets import Secrets
-from inventory import NetworkName, load
+from inventory import NetworkName
 from tests.lab.harness import LONG, Lab, await_true
+from tests.lab.leaders import consul_version
 
 pytestmark = pytest.mark.keys
 
@@ -128,10 +129,6 @@ def test_without_a_token_no_agent_of_any_host_tells_or_does_anything(cluster: La
         for request, (status, body) in zip(empty, answers[len(refused) :], strict=True):
             if not answered_for_dns(cluster, request[1]):
                 assert status == REFUSED or json.loads(body) in ([], {}), (node.name, request)
-
-
-def consul_version(lab: Lab) -> str:
-    return load(lab.inventory).cluster.versions.consul
 
 
 def answered_for_dns(lab: Lab, url: str) -> bool:
