@@ -69,7 +69,7 @@ def replace(
             f"{host} has no disk {name} that the storage uses", cure=f"See them: bob disk ls {host}"
         )
     key = found[0]["uuid"]
-    old = _storage(context)[0].osds[key].model_dump(exclude={"id"})
+    old = _storage(context)[0].osds[key].model_dump(exclude={"id", "drained"})
     params = {**old, "osd": key, "by": by, "reuse": by in _names(found[0])}
     options.run("replace-disk", disk, params=params, question=f"Take {name} of {host} out?")
 

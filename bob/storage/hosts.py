@@ -128,6 +128,7 @@ class GiveBack(Step[OperationContext]):
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         node, known = context.target, record.read(context)
+        drained = False
         if numbers := _numbers(context):
             record.ceph(context).ask(Ask("osd out", {"ids": numbers}))
             Pools(leaving=node).apply(context, deadline)
@@ -135,7 +136,8 @@ class GiveBack(Step[OperationContext]):
             question = osds.SAFE_TO_DESTROY if len(others) >= COPIES else osds.OK_TO_STOP
             if context.view().alive(node):
                 osds.await_consent(context, question, numbers, deadline)
-        osds.retire(context, known.disks_of(node), deadline)
+                drained = question == osds.SAFE_TO_DESTROY
+        osds.retire(context, known.disks_of(node), deadline, drained=drained)
         retired = [key for key, osd in record.read(context).retired.items() if osd.node == node]
         if not osds.purge(context, retired, deadline, erase=True):
             context.say("its OSDs are retired, and purged when their data has all its copies")

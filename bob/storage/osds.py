@@ -152,12 +152,18 @@ def await_consent(
     )  # fmt: skip
 
 
-def retire(context: OperationContext, keys: Collection[str], deadline: Deadline) -> None:
-    """Stop these OSDs and have their data copied elsewhere."""
+def retire(
+    context: OperationContext, keys: Collection[str], deadline: Deadline, *, drained: bool = False
+) -> None:
+    """Stop these OSDs and have their data copied elsewhere.
+
+    `drained`: Ceph has just called them safe to destroy. Of a stopped OSD it says so only while all
+    placement groups are clean, so that answer is kept.
+    """
     osds = {key: osd for key, osd in record.read(context).osds.items() if key in keys}
     _take_out(context, osds.values())
     _on_hosts(context, osds, ("stop",), deadline)
-    record.change(context, lambda now: now.retiring(keys))
+    record.change(context, lambda now: now.retiring(keys, drained=drained))
 
 
 def purge(
@@ -170,8 +176,8 @@ def purge(
     osds = {key: osd for key, osd in record.read(context).retired.items() if key in keys}
     states = _states(context)  # Ceph may have given the number to another OSD already
     numbers = [str(states[key]["osd"]) for key in osds if key in states]
-    accepted = DATA_LOSS in context.operation.accepted
-    if numbers and not accepted and not agrees(record.ceph(context), SAFE_TO_DESTROY, numbers):
+    safe = DATA_LOSS in context.operation.accepted or all(osd.drained for osd in osds.values())
+    if numbers and not safe and not agrees(record.ceph(context), SAFE_TO_DESTROY, numbers):
         return False
     _on_hosts(context, osds, ("erase", "remove") if erase else ("remove",), deadline)
     for number in numbers:

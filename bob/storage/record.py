@@ -47,6 +47,8 @@ class Osd(BaseModel):
     """The disk's WWID or serial, if it has one."""
     inventory_name: str = ""
     """The entry of the inventory that it was taken by, whatever that name leads to today."""
+    drained: bool = False
+    """Of a retired one: Ceph called it safe to destroy just before it was stopped."""
 
 
 class Host(BaseModel):
@@ -102,10 +104,14 @@ class Storage(BaseModel):
         hosts = {n: self.hosts.get(n, Host()).model_copy(update={"joined": True}) for n in nodes}
         return self.model_copy(update={"ready": True, "hosts": {**self.hosts, **hosts}})
 
-    def retiring(self, keys: Collection[str]) -> Storage:
+    def retiring(self, keys: Collection[str], *, drained: bool = False) -> Storage:
         """The record when these OSDs are retired."""
         osds = {key: osd for key, osd in self.osds.items() if key not in keys}
-        gone = {key: osd for key, osd in self.osds.items() if key in keys and osd.id is not None}
+        gone = {
+            key: osd.model_copy(update={"drained": drained})
+            for key, osd in self.osds.items()
+            if key in keys and osd.id is not None
+        }
         return self.model_copy(update={"osds": osds, "retired": {**self.retired, **gone}})
 
     def purged(self, keys: Collection[str]) -> Storage:
@@ -199,6 +205,15 @@ def new_key() -> str:
     """A fresh key as Ceph writes them: its kind, its time, its length, and random bytes."""
     head = struct.pack("<HIIH", 1, int(time.time()), 0, KEY_BYTES)
     return base64.b64encode(head + random.token_bytes(KEY_BYTES)).decode()
+
+
+def working(consul: Consul) -> tuple[Storage, Ceph] | None:
+    """The storage and its client, for those who only look; None until it has worked once."""
+    entry, key = consul.kv.get(RECORD), consul.kv.get(CEPH_KEYS + ADMIN)
+    storage = parse(entry.json()) if entry else None
+    if storage is None or key is None or not storage.ready:
+        return None
+    return storage, Ceph(storage.mon_host, key.value.decode())
 
 
 def ceph(context: LeaderContext) -> Ceph:

@@ -5,10 +5,9 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
-from bob.clients.ceph import ADMIN, Ceph
 from bob.clients.consul import Consul, Txn, TxnResult
-from bob.keys import CEPH_KEYS, STORAGE_REPORT_KEY
-from bob.storage.record import RECORD, parse
+from bob.keys import STORAGE_REPORT_KEY
+from bob.storage.record import working
 from bob.storage.sensing import look
 from bob.waiting import Deadline, sleep
 
@@ -28,13 +27,9 @@ class Reporting:
 
     def look(self) -> None:
         """Once; without storage, or while another agent leads, nothing is to be done."""
-        if not self._leads():
+        if not self._leads() or (found := working(self._consul)) is None:
             return
-        entry, key = self._consul.kv.get(RECORD), self._consul.kv.get(CEPH_KEYS + ADMIN)
-        storage = parse(entry.json()) if entry else None
-        if storage is None or key is None or not storage.ready:
-            return
-        ceph = Ceph(storage.mon_host, key.value.decode())
+        storage, ceph = found
         deadline = Deadline(REST_SECONDS)
         while True:
             report = look(ceph, storage, time.time())

@@ -43,13 +43,14 @@ class Retire(Step[OperationContext]):
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         key, known = str(context.request.params[OSD]), record.read(context)
+        question = ""
         if (number := known.osds[key].id) is not None:
             seen = sensing.look(record.ceph(context), known, 0.0)
             if seen.silent or _works(seen, number):
                 record.ceph(context).ask(Ask("osd out", {"ids": [str(number)]}))
                 question = osds.SAFE_TO_DESTROY if _drains(seen, number) else osds.OK_TO_STOP
                 osds.await_consent(context, question, [str(number)], deadline)
-        osds.retire(context, [key], deadline)
+        osds.retire(context, [key], deadline, drained=question == osds.SAFE_TO_DESTROY)
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
         """It gets data again, unless it is gone already."""

@@ -11,6 +11,7 @@ from bob.members.operations.maintain import KIND as MAINTAIN
 from bob.operations.duty import Do
 from bob.operations.record import Request
 from bob.services.catalogue.render import given
+from bob.storage import osds
 from bob.storage.duties import osds as osd_duty
 from bob.storage.duties import reserve
 from bob.storage.files import CLIENTS, TUNED
@@ -54,6 +55,26 @@ def test_a_host_that_leaves_is_emptied_first_and_then_forgotten(world: StorageWo
     assert UUIDS["n3"] not in world.storage.osds
     assert "n3" not in {*world.storage.mons, *world.storage.hosts}
     assert step.probe(context).need.value == "done"
+
+
+@pytest.mark.parametrize("kind", ["remove-node", "replace-disk"])
+def test_a_drained_disk_is_erased_though_its_stop_leaves_groups_unclean(
+    world: StorageWorld, monkeypatch: pytest.MonkeyPatch, kind: str
+) -> None:
+    retire = osds.retire
+
+    def unclean(*args: Any, **more: Any) -> None:
+        retire(*args, **more)
+        world.ceph.safe = False
+
+    monkeypatch.setattr(osds, "retire", unclean)
+    if kind == "remove-node":
+        GiveBack().apply(world.context(Request(kind, "n2")), Deadline(600, world.clock))
+    else:
+        params = {"osd": UUIDS["n2"], "node": "n2", "disk": "file:10GB", "by": ""}
+        world.carry_out(REPLACE, Request(kind, "n2:osd.1", params))
+    assert "erase" in world.osd_tasks()
+    assert not world.storage.retired
 
 
 def test_a_monitor_that_comes_back_begins_anew(world: StorageWorld) -> None:
