@@ -1,7 +1,7 @@
 """The leader compares Nova with the hosts and with Ceph, for `bob status` and `bob doctor`.
 
 It asks Nova when the set of running VMs has changed or its last result was deleted, and otherwise
-every `CALM_SECONDS`.
+every `CALM_SECONDS`; never during an evacuation.
 """
 
 from __future__ import annotations
@@ -15,14 +15,13 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from bob import logs
-from bob.clients.ceph import ADMIN, Ceph
 from bob.clients.consul import Consul, MemberStatus, Txn, TxnResult
 from bob.clients.nomad import Nomad
 from bob.cloud import failover
 from bob.cloud.failover import Load
 from bob.cloud.plan import COMPUTE
 from bob.daemon.parts import Beat
-from bob.keys import CEPH_KEYS, CLOUD_AUDIT_KEY, HA_LEASES, SERVICES
+from bob.keys import CLOUD_AUDIT_KEY, EVACUATION_KEY, HA_LEASES, SERVICES
 from bob.services.catalogue import own_catalogue
 from bob.services.nova import NovaReader, Server
 from bob.services.openstack import environment, login_of
@@ -144,6 +143,8 @@ class Auditor:
             if before:
                 self._commit(self._consul.txn().delete(CLOUD_AUDIT_KEY))
             return
+        if self._consul.kv.get(EVACUATION_KEY):
+            return  # Nova is needed for that
         running, (seen, at) = self._running(), self._last
         # Somebody may be removing what it has listed.
         urgent = not before or any(UNKNOWN in f["subject"] for f in before.json()["findings"])
@@ -159,7 +160,8 @@ class Auditor:
         if self._reader is None:
             login = login_of(environment(own_catalogue(), self._consul, self._nomad().variables))
             self._reader = NovaReader(login, alive)
-        nova, ceph = self._reader, self._ceph()
+        _, ceph = record.working(self._consul) or (None, None)
+        nova = self._reader
         disks = set(ceph.images(POOL)) if ceph else set()
         servers = nova.servers()
         owners = {image[:UUID_LENGTH] for image in disks if image[UUID_LENGTH:].startswith("_disk")}
@@ -178,10 +180,3 @@ class Auditor:
         alive = {m.name for m in self._consul.agent.members() if m.status is MemberStatus.ALIVE}
         leases = {e.key.removeprefix(HA_LEASES): e.json() for e in self._consul.kv.list(HA_LEASES)}
         return {host: set(lease.get("vms", ())) for host, lease in leases.items() if host in alive}
-
-    def _ceph(self) -> Ceph | None:
-        entry, key = self._consul.kv.get(record.RECORD), self._consul.kv.get(CEPH_KEYS + ADMIN)
-        storage = record.parse(entry.json()) if entry else None
-        if storage is None or key is None or not storage.ready:
-            return None
-        return Ceph(storage.mon_host, key.value.decode())

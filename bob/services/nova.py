@@ -9,6 +9,9 @@ from typing import Any
 
 from computeha.evacuation.nova import VERSION, Entrance, Login, host_name
 
+# From 2.88 on, Nova asks each host for its uptime. A host that has just failed would block the API
+# for a minute, and its own evacuation with it.
+HYPERVISORS_VERSION = "2.87"
 ANSWER_SECONDS = 30.0
 
 
@@ -45,7 +48,7 @@ class NovaReader:
     def capacities(self) -> dict[str, dict[str, int]]:
         """Of each host that takes VMs: how much of each resource class it offers in all."""
         found = {}
-        for each in self._pages("hypervisors", {}, "os-hypervisors"):
+        for each in self._pages("hypervisors", {}, "os-hypervisors", HYPERVISORS_VERSION):
             if (each["state"], each["status"]) != ("up", "enabled"):
                 continue
             self._alive()
@@ -60,11 +63,11 @@ class NovaReader:
         return found
 
     def _pages(
-        self, kind: str, params: Mapping[str, str | int], path: str = ""
+        self, kind: str, params: Mapping[str, str | int], path: str = "", version: str = VERSION
     ) -> Iterator[Mapping[str, Any]]:
         while True:
             self._alive()
-            page = self._nova.ask("GET", f"/{path or kind}/detail", VERSION, params=params).json()
+            page = self._nova.ask("GET", f"/{path or kind}/detail", version, params=params).json()
             yield from page[kind]
             if not page[kind] or f"{kind}_links" not in page:
                 return
