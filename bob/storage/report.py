@@ -81,6 +81,8 @@ class Report(BaseModel):
     pools: Mapping[str, int] = Field(default_factory=dict)
     reserve_open: bool = False
     needed: tuple[str, ...] = ()
+    outdated: tuple[str, ...] = ()
+    """Hosts whose Ceph is too old to run a monitor."""
     by_class: bool = False
     """Every pool is bound to one device class."""
     purgeable: bool = False

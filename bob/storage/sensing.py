@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from bob.clients.ceph import Ask, Ceph, Silent
@@ -37,6 +37,8 @@ def _look(ceph: Ceph, storage: Storage, now: float) -> Report:
     try:
         purgeable = bool(retired) and osd_life.agrees(ceph, osd_life.SAFE_TO_DESTROY, retired)
         status, quorum, managers, osds, df, sizes, *stops = map(_json, ceph.ask(*asked))
+        upgrading = osds.get("require_osd_release") != quorum["monmap"].get("min_mon_release_name")
+        daemons = ceph.get("osd metadata") if upgrading else ()
     except Silent as error:
         return Report(at=now, silent=error.message)
     groups = status["pgmap"]
@@ -63,6 +65,7 @@ def _look(ceph: Ceph, storage: Storage, now: float) -> Report:
         free=min((pool["stats"]["max_avail"] for pool in df["pools"]), default=0),
         pools={pool["name"]: pool["stats"]["stored"] for pool in df["pools"]},
         by_class=all(storage.classes.get(pool) for pool in POOLS),
+        outdated=tuple(sorted(outdated(quorum["monmap"], daemons, hosts))),
         purgeable=purgeable,
         reserve_open=is_reserve_open(osds),
         needed=tuple(sorted(_needed(quorum, dict(zip(hosts, stops, strict=True))))),
@@ -72,6 +75,19 @@ def _look(ceph: Ceph, storage: Storage, now: float) -> Report:
 def is_reserve_open(osds: Mapping[str, Any]) -> bool:
     """Whether disks may be fuller than ever, by what `osd dump` says."""
     return bool(osds.get("full_ratio", FULL) > FULL + 0.001)  # Ceph writes 0.94999998
+
+
+def outdated(
+    monmap: Mapping[str, Any], daemons: Iterable[Mapping[str, Any]], hosts: Mapping[str, list[int]]
+) -> set[str]:
+    """The hosts whose OSDs, by `osd metadata`, run a release that the monitors no longer admit."""
+    old = {
+        each["id"]
+        for each in daemons
+        if (major := each.get("ceph_version_short", "").partition(".")[0]).isdigit()
+        and int(major) < monmap["min_mon_release"]
+    }
+    return {host for host, numbers in hosts.items() if old.intersection(numbers)}
 
 
 def _needed(quorum: Mapping[str, Any], stops: Mapping[str, Mapping[str, Any]]) -> set[str]:

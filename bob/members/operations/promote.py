@@ -48,6 +48,8 @@ class Promote(Kind):
                 f"zone {zone} has more servers already than zone {better}: promote {other} "
                 "instead, so that no zone takes the majority with it"
             )
+        if judge.lacks_monitor(view, node):
+            yield f"{node} cannot run a Ceph monitor until it has the servers' release of Debian"
         count, wanted = len({*view.servers, node}), judge.wanted_servers(view)
         if count > wanted:
             yield (

@@ -122,8 +122,8 @@ def unfit(view: ClusterView, node: str) -> str:
 def best(view: ClusterView, leaving: str = "", last: Collection[str] = ()) -> str:
     """The client that should become a server when `leaving` is one no more; "" when none is fit.
 
-    Those of `last` come last. Then the zone with the fewest servers is first, then one that runs
-    as a server already, then the order of the inventory.
+    Those of `last` come last, with those that cannot run a Ceph monitor. Then the zone with the
+    fewest servers is first, then one that runs as a server already, then the inventory's order.
     """
     zones = view.zones()
     if leaving in view.servers:
@@ -131,9 +131,18 @@ def best(view: ClusterView, leaving: str = "", last: Collection[str] = ()) -> st
     fit = [name for name in view.clients if name != leaving and not unfit(view, name)]
 
     def place(name: str) -> tuple[bool, int, bool]:
-        return name in last, zones[view.specs[name].zone], not acts(view, name)
+        return (
+            name in last or lacks_monitor(view, name),
+            zones[view.specs[name].zone],
+            not acts(view, name),
+        )
 
     return min(fit, key=place, default="")
+
+
+def lacks_monitor(view: ClusterView, node: str) -> bool:
+    """The node's Ceph is older than the monitors admit: it could be a server, but no monitor."""
+    return node in view.storage.get("report", {}).get("outdated", ())
 
 
 def substitute(view: ClusterView, leaving: str) -> str:

@@ -158,3 +158,11 @@ def test_who_takes_the_place_of_a_demoted_server(
     found: ClusterView, leaving: str, expected: str
 ) -> None:
     assert judge.substitute(found, leaving) == expected
+
+
+def test_a_host_with_too_old_a_ceph_becomes_a_server_last() -> None:
+    old = {"report": {"outdated": ["n4"]}}
+    assert judge.best(changed(view(), storage=old), "n3") == "n5"
+    assert judge.best(changed(view(down=["n5"]), storage=old), "n3") == "n4"
+    warnings = kind_of("promote").warnings(Request("promote", "n4"), changed(view(), storage=old))
+    assert any("cannot run a Ceph monitor" in warning for warning in warnings)

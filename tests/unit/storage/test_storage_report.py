@@ -9,6 +9,7 @@ import pytest
 from bob.storage.judging import judge
 from bob.storage.record import Storage
 from bob.storage.report import DiskFacts, Report
+from bob.storage.sensing import outdated
 from healthcheck.cluster.services import parse_report
 
 NOW = 1000.0
@@ -118,3 +119,14 @@ def test_the_healthcheck_tells_the_same() -> None:
     found = parse_report(ONE_OFF.model_copy(update={"troubles": troubles}).model_dump(mode="json"))
     assert (found.status, [one.host for one in found.complaints]) == ("HEALTH_WARN", ["n3"])
     assert parse_report(report(silent="no answer").model_dump(mode="json")).status == "HEALTH_ERR"
+
+
+def test_hosts_whose_ceph_the_monitors_no_longer_admit():
+    daemons = [
+        {"id": 0, "ceph_version_short": "18.2.7"},
+        {"id": 1, "ceph_version_short": "16.2.15"},
+        {"id": 2},  # it has never started
+    ]
+    hosts = {"n1": [0], "n2": [1], "n3": [2]}
+    assert outdated({"min_mon_release": 18}, daemons, hosts) == {"n2"}
+    assert outdated({"min_mon_release": 16}, daemons, hosts) == set()
