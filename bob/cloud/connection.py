@@ -19,7 +19,7 @@ from bob.cloud.defaults import Cloud
 from bob.waiting import Deadline, sleep
 
 T = TypeVar("T")
-ANSWER_SECONDS = 60.0  # of a busy host
+ANSWER_SECONDS = 180.0  # as long as the load balancer waits: a saturated Nova needs over a minute
 TRIES = 15
 PAUSE_SECONDS = 2.0
 AWAY = 503  # nobody was there to take the request
@@ -43,8 +43,7 @@ class PatientSession(Session):
     """Asks again while an entry moves to another host, or a service starts.
 
     What makes something new is sent again only if nobody has taken it: there could be two of it.
-    Who takes a request and is silent for a minute is not asked again: fifteen such tries would
-    take a quarter of an hour.
+    A request that times out is not sent again: fifteen such tries would take most of an hour.
     """
 
     def request(self, url: str, method: str, *rest: Any, **options: Any) -> Any:

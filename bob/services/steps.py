@@ -226,11 +226,15 @@ class RunJobs(Step[OperationContext]):
         self._specs = specs
         self._together = together
         self._current: dict[str, tuple[ServiceSpec, int]] = {}  # with Nomad's index of the job
+        # On a saturated host some check always fails: it is enough that each service has served.
+        self._served: dict[str, ServiceSpec] = {}
 
     def probe(self, context: OperationContext) -> Probe:
         for name, wanted in self._specs(context).items():
             if self._differs(context, name, wanted):
                 return needed(f"the job {name} is not as it should be")
+            if self._served.get(name) == wanted:
+                continue
             verdict = judge(sense(context.nomad, context.consul, name))
             if not verdict.serving:
                 return needed(f"{name}: {verdict}")
@@ -259,6 +263,7 @@ class RunJobs(Step[OperationContext]):
             with paced(context, turn.name) if turn.name in new else nullcontext():
                 self._register(context, turn.name, specs[turn.name], deadline.again())
         await_all(specs)
+        self._served = dict(specs)
 
     def _await(self, context: OperationContext, service: Service, deadline: Deadline) -> None:
         name = service.name
@@ -331,19 +336,23 @@ class Settle(Step[OperationContext]):
 
     def __init__(self, specs: SpecsOf) -> None:
         self._specs = specs
+        self._settled: dict[str, ServiceSpec] = {}  # see `RunJobs`
 
     def probe(self, context: OperationContext) -> Probe:
-        for name in self._specs(context):
+        for name, wanted in self._specs(context).items():
+            if self._settled.get(name) == wanted:
+                continue
             verdict = judge(sense(context.nomad, context.consul, name))
             if not (verdict.serving and verdict.settled):
                 return needed(f"{name}: {verdict}")
         return DONE
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
-        for name in self._specs(context):
+        for name, wanted in self._specs(context).items():
             await_serving(
                 context.nomad, context.consul, name, deadline.again(), context.say, settled=True
             )
+            self._settled[name] = wanted
 
 
 class ServiceOperation(Kind):

@@ -2,6 +2,7 @@
 
 import json
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
@@ -9,7 +10,7 @@ from bob.clients.consul import Check
 from bob.clients.nomad import Allocation, JobState
 from bob.keys import HEALTH_NODES, SATURATED_CPU
 from bob.operations.record import Request
-from bob.services import pacing
+from bob.services import pacing, steps
 from bob.services.catalogue import own_catalogue
 from bob.services.duties.hung_instances import HungInstances
 from healthcheck.node.host import CpuPressure
@@ -85,3 +86,12 @@ def test_saturation_does_not_flap(tmp_path):
         file.write_text(f"some avg10={percent}.00 avg60=0.00 avg300=0.00 total=1\n")
         seen.append(pressure.sense())
     assert seen == [False, True, True, False, False]
+
+
+def test_a_check_that_fails_again_after_it_has_passed_costs_no_attempt(monkeypatch):
+    """The probes see an instance fail each time; the waits in between see it pass."""
+    failing = SimpleNamespace(serving=False, settled=False)
+    monkeypatch.setattr(steps, "judge", lambda _: failing)
+    operation = World().deploy("demo")
+    assert operation.state == "done"
+    assert max(step.attempts for step in operation.steps) == 1
