@@ -19,9 +19,17 @@ if TYPE_CHECKING:
 
 
 def find_images(
-    context: Context, services: Iterable[Service], registry: str | None, given: Mapping[str, str]
+    context: Context,
+    services: Iterable[Service],
+    registry: str | None,
+    given: Mapping[str, str],
+    *,
+    lost: bool = False,
 ) -> Found:
-    """Where the image of each service comes from. Raises `UsageError` for those without any."""
+    """Where the image of each service comes from. Raises `UsageError` for those without any.
+
+    `lost`: the images that the services ran are gone.
+    """
     from bob.images import building, store
     from bob.images.recipes import Recipes
     from bob.images.registry import Registry
@@ -45,8 +53,9 @@ def find_images(
         return False
 
     return find(
-        services, known, given, Registry(registry) if registry else None, cluster_registry,
-        recipes.names(), lambda name: store.built(recipes.chain(name)) is not None,
+        services, {} if lost else known, given, Registry(registry) if registry else None,
+        cluster_registry, recipes.names(),
+        lambda name: store.built(recipes.chain(name)) is not None,
         recipes.packages, nearly,
     )  # fmt: skip
 

@@ -31,6 +31,7 @@ def restore(
     authorities, inventory), and nothing else; run it again to put the cluster's data back.
     """
     from bob import paths
+    from bob.commands import _reinstall
     from bob.commands._cluster import load_context
     from bob.commands._passphrase import passphrase
     from bob.state.operator_context import CONTEXT_FILE, Context
@@ -56,4 +57,9 @@ def restore(
     with console.err.status("") as status:
         run.restore(context, file, key, accept or (), status.update)
     text = f"{context.cluster} is as it was at {label.made}."
+    if _reinstall.reinstall(context):
+        text = " ".join((text, *_reinstall.next_steps(context)))
+    else:
+        with console.err.status("") as status:
+            run.await_services(context, status.update)
     console.emit({**view, "restored": "cluster"}, output, lambda: console.out.print(escape(text)))

@@ -118,13 +118,17 @@ def read_spec(consul: Consul, name: str) -> RecordedSpec | None:
     return parse_spec(entry.json()) if entry else None
 
 
-def recorded_by(consul: Consul, operation: str) -> dict[str, RecordedSpec]:
-    """The services whose desired state is that of an operation."""
-    found = {
+def read_specs(consul: Consul) -> dict[str, RecordedSpec]:
+    """What is desired of all services."""
+    return {
         entry.key.removeprefix(SERVICES): parse_spec(entry.json())
         for entry in consul.kv.list(SERVICES)
     }
-    return {name: spec for name, spec in found.items() if spec.operation == operation}
+
+
+def recorded_by(consul: Consul, operation: str) -> dict[str, RecordedSpec]:
+    """The services whose desired state is that of an operation."""
+    return {name: spec for name, spec in read_specs(consul).items() if spec.operation == operation}
 
 
 def write_spec(records: ClusterRecords, name: str, spec: RecordedSpec | None) -> None:

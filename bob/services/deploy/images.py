@@ -140,6 +140,16 @@ def lacks(registry: Images, image: str, packages: Collection[str]) -> bool:
     return bool(packages) and not registry.packages(repository, digest).issuperset(packages)
 
 
+def is_own(image: str) -> bool:
+    """Whether hosts pull it by digest from the cluster's registry."""
+    return image.startswith(f"{REGISTRY}/") and "@" in image
+
+
+def is_lost(registry: Images, image: str) -> bool:
+    """Whether the cluster's registry lacks an image that `is_own`."""
+    return registry.digest(*image.removeprefix(f"{REGISTRY}/").split("@")) is None
+
+
 def trust_of_operator(context: Context) -> Trust:
     """What this machine shows to the cluster's registry, in the cluster's folder."""
     from bob.images.registry import Trust

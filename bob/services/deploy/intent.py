@@ -5,7 +5,7 @@ A host needs programs from packages, and images, before it can run a service.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
 
@@ -74,10 +74,7 @@ def intend(
     `with_storage`: Ceph is deployed by the same operation.
     """
     services = catalogue.in_order(*asked)
-    images = {s.name: build_image(s.image, catalogue.files(s.name, "image"))
-              for s in services if s.image}  # fmt: skip
-    packages = tuple(dict.fromkeys(p for service in services for p in service.packages))
-    lacks, silent = _look(fleet, lambda host: look(host, packages, images.values()))
+    lacks, silent, images = look_at_hosts(catalogue, services, fleet)
     names = {service: image.name for service, image in images.items()} | dict(pulled or {})
     known = {s.name: spec for s in services if (spec := read_spec(consul, s.name))}
     newest = {service.name: newest_number(consul, service.name) for service in services}
@@ -106,8 +103,14 @@ def refuse_unplaced(items: tuple[Item, ...]) -> None:
         )
 
 
-def _look(fleet: Fleet, ask: Callable[[Host], Lack]) -> tuple[dict[str, Lack], dict[str, BobError]]:
-    found, errors = fleet.attempt(ask)
+def look_at_hosts(
+    catalogue: Catalogue, services: Sequence[Service], fleet: Fleet
+) -> tuple[dict[str, Lack], dict[str, BobError], dict[str, Image]]:
+    """What each host lacks, the hosts that do not answer, and the images that are loaded by SSH."""
+    images = {s.name: build_image(s.image, catalogue.files(s.name, "image"))
+              for s in services if s.image}  # fmt: skip
+    packages = tuple(dict.fromkeys(p for service in services for p in service.packages))
+    found, errors = fleet.attempt(lambda host: look(host, packages, images.values()))
     for error in errors.values():
         if not isinstance(error, Temporary):
             raise error
@@ -116,7 +119,7 @@ def _look(fleet: Fleet, ask: Callable[[Host], Lack]) -> tuple[dict[str, Lack], d
             "no host answers by SSH:\n  " + "\n  ".join(map(str, errors.values())),
             cure="Check that this machine reaches the mgmt network.",
         )
-    return {name: lack for name, lack in found.items() if lack}, errors
+    return {name: lack for name, lack in found.items() if lack}, errors, images
 
 
 def _item(

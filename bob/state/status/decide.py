@@ -82,6 +82,13 @@ def decide(context: Context, snapshot: Snapshot, least: Least = one) -> ClusterS
     )
 
 
+def control_plane_reasons(context: Context, snapshot: Snapshot) -> tuple[str, ...]:
+    """The reasons of `decide`, without those of services and storage."""
+    parts = parts_of(snapshot)
+    nodes, mgmt = tuple(_nodes(context, parts)), parts.consul[NetworkName.MGMT].view
+    return (*_reasons(parts, nodes, ()), *_robot_reasons(snapshot.robot, mgmt, nodes))
+
+
 def _robot(snapshot: Snapshot, mgmt: ConsulView | None) -> RobotStatus:
     seen = snapshot.robot
     if isinstance(seen, Unknown):

@@ -20,7 +20,7 @@ from bob.operations.kind import DATA_LOSS, Guard, refuse_guarded
 from bob.operations.record import ConsulStore
 from bob.paths import write_private
 from bob.state.operator_context import CLUSTER_ID_FILE, Context
-from bob.state.status.decide import decide
+from bob.state.status.decide import control_plane_reasons, decide
 from bob.state.status.snapshot import sense
 from bob.upkeep.backup import content, keys, sealing
 from bob.waiting import Deadline, wait_for
@@ -75,7 +75,7 @@ def restore(
 
     Raises `UsageError` (another passphrase, another cluster), `GuardRefused`, `ScopeHeld` when an
     operation is under way, or another process puts a backup back; then nothing is changed. May be
-    run again after any failure.
+    run again after any failure. It ends when the nodes are healthy; see `await_services`.
     """
     with (
         alone(context.folder, context.cluster),
@@ -110,12 +110,18 @@ def restore(
             if network is NetworkName.MGMT:
                 keys.keep_records(context, document)
         (context.folder / keys.BEFORE).unlink(missing_ok=True)
-    say("waiting until the cluster is healthy")
-    _await_healthy(context)
+    say("waiting until the nodes are healthy")
+    _await_healthy(context, services=False)
+    return label
+
+
+def await_services(context: Context, say: Say) -> None:
+    """Wait until the restored services run. Raises `DeadlinePassed`."""
+    say("waiting until the services are healthy")
+    _await_healthy(context, services=True)
     if missing := replace_missing(context.nomad()):
         say(f"starting {missing} instances again")
-        _await_healthy(context)
-    return label
+        _await_healthy(context, services=True)
 
 
 def put_back(operator: Operator, part: BinaryIO, deadline: Deadline) -> None:
@@ -139,14 +145,17 @@ def put_back(operator: Operator, part: BinaryIO, deadline: Deadline) -> None:
         raise faults[-1] from None
 
 
-def _await_healthy(context: Context) -> None:
+def _await_healthy(context: Context, *, services: bool) -> None:
     last = ""
 
     def healthy() -> bool:
         nonlocal last
-        status = decide(context, sense(context))
-        last = "; ".join(status.reasons)
-        return not status.reasons
+        seen = sense(context)
+        reasons = (
+            decide(context, seen).reasons if services else control_plane_reasons(context, seen)
+        )
+        last = "; ".join(reasons)
+        return not reasons
 
     try:
         wait_for(healthy, what="healthy", deadline=HEALTHY_SECONDS, interval=1.0)

@@ -131,7 +131,7 @@ def test_another_command_that_fetches_the_old_state_meanwhile_does_no_harm(
     monkeypatch.setattr(Context, "management", lambda *_: consul)  # no other token is known there
     monkeypatch.setattr(run.content, "rafts", lambda _: {"consul-mgmt.snap": Raft()})
     monkeypatch.setattr(run.keys, "keep_present", keep_present)
-    monkeypatch.setattr(run, "_await_healthy", lambda _: None)
+    monkeypatch.setattr(run, "_await_healthy", lambda *_, **__: None)
     monkeypatch.setattr(run, "replace_missing", lambda _: 0)
     file = backup(tmp_path / "b", former)
     with pytest.raises(KeyboardInterrupt):

@@ -1,0 +1,98 @@
+"""The part of `bob restore` for reinstalled hosts: the packages and images of the services."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing
+from typing import TYPE_CHECKING
+
+from bob import console
+from bob.errors import BobError
+
+if TYPE_CHECKING:
+    from bob.services.catalogue import Catalogue
+    from bob.services.jobs import RecordedSpec
+    from bob.state.operator_context import Context
+
+REGISTRY_SECONDS = 300.0
+
+
+def reinstall(context: Context) -> bool:
+    """Give the hosts and the registry what the recorded services lack; whether they lacked any.
+
+    It does not wait for the services: most need their data first.
+    """
+    from bob.commands._cluster import catalogue_of
+    from bob.commands._operation import follow
+    from bob.operations.record import Request
+    from bob.services.jobs import read_specs
+
+    catalogue = catalogue_of(context.consul())
+    specs = {n: s for n, s in read_specs(context.consul()).items() if n in catalogue.names()}
+    with console.err.status("looking at the hosts") as status:
+        bare = _install(context, catalogue, tuple(specs), status.update)
+        lost = _send_lost(context, catalogue, specs, status.update)
+    if lost:
+        follow(context, Request("replace-images", " ".join(lost), {"build": lost}))
+    return bare or bool(lost)
+
+
+def next_steps(context: Context) -> Iterator[str]:
+    """What brings the data back, which a backup of the cluster does not hold."""
+    from bob.cloud.plan import has_ceph
+    from bob.database.state import SERVICE
+    from bob.services.jobs import read_spec
+
+    yield "The hosts have the services' packages and images again; see bob status."
+    if has_ceph(context.consul()):
+        yield "If all Ceph monitors are gone: bob storage recover."
+    if read_spec(context.consul(), SERVICE):
+        yield "If the database is gone: bob db restore FILE --accept data-loss."
+
+
+def _install(
+    context: Context, catalogue: Catalogue, names: Sequence[str], say: Callable[[str], None]
+) -> bool:
+    from bob.clients.ssh import make_fleet
+    from bob.services.deploy.intent import look_at_hosts, prepare
+    from bob.upkeep.backup.run import replace_missing
+
+    if not names:
+        return False
+    with ExitStack() as stack:
+        try:
+            fleet = stack.enter_context(closing(make_fleet(context.inventory(), context.folder)))
+            lacks, _, _ = look_at_hosts(catalogue, catalogue.in_order(*names), fleet)
+        except BobError as error:  # a restore to hosts that were not reinstalled needs no SSH
+            console.err.print(f"warning: packages are not checked: {error}", markup=False)
+            return False
+        if lacks:
+            say(f"installing packages on {', '.join(sorted(lacks))}")
+            fleet.each(lambda host: prepare(host, lacks[host.name], say), lacks)
+            replace_missing(context.nomad())
+    return bool(lacks)
+
+
+def _send_lost(
+    context: Context,
+    catalogue: Catalogue,
+    specs: Mapping[str, RecordedSpec],
+    say: Callable[[str], None],
+) -> dict[str, str]:
+    """The recipes of the services whose image the registry has lost. What this machine has of them
+    is sent."""
+    from bob.commands._registry import answering_registry, find_images, send_found
+    from bob.services.deploy.images import is_lost, is_own
+    from bob.waiting import wait_for
+
+    images = {name: spec.image for name, spec in specs.items() if spec.image and is_own(spec.image)}
+    if not images:
+        return {}
+    say("waiting for the registry")
+    registry = wait_for(
+        lambda: answering_registry(context), what="the registry answers", interval=1.0,
+        deadline=REGISTRY_SECONDS, cure="See bob service show registry; then restore again.",
+    )  # fmt: skip
+    lost = [catalogue.service(name) for name, image in images.items() if is_lost(registry, image)]
+    send_found(context, find_images(context, lost, None, {}, lost=True), say)
+    return {service.name: service.pull for service in lost if service.pull}

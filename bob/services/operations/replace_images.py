@@ -1,0 +1,69 @@
+"""Services whose image the registry has lost get the newest one, without a rolling update.
+
+After all hosts were reinstalled no instance runs, and none is healthy before its data is restored.
+An image that is built again has another digest once Debian has updated one of its packages.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from bob.operations.kind import Kind
+from bob.operations.record import Request
+from bob.operations.step import DONE, OperationContext, Probe, Step, needed
+from bob.services.catalogue import Catalogue, own_catalogue
+from bob.services.jobs import RecordedSpec, definition, read_spec, write_spec
+from bob.services.operations.deploy import BuildImages, built
+from bob.services.steps import catalogue_in
+from bob.state.view import ClusterView
+from bob.waiting import Deadline
+
+
+class RecordImages(Step[OperationContext]):
+    """The robot registers the jobs again once the operation has ended."""
+
+    name = "record"
+    title = "Record the new images"
+
+    def __init__(self, catalogue: Catalogue, recipes: Mapping[str, str]) -> None:
+        self._catalogue = catalogue
+        self._recipes = recipes
+
+    def probe(self, context: OperationContext) -> Probe:
+        changed = self._changed(context)
+        return needed(f"{', '.join(changed)}: another digest") if changed else DONE
+
+    def apply(self, context: OperationContext, deadline: Deadline) -> None:
+        for name, spec in self._changed(context).items():
+            write_spec(context.records, name, spec)
+
+    def _changed(self, context: OperationContext) -> dict[str, RecordedSpec]:
+        catalogue = catalogue_in(context, self._catalogue)
+        return {
+            name: with_image(catalogue, name, spec, image)
+            for name, image in built(context, self._recipes).items()
+            if (spec := read_spec(context.consul, name)) and spec.image != image
+        }
+
+
+def with_image(catalogue: Catalogue, name: str, spec: RecordedSpec, image: str) -> RecordedSpec:
+    """The version before is forgotten: its image is lost, too."""
+    fields = {"image": image, "definition": definition(catalogue, name, image)}
+    forgotten = dict.fromkeys(("job_version", "before", "before_version"))
+    return spec.model_copy(update=fields | forgotten)
+
+
+class ReplaceImages(Kind):
+    """The target names the services; the parameter `build` has the recipe of each."""
+
+    name = "replace-images"
+
+    def scopes(self, request: Request, view: ClusterView) -> tuple[str, ...]:
+        return tuple(f"service/{name}" for name in request.target.split())
+
+    def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
+        catalogue, recipes = own_catalogue(), request.params.get("build", {})
+        return BuildImages(catalogue, recipes), RecordImages(catalogue, recipes)
+
+
+KIND = ReplaceImages()
