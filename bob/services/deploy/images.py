@@ -191,14 +191,14 @@ def await_copies(
     consul: Consul, trust: Trust, references: Iterable[str], deadline: Deadline
 ) -> None:
     """Until every healthy instance has these images, so that the loss of one loses none."""
-    wanted = [each.removeprefix(f"{REGISTRY}/").split("@") for each in references]
+    wanted = tuple(references)
 
     def everywhere() -> bool:
         try:
-            return all(
-                registry.digest(repository, digest) is not None
+            return not any(
+                is_lost(registry, image)
                 for registry in instances(consul, trust)
-                for repository, digest in wanted
+                for image in wanted
             )
         except Temporary:
             return False
