@@ -142,6 +142,10 @@ def _evacuating(situation: Situation, now: float, patience: Patience) -> Record:
 
 
 def _fenced(situation: Situation, now: float, patience: Patience) -> Record:
+    record, lease = situation.record, situation.lease
+    if lease and lease.boot_id == record.boot_id and lease.number > record.number:
+        # It has obeyed an order that a restore lost, and would ignore ours to reboot.
+        return replace(record, number=lease.number + 1)
     if why := stays_closed(situation, now, patience):
         return _held(situation.record, why)
     if not situation.evacuated:

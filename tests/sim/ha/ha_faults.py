@@ -319,6 +319,7 @@ def restore(run: Run) -> Fault:
     def end() -> None:
         if any(each.stage not in SETTLED for each in kv.records.values()):
             run.restored_midway = True
+        run.forgotten.update(address for each in kv.records.values() for address in each.blocked)
         for part in ("orders", "records", "progress", "leases"):
             getattr(kv, part).clear()
             getattr(kv, part).update(getattr(kept, part))

@@ -39,6 +39,7 @@ class Run:
         self.faulty: dict[str, float] = {}
         self.fences = 0
         self.restored_midway = False
+        self.forgotten: set[str] = set()  # blocklist entries whose record a restore has dropped
         self.hosts = {
             host: HostDaemon(self.world, host, self.rules, isolation, ceph)
             for host in self.world.hosts
@@ -97,7 +98,9 @@ class Run:
                 world.nova.compute_ends(host)
                 world.nova.compute_starts(host)
         records = world.kv["mgmt"].records
-        if world.ceph.entries:
+        # Bob cannot tell these from an administrator's entries. They expire, and block nobody.
+        unused = self.forgotten - set(world.ceph.address.values())
+        if world.ceph.entries.keys() - unused:
             return False
         return all(len(found) == 1 for found in world.copies.values()) and all(
             self.hosts[host].keeper.state.phase is Phase.OPEN

@@ -27,6 +27,8 @@ def test_no_vm_runs_twice_and_all_run_in_the_end() -> None:
         pytest.param(27785, id="a restore forgets that a host was powered off"),
         pytest.param(35893, id="a restore forgets the blocklist while another host is lost"),
         pytest.param(47525, id="the target of an evacuation restarts unseen"),
+        pytest.param(174608, id="a host obeys an order that a restore has dropped"),
+        pytest.param(177383, id="a restore forgets the former address of a host"),
     ],
 )
 def test_schedules_that_once_failed(seed: int) -> None:
