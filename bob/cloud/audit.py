@@ -20,6 +20,7 @@ from bob.clients.nomad import Nomad
 from bob.cloud import failover
 from bob.cloud.failover import Load
 from bob.cloud.plan import COMPUTE
+from bob.cloud.room import PRE_CEPH
 from bob.daemon.parts import Beat
 from bob.keys import CLOUD_AUDIT_KEY, EVACUATION_KEY, HA_LEASES, SERVICES
 from bob.services.catalogue import own_catalogue
@@ -53,6 +54,7 @@ def judge(facts: Facts) -> dict[str, Any]:
     vms: dict[str, list[Load]] = defaultdict(list)
     for server in facts.servers:
         vms[server.host].append(Load(server.memory, server.cores))
+    closed = [host for host, units in facts.capacities.items() if units.get("DISK_GB") == 0]
     free = {
         host: Load(
             units["MEMORY_MB"] - sum(vm.memory for vm in vms[host]),
@@ -60,8 +62,8 @@ def judge(facts: Facts) -> dict[str, Any]:
         )
         for host, units in facts.capacities.items()
     }
-    stranded = failover.stranded(free, vms)
-    findings = (*_capacity(facts, free, stranded), *_unknown(facts))
+    stranded = failover.stranded({h: room for h, room in free.items() if h not in closed}, vms)
+    findings = (*_capacity(facts, free, stranded), *map(_pre_ceph, closed), *_unknown(facts))
     return {
         "stranded": stranded,
         "findings": [dict(zip(("subject", "what", "cure"), f, strict=True)) for f in findings],
@@ -87,6 +89,13 @@ def _capacity(
             "disk", f"the VMs' disks have {given} GB, and the storage offers {offered} GB",
             "Add disks, or raise disk_ratio of the service compute.",
         )  # fmt: skip
+
+
+def _pre_ceph(host: str) -> tuple[str, str, str]:
+    return (
+        "local disks", f"{host} {PRE_CEPH}, and these cannot be evacuated",
+        "Move each to Ceph: openstack server shelve --wait NAME, then unshelve it.",
+    )  # fmt: skip
 
 
 def _unknown(facts: Facts) -> Iterator[tuple[str, str, str]]:

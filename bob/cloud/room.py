@@ -12,6 +12,7 @@ from bob.cloud.failover import Load, stranded_after
 from bob.errors import BobError, DeadlinePassed, Permanent, Temporary, UsageError
 
 RESOURCES = ("VCPU", "MEMORY_MB", "DISK_GB")
+PRE_CEPH = "takes no new VMs while it has some from before Ceph"
 MORE = "Remove one (bob vm ls, bob vm rm), or add a host (bob add-node)."
 
 
@@ -48,9 +49,9 @@ def look(cloud: Cloud) -> tuple[Room, ...]:
         service = host.service_details or {}
         name = service.get("host") or provider.name
         sizes = Size(*largest), Size(*free)
-        rooms.append(
-            Room(name, *sizes, _arch(host.cpu_info), _closed(host), used.get("DISK_GB", 0))
-        )
+        no_disk = "DISK_GB" in units and _free(units["DISK_GB"], 0) == 0
+        closed = _closed(host) or (PRE_CEPH if no_disk else "")
+        rooms.append(Room(name, *sizes, _arch(host.cpu_info), closed, used.get("DISK_GB", 0)))
     return tuple(sorted(rooms, key=lambda room: room.host))
 
 

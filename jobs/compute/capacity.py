@@ -11,6 +11,7 @@ CEPH_CONFIG = Path("/etc/ceph/ceph.conf")
 OSD_UNITS = Path("/etc/systemd/system/ceph-osd.target.wants")
 BESIDE_CACHE = 1024  # MiB of an OSD
 COPIES = 3
+NO_DISK = "0.000001"  # Nova takes a ratio of 0 for "not set"
 
 
 def osd_memory(config: Path = CEPH_CONFIG, units: Path = OSD_UNITS) -> int:
@@ -21,11 +22,11 @@ def osd_memory(config: Path = CEPH_CONFIG, units: Path = OSD_UNITS) -> int:
     return each * len(list(units.glob("ceph-osd@*")))
 
 
-def settings(wanted: Mapping[str, float], osds: int, *, on_ceph: bool) -> str:
+def settings(wanted: Mapping[str, float], osds: int, *, on_ceph: bool, closed: bool = False) -> str:
     """The text of `FILE`. On Ceph, Nova takes the raw size of all disks for this host's own."""
     ratio = wanted["disk_ratio"] / COPIES if on_ceph else 1.0
     return (
         "[DEFAULT]\n"
         f"reserved_host_memory_mb = {int(wanted['reserved_memory']) + osds}\n"
-        f"disk_allocation_ratio = {ratio:.4f}\n"
+        f"disk_allocation_ratio = {NO_DISK if closed else f'{ratio:.4f}'}\n"
     )

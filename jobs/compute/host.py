@@ -23,9 +23,10 @@ import signal
 import subprocess
 import sys
 import time
+from base64 import b64decode
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Any
@@ -87,6 +88,11 @@ class Records:
         """Whether a node is one of those that keep the cluster together."""
         return bool(self._read(f"bob/nodes/{name}?raw&stale")["role"] == "server")
 
+    def any_on_ceph(self) -> bool:
+        """Whether some host keeps the disks of its VMs on Ceph."""
+        entries = self._consul.call("GET", "kv/compute/hosts/?recurse") or ()
+        return any(json.loads(b64decode(each["Value"])).get("storage") for each in entries)
+
     def tell(self, host: Host) -> None:
         """`bob launch` makes the network of the VMs by this."""
         self._consul.call("PUT", f"kv/compute/hosts/{host.name}", asdict(host))
@@ -130,11 +136,18 @@ def datapath() -> str:
     return "system" if MODULE.exists() else "netdev"
 
 
-def storage(ceph: str, vms: Path = VMS) -> str:
-    """The id of Ceph if VMs begin there. Not while one has its disk in a file on this host: Nova
-    would look for it at the wrong place."""
-    found = re.search(r"^fsid = (\S+)$", ceph, re.MULTILINE)
-    return found[1] if found and not any(vms.glob("*/disk")) else ""
+def with_storage(host: Host, ceph: str, any_on_ceph: Callable[[], bool], vms: Path = VMS) -> Host:
+    """Switch the host to Ceph once no VM has its disk in a file there: Nova has one backend a host.
+
+    Until then it takes no VMs if others are on Ceph. Nova would rebuild an evacuated one from its
+    image, and say nothing.
+    """
+    fsid = re.search(r"^fsid = (\S+)$", ceph, re.MULTILINE)
+    if host.storage or not fsid:
+        return host
+    if any(vms.glob("*/disk")):
+        return replace(host, closed=any_on_ceph())
+    return replace(host, storage=fsid[1], closed=False)
 
 
 def run(*argv: str, check: bool = True) -> str:
@@ -251,10 +264,9 @@ def main(root: Path, name: str, address: str) -> None:
     ceph = (secrets / CEPH).read_text()
     host = Host(
         name, address.rpartition(":")[0], consul.nic_for_vms(name), kvm=can_kvm(),
-        datapath=datapath(), gateway=gateway(), resolvers=resolvers(), storage=storage(ceph),
+        datapath=datapath(), gateway=gateway(), resolvers=resolvers(),
     )  # fmt: skip
-    consul.tell(host)
-    config = {each.name: each.read_text() for each in secrets.glob("*.conf")} | host.settings()
+    config = {each.name: each.read_text() for each in secrets.glob("*.conf")}
     for place, mode in ((CONFIG, 0o700), (VMS, 0o711), (PORTS, 0o711), (STARTED, 0o755)):
         place.mkdir(mode=mode, parents=True, exist_ok=True)
     for file, text in config.items():
@@ -265,7 +277,7 @@ def main(root: Path, name: str, address: str) -> None:
     wanted = json.loads((task / "capacity.json").read_text())
     routes = (UNITS / f"{ROUTER}.service").exists()
     is_server = rarely(lambda: consul.is_server(name))
-    told, seen = 0, ()
+    told, seen, published = 0, (), None
     while True:
         try:
             if told != (issued := CERTIFICATE.stat().st_mtime_ns):
@@ -275,9 +287,16 @@ def main(root: Path, name: str, address: str) -> None:
             # Asking systemd starts a process; it notes each start and stop of a unit in /run.
             now = routes, invocations(), time.monotonic() // CALM_SECONDS
             if state["fault"] or now != seen:
-                offer = capacity.settings(wanted, capacity.osd_memory(), on_ceph=bool(host.storage))
-                write(CONFIG / capacity.FILE, offer)
-                config[capacity.FILE] = offer
+                host = with_storage(host, ceph, consul.any_on_ceph)
+                if host != published:
+                    consul.tell(host)
+                    published = host
+                offer = capacity.settings(
+                    wanted, capacity.osd_memory(), on_ceph=bool(host.storage), closed=host.closed
+                )
+                for file, text in (host.settings() | {capacity.FILE: offer}).items():
+                    write(CONFIG / file, text)
+                    config[file] = text
                 down = bring_up(units(host, root, config, routes=routes))
                 state["fault"] = f"{down[0]} does not run: journalctl -u {down[0]}" if down else ""
                 if not down:

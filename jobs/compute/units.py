@@ -82,6 +82,8 @@ class Host:
     resolvers: tuple[str, ...] = ()
     storage: str = ""
     """The id of Ceph if the disks of VMs are there; else they are files on this host."""
+    closed: bool = False
+    """It takes no VMs: its own have their disks in files, and those of other hosts on Ceph."""
 
     @property
     def wire(self) -> str:

@@ -7,6 +7,7 @@ import json
 import pytest
 import yaml
 
+from bob.cloud import room
 from tests.lab.clouds import BUILD_SECONDS, SMALL, Cloud, new_key, said
 from tests.lab.harness import LONG, Lab, await_true
 
@@ -19,29 +20,64 @@ pytestmark = [
 BOOTED = "cat /proc/sys/kernel/random/boot_id"
 
 
-def test_its_vm_runs_on_and_new_ones_are_on_ceph(sandbox_factory, tmp_path):
-    lab = Lab(sandbox_factory("grow", 3), tmp_path / "state")
-    cloud, key, file = Cloud(lab), new_key(tmp_path), tmp_path / "cluster.yaml"
-    first = f"root@{lab.sandbox.node('n1').addresses['mgmt']}"
-    login = ("--key", str(lab.sandbox.layout.ssh_key), "--file", str(file))
-    lab.bob("init", first, *login, "--cluster", lab.sandbox.name, "--yes")
+def start_with_one_host(cloud, file):
+    sandbox = cloud.lab.sandbox
+    first = f"root@{sandbox.node('n1').addresses['mgmt']}"
+    login = ("--key", str(sandbox.layout.ssh_key), "--file", str(file))
+    cloud.lab.bob("init", first, *login, "--cluster", sandbox.name, "--yes")
     cloud.bob("deploy", "cloud", "--yes", seconds=2 * BUILD_SECONDS)
-    (old,) = json.loads(cloud.bob("launch", "--key", key, *SMALL, "-o", "json"))["machines"]
-    boot = said(old, key, BOOTED)
 
+
+def grow(cloud, file):
     inventory = yaml.safe_load(file.read_text())
-    for node in yaml.safe_load(lab.inventory.read_text())["nodes"][1:]:
+    for node in yaml.safe_load(cloud.lab.inventory.read_text())["nodes"][1:]:
         addresses = {name: node["addresses"][name] for name in inventory["networks"]}
         own = {"name": node["name"], "addresses": addresses, "disks": node["disks"]}
         inventory["nodes"].append({**inventory["nodes"][0], **own})
     file.write_text(yaml.safe_dump(inventory))
     cloud.bob("add-node", "n2", "n3", "-f", str(file), "--yes")
-    lab.patiently("deploy", "cloud", "--yes", "--cluster", lab.sandbox.name)
+    del inventory["single_server"]
+    file.write_text(yaml.safe_dump(inventory | {"compute_ha": {}}))
+    cloud.lab.patiently("apply", "-f", str(file), "--yes")
+    cloud.bob("deploy", "cloud", "--yes", seconds=2 * BUILD_SECONDS)
 
+
+def launch(cloud, key):
+    (vm,) = json.loads(cloud.bob("launch", "--key", key, *SMALL, "-o", "json"))["machines"]
+    return vm
+
+
+def move_to_ceph(cloud, vm):
+    compute = cloud.openstack().compute
+    compute.stop_server(vm["id"])
+    compute.wait_for_server(compute.get_server(vm["id"]), "SHUTOFF", wait=LONG)
+    compute.shelve_server(vm["id"])
+    compute.wait_for_server(compute.get_server(vm["id"]), "SHELVED_OFFLOADED", wait=3 * LONG)
+    compute.unshelve_server(vm["id"])
+    compute.wait_for_server(compute.get_server(vm["id"]), wait=3 * LONG)
+
+
+def test_its_vm_runs_on_and_can_follow_the_new_ones_to_ceph(sandbox_factory, tmp_path):
+    lab = Lab(sandbox_factory("grow", 3), tmp_path / "state")
+    cloud, key, file = Cloud(lab), new_key(tmp_path), tmp_path / "cluster.yaml"
+    start_with_one_host(cloud, file)
+    old = launch(cloud, key)
+    boot = said(old, key, f"{BOOTED} | sudo tee /kept && sudo sync")
+
+    grow(cloud, file)
     status = lab.sound(deadline=3 * LONG)
     assert sum(node["server"] for node in status["nodes"]) == 3
     counts = {service["name"]: service["healthy"] for service in status["services"]}
-    assert [counts[name] for name in ("mariadb", "rabbitmq", "compute", "ceph")] == [3] * 4
+    assert [counts[name] for name in ("mariadb", "rabbitmq", "compute")] == [3] * 3
     assert await_true(lambda: said(old, key, BOOTED), what="it answers", deadline=LONG) == boot
-    (new,) = json.loads(cloud.bob("launch", "--key", key, *SMALL, "-o", "json"))["machines"]
+    new = launch(cloud, key)
+    assert new["host"] != "n1"
     assert f"{new['id']}_disk" in lab.on("n1", "rbd ls vms")
+
+    move_to_ceph(cloud, old)
+    assert f"{old['id']}_disk" in lab.on("n1", "rbd ls vms")
+    await_true(lambda: said(old, key, "cat /kept") == boot, what="its data", deadline=2 * LONG)
+    await_true(
+        lambda: not any(each.closed for each in room.look(cloud.openstack())),
+        what="n1 takes VMs again", deadline=LONG, interval=5.0,
+    )  # fmt: skip

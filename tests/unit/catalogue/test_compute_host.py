@@ -12,7 +12,7 @@ from bob.services.catalogue import own_catalogue
 from bob.storage.files import client_config
 from bob.storage.record import Storage
 from jobs.compute import host
-from jobs.compute.host import clean, rarely, storage
+from jobs.compute.host import clean, rarely, with_storage
 from jobs.compute.hypervisor import SETTINGS, setting, with_settings
 from jobs.compute.units import (
     COMPUTE,
@@ -133,14 +133,23 @@ def test_switches_are_numbered_like_their_hosts(address: str, tunnel: str) -> No
 
 def test_vms_begin_on_ceph_where_none_has_its_disk_on_the_host(tmp_path: Path) -> None:
     ceph = client_config(Storage(fsid="f1", mons={"n1": "10.0.0.11"}), "secret")
-    assert (storage("", tmp_path), storage(ceph, tmp_path)) == ("", "f1")
+    assert with_storage(HOST, "", lambda: False, tmp_path) == HOST
+    assert with_storage(HOST, ceph, lambda: False, tmp_path) == replace(HOST, storage="f1")
     assert setting(ceph, "key") == "secret"
     nova = replace(HOST, storage="f1").settings()["nova-host.conf"]
     assert "images_type = rbd" in nova
     assert "images_type" not in HOST.settings()["nova-host.conf"]
+
+
+def test_a_host_with_local_disks_takes_no_vms_once_others_are_on_ceph(tmp_path: Path) -> None:
+    ceph = client_config(Storage(fsid="f1", mons={"n1": "10.0.0.11"}), "secret")
     (tmp_path / "vm").mkdir()
     (tmp_path / "vm" / "disk").touch()
-    assert storage(ceph, tmp_path) == ""
+    assert with_storage(HOST, ceph, lambda: False, tmp_path) == HOST
+    closed = with_storage(HOST, ceph, lambda: True, tmp_path)
+    assert closed == replace(HOST, closed=True)
+    (tmp_path / "vm" / "disk").unlink()
+    assert with_storage(closed, ceph, lambda: True, tmp_path) == replace(HOST, storage="f1")
 
 
 def test_what_people_have_set_for_libvirt_stays() -> None:

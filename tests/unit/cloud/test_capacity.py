@@ -47,6 +47,13 @@ def test_one_host_promises_no_failover_but_is_warned_of_overcommit():
     assert [each["subject"] for each in found["findings"]] == ["memory", "disk"]
 
 
+def test_a_host_with_vms_from_before_ceph_is_no_failover_target():
+    hosts = HOSTS | {"n1": HOSTS["n1"] | {"DISK_GB": 0}}
+    found = judge(Facts(servers(n1=[1], n2=[6], n3=[6]), hosts))
+    assert found["stranded"] == ["n2", "n3"]
+    assert [each["subject"] for each in found["findings"]] == ["failover", "local disks"]
+
+
 def test_what_nova_does_not_know_is_listed_with_the_way_to_remove_it():
     running = {"n1": {"0" * 12, "abcdefabcdef", "?", ""}}
     vm, disk = judge(Facts(servers(n1=[1]), HOSTS, running, ["x_disk"]))["findings"]
