@@ -83,7 +83,7 @@ class HostAgent:
             self.tell,
         )
         kernel = KERNEL_BOOT_ID.read_text().strip()
-        begun = begin(run_dir, data_dir, kernel, time.time(), now())
+        begun = begin(run_dir, data_dir, kernel, time.time())
         self._boot = begun.boot
         file = Kept(State(Phase.FENCED), run_dir / "state")
         if acts:

@@ -130,8 +130,9 @@ def since_boot() -> float:
 
 @dataclass(frozen=True, slots=True)
 class Boot:
-    """`number`: when it was, in Unix seconds, or one more than the boot before if the clock went
-    back since. `kernel` is the kernel's own id of it. `starts` counts those of the daemon."""
+    """`number`: when the daemon first started in it, in Unix seconds, or one more than the boot
+    before if the clock went back since. `kernel` is the kernel's own id of it. `starts` counts
+    those of the daemon."""
 
     number: int = 0
     kernel: str = ""
@@ -151,8 +152,8 @@ class Begun:
     anew: bool
 
 
-def begin(run_dir: Path, data_dir: Path, kernel: str, unix: float, since: float) -> Begun:
-    """Find out which boot this is, and remember it. `unix` and `since` are both clocks now.
+def begin(run_dir: Path, data_dir: Path, kernel: str, unix: float) -> Begun:
+    """Find out which boot this is, and remember it. `unix` is the time now.
 
     A full disk is no reason to fail: what is in `run_dir` holds for the rest of this boot. Raises
     `Permanent` when there is no room there.
@@ -163,7 +164,7 @@ def begin(run_dir: Path, data_dir: Path, kernel: str, unix: float, since: float)
         run.save(again)
         return Begun(again, anew=False)
     last = _read(data)
-    number = int(unix - since)
+    number = int(unix)  # not the kernel's boot time: a reinstalled sandbox host keeps that
     if last is not None:
         number = last.number if last.kernel == kernel else max(number, last.number + 1)
     boot = Boot(number, kernel)

@@ -21,7 +21,7 @@ from tests.unit.computeha.serving_scene import config
 
 FENCED = State(Phase.FENCED)
 OPEN = State(Phase.OPEN, number=3, renewed=90.0, times=Times(lease=20.0), reason="it is well")
-UNIX, SINCE = 1_700_000_500.0, 500.0
+UNIX = 1_700_000_000.0
 
 
 def test_what_is_kept_comes_back(tmp_path: Path) -> None:
@@ -87,7 +87,7 @@ def test_an_upgrade_and_the_way_back_keep_the_state(tmp_path: Path) -> None:
 
 
 def started(tmp_path: Path, kernel: str, unix: float = UNIX) -> tuple[str, bool]:
-    found = begin(tmp_path / "run", tmp_path / "data", kernel, unix, SINCE)
+    found = begin(tmp_path / "run", tmp_path / "data", kernel, unix)
     return found.boot.id, found.anew
 
 
@@ -102,13 +102,18 @@ def test_a_later_boot_is_greater_whatever_the_clock_says(tmp_path: Path) -> None
     reboot(tmp_path)
     assert started(tmp_path, "cc", UNIX + 1000) == ("1700001000-cc", True)
     reboot(tmp_path)
-    assert started(tmp_path, "bb", 60.0 + SINCE) == ("1700001001-bb", True)  # its battery is empty
+    assert started(tmp_path, "bb", 60.0) == ("1700001001-bb", True)  # its battery is empty
     assert started(tmp_path, "bb") == ("1700001001-bb", False)
+
+
+def test_a_reinstalled_host_has_a_greater_boot(tmp_path: Path) -> None:
+    """Or the leader would go by its last lease from before, and take it for silent."""
+    assert started(tmp_path / "new", "aa", UNIX + 1) > started(tmp_path / "old", "zz")
 
 
 def test_starts_are_counted_within_a_boot(tmp_path: Path) -> None:
     def starts(kernel: str) -> int:
-        return begin(tmp_path / "run", tmp_path / "data", kernel, UNIX, SINCE).boot.starts
+        return begin(tmp_path / "run", tmp_path / "data", kernel, UNIX).boot.starts
 
     assert [starts("aa"), starts("aa"), starts("aa")] == [1, 2, 3]
     reboot(tmp_path)
