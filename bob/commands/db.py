@@ -158,17 +158,16 @@ def restore(
     context, database = _look(options.cluster)
     refuse_plain(database.plain)
     known, prepare, file = backups.read(context.consul(), SERVICE), None, Path(backup)
-    name = str(look_at(file)["backup"]) if file.is_file() else backup
-    if found := known.find(name):
-        name, node = found.id, found.node
-    elif not file.is_file():
-        raise UsageError(f"there is no backup {backup}", cure="See them: bob db backups")
-    else:
-        others = [each.id for each in known.backups]
+    if file.is_file():  # sent even if it is on record: that copy may be lost or damaged
+        name, others = str(look_at(file)["backup"]), [each.id for each in known.backups]
         node = next((n for n in database.running if n != database.writer), database.members[0])
         where = (node, address(context.nodes, node), others)
         image = image_of(context.consul())
         prepare = partial(bring, context.nomad(), image, file, *where, console.err.print)
+    elif found := known.find(backup):
+        name, node = found.id, found.node
+    else:
+        raise UsageError(f"there is no backup {backup}", cure="See them: bob db backups")
     options.run(
         "db-restore", SERVICE, params={"backup": name, "node": node}, prepare=prepare,
         question=f"Put the database back to {told(name)}?",

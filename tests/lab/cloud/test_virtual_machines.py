@@ -96,19 +96,19 @@ def test_none_runs_twice_after_the_database_has_gone_back_in_time(
     await_true(lambda: said(moved, key, "hostname"), what="it answers", deadline=2 * LONG)
     assert runs_on(moved) == [host] == [host_of(cloud, moved)]
 
-    def cures() -> dict[str, str]:
+    def cures() -> list[str]:
         told = subprocess.run(
             cloud.lab.command("doctor", "-o", "json", "--cluster", cloud.lab.sandbox.name),
             capture_output=True, env=cloud.lab.environment, timeout=LONG, check=False,
         )  # fmt: skip
         findings = json.loads(told.stdout)["findings"]
-        return {f["subject"]: f["cure"] for f in findings if f["subject"].startswith("unknown")}
+        return [f["cure"].rpartition(": ")[2] for f in findings if "unknown" in f["subject"]]
 
-    await_true(lambda: len(cures()) == 2, what="the doctor lists it", deadline=LONG, interval=10.0)
-    found = cures()
-    cloud.lab.on(late["host"], found["unknown VM"].rpartition(": ")[2])
-    cloud.lab.on(late["host"], found["unknown disk"].rpartition(": ")[2])
-    cloud.lab.on(late["host"], f"rbd rm vms/{late['id']}_disk.config || true")
+    found = await_true(cures, what="the doctor lists it", deadline=LONG, interval=10.0)
+    assert len(found) == 3, "the VM, its disk and its config drive"
+    for command in sorted(found, key=lambda each: each.startswith("rbd")):
+        cloud.lab.on(late["host"], command)
+    assert late["id"] not in cloud.lab.on(late["host"], "rbd ls vms")
     assert runs_on(late) == []
 
 

@@ -37,7 +37,8 @@ def test_the_same_vm_boots_from_the_old_disks(cloud, key, tmp_path):
     (state / "known_hosts").unlink(missing_ok=True)
     inventory = tmp_path / "cluster.yaml"
     inventory.write_bytes((state / "inventory.json").read_bytes())
-    lab.bob("init", "-f", str(inventory), "--yes", seconds=BUILD_SECONDS)
+    grown = ("--accept", "inventory-change")  # a reused cloud may have changed since its init
+    lab.bob("init", "-f", str(inventory), *grown, "--yes", seconds=BUILD_SECONDS)
     told = cloud.bob("restore", str(backup), "--passphrase-file", str(secret), *ACCEPTED)
     assert "bob storage recover" in " ".join(told.split())
     cloud.bob("storage", "recover", "--yes")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import json
 from dataclasses import replace
 from pathlib import Path
@@ -9,11 +10,15 @@ from pathlib import Path
 import pytest
 
 from bob.__main__ import run
+from bob.database import carrying
+from bob.database.operations import db_restore
 from bob.database.operations.db_accept import KIND
 from bob.database.state import RECORDS
+from bob.errors import Temporary
 from bob.keys import SERVICES
 from bob.operations import kind
 from bob.operations.record import State, StepState
+from galera_bootstrap.backup import archive
 from galera_bootstrap.facts import NodeFacts, dump
 from tests.unit.commands.operator_world import World
 from tests.unit.database.test_database_state import DOWN, EMPTY, HISTORY, MEMBERS, RUNS, WRITER
@@ -85,6 +90,28 @@ def test_a_file_that_is_no_backup(
     file.write_text("buy milk\n")
     assert run(["db", "restore", str(file), "--accept", "data-loss", "--yes"]) == 2
     assert "cannot be used: " in capsys.readouterr().err
+
+
+def test_a_file_is_sent_though_its_backup_is_on_record(db, tmp_path, monkeypatch, capsys):
+    """After a reinstallation the record lists backups that no node has."""
+
+    def bring(nomad, image, file, *_):
+        raise Temporary(f"sending {file.name}")
+
+    say(db, n1=WRITER, n2=RUNS, n3=RUNS)
+    one = {"id": "20261121-030000", "node": "n3", "source": "n2", "made": 1, "bytes": 1}
+    db.consul.kv.put("bob/backups/mariadb", json.dumps({"backups": [one]}))
+    monkeypatch.setattr(kind, "kinds", lambda: {"db-restore": db_restore.KIND})
+    monkeypatch.setattr(carrying, "bring", bring)
+    monkeypatch.setattr(db_restore, "deployed", lambda *_: None)
+    spec = {"count": 3, "nodes": MEMBERS, "image": "mariadb"}
+    db.consul.kv.put(f"{SERVICES}mariadb", json.dumps(spec))
+    file = tmp_path / "copy"
+    with file.open("wb") as sink:
+        label = {"service": "mariadb", "backup": one["id"]}
+        archive.write(label, io.BytesIO(b"rows"), sink, lambda: None)
+    assert run(["db", "restore", str(file), "--accept", "data-loss", "--yes"]) == 1
+    assert "sending copy" in capsys.readouterr().err
 
 
 def test_everything_is_explained(db: World, capsys: pytest.CaptureFixture[str]) -> None:
