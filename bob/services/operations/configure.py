@@ -15,7 +15,8 @@ from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.services.catalogue import Catalogue, Service, as_text
 from bob.services.configuration.store import Generation, generation, newest, write
 from bob.services.jobs import RecordedSpec, ServiceSpec, definition, job_text, read_spec
-from bob.services.steps import ServiceOperation, catalogue_in
+from bob.services.service_operation import ServiceOperation
+from bob.services.steps import catalogue_in
 from bob.state.cluster_records import too_much_at_once
 from bob.state.view import ClusterView
 from bob.waiting import Deadline

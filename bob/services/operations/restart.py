@@ -5,7 +5,8 @@ from __future__ import annotations
 from bob.operations.step import OperationContext
 from bob.services.configuration.store import newest_number
 from bob.services.jobs import RecordedSpec, ServiceSpec, definition
-from bob.services.steps import ServiceOperation, catalogue_in
+from bob.services.service_operation import ServiceOperation
+from bob.services.steps import catalogue_in
 
 
 class Restart(ServiceOperation):

@@ -12,7 +12,7 @@ from bob.operations.step import OperationContext
 from bob.services.catalogue import CountRule, Service, instances
 from bob.services.jobs import RecordedSpec, ServiceSpec, is_current, parse_spec
 from bob.services.places import NOWHERE, Places, count_of, may_hold, needs_places, placed, places_of
-from bob.services.steps import ServiceOperation
+from bob.services.service_operation import ServiceOperation
 from bob.state.cluster_records import stored_catalogue
 from bob.state.view import ClusterView
 

@@ -11,7 +11,7 @@ from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.provision.agents import REGISTRY, REGISTRY_SERVICE
 from bob.services.jobs import read_spec, write_spec
-from bob.services.steps import ServiceOperation, deployed
+from bob.services.service_operation import ServiceOperation, deployed
 from bob.state.view import ClusterView
 from bob.waiting import Deadline
 
