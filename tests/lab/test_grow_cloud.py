@@ -32,8 +32,8 @@ def grow(cloud, file):
     inventory = yaml.safe_load(file.read_text())
     for node in yaml.safe_load(cloud.lab.inventory.read_text())["nodes"][1:]:
         addresses = {name: node["addresses"][name] for name in inventory["networks"]}
-        own = {"name": node["name"], "addresses": addresses, "disks": node["disks"]}
-        inventory["nodes"].append({**inventory["nodes"][0], **own})
+        own = {"name": node["name"], "zone": node["name"], "disks": node["disks"]}
+        inventory["nodes"].append({**inventory["nodes"][0], **own, "addresses": addresses})
     file.write_text(yaml.safe_dump(inventory))
     cloud.bob("add-node", "n2", "n3", "-f", str(file), "--yes")
     del inventory["single_server"]
