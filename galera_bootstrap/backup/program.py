@@ -282,13 +282,16 @@ def _unfold(file: Path) -> dict[str, Any]:
     say("unpacks the backup")
     with _log() as log, file.open("rb") as source:
         command = ["mbstream", "--extract", f"--directory={RESTORED}"]
+        parts = archive.content(source)
         with _child(command, stdin=subprocess.PIPE, stderr=log) as process:
             with contextlib.suppress(BrokenPipeError), process.stdin or contextlib.nullcontext():
-                for part in archive.content(source):
+                for part in parts:
                     _room(RESTORED)
                     if process.stdin is not None:
                         process.stdin.write(part)
             if process.wait(STOP_SECONDS):
+                for _ in parts:  # a wrong checksum at the end is the better explanation
+                    pass
                 raise Failed(f"the backup cannot be unpacked: {_last(log)}")
     say("makes a database of it")
     command = ["mariadb-backup", "--prepare", f"--target-dir={RESTORED}", "--use-memory=64M"]

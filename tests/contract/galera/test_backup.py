@@ -36,7 +36,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
         yield made
 
 
-def begin(site: Site, name: str, does: str, **what: object) -> subprocess.Popen[str]:
+def begin(site: Site, name: str, does: str, /, **what: object) -> subprocess.Popen[str]:
     node = site.nodes[name]
     inside = (
         f'mount -t proc proc {node.root}/proc && exec chroot {node.root} env PYTHONPATH=/local '
