@@ -44,8 +44,9 @@ def test_a_single_database_of_the_release_before_grows_with_its_data(old: Releas
     assert running(lab) == [home], "a newer Bob alone changes nothing about it"
     lab.bob("deploy", "mariadb", "--yes", seconds=BUILD_SECONDS)
     assert rows(lab, home) == ["1", "2"]
+    # One instance is healthy, too, until the robot has scaled it out.
+    await_true(lambda: running(lab) == [*NODES], what="three", deadline=BUILD_SECONDS, interval=2)
     lab.sound(deadline=BUILD_SECONDS)
-    assert running(lab) == [*NODES]
     assert [rows(lab, node) for node in NODES] == [["1", "2"]] * 3
 
 
