@@ -92,10 +92,11 @@ def _capacity(
 
 
 def _pre_ceph(host: str) -> tuple[str, str, str]:
-    return (
-        "local disks", f"{host} {PRE_CEPH}, and these cannot be evacuated",
-        "Move each to Ceph: openstack server shelve --wait NAME, then unshelve it.",
-    )  # fmt: skip
+    cure = (
+        "Move each to Ceph: openstack server shelve --wait NAME, then unshelve it. That keeps the "
+        "root disk and volumes, but not a flavor's ephemeral disk."
+    )
+    return "local disks", f"{host} {PRE_CEPH}, and these cannot be evacuated", cure
 
 
 def _unknown(facts: Facts) -> Iterator[tuple[str, str, str]]:
