@@ -23,7 +23,6 @@ import signal
 import subprocess
 import sys
 import time
-from base64 import b64decode
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import asdict, replace
@@ -46,6 +45,7 @@ from jobs.compute.units import (
 from localconsul import Consul, Unreachable, answer_checks, write_durably
 
 LOG = logging.getLogger("compute")
+HOSTS = "compute/hosts/"
 ROOTS = HOME / "root"  # the images, unpacked
 UNITS = Path("/etc/systemd/system")
 AT_BOOT = UNITS / "multi-user.target.wants"
@@ -71,7 +71,7 @@ class Records:
     """What Consul knows of hosts. `token` may read the inventory, and write what hosts can do."""
 
     def __init__(self, token: str) -> None:
-        self._consul = Consul("http://127.0.0.1:8500", lambda: token, "")
+        self._consul = Consul("http://127.0.0.1:8500", lambda: token, HOSTS)
 
     def _read(self, key: str) -> dict[str, Any]:
         found = self._consul.call("GET", f"kv/{key}")
@@ -90,12 +90,11 @@ class Records:
 
     def any_on_ceph(self) -> bool:
         """Whether some host keeps the disks of its VMs on Ceph."""
-        entries = self._consul.call("GET", "kv/compute/hosts/?recurse") or ()
-        return any(json.loads(b64decode(each["Value"])).get("storage") for each in entries)
+        return any(json.loads(each.value).get("storage") for each in self._consul.read().values())
 
     def tell(self, host: Host) -> None:
         """`bob launch` makes the network of the VMs by this."""
-        self._consul.call("PUT", f"kv/compute/hosts/{host.name}", asdict(host))
+        self._consul.call("PUT", f"kv/{HOSTS}{host.name}", asdict(host))
 
 
 def gateway() -> str:
