@@ -68,7 +68,7 @@ def test_its_vm_runs_on_and_can_follow_the_new_ones_to_ceph(sandbox_factory, tmp
     status = lab.sound(deadline=3 * LONG)
     assert sum(node["server"] for node in status["nodes"]) == 3
     counts = {service["name"]: service["healthy"] for service in status["services"]}
-    assert [counts[name] for name in ("mariadb", "rabbitmq", "compute")] == [3] * 3
+    assert [counts[name] for name in ("mariadb", "rabbitmq", "compute", "ceph")] == [3] * 4
     assert await_true(lambda: said(old, key, BOOTED), what="it answers", deadline=LONG) == boot
     new = launch(cloud, key)
     assert new["host"] != "n1"

@@ -47,6 +47,7 @@ def test_a_single_database_of_the_release_before_grows_with_its_data(old: Releas
     # One instance is healthy, too, until the robot has scaled it out.
     await_true(lambda: running(lab) == [*NODES], what="three", deadline=BUILD_SECONDS, interval=2)
     lab.sound(deadline=BUILD_SECONDS)
+    assert running(lab) == [*NODES]
     assert [rows(lab, node) for node in NODES] == [["1", "2"]] * 3
 
 
