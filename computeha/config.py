@@ -15,7 +15,7 @@ from typing import Any
 
 from bob.daemon.codec import Wrong, load_file, own_networks, part, read
 from computeha.ceph import KEYRING
-from computeha.model import Isolation, Link, Times
+from computeha.model import UPLINK_CUT, Isolation, Link, Times
 
 MGMT, STORAGE, TENANT = "mgmt", "storage", "tenant"
 
@@ -39,10 +39,20 @@ class Matrix:
 
     networks: tuple[str, ...]
     rows: Mapping[Row, Action]
+    default: bool = field(default=False, compare=False)
 
-    def action(self, links: Mapping[str, Link]) -> Action:
-        """What follows. A network of which nothing is known triggers nothing."""
-        return self.rows.get(tuple(links[name] for name in self.networks), Action.NONE)
+    def action(self, links: Mapping[str, Link], uplink: str = "") -> Action:
+        """What follows. A network of which nothing is known triggers nothing.
+
+        `uplink` is as in `Lease`: guests that nobody reaches are moved. Without mgmt they cannot
+        migrate, so their host is fenced, unless the operator's own matrix says otherwise.
+        """
+        row = tuple(links[name] for name in self.networks)
+        action = self.rows.get(row, Action.NONE)
+        if uplink == UPLINK_CUT and all(link is Link.UP for link in row):
+            return Action.MIGRATE
+        unreachable = uplink == UPLINK_CUT or links.get(uplink) is Link.DOWN
+        return Action.FENCE if unreachable and self.default and action is Action.ALERT else action
 
 
 def combinations(networks: Sequence[str]) -> tuple[Row, ...]:
@@ -53,7 +63,8 @@ def combinations(networks: Sequence[str]) -> tuple[Row, ...]:
 def default_action(links: Mapping[str, Link]) -> Action:
     """Without storage a VM hangs, and without two networks nobody can help it alive.
 
-    Who loses mgmt alone keeps serving tenants. Who loses tenant alone can still be emptied.
+    Who loses mgmt alone keeps serving tenants, unless that NIC carries them: see `Matrix.action`.
+    Who loses tenant alone can still be emptied.
     """
     down = {name for name, link in links.items() if link is Link.DOWN}
     if not down:
@@ -75,7 +86,7 @@ def matrix(networks: Sequence[str], rows: Mapping[str, str]) -> Matrix:
             row: default_action(dict(zip(networks, row, strict=True)))
             for row in combinations(networks)
         }
-    return Matrix(tuple(networks), chosen)
+    return Matrix(tuple(networks), chosen, default=not rows)
 
 
 @dataclass(frozen=True, slots=True)

@@ -98,7 +98,7 @@ class Daemon:
         """The part of compute nodes."""
         from computeha.node.host_agent import HostAgent
 
-        return HostAgent(config, run_dir, data_dir, self._own)
+        return HostAgent(config, run_dir, data_dir, self._own, lambda: self._links.uplink)
 
     def _observing(self, config: HaConfig, run_dir: Path) -> Serving:
         """The part of servers: with election and judgement, which others never load."""

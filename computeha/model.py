@@ -105,6 +105,9 @@ def ending(vm: str) -> str:
     return vm[-ENDING:]
 
 
+UPLINK_CUT = "cut"
+
+
 @dataclass(frozen=True, slots=True)
 class Lease:
     """What a host promises and says of itself with each renewal.
@@ -119,6 +122,9 @@ class Lease:
 
     `ceph_vms` are those of `vms` that can write to nothing but Ceph, and `ceph_addresses` all from
     which this host has reached it since its boot.
+
+    `uplink` is the network whose NIC carries the guests, `UPLINK_CUT` while a NIC of their own has
+    no link, and else empty.
     """
 
     node: str
@@ -136,6 +142,7 @@ class Lease:
     ceph_vms: tuple[str, ...] = added(())
     ceph_addresses: tuple[str, ...] = added(())
     softdog: bool = added(False)
+    uplink: str = added("")
 
     @property
     def running(self) -> int:

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from computeha.config import Action, Matrix, Rules
 from computeha.leader.network_state import (
     LATE_SECONDS,
+    LEASE_SECONDS,
     POLL_SECONDS,
     SIGHTING_SECONDS,
     Heard,
@@ -29,7 +30,7 @@ from computeha.leader.situation import (
     proof,
     storm,
 )
-from computeha.model import Isolation, Link, Phase, Record, Sighting, Stage
+from computeha.model import UPLINK_CUT, Isolation, Link, Phase, Record, Sighting, Stage
 
 MISSING_SECONDS = 300.0  # others boot faster than one whose firmware looks at much memory
 
@@ -84,7 +85,7 @@ def evaluate(
         link_states = links_of(host, snapshot, network_states)
         since = began(host, snapshot)
         host_states[host] = host_state(
-            link_states, rules.matrix, since, memory.host_states.get(host)
+            link_states, rules.matrix, since, memory.host_states.get(host), _uplink(host, snapshot)
         )
         entered[host] = Entered.of(record, memory.entered.get(host), snapshot.now)
     lost = dict.fromkeys(  # in an order that stays the same, and quick to look into
@@ -230,23 +231,38 @@ def _gone(host: str, heard: Heard, snapshot: Snapshot, networks: Mapping[str, Ne
     return ""
 
 
+def _uplink(host: str, snapshot: Snapshot) -> str:
+    """See `Lease.uplink`. That a NIC is cut counts only while the host keeps saying so."""
+    heard = snapshot.heard.get(host)
+    if heard is None:
+        return ""
+    stale = heard.lease.uplink == UPLINK_CUT and snapshot.now - heard.moment > LEASE_SECONDS
+    return "" if stale else heard.lease.uplink
+
+
 def host_state(
-    link_states: tuple[LinkState, ...], matrix: Matrix, since: float, before: HostState | None
+    link_states: tuple[LinkState, ...],
+    matrix: Matrix,
+    since: float,
+    before: HostState | None,
+    uplink: str = "",
 ) -> HostState:
     """What follows from the networks: since `since`, if it was not the same `before`."""
     links = tuple(each.link for each in link_states)
-    action = matrix.action(dict(zip(matrix.networks, links, strict=True)))
+    action = matrix.action(dict(zip(matrix.networks, links, strict=True)), uplink)
     telling = [each for each in link_states if each.link is not Link.UP]
-    blind = any(each.blind for each in link_states)
-    found = action, links, blind
-    same = before is not None and (before.action, before.links, before.blind) == found
+    blind, cut = any(each.blind for each in link_states), uplink == UPLINK_CUT
+    found = action, links, blind, cut
+    same = before and (before.action, before.links, before.blind, before.uplink_cut) == found
+    reasons = (_why(link_states, matrix), "the NIC of its VMs has no link" if cut else "")
     return HostState(
         action=action,
-        why=_why(link_states, matrix) or "all its networks are up",
-        certain=all(each.certain for each in telling),
+        why="; ".join(filter(None, reasons)) or "all its networks are up",
+        certain=all(each.certain for each in telling) and not cut,
         since=before.since if before is not None and same else since,
         links=links,
         blind=blind,
+        uplink_cut=cut,
     )
 
 

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from functools import reduce
 from itertools import combinations
 
-from computeha.model import Lease, Link, Member, Own, Phase, Sighting
+from computeha.model import UPLINK_CUT, Lease, Link, Member, Own, Phase, Sighting
 
 SIGHTING_SECONDS = 6.0  # an observer speaks every two seconds
 LEASE_SECONDS = 3.0  # a host speaks every second
@@ -144,7 +144,7 @@ def hear(before: Heard | None, found: Iterable[Lease], now: float) -> Heard | No
             newest = lease
     if newest is None or newest is known:
         return before
-    well = all(own is Own.WELL for own in newest.links.values())
+    well = all(own is Own.WELL for own in newest.links.values()) and newest.uplink != UPLINK_CUT
     return Heard(newest, now, calm=well and newest.phase is Phase.OPEN)
 
 

@@ -159,7 +159,8 @@ def cannot_write(record: Record, evidence: Evidence, now: float) -> str:
 class HostState:
     """What follows for a host from its networks; `since` when it has been so on our clock.
 
-    `blind`: on one of them nothing is known of any host.
+    `blind`: on one of them nothing is known of any host. `uplink_cut`: the guests' own NIC has no
+    link.
     """
 
     action: Action
@@ -168,11 +169,12 @@ class HostState:
     since: float
     links: tuple[Link, ...]
     blind: bool = False
+    uplink_cut: bool = False
 
     @property
     def well(self) -> bool:
-        """It is up on every network."""
-        return all(link is Link.UP for link in self.links)
+        """It is up on every network, and its guests can be reached."""
+        return not self.uplink_cut and all(link is Link.UP for link in self.links)
 
 
 @dataclass(frozen=True, slots=True)

@@ -62,10 +62,12 @@ class HostAgent:
         run_dir: Path,
         data_dir: Path,
         own: Callable[[], Mapping[str, Own]],
+        uplink: Callable[[], str] = str,
     ) -> None:
         acts, now = config.mode is Mode.ACT, since_boot
         self._config = config
         self._own = own
+        self._uplink = uplink
         self._isolation = config.isolation if acts else Isolation.KEEP
         self._guid = ""
         self._ordered = threading.Event()
@@ -216,6 +218,7 @@ class HostAgent:
             ceph_vms=ceph_vms,
             ceph_addresses=ceph_addresses,
             softdog=self._feeder.soft,
+            uplink=self._uplink(),
         )
 
 

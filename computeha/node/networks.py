@@ -5,11 +5,13 @@ From its Consul agents it knows whom to ask, and whom to join again after a netw
 
 from __future__ import annotations
 
+import socket
 import threading
 import time
 import zlib
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
 
 from bob import logs
 from bob.clients.consul import Consul, Member, MemberStatus
@@ -17,7 +19,7 @@ from bob.daemon import echo
 from bob.daemon.nics import News, links, places_of
 from bob.daemon.parts import Beat
 from bob.errors import BobError
-from computeha.model import Own
+from computeha.model import UPLINK_CUT, Own
 from computeha.node.kept import Damaged, Kept
 
 ASKED = 3  # neighbours on each network
@@ -33,6 +35,7 @@ SILENT_SECONDS = 2.0
 SEVERAL = 2
 KERNEL_SECONDS = 5.0  # between two looks at the NICs, for what the kernel did not tell
 PATIENCE = 30.0
+UPLINK = Path("/run/bob/compute/uplink")  # the service `compute` names the guests' NIC there
 
 
 def choose(members: Sequence[Member], node: str) -> tuple[str, ...]:
@@ -129,10 +132,15 @@ class Neighbours:
 class Links:
     """Whether the NIC of each network is there, on, and has a link: the kernel tells at once.
 
-    `addresses` are our own, by network. `on_change` is called when one is cut or back.
+    `addresses` are our own, by network. `on_change` is called when one is cut or back. `uplink`
+    is as in `Lease`.
     """
 
-    def __init__(self, addresses: Mapping[str, str], on_change: Callable[[], None]) -> None:
+    def __init__(
+        self, addresses: Mapping[str, str], on_change: Callable[[], None], named: Path = UPLINK
+    ) -> None:
+        self._named = named
+        self.uplink = ""
         self._addresses = addresses
         self._on_change = on_change
         self._places: dict[str, int] = {}  # where the address of each network was last
@@ -159,16 +167,30 @@ class Links:
         configured anew: whether anybody answers tells more then.
         """
         self._places |= places_of(self._addresses)
-        self._indexes = frozenset(self._places.values())
+        guests = self._guests_nic()
+        self._indexes = frozenset((*self._places.values(), *([guests] if guests else ())))
         up = {
             index
             for index in self._indexes
             if any(link.on and link.carrier for link in links(index))
         }
         cut = frozenset(name for name, index in self._places.items() if index not in up)
-        if cut != self.cut:
-            self.cut = cut
+        own = UPLINK_CUT if guests is not None and guests not in up else ""
+        uplink = next((name for name, index in self._places.items() if index == guests), own)
+        if (cut, uplink) != (self.cut, self.uplink):
+            self.cut, self.uplink = cut, uplink
             self._on_change()
+
+    def _guests_nic(self) -> int | None:
+        """Its index; 0 when it is gone, and None where Bob does not wire the guests."""
+        try:
+            name = self._named.read_text(encoding="utf-8")
+        except OSError:
+            return None
+        try:
+            return socket.if_nametoindex(name) if name else None
+        except OSError:
+            return 0
 
     def _try_to_look(self) -> None:
         try:

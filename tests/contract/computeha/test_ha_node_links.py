@@ -5,11 +5,13 @@ from __future__ import annotations
 import socket
 import threading
 from collections.abc import Callable
+from pathlib import Path
 
 import pytest
 
 from bob.daemon import echo
 from bob.waiting import wait_for
+from computeha.model import UPLINK_CUT
 from computeha.node import networks
 from computeha.node.networks import Links
 from tests.contract.clients.loopback_agents import free_ports
@@ -22,10 +24,10 @@ OWN = {"mgmt": "10.101.0.11", "storage": "10.102.0.11"}
 class Watched:
     """`Links` in the network of this thread; `cuts` are what it told of."""
 
-    def __init__(self) -> None:
+    def __init__(self, uplink: Path = Path("/nonexistent")) -> None:
         self.cuts: list[frozenset[str]] = []
         self.stop = threading.Event()
-        self.links = Links(OWN, lambda: self.cuts.append(self.links.cut))
+        self.links = Links(OWN, lambda: self.cuts.append(self.links.cut), uplink)
         self._thread = threading.Thread(
             target=self.links.run, args=(self.stop, lambda _: None), daemon=True
         )
@@ -53,6 +55,24 @@ def plugged() -> None:
         ip("address", "add", f"{address}/24", "dev", network)
         ip("link", "set", network, "up")
         ip("link", "set", f"port{number}", "up")
+
+
+def test_the_nic_of_the_guests_is_watched(tmp_path: Path) -> None:
+    def scene() -> None:
+        def told(uplink: str) -> None:
+            wait_for(lambda: watched.links.uplink == uplink, what=repr(uplink), deadline=SOON)
+
+        plugged()
+        (tmp_path / "uplink").write_text("mgmt")
+        with Watched(tmp_path / "uplink") as watched:
+            told("mgmt")
+            ip("link", "add", "vms", "up", "type", "veth", "peer", "name", "switch")
+            (tmp_path / "uplink").write_text("vms")
+            told(UPLINK_CUT)
+            ip("link", "set", "switch", "up")
+            told("")
+
+    in_own_network(scene)
 
 
 def test_a_network_that_is_configured_anew_is_not_cut() -> None:

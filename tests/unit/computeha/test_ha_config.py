@@ -12,8 +12,8 @@ import pytest
 
 from bob.errors import Permanent
 from bob.paths import Exposed
-from computeha.config import Action, HaConfig, Limits, Mode, OwnNetwork, Patience
-from computeha.model import Isolation, Link, Times
+from computeha.config import Action, HaConfig, Limits, Mode, OwnNetwork, Patience, matrix
+from computeha.model import UPLINK_CUT, Isolation, Link, Times
 
 TOKEN, KEY = "6b1e3a0c-secret", "a-key-of-events"
 GOOD: dict[str, Any] = {
@@ -119,3 +119,20 @@ def test_the_program_says_what_is_missing_and_what_to_do(tmp_path: Path) -> None
     ended = subprocess.run(argv, capture_output=True, text=True, timeout=60)
     assert ended.returncode == 1
     assert "there is no" in ended.stderr and "bob init" in ended.stderr
+
+
+@pytest.mark.parametrize(
+    ("down", "uplink", "action"),
+    [
+        ("", "mgmt", Action.NONE),
+        ("mgmt", "mgmt", Action.FENCE),
+        ("mgmt", "", Action.ALERT),
+        ("", UPLINK_CUT, Action.MIGRATE),
+        ("mgmt", UPLINK_CUT, Action.FENCE),
+        ("tenant", "mgmt", Action.MIGRATE),
+    ],
+)
+def test_the_nic_that_carries_the_guests_counts(down: str, uplink: str, action: Action) -> None:
+    names = ("mgmt", "storage", "tenant")
+    links = {name: Link.DOWN if name == down else Link.UP for name in names}
+    assert matrix(names, {}).action(links, uplink) is action
