@@ -63,6 +63,8 @@ class Program:
                 cluster=settings.cluster,
                 socket=Path("/run/mysqld/mysqld.sock"),
                 cache=settings.cache,
+                certificate=settings.certificate,
+                ca=settings.ca,
             ),
             self._files,
         )
@@ -292,7 +294,8 @@ class Program:
         self._tell_starting()
         size = max(now.nodes[name].size for name in others)
         gentle = size >= QUICK_COPY and self._starts <= 1 and shutil.which("mariadb-backup")
-        self._database.join(others, "mariabackup" if gentle else "rsync")
+        rsync = not gentle and shutil.which("stunnel")  # it has no TLS of its own
+        self._database.join(others, "rsync" if rsync else "mariabackup")
 
     def _adopt(self, now: Situation, known: Entry | None) -> None:
         """Write down the id of the cluster, or all of a history that was lost."""

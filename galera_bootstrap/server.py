@@ -43,6 +43,8 @@ class Place:
     socket: Path
     cache: int
     """MiB of past writes, so that a node that was away gets no more than it lacks."""
+    certificate: Path
+    ca: Path
 
 
 class Database:
@@ -179,7 +181,10 @@ class Database:
         faster than they came together; Galera's own 5 s would stop all writes for twice as long.
         """
         return [
-            f"gmcast.listen_addr=tcp://{self._place.address}:4567",
+            f"gmcast.listen_addr=ssl://{self._place.address}:4567",
+            "socket.ssl=yes", f"socket.ssl_ca={self._place.ca}",
+            f"socket.ssl_cert={self._place.certificate}",
+            f"socket.ssl_key={self._place.certificate}",
             f"gcache.size={self._place.cache}M", "gcache.recover=yes", "pc.recovery=true",
             "evs.keepalive_period=PT0.5S", "evs.suspect_timeout=PT2.5S",
             "evs.inactive_timeout=PT7S", "evs.install_timeout=PT7S",

@@ -23,6 +23,9 @@ class Settings:
     cluster: str
     consul: str
     token: Path
+    certificate: Path
+    """With its key. The nodes accept each other by it."""
+    ca: Path
     folder: Path
     aside: Path
     port: int
@@ -45,6 +48,8 @@ class Settings:
                 cluster=body["cluster"],
                 consul=body["consul"],
                 token=Path(body["token"]),
+                certificate=Path(body["certificate"]),
+                ca=Path(body["ca"]),
                 folder=Path(body["folder"]),
                 aside=Path(body["aside"]),
                 port=int(body["port"]),

@@ -14,6 +14,19 @@ networks:                      # each has its own NIC on every node
 
 free_addresses: 10.101.0.200-10.101.0.249   # of mgmt, which nobody else uses: for VMs and services
 
+# vm_network:                  # a VLAN for VMs instead of mgmt; see docs/networks.md
+#   name: vms
+#   vlan: 20
+#   subnet: 192.168.20.0/24
+#   range: 192.168.20.50-192.168.20.249   # default: the site's DHCP server gives out addresses
+#   gateway: 192.168.20.1          # default: the subnet's first address; or none
+#   dns: [192.168.20.1]            # default: the name servers of the hosts
+
+# firewall:                    # see docs/security.md
+#   trusted: [10.101.0.5]          # addresses or ranges that reach the internal ports
+#   clients: trusted               # anyone: the database, the queue, Redis and Ceph are open to all
+#   enabled: true
+
 ssh:                           # how bare hosts are reached; needed only while a host is brought in
   user: root
   port: 22

@@ -21,6 +21,7 @@ from inventory.model import (
     FIVE_SERVERS_FROM,
     SINGLE_SERVER,
     ComputeHa,
+    VmNetwork,
     majority_zone,
     server_count,
 )
@@ -80,6 +81,7 @@ class Facts:
     files: tuple[FileFact, ...]
     compute_ha: ComputeHa | None = None
     free: AddressRange | None = None
+    vm_network: VmNetwork | None = None
 
     def zones(self) -> set[str]:
         """The zones that are known."""
@@ -119,6 +121,7 @@ def gather(document: Document) -> Facts:
         files=tuple(_files(top, folder)),
         compute_ha=_compute_ha(top.get("compute_ha")),
         free=_sound(Addresses, top.get("free_addresses")),
+        vm_network=_sound(VmNetwork, top.get("vm_network")),
     )
 
 

@@ -46,9 +46,11 @@ from inventory.values import (
     Seconds,
     Servers,
     Sha256,
+    Source,
     UnitName,
     Url,
     Version,
+    Vlan,
     Watchdog,
     not_empty,
 )
@@ -120,6 +122,36 @@ class ComputeHa(Part):
         """An inventory that says nothing of these has the digest as before they existed."""
         later = {name: type(self).model_fields[name].default for name in LATER}
         return {key: one for key, one in serialize(self).items() if later.get(key) != one}
+
+
+class Firewall(Part):
+    """Who reaches the internal ports of Bob's services, besides the nodes."""
+
+    trusted: Annotated[tuple[Source, ...], Field(max_length=1000)] = ()
+    """Addresses or ranges that reach all of them."""
+    clients: Literal["anyone", "trusted"] | None = None
+    """Who reaches the logins of MariaDB, RabbitMQ, Redis and Ceph. Without it: `trusted`, but
+    `anyone` for those that the cluster had before it had a firewall."""
+    enabled: bool = True
+
+
+class VmNetwork(Part):
+    """A VLAN for virtual machines."""
+
+    name: Label = "vms"
+    vlan: Vlan
+    subnet: Cidr
+    range: Addresses | None = None
+    """The addresses that Bob gives out. Without it the site's DHCP server does that."""
+    gateway: Address | Literal["none"] | None = None
+    """The router; without it the first address of the subnet."""
+    dns: Annotated[tuple[Address, ...], Field(max_length=5)] = ()
+    """Name servers; without them those of the hosts."""
+
+    @property
+    def router(self) -> IPv4Address | None:
+        """The gateway's address, if there is one."""
+        return None if self.gateway == "none" else self.gateway or self.subnet[1]
 
 
 class PasswordUnavailable(Exception):
@@ -277,6 +309,9 @@ class Cluster(Part):
     free_addresses: Addresses | None = None
     """Addresses of mgmt that nobody else uses: for virtual machines, and for the one address where
     users reach the services."""
+    vm_network: VmNetwork | None = None
+    """Where `bob launch` puts virtual machines; without it they are on mgmt."""
+    firewall: Firewall | None = None
     compute_ha: Annotated[ComputeHa | None, BeforeValidator(_not_left_open)] = None
     """How the virtual machines of compute nodes are kept alive; without it they are not."""
     storage: Literal["ceph"] | None = None
@@ -291,7 +326,8 @@ class Cluster(Part):
     def _without_what_is_not_there(
         self, serialize: SerializerFunctionWrapHandler
     ) -> dict[str, Any]:
-        return _without(serialize(self), "compute_ha", "free_addresses", "storage")
+        optional = ("compute_ha", "free_addresses", "storage", "vm_network", "firewall")
+        return _without(serialize(self), *optional)
 
     def node(self, name: str) -> Node:
         """The node with this name. Raises `KeyError`."""

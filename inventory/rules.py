@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 from itertools import combinations, product
 
+from inventory import vm_networks
 from inventory.document import Place
 from inventory.facts import Facts
 from inventory.model import SINGLE_SERVER, ComputeHa, Times
@@ -177,6 +178,15 @@ def free_addresses_are_free(facts: Facts) -> Iterator[Finding]:
             yield Finding(place, f"{address} is one of free_addresses", ("free_addresses",))
 
 
+def vm_network_is_apart(facts: Facts) -> Iterator[Finding]:
+    """Its addresses are nobody else's."""
+    if facts.vm_network:
+        subnets = {f"the network {name}": cidr for name, cidr in facts.ranges.items()}
+        hosts = {address: "a host or BMC" for _, address in _all_addresses(facts)}
+        for field, message in vm_networks.faults(facts.vm_network, subnets, hosts):
+            yield Finding(("vm_network", field), message)
+
+
 def compute_ha_faults(section: ComputeHa, networks: Sequence[str]) -> Iterator[Finding]:
     """What is wrong with the section in a cluster of these networks, in their order: its virtual
     machines would run twice.
@@ -296,6 +306,7 @@ RULES: tuple[Rule, ...] = (
     bmc_has_one_password,
     free_addresses_are_of_mgmt,
     free_addresses_are_free,
+    vm_network_is_apart,
     compute_ha_keeps_its_rules,
 )
 

@@ -75,8 +75,8 @@ def _plain(schema: Any) -> Any:
         if word == "default" and (value is None or isinstance(value, dict)):
             continue
         if word == "anyOf" and {"type": "null"} in value:
-            (kept,) = (choice for choice in value if choice != {"type": "null"})
-            plain |= _plain(kept)
+            kept = _plain([choice for choice in value if choice != {"type": "null"}])
+            plain |= kept[0] if len(kept) == 1 else {word: kept}
         elif word == "format" and value in _PATTERNS:
             if pattern := _PATTERNS[value]:
                 plain["pattern"] = pattern

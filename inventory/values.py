@@ -155,6 +155,16 @@ def _network(value: object) -> object:
     return network
 
 
+def _source(value: object) -> object:
+    """An address or a range, of any size."""
+    try:
+        return IPv4Network(value) if isinstance(value, str) else _text(value)
+    except ValueError as error:
+        raise ValueError(
+            f"{value!r} is not an IPv4 address or range; write it like 10.0.0.5 or 10.0.0.0/24"
+        ) from error
+
+
 def _number(value: object) -> object:
     """`yes` is not 1."""
     if isinstance(value, bool):
@@ -237,6 +247,8 @@ UnitName = Annotated[str, _check_unit, _unit_schema]
 HostFile = Annotated[str, _check_host_file, _host_file_schema]
 Address = Annotated[IPv4Address, BeforeValidator(_address)]
 Cidr = Annotated[IPv4Network, BeforeValidator(_network)]
+Source = Annotated[IPv4Network, BeforeValidator(_source)]
+Vlan = Annotated[int, Field(strict=True, ge=1, le=4094)]
 Addresses = Annotated[
     AddressRange,
     PlainValidator(_address_range),

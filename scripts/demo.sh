@@ -41,7 +41,7 @@ ssh -q -o BatchMode=yes -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/n
 cat <<END
 
 Look around: .venv/bin/bob --help. As OpenStack's admin: eval "\$(.venv/bin/bob shellenv --openstack)"
-The HTTP entry: http://$shared:8080/demo/ and http://$shared:8080/keystone/v3
+Horizon: https://$shared/horizon/ (its CA: .venv/bin/bob certificate ca)
 Let a host fail, and see what comes through (about a minute): .venv/bin/bob rehearse n2
 End it: .venv/bin/bob sandbox down --name $name
 END

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from bob import logs
-from bob.agent import connections, gossip, images, names, neighbours, storage
+from bob.agent import connections, firewall, gossip, images, names, neighbours, storage
 from bob.agent.executor import EpochFile, Executor, Node
 from bob.agent.machine import Machine
 from bob.clients.consul import Consul
@@ -55,6 +55,9 @@ class Daemon:
             end=self._end,
         )
         self._images = images.works(Machine(), data_dir / "images.json")
+        self._firewall = firewall.works(
+            self._consul, config.node, Machine(), data_dir / "firewall.json"
+        )
         self._metrics = MetricsServer(LOOPBACK, BOB_METRICS_PORT, self._samples)
 
     def run(self) -> int:
@@ -64,6 +67,7 @@ class Daemon:
         # Before anything that waits for Consul: it may need this to be of use.
         parts = self._started(
             {
+                **self._firewall,
                 **neighbours.works(Machine()),
                 **connections.works(self._networks, Machine()),
                 **gossip.works(self._networks, Machine()),

@@ -3,7 +3,7 @@
     bob-agent --part bob.cloud
 
 For people whose own machine cannot make it. What they want comes as JSON by the standard input,
-since a token is in it: {"url": "http://…/v2/images/<id>/stage", "token": "…"}.
+since a token is in it: {"url": "https://…/v2/images/<id>/stage", "token": "…", "ca": "<PEM>"}.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from __future__ import annotations
 import json
 import os
 import sys
+from tempfile import NamedTemporaryFile
 
 import requests
 
@@ -31,18 +32,22 @@ def main() -> int:
     order = json.load(sys.stdin)
     try:
         apt.have(guest.PROGRAMS, say)
-        send(order["url"], order["token"])
+        send(order["url"], order["token"], order.get("ca", ""))
     except (BobError, OSError) as error:  # those of requests are OSErrors
         say(f"{error}. {getattr(error, 'cure', '')}".strip())
         return 1
     return 0
 
 
-def send(url: str, token: str) -> None:
+def send(url: str, token: str, ca: str = "") -> None:
     """Have the disk made, and give Glance its content."""
     headers = {"X-Auth-Token": token, "Content-Type": "application/octet-stream"}
-    with guest.ensure(say).open("rb") as disk:
-        answer = requests.put(url, data=disk, headers=headers, timeout=ANSWER_SECONDS)
+    with guest.ensure(say).open("rb") as disk, NamedTemporaryFile(buffering=0) as trust:
+        trust.write(ca.encode())
+        verify = trust.name if ca else True
+        answer = requests.put(
+            url, data=disk, headers=headers, timeout=ANSWER_SECONDS, verify=verify
+        )
     answer.raise_for_status()
 
 

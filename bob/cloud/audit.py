@@ -168,7 +168,8 @@ class Auditor:
     def _sense(self, running: Mapping[str, set[str]], alive: Callable[[], None]) -> Facts:
         """Only what is there before and after Nova's answer counts: VMs come and go meanwhile."""
         if self._reader is None:
-            login = login_of(environment(own_catalogue(), self._consul, self._nomad().variables))
+            admin = environment(own_catalogue(), self._consul, self._nomad().variables)
+            login = login_of(self._consul, admin)
             self._reader = NovaReader(login, alive)
         _, ceph = record.working(self._consul) or (None, None)
         nova = self._reader

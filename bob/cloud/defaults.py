@@ -17,6 +17,7 @@ from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from bob import logs
 from bob.cloud import guest
 from bob.errors import Permanent, UsageError
 from bob.machine.caching import Say
@@ -32,6 +33,7 @@ Cloud = Any
 
 NETWORK = "lan"
 PHYSICAL = "physnet1"  # how Neutron's configuration calls the wire of the users
+VIP_PORT = "bob-vip"
 GROUP = "ssh-and-ping"
 IMAGE = "Debian 12"
 UPLOAD_SECONDS = 900.0
@@ -77,12 +79,23 @@ class Site:
     last: IPv4Address
     gateway: IPv4Address | None = None
     nameservers: tuple[str, ...] = ()
+    vip: IPv4Address | None = None
+
+    @property
+    def pools(self) -> list[dict[str, str]]:
+        """The range without the VIP, as Neutron has it."""
+        parts = [(self.first, self.last)]
+        if self.vip and self.first <= self.vip <= self.last:
+            parts = [(self.first, self.vip - 1), (self.vip + 1, self.last)]
+        return [{"start": str(first), "end": str(last)} for first, last in parts if first <= last]
 
 
-def site_of(cluster: Cluster, router: str = "", nameservers: tuple[str, ...] = ()) -> Site:
-    """What the inventory says; `router` is that of a host. Raises `UsageError` without a range.
+def site_of(
+    cluster: Cluster, router: str = "", nameservers: tuple[str, ...] = (), vip: str = ""
+) -> Site:
+    """What the inventory says; `router` is that of a host. The first free address is for the VIP.
 
-    The first free address is that of the entry, which moves between hosts.
+    Raises `UsageError` without a range, and for one that holds the router.
     """
     from inventory import NetworkName
 
@@ -94,25 +107,27 @@ def site_of(cluster: Cluster, router: str = "", nameservers: tuple[str, ...] = (
             f"{network[-56]}-{network[-6]}` to cluster.yaml, then: bob apply -f cluster.yaml",
         )
     gateway = IPv4Address(router) if router else None
+    if gateway and gateway in free:
+        raise UsageError(
+            f"free_addresses: {free} holds {gateway}, the address of the router",
+            cure="Change the range in cluster.yaml, then: bob apply -f cluster.yaml",
+        )
     return Site(
         network=network,
         first=free.first + 1,
         last=free.last,
         gateway=gateway if gateway and gateway in network else None,
         nameservers=nameservers,
+        vip=IPv4Address(vip) if vip and IPv4Address(vip) in network else None,
     )
 
 
-def ensure(cloud: Cloud, site: Site) -> None:
-    """All but the image: what does not depend on who starts a virtual machine.
-
-    The network comes last: where there is one, nobody looks for the rest again.
-    """
+def ensure(cloud: Cloud) -> None:
+    """Quota, group and sizes. They come before the network: once that exists, nobody looks."""
     lift_quota(cloud)
     ensure_group(cloud)
     for name, size in SIZES.items():
         ensure_size(cloud, size, name)
-    ensure_network(cloud, site)
 
 
 def lift_quota(cloud: Cloud) -> None:
@@ -144,25 +159,44 @@ def ensure_network(cloud: Cloud, site: Site) -> Any:
         provider_network_type="flat",
         provider_physical_network=PHYSICAL,
     )
-    pools = [{"start": str(site.first), "end": str(site.last)}]
     subnet = next(iter(cloud.network.subnets(network_id=network.id, ip_version=4)), None)
     if subnet is None:
-        cloud.network.create_subnet(
+        subnet = cloud.network.create_subnet(
             name=NETWORK,
             network_id=network.id,
             ip_version=4,
             cidr=str(site.network),
             # The configuration drive tells them, which does not wait for anything to run.
             is_dhcp_enabled=False,
-            allocation_pools=pools,
+            allocation_pools=site.pools,
             gateway_ip=str(site.gateway) if site.gateway else None,
             dns_nameservers=list(site.nameservers),
         )
-    elif subnet.name == NETWORK and subnet.allocation_pools != pools:
-        cloud.network.update_subnet(subnet, allocation_pools=pools)
+    if site.vip and site.vip in IPv4Network(subnet.cidr):
+        _reserve_vip(cloud, subnet, str(site.vip))
+    same = {pool["start"]: pool for pool in subnet.allocation_pools}
+    if subnet.name == NETWORK and same != {pool["start"]: pool for pool in site.pools}:
+        cloud.network.update_subnet(subnet, allocation_pools=site.pools)
     if network.name == NETWORK and not network.is_router_external:
         cloud.network.update_network(network, is_router_external=True)
     return network
+
+
+def _reserve_vip(cloud: Cloud, subnet: Any, vip: str) -> None:
+    """A port with the VIP's address, so that nobody can ask Neutron for it."""
+    wanted = [{"subnet_id": subnet.id, "ip_address": vip}]
+    holders = list(cloud.network.ports(network_id=subnet.network_id, fixed_ips=f"ip_address={vip}"))
+    if holders and holders[0].name != VIP_PORT:
+        logs.get().error("the VIP is also the address of a port", vip=vip, port=holders[0].id)
+    if holders:
+        return
+    if old := next(iter(cloud.network.ports(network_id=subnet.network_id, name=VIP_PORT)), None):
+        cloud.network.update_port(old, fixed_ips=wanted)
+    else:
+        cloud.network.create_port(
+            name=VIP_PORT, network_id=subnet.network_id, fixed_ips=wanted, is_admin_state_up=False,
+            security_group_ids=[],
+        )  # fmt: skip
 
 
 def ensure_group(cloud: Cloud, ports: Iterable[int] = ()) -> str:
@@ -211,7 +245,9 @@ def ensure_image_by(cloud: Cloud, host: Host, say: Say) -> Any:
         **guest.PROPERTIES,
     }).json()  # fmt: skip
     url = f"{cloud.image.get_endpoint().rstrip('/')}/images/{image['id']}/stage"
-    order = json.dumps({"url": url, "token": cloud.auth_token}).encode()
+    trust = cloud.session.verify
+    ca = Path(trust).read_text(encoding="utf-8") if isinstance(trust, str) else ""
+    order = json.dumps({"url": url, "token": cloud.auth_token, "ca": ca}).encode()
     host.feed(f"{BIN_DIR / BOB_UNIT} --part bob.cloud", [order], timeout=HOST_SECONDS)
     staged = cloud.image.get_image(image["id"])
     cloud.image.import_image(staged, method=IMPORT)

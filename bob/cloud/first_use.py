@@ -6,7 +6,6 @@ creates whatever is missing, so an interrupted deployment loses nothing here.
 
 from __future__ import annotations
 
-import json
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
@@ -15,13 +14,14 @@ from tempfile import TemporaryDirectory
 from threading import Event, Thread
 from typing import TYPE_CHECKING
 
-from bob import keys, logs
-from bob.cloud import defaults, guest, launch, room
+from bob import logs
+from bob.cloud import defaults, guest, launch, networks, room
 from bob.cloud.connection import connected
 from bob.cloud.defaults import Cloud, Size
 from bob.cloud.ssh_key import own_key
 from bob.errors import BobError, PreflightRefused, Temporary
 from bob.machine.caching import Say
+from bob.services.tls.endpoint import shared_address
 from bob.state.cluster_records import ClusterRecords
 from bob.waiting import wait_for
 
@@ -47,9 +47,12 @@ def try_one(context: Context, login: Login, say: Say) -> float:
         launch.remove(cloud, left)  # of a trial that was interrupted
         size = Size(1, 512, 4)
         image = launch.wanted_image(cloud, "", size, say)
-        (server,) = launch.start(cloud, launch.Wish((TRIAL,), size, key, finished=finished), image)
+        network = networks.choose(cloud, ClusterRecords(context.consul()).cluster(), "")
+        wish = launch.Wish((TRIAL,), size, key, finished=finished)
+        (server,) = launch.start(cloud, wish, image, network)
         try:
-            launch.await_login(launch.await_running(cloud, server, say), key, say)
+            machine = launch.await_running(cloud, server, say)
+            launch.await_login(launch.with_address(cloud, machine, network, say), key, say)
         finally:
             launch.remove(cloud, [server])
     return time.monotonic() - began
@@ -118,16 +121,20 @@ def ready(context: Context, cloud: Cloud, say: Say) -> bool:
     True when their packets have to leave them finished: a switch that is a program adds nothing.
     """
     consul = context.consul()
-    hosts = [json.loads(entry.value) for entry in consul.kv.list(keys.COMPUTE_HOSTS)]
-    cluster = ClusterRecords(consul).cluster()
-    known = defaults.find_network(cloud)
-    if not known:
+    hosts, cluster = networks.compute_hosts(consul), ClusterRecords(consul).cluster()
+    known, vip = networks.listed(cloud), shared_address(consul)
+    flat = any(each.vlan is None for each in known)
+    site = None
+    if (flat and cluster.free_addresses) or not (flat or cluster.vm_network):
+        site = defaults.site_of(cluster, networks.router(hosts), networks.resolvers(hosts), vip)
+    default = networks.default(known, cluster)
+    if default is None or default.subnet is None:
         say("making a network for virtual machines")
-    if not known or cluster.free_addresses:
-        router = next((host["gateway"] for host in hosts if host["gateway"]), "")
-        nameservers = next((tuple(host["resolvers"]) for host in hosts if host["resolvers"]), ())
-        site = defaults.site_of(cluster, router, nameservers)
-        (defaults.ensure_network if known else defaults.ensure)(cloud, site)
+        defaults.ensure(cloud)
+        if cluster.vm_network:
+            networks.add(cloud, cluster.vm_network, cluster, hosts, vip)
+    if site:
+        defaults.ensure_network(cloud, site)
     _image_by_host(context, cloud, say)
     return any(host["datapath"] == "netdev" for host in hosts)
 

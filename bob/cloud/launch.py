@@ -9,11 +9,12 @@ import base64
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
-from bob.cloud import defaults, guest, room
+from bob.cloud import defaults, guest, room, site_dhcp
 from bob.cloud.defaults import Cloud, Size
+from bob.cloud.networks import Network, check_addresses
 from bob.cloud.ssh_key import KEYS, TRY_SECONDS, Key
 from bob.errors import BobError, DeadlinePassed, Permanent, Temporary, UsageError
 from bob.machine.caching import Say
@@ -158,28 +159,14 @@ def wanted_image(cloud: Cloud, name: str, size: Size, say: Say) -> Any:
     return image
 
 
-def check_addresses(cloud: Cloud, network: Any, count: int) -> None:
-    """Raise `Permanent` when the range of the virtual machines has not so many left."""
-    for each in cloud.network.network_ip_availabilities(network_id=network.id):
-        left = each.total_ips - each.used_ips
-        if left < count:
-            what = f"only {left} of {each.total_ips} addresses are" if left else "no address is"
-            raise Permanent(
-                f"{what} left for virtual machines",
-                cure="Remove one (bob vm ls), or make free_addresses longer: "
-                "bob apply -f cluster.yaml",
-            )
-
-
-def start(cloud: Cloud, wish: Wish, image: Any, warn: Say | None = None) -> list[Any]:
+def start(
+    cloud: Cloud, wish: Wish, image: Any, network: Network, warn: Say | None = None
+) -> list[Any]:
     """Ask for the virtual machines, after a look at what could be in their way.
 
     One after another: Nova chooses the emptiest host, and does not count there what is still on its
     way. Several that were asked for at once would all die with one host.
     """
-    network = defaults.find_network(cloud)
-    if network is None:
-        raise UsageError("the cloud has no network yet", cure="Run: bob deploy cloud")
     check_addresses(cloud, network, len(wish.names))
     rooms = _rooms(cloud)
     room.refuse(wish.size, rooms, image.architecture or "")
@@ -197,13 +184,28 @@ def start(cloud: Cloud, wish: Wish, image: Any, warn: Say | None = None) -> list
     for name in wish.names:
         if started:
             _await_place(cloud, started[-1])
+        user_data = wish.user_data
+        place: dict[str, Any] = {
+            "networks": [{"uuid": network.id}],
+            "security_groups": [{"name": "default"}, {"name": group}],
+        }
+        if network.site_dhcp and network.subnet:
+            port = site_dhcp.create_port(cloud, network.id, network.subnet, group)
+            place = {"networks": [{"port": port.id}]}
+            user_data = site_dhcp.with_boot_hook(user_data, port.mac_address)
         started.append(cloud.compute.create_server(
             name=name, flavor_id=flavor.id, image_id=image.id, key_name=key, config_drive=True,
-            networks=[{"uuid": network.id}], security_groups=[{"name": "default"}, {"name": group}],
-            metadata={guest.FINISHED: "yes"} if wish.finished else {},
-            **({"user_data": base64.b64encode(wish.user_data).decode()} if wish.user_data else {}),
+            metadata={guest.FINISHED: "yes"} if wish.finished else {}, **place,
+            **({"user_data": base64.b64encode(user_data).decode()} if user_data else {}),
         ))  # fmt: skip
     return started
+
+
+def with_address(cloud: Cloud, machine: Machine, network: Network, say: Say) -> Machine:
+    """A VM that runs, as soon as its address is known."""
+    if not (network.site_dhcp and network.subnet):
+        return machine
+    return replace(machine, address=site_dhcp.await_address(cloud, machine, network.subnet, say))
 
 
 def _rooms(cloud: Cloud) -> Sequence[room.Room]:
@@ -279,7 +281,7 @@ def described(cloud: Cloud, server: Any, images: Mapping[str, Any] | None = None
         name=server.name,
         state=_state(server),
         host=server.compute_host or server.hypervisor_hostname or "",
-        address=next(iter((*floating, *fixed)), ""),
+        address=next(iter((*floating, *fixed)), (server.metadata or {}).get(site_dhcp.ADDRESS, "")),
         size=Size(flavor.get("vcpus", 0), flavor.get("ram", 0), flavor.get("disk", 0)),
         image=title(image) if image else "",
         user=user_of(image) if image else "",
@@ -331,6 +333,12 @@ def find(cloud: Cloud, name: str) -> Any:
 def remove(cloud: Cloud, servers: Sequence[Any]) -> None:
     """Until they are gone, with what this machine remembers of their host keys."""
     addresses = [described(cloud, each, {}).address for each in servers]
+    ports = [
+        port
+        for each, server in zip(addresses, servers, strict=True)
+        if not each or site_dhcp.ADDRESS in (server.metadata or {})
+        for port in cloud.network.ports(device_id=server.id, name=site_dhcp.PORT)
+    ]
     for server in servers:
         cloud.compute.delete_server(server)
     left = {each.id: each.name for each in servers}
@@ -341,6 +349,8 @@ def remove(cloud: Cloud, servers: Sequence[Any]) -> None:
 
     what = f"{', '.join(left.values())} gone"
     wait_for(gone, what=what, deadline=GONE_SECONDS, interval=0.5, cure="See: bob vm ls")
+    for port in ports:
+        cloud.network.delete_port(port)
     for address in filter(None, addresses):
         forget(address)
 
@@ -380,7 +390,8 @@ def await_login(machine: Machine, key: Key, say: Say) -> bool:
         if limit.passed():
             raise DeadlinePassed(
                 f"{machine.name} runs, but nobody can log in after {limit.seconds:.0f} s: {said}",
-                cure=f"See what it says: bob vm console {machine.name}",
+                cure=f"See what it says: bob vm console {machine.name}. On a VLAN, check that the "
+                "switch carries it to every host and that this machine has a route to it.",
             )
         say(f"{machine.name}: runs on {machine.host}, its system starts")
         sleep(LOOK_SECONDS)

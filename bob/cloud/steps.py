@@ -14,10 +14,11 @@ from bob.services.batch import BatchJob
 from bob.services.catalogue import Catalogue, Service
 from bob.services.configuration.store import known_secrets, newest
 from bob.services.deploy.images import COPY_SECONDS, await_copies
-from bob.services.openstack import KEEPALIVED, environment, login_of
+from bob.services.openstack import environment, login_of
 from bob.services.operations.configure import WriteGeneration
 from bob.services.operations.deploy import built
 from bob.services.steps import SpecsOf, catalogue_in, provide_all
+from bob.services.tls.endpoint import KEEPALIVED
 from bob.storage import steps as ceph
 from bob.waiting import Deadline, sleep
 
@@ -189,5 +190,6 @@ class HaLogin(Step[OperationContext]):
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         catalogue = catalogue_in(context, self._catalogue)
-        login = login_of(environment(catalogue, context.consul, context.nomad.variables))
+        admin = environment(catalogue, context.consul, context.nomad.variables)
+        login = login_of(context.consul, admin)
         context.records.put(HA_NOVA_LOGIN_KEY, json.dumps(login, indent=2))

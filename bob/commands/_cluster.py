@@ -58,7 +58,7 @@ def openstack_environment(context: Context) -> dict[str, str]:
     from bob.services.openstack import environment
 
     consul = context.consul()
-    return environment(catalogue_of(consul), consul, context.nomad().variables)
+    return environment(catalogue_of(consul), consul, context.nomad().variables, context.folder)
 
 
 def catalogue_with(stored: Mapping[str, str], folder: Path | None) -> Catalogue:

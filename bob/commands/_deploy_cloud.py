@@ -154,12 +154,13 @@ def boot_test_vm(context: Context, say: Callable[[str], None]) -> None:
 
 def draw(context: Context) -> None:
     """How to use the cloud."""
-    from bob.services.openstack import public_address
+    from bob.services.tls.endpoint import public_url
 
-    entry = f"http://{public_address(context.consul())}"
+    entry = public_url(context.consul())
     console.out.print("[bold]The cloud is ready.[/]")
     console.out.print(f"Horizon: {entry}/horizon/")
     console.out.print("  user admin, password:  bob config get keystone --reveal admin_password")
+    console.out.print("  the CA for your browser:  bob certificate ca")
     console.out.print(f"Keystone endpoint: {entry}/keystone/v3")
     console.out.print('  log in with:  eval "$(bob shellenv --openstack)"')
     console.out.print("Next: bob launch")

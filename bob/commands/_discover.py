@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from bob.discovery.decide import Place, Proposal
     from bob.discovery.targets import Target
     from inventory import Cluster, Ssh
+    from inventory.model import VmNetwork
     from inventory.values import AddressRange
 
 FREE = "Addresses for VMs and the web page, which nobody else uses"
@@ -34,6 +35,7 @@ class Wishes:
 
     name: str | None = None
     key: Path | None = None
+    network: VmNetwork | None = None
 
 
 def cluster_of(
@@ -50,21 +52,26 @@ def cluster_of(
         raise UsageError(f"there is no SSH key {wishes.key}", cure="Name the private key.")
     found = targets.targets(hosts, wishes.key)
     if file.exists():
-        return _known(file, found, wishes.name), None
+        return _known(file, found, wishes), None
     name = _new_name(wishes.name)
     ssh = targets.login(found)
     if not yes and not sys.stdin.isatty():
         raise UsageError("There is no terminal to ask on.", cure="Add --yes to take all defaults.")
     if not file.absolute().parent.is_dir():
         raise UsageError(f"there is no folder {file.absolute().parent} for {file.name}")
-    return _discover(name, found, ssh, file, yes=yes)
+    return _discover(name, found, ssh, file, wishes.network, yes=yes)
 
 
-def _known(file: Path, found: Sequence[Target], name: str | None) -> Cluster:
+def _known(file: Path, found: Sequence[Target], wishes: Wishes) -> Cluster:
     """The cluster of a file that is there. Raises `UsageError` when it has other hosts."""
     from inventory import NetworkName
 
-    cluster = load_cluster(file)
+    cluster, name = load_cluster(file), wishes.name
+    if wishes.network and wishes.network != cluster.vm_network:
+        raise UsageError(
+            f"{file} has another vm_network, and is left as it is",
+            cure="Edit it there, and leave out the --vm- options.",
+        )
     nodes = {address: name for name, address in cluster.addresses(NetworkName.MGMT).items()}
     named = {target.address: target.given for target in found}
     more = [node for address, node in nodes.items() if address not in named]
@@ -88,7 +95,7 @@ def _known(file: Path, found: Sequence[Target], name: str | None) -> Cluster:
 
 
 def _discover(
-    name: str, found: Sequence[Target], ssh: Ssh, file: Path, *, yes: bool
+    name: str, found: Sequence[Target], ssh: Ssh, file: Path, vms: VmNetwork | None, *, yes: bool
 ) -> tuple[Cluster, Look]:
     from bob.bootstrap.run import look
     from bob.clients import ssh_keys
@@ -96,6 +103,7 @@ def _discover(
     from bob.discovery import addresses, writing
     from bob.paths import private_folder
     from bob.toolchain import sandbox_versions
+    from inventory import vm_networks
 
     ssh_keys.unlock(found[0].key, lambda: ssh_keys.client_config(str(found[0].address)))
     pins = private_folder(paths.cluster_dir(name)) / "known_hosts"
@@ -109,6 +117,9 @@ def _discover(
         with console.err.status("asking them what they have"):
             proposal = _propose(fleet, found)
         _draw(proposal)
+        subnets = {f"the network {net}": cidr for net, cidr in proposal.networks.items()}
+        for field, reason in vm_networks.faults(vms, subnets, {}) if vms else ():
+            raise UsageError(f"--vm-{field}: {reason}", cure="Nothing was changed.")
         with console.err.status("checking whether they are fit, and which addresses are free"):
             seen = look(writing.read(writing.render(name, proposal, ssh, None)))
             free = addresses.find(fleet, proposal.mgmt, proposal.taken)
@@ -121,7 +132,7 @@ def _discover(
     finally:
         fleet.close()
     versions = sandbox_versions() if proposal.sandbox else {}
-    cluster = writing.write(file, writing.render(name, proposal, ssh, free, versions))
+    cluster = writing.write(file, writing.render(name, proposal, ssh, free, versions, vms))
     disks = any(place.disks for place in proposal.places)
     kept = "Empty disks are for storage; disks with data are left alone. " if disks else ""
     console.err.print(escape(f"{kept}All this is in {file} now."))

@@ -70,7 +70,7 @@ def nova(
         _try(context, login)
         _say(context, login, f"The login of {login['username']} works", output)
     else:
-        login = login_of(_environment(context)) if auth_url is None else {
+        login = login_of(context.consul(), _environment(context)) if auth_url is None else {
             "auth_url": auth_url, "username": username, "password": _password(password_file),
             "project": project, "user_domain": domain, "project_domain": domain,
             "region": region, "interface": interface.removesuffix("URL"),
@@ -101,11 +101,13 @@ def _try(context: Context, login: dict[str, Any]) -> None:
 
     From here other addresses lead to the OpenStack of the cluster than from its servers.
     """
-    from bob.services.openstack import INSIDE
+    from bob.services.openstack import INSIDE, INSIDE_PLAIN
     from computeha.evacuation.nova import NovaApi
 
-    if login["auth_url"] == INSIDE:
-        login = {**login, "auth_url": _environment(context)["OS_AUTH_URL"], "interface": "public"}
+    if login["auth_url"] in (INSIDE, INSIDE_PLAIN):
+        found = _environment(context)
+        ca = Path(found["OS_CACERT"]).read_text(encoding="utf-8") if "OS_CACERT" in found else ""
+        login = {**login, "auth_url": found["OS_AUTH_URL"], "interface": "public", "ca": ca}
     NovaApi(login).look("")  # only who has the role admin gets an answer
 
 

@@ -160,6 +160,8 @@ def _setting(name: str, value: object) -> str:
         return f"{name} {json.dumps(chosen)}" if value else f"{name} off"
     if name == settings.HARDWARE and isinstance(value, dict):
         return ", ".join(f"{node}: {_hardware(one)}" for node, one in value.items())
+    if isinstance(value, dict):
+        return f"{name} {json.dumps({key: one for key, one in value.items() if one is not None})}"
     return f"{name} {'by default' if value is None else value}"
 
 

@@ -97,6 +97,8 @@ def set_values(
         parse_values,
         refuse_broken,
     )
+    from bob.services.tls.endpoint import HAPROXY, plain_http
+    from bob.services.tls.switch import refuse_https_only
 
     context, catalogue, found = find_service(options.cluster, service)
     change = Change(
@@ -106,6 +108,8 @@ def set_values(
     )
     made = changed(catalogue, found, newest(context.consul(), service), change)
     refuse_broken(catalogue, found, made)
+    if service == HAPROXY and "plain_http" in change.values and not plain_http(made.values):
+        refuse_https_only(context.consul(), catalogue)
     secrets = {name: _ask(name) for name in change.secrets}
     for name, value in secrets.items():
         check_secret(found, name, value)

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 SCHEMA = "bob/deploy/2"
 SHOWN = 200  # characters of an answer
-KEEPALIVED = "keepalived"
+KEEPALIVED, HAPROXY = "keepalived", "haproxy"
 CEPH, STORAGE = "ceph", "deploy-storage"
 CLOUD = "cloud"
 CLOUD_SERVICES = (KEEPALIVED, "compute", "horizon")  # with all that they depend on
@@ -90,6 +90,7 @@ def deploy(
     from bob.services.deploy.images import parse_images
     from bob.services.deploy.intent import intend
     from bob.services.deploy.run import await_answer, prepare_hosts
+    from bob.services.tls.switch import other_https_port
 
     if wipe and CEPH not in services:
         raise UsageError("--wipe is about disks", cure="bob deploy ceph --wipe HOST:DISK")
@@ -126,6 +127,8 @@ def deploy(
         address = _entry_address(consul) if any(s.name == KEEPALIVED for s in needed) else ""
         more = _deploy_cloud.ceph_lines(disks) if cloud and ceph else []
         more += [f"{KEEPALIVED}: address {address}, a free one"] if address else []
+        port = other_https_port(consul, known, needed)
+        more += [f"{HAPROXY}: HTTPS on port {port[0]}, because {port[1]} has 443"] if port else []
         _show_plan(first, found, intent, more)
         if more or intent.lines():
             console.confirm(f"Deploy {target} to the cluster {context.cluster}?", yes=yes)
@@ -136,6 +139,8 @@ def deploy(
                     prepare_hosts(each, nomad, fleet, _speaker(status))
     finally:
         fleet.close()
+    if port:
+        follow(context, Request("configure", HAPROXY, {"values": {"https_port": str(port[0])}}))
     if cloud:
         plan = _deploy_cloud.plan_of(
             context, asked, intent, found, catalogue=brought, vip=address, ceph=ceph, wipe=disks,
@@ -151,7 +156,7 @@ def deploy(
             send_found(context, found, _speaker(status))
         operation = _have_it_run(context, target, intent, brought, found.nearly | found.missing)
     with console.err.status("") as status:
-        outcome = await_answer(intent, asked, nomad, consul, _speaker(status))
+        outcome = await_answer(intent, asked, nomad, consul, _speaker(status), context.folder)
         if cloud:
             _deploy_cloud.boot_test_vm(context, _speaker(status))
     seconds = round(time.monotonic() - began, 1)
@@ -267,6 +272,11 @@ def _show_plan(first: Intent | None, found: Found, intent: Intent, more: Sequenc
         console.err.print(f"[yellow]warning:[/] {escape(str(error))}; it is left out for now")
     for line in dict.fromkeys(steps):
         console.err.print(f"  [green]+[/] {escape(line)}")
+    for name in intent.full_restarts():
+        console.err.print(
+            f"[yellow]warning:[/] the switch to TLS stops all instances of {name} at once, for "
+            "about a minute. Its clients wait; no data is lost, and VMs keep running."
+        )
 
 
 def _view(
@@ -295,7 +305,8 @@ def _view(
             for name, instances in outcome.instances.items()
         ],
         "answers": {
-            name: {"url": reply.url, "text": reply.text} for name, reply in outcome.replies.items()
+            name: {"url": reply.url, "https_url": reply.https_url, "text": reply.text}
+            for name, reply in outcome.replies.items()
         },
         "seconds": seconds,
     }
@@ -309,7 +320,7 @@ def _draw(view: dict[str, Any]) -> None:
         console.out.print(f"{service['name']:10} [green]healthy[/] on {places}")
     for answer in view["answers"].values():
         text = "".join(c for c in " ".join(answer["text"].split()) if c.isprintable())
-        console.out.print(f"{answer['url']}\n  {escape(text[:SHOWN])}")
+        console.out.print(f"{answer['https_url'] or answer['url']}\n  {escape(text[:SHOWN])}")
     one = len(view["wished"]) == 1
     done = f"{'is' if one else 'are'} deployed"
     if not view["changes"]:

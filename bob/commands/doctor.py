@@ -2,10 +2,17 @@
 
 from __future__ import annotations
 
-from bob import console
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING
+
+from bob import console, logs
 from bob.commands._cluster import ClusterOption
 from bob.console import Format, OutputOption
-from bob.errors import Degraded
+from bob.errors import BobError, Degraded
+
+if TYPE_CHECKING:
+    from bob.state.operator_context import Context
+    from healthcheck.findings import Finding
 
 
 def doctor(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) -> None:
@@ -21,9 +28,10 @@ def doctor(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) ->
 
     context = load_context(cluster)
     seen = sense(context)
-    found = decide(seen)
+    advice = _advice(context) if seen.told else []
+    found = decide(seen, advice=advice)
     if len(found.bad) > 1:  # services may be to blame for others
-        found = decide(seen, _needs())
+        found = decide(seen, _needs(), advice)
     console.emit(found.as_json(), output, lambda: render(found, console.out))
     if not found.healthy:
         what = [f"{bad.place}: {bad.finding.subject}: {bad.finding.what}" for bad in found.bad]
@@ -31,6 +39,18 @@ def doctor(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) ->
             f"cluster {found.cluster} is degraded: {console.first_of(what)}",
             cure=found.bad[0].finding.cure,
         )
+
+
+def _advice(context: Context) -> list[Finding]:
+    from bob.services.catalogue import own_catalogue
+    from bob.upkeep import advice
+
+    try:
+        found = advice.sense(context.consul(), own_catalogue())
+    except BobError as error:
+        logs.get().warning("no advice", error=error.message)
+        return []
+    return list(advice.decide(found, datetime.now(UTC)))
 
 
 def _needs() -> dict[str, set[str]]:

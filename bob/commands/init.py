@@ -11,6 +11,7 @@ from rich.markup import escape
 
 from bob import console
 from bob.commands._cluster import DEFAULT_FILE, FileOption, load_cluster
+from bob.commands._vm_network import parse_network
 from bob.console import Format, OutputOption, YesOption
 from bob.errors import UsageError
 
@@ -45,6 +46,18 @@ def init(
             "--cluster", help="With HOST: the name of the cluster; else c1.", metavar="NAME"
         ),
     ] = None,
+    vm_vlan: Annotated[
+        int | None, typer.Option(metavar="ID", help="With HOST: put VMs on this VLAN, not on mgmt.")
+    ] = None,
+    vm_subnet: Annotated[
+        str | None, typer.Option(metavar="CIDR", help="Its subnet; the first address routes.")
+    ] = None,
+    vm_range: Annotated[
+        str | None, typer.Option(metavar="FIRST-LAST", help="The addresses that Bob gives out.")
+    ] = None,
+    vm_dhcp: Annotated[
+        bool, typer.Option("--vm-dhcp", help="Your own DHCP server gives them out.")
+    ] = False,
     accept: Annotated[
         list[str] | None, typer.Option(help="Pass the guard of this name; it is recorded.")
     ] = None,
@@ -65,12 +78,17 @@ def init(
     from bob.toolchain.options import options_of
 
     seen: Look | None = None
+    network = None
+    if vm_vlan is not None or vm_subnet or vm_range or vm_dhcp:
+        network = parse_network("vms", vm_vlan, vm_subnet, vm_range, dhcp=vm_dhcp, prefix="--vm-")
     if hosts:
-        cluster, seen = cluster_of(hosts, file, Wishes(cluster_name, key), yes=yes)
+        cluster, seen = cluster_of(hosts, file, Wishes(cluster_name, key, network), yes=yes)
         alone = " on one host, without redundancy" if len(cluster.nodes) == 1 else ""
         console.confirm(f'Build cluster "{cluster.name}"{alone}?', yes=yes or begun(cluster))
     elif key or cluster_name:
         raise UsageError("--key and --cluster are for hosts that are named; the inventory has both")
+    elif network:
+        raise UsageError("--vm-vlan is for hosts that are named; the inventory has vm_network")
     else:
         cluster = _described(file)
         names = ", ".join(node.name for node in cluster.nodes)

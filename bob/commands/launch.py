@@ -46,16 +46,21 @@ def launch(
         list[int] | None,
         typer.Option("--open", metavar="PORT", help="A TCP port that people may reach, like 80."),
     ] = None,
+    network: Annotated[
+        str, typer.Option(metavar="NAME", help="One of `bob network ls`; else the default one.")
+    ] = "",
     count: Annotated[int, typer.Option(min=1, max=MOST, help="How many of them.")] = 1,
     cluster: ClusterOption = None,
     output: OutputOption = Format.TEXT,
 ) -> None:
     """Start a virtual machine, and wait until you can log in to it."""
     from bob.cloud import launch as work
+    from bob.cloud import networks
     from bob.cloud.connection import connected
     from bob.cloud.defaults import Size
     from bob.cloud.first_use import ready
     from bob.cloud.ssh_key import own_key
+    from bob.state.cluster_records import ClusterRecords
 
     size = Size(cores, parse_memory(memory), disk)
     content = _read(user_data)
@@ -68,11 +73,12 @@ def launch(
         own = own_key(key, Path.home(), _note)
         with connected(login(context)) as cloud:
             finished = ready(context, cloud, status.update)
+            chosen = networks.choose(cloud, ClusterRecords(context.consul()).cluster(), network)
             taken = {each.name for each in cloud.compute.servers(all_projects=True, details=False)}
             names = work.free_names(name, count, taken)
             found = work.wanted_image(cloud, image, size, status.update)
             wish = work.Wish(names, size, own, content, tuple(opened or ()), finished, on_ceph)
-            servers = work.start(cloud, wish, found, _warn)
+            servers = work.start(cloud, wish, found, chosen, _warn)
             if output is Format.TEXT:
                 for each in names:
                     console.out.print(f"{each}: {work.title(found)}, {size}, your key {own.name}")
@@ -80,6 +86,7 @@ def launch(
             for server in servers:
                 machine = work.await_running(cloud, server, status.update)
                 started = time.monotonic() - began
+                machine = work.with_address(cloud, machine, chosen, status.update)
                 tried = work.await_login(machine, own, status.update)
                 made.append(_row(machine, own, started, time.monotonic() - began, tried))
                 if output is Format.TEXT:

@@ -79,6 +79,10 @@ def compare(file: Path) -> tuple[Context, Cluster, tuple[Request, ...], tuple[st
     from bob.commands._plan import by_hand, differences
 
     context, wanted, view = _look(file)
+    if wanted.free_addresses != view.cluster.free_addresses:
+        from bob.cloud.networks import refuse_wrong_addresses
+
+        refuse_wrong_addresses(context.consul(), wanted)
     return context, wanted, differences(wanted, view), by_hand(wanted, view)
 
 

@@ -27,9 +27,15 @@ def shellenv(
     openstack: Annotated[
         bool, typer.Option("--openstack", help="Of the OpenStack programs too, as the user admin.")
     ] = False,
+    clouds_yaml: Annotated[
+        bool, typer.Option("--clouds-yaml", help="Print the admin's clouds.yaml instead.")
+    ] = False,
 ) -> None:
     """Print export lines for the shell. Use: eval "$(bob shellenv)"."""
     context = load_context(cluster)
+    if clouds_yaml:
+        sys.stdout.write(_clouds_yaml(context))
+        return
     exports = values(context)
     if openstack:
         exports |= openstack_environment(context)
@@ -55,6 +61,15 @@ def values(context: Context) -> dict[str, str]:
         "NOMAD_CACERT": str(context.nomad_ca_file),
         "NOMAD_TOKEN": secrets.nomad_management.get_secret_value(),
     }
+
+
+def _clouds_yaml(context: Context) -> str:
+    import yaml
+
+    from bob.services.openstack import clouds_yaml
+
+    content = clouds_yaml(context.cluster, openstack_environment(context))
+    return yaml.safe_dump(content, sort_keys=False)
 
 
 def _live(http: Http, ask: Callable[[], str]) -> str:

@@ -110,7 +110,7 @@ class ReconcileVms(Step[OperationContext]):
     ) -> dict[str, list[str]]:
         strays: dict[str, list[str]] = {}
         variables = environment(own_catalogue(), context.consul, context.nomad.variables)
-        nova = NovaReader(login_of(variables))
+        nova = NovaReader(login_of(context.consul, variables))
         for host, vms in running.items():
             for vm in vms:
                 server = nova.server(vm)

@@ -11,6 +11,7 @@ from bob.discovery.decide import Proposal
 from bob.errors import UsageError
 from bob.storage.placement import COPIES
 from inventory import Cluster, NetworkName, Ssh, load
+from inventory.model import VmNetwork
 from inventory.values import AddressRange
 
 TEMPLATE = Path(__file__).with_name("cluster.yaml.j2")
@@ -22,6 +23,7 @@ def render(
     ssh: Ssh,
     free: AddressRange | None,
     versions: Mapping[str, str] | None = None,
+    vm_network: VmNetwork | None = None,
 ) -> str:
     """The text of the file. `versions` are those that differ from the defaults."""
     from jinja2 import Environment, StrictUndefined
@@ -48,6 +50,7 @@ def render(
         watched=len(proposal.places) > 1
         and all(place.hardware.watchdog for place in proposal.places),
         free=free,
+        vm_network=vm_network,
         versions=versions or {},
     )
 

@@ -80,6 +80,9 @@ HA_METRICS_PORT = 8593
 # Bob's agent tells by these services how the daemons of the storage on its host are.
 CEPH_SERVICES = ("ceph-mon", "ceph-mgr", "ceph-osd")
 
+# It registers this one while its firewall is not as it should be.
+FIREWALL_SERVICE = "firewall"
+
 # They run Bob itself, and restart when all else has.
 OWN_UNITS = (BOB_UNIT, HEALTH_UNIT, HA_UNIT)
 

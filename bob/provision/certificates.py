@@ -49,6 +49,16 @@ class KeyPair:
     certificate: bytes
     key: bytes = field(repr=False)
 
+    @classmethod
+    def from_bundle(cls, text: str) -> KeyPair:
+        """The halves of what `bundle` made."""
+        certificate, mark, key = text.partition("-----BEGIN PRIVATE KEY-----")
+        return cls(certificate.encode(), (mark + key).encode())
+
+    def bundle(self) -> str:
+        """Both in one text, which can be replaced atomically."""
+        return (self.certificate + self.key).decode()
+
 
 @dataclass(frozen=True)
 class LeafRequest:
@@ -202,7 +212,9 @@ def create_authority(common_name: str, now: datetime) -> KeyPair:
     return _pem(builder.sign(key, hashes.SHA256()), key)
 
 
-def issue(authority: KeyPair, request: LeafRequest, now: datetime) -> KeyPair:
+def issue(
+    authority: KeyPair, request: LeafRequest, now: datetime, life: timedelta = LEAF_LIFE
+) -> KeyPair:
     """A new certificate for both ends of a connection: every agent is client and server."""
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes
@@ -217,7 +229,7 @@ def issue(authority: KeyPair, request: LeafRequest, now: datetime) -> KeyPair:
         [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
     )
     builder = (
-        _certificate(subject, issuer.subject, key, now, LEAF_LIFE)
+        _certificate(subject, issuer.subject, key, now, life)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         # libvirt would ask for the usage of RSA keys in a critical extension.
         .add_extension(_key_usage(authority=False), critical=False)

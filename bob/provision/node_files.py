@@ -198,6 +198,9 @@ def _of_nomad(pair: KeyPair) -> tuple[NodeFile, ...]:
     return (
         _nomad_file(nomad_config.CERTIFICATE_FILE, pair.certificate),
         _nomad_file(nomad_config.KEY_FILE, pair.key),
+        # Docker shows it to the cluster's registry.
+        NodeFile(str(DOCKER_TRUST / "client.cert"), pair.certificate, 0o600),
+        NodeFile(str(DOCKER_TRUST / "client.key"), pair.key, 0o600),
     )
 
 

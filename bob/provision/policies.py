@@ -19,6 +19,7 @@ from bob.keys import (
     COMPUTE_HOSTS,
     CONFIG,
     FACTS,
+    FIREWALL_KEY,
     HA_ASKED,
     HA_EVACUATIONS,
     HA_EVENT,
@@ -42,7 +43,7 @@ from bob.keys import (
     STORAGE,
     TASKS,
 )
-from bob.provision.agents import CEPH_SERVICES, HA_UNIT
+from bob.provision.agents import CEPH_SERVICES, FIREWALL_SERVICE, HA_UNIT
 from inventory import Cluster, NetworkName, Node
 from inventory.names import COMPUTE
 
@@ -107,10 +108,12 @@ def node_policy(node: str) -> Policy:
                 ("key", CLUSTER_KEY, "read"),
                 ("key", LEADER_KEY, "read"),
                 ("key", PAUSE_KEY, "read"),
+                ("key", FIREWALL_KEY, "read"),
                 ("key_prefix", NODES, "read"),
                 ("node", node, "read"),
                 ("service", "bob", "write"),
-                *(("service", name, "write") for name in CEPH_SERVICES),
+                *(("service", name, "write") for name in (*CEPH_SERVICES, FIREWALL_SERVICE)),
+                ("service_prefix", "", "read"),  # the ports of the instances on its node
                 ("session", node, "read"),
             ]
         ),

@@ -12,15 +12,15 @@ from bob.sandbox.layout import BMC_USER, Layout
 from bob.toolchain import sandbox_versions
 
 _STANDARD = Equipment()
-COMPUTE_HA, VERSIONS = "compute_ha", "versions"
+COMPUTE_HA, FIREWALL, VERSIONS = "compute_ha", "firewall", "versions"
 
 
 def write(layout: Layout, equipment: Equipment = _STANDARD) -> None:
-    """Write cluster.yaml atomically. An existing file keeps its `compute_ha` and `versions`."""
+    """Write cluster.yaml atomically. It keeps its `compute_ha`, `firewall` and `versions`."""
     known = _read(layout)
     if not known and (versions := sandbox_versions()):
         known = {VERSIONS: versions}
-    kept = {key: known[key] for key in (COMPUTE_HA, VERSIONS) if key in known}
+    kept = {key: known[key] for key in (COMPUTE_HA, FIREWALL, VERSIONS) if key in known}
     _replace(layout, document(layout, equipment) | kept)
 
 

@@ -37,6 +37,7 @@ __all__ = [
 ]
 
 SLOTS = range(10)  # sandboxes that can exist at once: each has its own three subnets
+BRIDGE = 254  # the last byte of each bridge's own address
 REGISTRY_PORT = 5000
 MIRROR_PORT = 3142  # as apt-cacher-ng
 MAX_NODES = 89  # host addresses end at .99, BMC addresses start at .111
@@ -172,7 +173,7 @@ class Layout:
 
     def bridge_address(self, network: str) -> str:
         """Address of the bridge itself, inside the switch namespace."""
-        return address(self.slot, network, 254)
+        return address(self.slot, network, BRIDGE)
 
 
 def check_name(name: str) -> None:

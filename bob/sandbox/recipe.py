@@ -6,7 +6,7 @@ import hashlib
 import json
 from dataclasses import dataclass, field
 
-from bob.sandbox.layout import SLOTS
+from bob.sandbox.layout import BRIDGE, SLOTS
 from bob.sandbox.node_layout import address
 
 RELEASES = ("bookworm", "trixie")
@@ -69,7 +69,7 @@ _DOCKER_CONFIG = {
     "storage-driver": "overlay2",
     "log-opts": {"max-size": "10m"},
     # The sandbox's own registry, in whichever slot this host will be, speaks plain HTTP.
-    "insecure-registries": [f"{address(slot, 'mgmt', 0)}/24" for slot in SLOTS],
+    "insecure-registries": [f"{address(slot, 'mgmt', BRIDGE)}/32" for slot in SLOTS],
 }
 
 # containerd probes each plugin's storage at start; docker uses none of these.

@@ -20,13 +20,13 @@ from pydantic import BaseModel, ConfigDict
 from bob.clients.consul import Consul, KvEntry
 from bob.clients.nomad import Nomad, Plan
 from bob.clients.nomad.jobs import Job
-from bob.errors import PreflightRefused
+from bob.errors import PreflightRefused, Temporary
 from bob.keys import SERVICES
 from bob.services.catalogue import Catalogue, Settings, render
 from bob.services.catalogue.render import DEFAULTS
 from bob.services.journal import to_journal
 from bob.state.cluster_records import ClusterRecords
-from bob.waiting import Deadline, sleep
+from bob.waiting import Deadline, sleep, wait_for
 
 # Nomad's names for what happens to instances, in the order shown.
 UPDATES = {
@@ -42,6 +42,8 @@ NODE, ZONE = "${node.unique.name}", "${meta.zone}"
 ANY_OF = "set_contains_any"
 AFFINITY_WEIGHT = 50  # of 100; Nomad's own preference to spread instances is about as strong
 OPERATION, EPOCH = "bob_operation", "bob_epoch"
+PEER_TLS = "bob_peer_tls"
+STOP_SECONDS = 180.0
 DIGEST_LENGTH = 12
 TEXTS = 32  # jobs whose text is kept
 PLACE_SECONDS = 60.0  # Nomad looks every 30 s for what a host did not have at first
@@ -57,7 +59,7 @@ class ServiceSpec(BaseModel):
     not follow the size of the cluster. `generation`: the configuration that the instances run with.
     `restarts`: raised to replace every instance. `nodes`: the only nodes that may hold one; empty:
     any. `near` and `far`: nodes that are sought and avoided. `routes`: what routers know of it also
-    while no instance runs.
+    while no instance runs. `tls`: the definition that was rolled out has certificates.
     """
 
     model_config = ConfigDict(frozen=True, extra="ignore")
@@ -72,6 +74,7 @@ class ServiceSpec(BaseModel):
     near: tuple[str, ...] = ()
     far: tuple[str, ...] = ()
     routes: tuple[str, ...] = ()
+    tls: bool = False
 
 
 class RecordedSpec(ServiceSpec):
@@ -80,7 +83,7 @@ class RecordedSpec(ServiceSpec):
     `job_version`: Nomad's version of the job when it was last known to be as desired. `operation`:
     the id of the operation that recorded it, `before` what was desired before that, or None, and
     `before_version` the version of the job then. `keys_due`: when the next of the keys that sign
-    is to be changed, in Unix time.
+    is to be changed, in Unix time. `certificates_for`: see the duty `service-certificates`.
     """
 
     job_version: int | None = None
@@ -88,6 +91,7 @@ class RecordedSpec(ServiceSpec):
     before: ServiceSpec | None = None
     before_version: int | None = None
     keys_due: float | None = None
+    certificates_for: str = ""
 
     @property
     def spec(self) -> ServiceSpec:
@@ -319,6 +323,8 @@ def draft(
         return Draft(job, nomad.jobs.plan(job))
     parsed = nomad.jobs.parse(job_text(catalogue, name, wanted, settings))
     job = completed(parsed, name, wanted)
+    if catalogue.service(name).peer_tls:
+        job = _marked(job, {PEER_TLS: "true"})
     if catalogue.service(name).logs == "journal":
         job = to_journal(job)
     kept = _marked(job, _marks(known))
@@ -335,6 +341,8 @@ def register(nomad: Nomad, made: Draft) -> int | None:
     Raises `Refused` when somebody changed the job since it was planned.
     """
     nomad.operator.prepare_scheduler()  # else tasks would end at what is kept free for them
+    if needs_full_restart(made.plan):
+        made = _after_stop(nomad, made.job)
     done = nomad.jobs.register(made.job, made.plan.index)
     job = nomad.jobs.get(made.job["ID"])
     if job is None:
@@ -342,6 +350,24 @@ def register(nomad: Nomad, made: Draft) -> int | None:
     # For a job that was registered like this already Nomad answers with its other index.
     same = done.index in (job["JobModifyIndex"], job.get("ModifyIndex"))
     return job["Version"] if same else None
+
+
+def needs_full_restart(plan: Plan) -> bool:
+    """Whether TLS between the instances is switched on or off: old and new ones cannot connect."""
+    fields = plan.diff.get("Fields") or () if plan.diff_type == "Edited" else ()
+    return any(each["Name"] == f"Meta[{PEER_TLS}]" and each["Type"] != "None" for each in fields)
+
+
+def _after_stop(nomad: Nomad, job: Job) -> Draft:
+    """Stop all instances, and plan the job again."""
+    name = job["ID"]
+    nomad.jobs.deregister(name)
+    wait_for(
+        lambda: all(each.over for each in nomad.state.allocations(name)),
+        what=f"all instances of {name} have stopped", deadline=STOP_SECONDS,
+        interval=LOOK_SECONDS, late=Temporary,
+    )  # fmt: skip
+    return Draft(job, nomad.jobs.plan(job))
 
 
 def register_as_planned(nomad: Nomad, job: Job) -> int | None:

@@ -2,34 +2,49 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING
 
-from bob.clients.consul import Consul
+from bob.clients.consul import Consul, KvEntry
 from bob.clients.nomad import Variables
-from bob.errors import UsageError
+from bob.keys import HA_NOVA_LOGIN_KEY
 from bob.services.catalogue import Catalogue
 from bob.services.catalogue.render import default
 from bob.services.configuration.store import newest, reveal
-from bob.services.jobs import read_spec
+from bob.services.tls.endpoint import (
+    INTERNAL_CA,
+    KEYSTONE,
+    ca_certificate,
+    ca_file,
+    listeners,
+    public_url,
+)
 
-KEYSTONE, KEEPALIVED, HAPROXY = "keystone", "keepalived", "haproxy"
+if TYPE_CHECKING:
+    from bob.operations.step import LeaderContext
+
 # The name leads to whichever host has the load balancer: an address could be that of the lost one.
-INSIDE = "http://haproxy.service.consul:8080/keystone/v3"
+INSIDE = "https://haproxy.service.consul:8598/keystone/v3"
+INSIDE_PLAIN = "http://haproxy.service.consul:8080/keystone/v3"  # of older releases
 
 
-def environment(catalogue: Catalogue, consul: Consul, variables: Variables) -> dict[str, str]:
+def environment(
+    catalogue: Catalogue, consul: Consul, variables: Variables, directory: Path | None = None
+) -> dict[str, str]:
     """The variables that OpenStack's programs read, of the user `admin`; one is a password.
 
-    Raises `UsageError` when Keystone was never deployed, `Refused` without the right to its
-    secrets.
+    The file of `OS_CACERT` is written to the cluster's `directory`. Raises `UsageError` when
+    Keystone was never deployed, `Refused` without the right to its secrets.
     """
     keystone = catalogue.service(KEYSTONE)
     values = newest(consul, KEYSTONE).values
     password = reveal(variables, keystone, "admin_password")
-    address = public_address(consul)
-    scheme = "" if address.startswith("https://") else "http://"
+    trust = ca_file(consul, directory) if directory else None
     return {
-        "OS_AUTH_URL": f"{scheme}{address}/{KEYSTONE}/v3",
+        "OS_AUTH_URL": f"{public_url(consul)}/{KEYSTONE}/v3",
+        **({"OS_CACERT": str(trust)} if trust else {}),
         "OS_IDENTITY_API_VERSION": "3",
         "OS_USERNAME": "admin",
         "OS_PASSWORD": password,
@@ -41,10 +56,18 @@ def environment(catalogue: Catalogue, consul: Consul, variables: Variables) -> d
     }
 
 
-def login_of(found: Mapping[str, str]) -> dict[str, str]:
+def clouds_yaml(cluster: str, found: Mapping[str, str]) -> dict[str, object]:
+    """The variables of `environment` as the content of a clouds.yaml."""
+    options = {name.removeprefix("OS_").lower(): value for name, value in found.items()}
+    login = ("auth_url", "username", "password", "project_name")
+    auth = {name: options.pop(name) for name in (*login, "user_domain_id", "project_domain_id")}
+    return {"clouds": {cluster: {"auth": auth, **options}}}
+
+
+def login_of(consul: Consul, found: Mapping[str, str]) -> dict[str, str]:
     """Compute HA's login from the variables of `environment`."""
     return {
-        "auth_url": INSIDE,
+        **_inside(consul),
         "username": found["OS_USERNAME"],
         "password": found["OS_PASSWORD"],
         "project": found["OS_PROJECT_NAME"],
@@ -52,27 +75,21 @@ def login_of(found: Mapping[str, str]) -> dict[str, str]:
         "project_domain": found["OS_PROJECT_DOMAIN_ID"],
         "region": found["OS_REGION_NAME"],
         "interface": "internal",
-        "ca": "",
     }
 
 
-def public_address(consul: Consul) -> str:
-    """Host and port of the entry, as the services themselves say it (jobs/shared/openstack.j2).
+def upgrade_ha_login(context: LeaderContext) -> None:
+    """Switch the login that an older release stored to TLS. An operator's own URL stays."""
 
-    What an operator settled, else the shared address, else an instance of haproxy that passes.
-    Raises `UsageError` when there is none.
-    """
-    if settled := newest(consul, KEYSTONE).values.get("public_address"):
-        return settled
-    passing = [each for each in consul.catalog.service(HAPROXY) if each.passing]
-    if not passing:
-        raise UsageError(
-            "no haproxy passes its check: nobody reaches OpenStack", cure="See: bob status"
-        )
-    return f"{shared_address(consul) or passing[0].address}:{passing[0].port}"
+    def upgraded(entry: KvEntry | None) -> bytes | str | None:
+        if entry is None or entry.json().get("auth_url") != INSIDE_PLAIN:
+            return entry.value if entry else None
+        return json.dumps(entry.json() | _inside(context.consul), indent=2)
+
+    context.records.change(HA_NOVA_LOGIN_KEY, upgraded)
 
 
-def shared_address(consul: Consul) -> str:
-    """What keepalived brings to one of the hosts; "" when it is not deployed or has none."""
-    address = newest(consul, KEEPALIVED).values.get("address", "")
-    return address if address and read_spec(consul, KEEPALIVED) else ""
+def _inside(consul: Consul) -> dict[str, str]:
+    if listeners(consul).https_port is None:
+        return {"auth_url": INSIDE_PLAIN, "ca": ""}
+    return {"auth_url": INSIDE, "ca": ca_certificate(consul, INTERNAL_CA)}

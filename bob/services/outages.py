@@ -20,7 +20,7 @@ import requests
 from bob.clients.consul import Consul, ServiceInstance
 from bob.errors import BobError
 from bob.services.catalogue import Catalogue
-from bob.services.openstack import HAPROXY, shared_address
+from bob.services.tls.endpoint import HAPROXY, shared_address
 from bob.waiting import Deadline
 
 ANSWER_SECONDS = 1.5

@@ -233,6 +233,7 @@ def wanted_services(
             generation=newest.get(service.name, before.generation if before else 0),
             restarts=before.restarts if before else 0,
             routes=service.routes,
+            tls=bool(service.certificates),
         )
         if needs_places(service):
             nodes = _with(nodes, found)

@@ -31,6 +31,7 @@ from bob.services.jobs import (
     write_spec,
 )
 from bob.services.pacing import paced
+from bob.services.tls.issuing import provide_certificates
 from bob.state.cluster_records import stored_catalogue
 from bob.waiting import Deadline
 
@@ -193,11 +194,12 @@ def record_spec(context: OperationContext, name: str, wanted: ServiceSpec) -> No
 
 
 def provide_all(context: OperationContext, services: Iterable[Service]) -> None:
-    """Generate all secrets before anything starts: services find those that others share with
-    them, and a job whose own are missing would wait for ever."""
+    """Generate all secrets and certificates before anything starts: services find those that
+    others share with them, and a job whose own are missing would wait for ever."""
     for service in services:
         if service.secrets:
             provide(context.nomad.variables, context.consul, service)
+        provide_certificates(context, service)
 
 
 class RunJobs(Step[OperationContext]):

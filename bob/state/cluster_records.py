@@ -35,6 +35,7 @@ from bob.keys import (
     CERTIFICATES_KEY,
     CLUSTER_KEY,
     EVACUATION_KEY,
+    FIREWALL_KEY,
     GENERATIONS,
     HA_HOSTS,
     HA_LEASES,
@@ -264,6 +265,7 @@ def _view(
     cluster = records.cluster()
     failing = _ask(mgmt.catalog.failing) or ()
     loads = saturated_hosts(mgmt) if failing else {}
+    firewall = mgmt.kv.get(FIREWALL_KEY)
     return ClusterView(
         now=now(),
         cluster=cluster,
@@ -304,6 +306,7 @@ def _view(
         starts_deferred=bool(cluster.compute_ha and mgmt.kv.get(EVACUATION_KEY)),
         saturated=frozenset(check.node for check in failing if loads.get(check.node)),
         nomad_known=scheduler.nodes is not None and scheduler.jobs is not None,
+        firewall=firewall.value.decode(errors="replace") if firewall else "",
     )
 
 

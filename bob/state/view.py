@@ -85,6 +85,7 @@ class ClusterView:
     `storage` has what `bob/storage/` holds, by its last word (`bob.storage.record`).
     `failing` are the critical checks of services, and `saturated` those of their nodes whose CPUs
     are saturated. `starts_deferred`: further instances of services wait for an evacuation.
+    `firewall` is the published policy as JSON (`bob.firewall.policy`), or empty.
     `held` maps each held scope to the operation that holds it. A network that could not be asked
     is missing in `members`; `nomad_known` is False when Nomad gave no answer.
     """
@@ -113,6 +114,7 @@ class ClusterView:
     saturated: frozenset[str] = frozenset()
     starts_deferred: bool = False
     nomad_known: bool = True
+    firewall: str = ""
 
     @property
     def servers(self) -> tuple[str, ...]:

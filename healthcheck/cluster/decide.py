@@ -26,6 +26,7 @@ INSTANCES = "services"  # as a part of a host
 TELLS = {
     "ceph": "Look closer: bob storage status",
     "computeha": "Look closer: bob ha status",
+    "firewall": "Look closer, on that host: journalctl -u bob-agent; nft list table inet bob",
     "mariadb": "See what it waits for: bob db status",
 }
 CEPH_LEVELS = {"HEALTH_OK": Level.OK, "HEALTH_WARN": Level.WARNING}

@@ -8,13 +8,16 @@ from __future__ import annotations
 import json
 import shutil
 import socket
+import ssl
 from collections.abc import Callable, Mapping
+from contextlib import closing
+from functools import partial
+from http import HTTPStatus
+from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from pathlib import Path
 from typing import Any
 
 from bob.clients.consul import Consul, ServiceInstance
-from bob.clients.http import Http
-from bob.errors import BobError
 from bob.keys import STORAGE, STORAGE_REPORT_KEY
 from healthcheck.cluster.facts import Answer, Ceph, Complaint
 from healthcheck.node.children import Children
@@ -40,14 +43,29 @@ def ask(consul: Consul) -> tuple[Answer, ...]:
 
 def keystone(instance: ServiceInstance) -> str:
     """Why it does not answer as Keystone does, or "". It tells its versions to anybody."""
-    url = f"http://{instance.address}:{instance.port}"
-    client: Http = Http([url], {}, None, SECONDS, "")
+    way: Callable[..., HTTPConnection] = HTTPConnection
+    if "haproxy-tls" in instance.tags:
+        way = partial(HTTPSConnection, context=_unverified())
     try:
-        document = client.request("GET", "/v3").json()
-    except BobError as error:
-        return error.message
+        with closing(way(instance.address, instance.port, timeout=SECONDS)) as connection:
+            connection.request("GET", "/v3")
+            answer = connection.getresponse()
+            if answer.status != HTTPStatus.OK:
+                return f"it answers with {answer.status} {answer.reason}"
+            document = json.load(answer)
+    except (OSError, HTTPException) as error:
+        return str(error) or type(error).__name__
+    except ValueError:
+        document = None
     known = isinstance(document, Mapping) and "version" in document
     return "" if known else "something else than Keystone answers"
+
+
+def _unverified() -> ssl.SSLContext:
+    """Like Consul's own check: nothing secret is sent, and the answer only shows health."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context
 
 
 def database(instance: ServiceInstance) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -78,12 +78,12 @@ class Diagnosis:
         }
 
 
-def decide(seen: Seen, needs: Needs | None = None) -> Diagnosis:
+def decide(seen: Seen, needs: Needs | None = None, advice: Iterable[Finding] = ()) -> Diagnosis:
     """The worst first; what is equally bad in the order: cluster, what is lost, then nodes.
 
     `needs` has the services that each service depends on, directly or not.
     """
-    lines = [Line(CLUSTER, finding) for finding in _cluster(seen)]
+    lines = [Line(CLUSTER, finding) for finding in (*_cluster(seen), *advice)]
     lines += lost(seen)
     for node in seen.nodes:
         lines += [Line(node, finding) for finding in _node(seen, node)]

@@ -6,6 +6,9 @@ depends: [haproxy, mariadb, keystone, rabbitmq]
 routed_by: haproxy
 pull: barbican
 ports: {api: dynamic}
+access: {}
+https: [api]
+certificates: {server: {}}
 # One process answers one request after another, and to make a key takes some seconds.
 check: {port: api, path: /healthcheck, interval: 5, timeout: 10, restart_after: 300}
 update: {healthy_after: 2, deadline: 180}

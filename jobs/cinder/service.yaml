@@ -7,6 +7,9 @@ routed_by: haproxy
 pull: cinder
 needs_storage: true
 ports: {api: dynamic}
+access: {}
+https: [api]
+certificates: {server: {}}
 checks:
   - {port: api, path: /healthcheck, interval: 5, timeout: 10, restart_after: 300}
   # It gives up when the storage does not answer while it starts.

@@ -30,8 +30,9 @@ from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Any
 
-from jobs.compute import capacity
+from jobs.compute import capacity, uplink
 from jobs.compute.units import (
+    CA,
     CEPH,
     CONFIG,
     EMULATED,
@@ -79,10 +80,10 @@ class Records:
             raise Unreachable(f"there is no {key}")
         return dict(found)
 
-    def nic_for_vms(self, name: str) -> str:
-        """What the inventory says; "" when it names none."""
+    def node(self, name: str) -> dict[str, Any]:
+        """What the inventory says of a node."""
         nodes = self._read("bob/cluster?raw")["inventory"]["nodes"]
-        return next((node.get("vm_nic") for node in nodes if node["name"] == name), None) or ""
+        return next((dict(node) for node in nodes if node["name"] == name), {})
 
     def is_server(self, name: str) -> bool:
         """Whether a node is one of those that keep the cluster together."""
@@ -261,11 +262,13 @@ def main(root: Path, name: str, address: str) -> None:
     task, secrets = Path(os.environ["NOMAD_TASK_DIR"]), Path(os.environ["NOMAD_SECRETS_DIR"])
     consul = Records((secrets / "token").read_text().strip())
     ceph = (secrets / CEPH).read_text()
+    node = consul.node(name)
     host = Host(
-        name, address.rpartition(":")[0], consul.nic_for_vms(name), kvm=can_kvm(),
+        name, address.rpartition(":")[0], node.get("vm_nic") or "", kvm=can_kvm(),
         datapath=datapath(), gateway=gateway(), resolvers=resolvers(),
+        tenant=node.get("addresses", {}).get("tenant", ""), mtu=int((task / "mtu").read_text()),
     )  # fmt: skip
-    config = {each.name: each.read_text() for each in secrets.glob("*.conf")}
+    config = {each.name: each.read_text() for each in (*secrets.glob("*.conf"), secrets / CA)}
     for place, mode in ((CONFIG, 0o700), (VMS, 0o711), (PORTS, 0o711), (STARTED, 0o755)):
         place.mkdir(mode=mode, parents=True, exist_ok=True)
     for file, text in config.items():
@@ -276,17 +279,19 @@ def main(root: Path, name: str, address: str) -> None:
     wanted = json.loads((task / "capacity.json").read_text())
     routes = (UNITS / f"{ROUTER}.service").exists()
     is_server = rarely(lambda: consul.is_server(name))
-    told, seen, published = 0, (), None
+    told, seen, published = (), (), None
     while True:
         try:
-            if told != (issued := CERTIFICATE.stat().st_mtime_ns):
-                run("python3", str(HOME / HYPERVISOR), host.address, str(CONFIG / CEPH))
+            issued = tuple(each.stat().st_mtime_ns for each in (CERTIFICATE, secrets / "qemu.pem"))
+            if told != issued:
+                run("python3", str(HOME / HYPERVISOR), host.address, str(secrets))
                 told = issued
             routes = routes or is_server()
             # Asking systemd starts a process; it notes each start and stop of a unit in /run.
-            now = routes, invocations(), time.monotonic() // CALM_SECONDS
+            now = routes, invocations(), uplink.fingerprint(), time.monotonic() // CALM_SECONDS
             if state["fault"] or now != seen:
                 host = with_storage(host, ceph, consul.any_on_ceph)
+                host = uplink.with_vlans(host, uplink.links())
                 if host != published:
                     consul.tell(host)
                     published = host
@@ -299,6 +304,7 @@ def main(root: Path, name: str, address: str) -> None:
                 down = bring_up(units(host, root, config, routes=routes))
                 state["fault"] = f"{down[0]} does not run: journalctl -u {down[0]}" if down else ""
                 if not down:
+                    uplink.reconcile(host)
                     clean(root)
                 seen = now
             raise_ends()

@@ -2,16 +2,17 @@
 
 VMs also give way to the services of the cluster there, on which they depend themselves.
 
-    hypervisor.py ADDRESS CEPH_CONF
+    hypervisor.py ADDRESS SECRETS
 
-VMs move through libvirt's own port, encrypted: only who has a certificate of a node may use it. It
-may be run at any time; libvirt restarts when something has changed, which ends no VM.
+libvirt's port needs the certificate of a node. QEMU has one of its own, from SECRETS, for VNC and
+live migration. This may run at any time; libvirt restarts after a change, which ends no VM.
 
 Only Python's own library: it runs with that of the host.
 """
 
 from __future__ import annotations
 
+import grp
 import hashlib
 import os
 import re
@@ -23,6 +24,9 @@ from pathlib import Path
 CERTIFICATES = Path("/etc/bob/nomad")
 PKI = Path("/etc/bob/libvirt")  # the same under the names that libvirt looks for
 CONFIG = Path("/etc/libvirt/libvirtd.conf")
+QEMU_CONFIG = Path("/etc/libvirt/qemu.conf")
+QEMU_PKI = Path("/etc/pki/qemu/bob")  # AppArmor lets QEMU read below /etc/pki/qemu
+QEMU_GROUP = "libvirt-qemu"
 SOCKET, PORT = "libvirtd-tls.socket", 16514
 DROP_IN = Path(f"/etc/systemd/system/{SOCKET}.d/bob.conf")
 VMS, SHARE = "machine.slice", "CPUWeight=20"  # of 100 that all services of the host have
@@ -37,6 +41,16 @@ ca_file = "{CERTIFICATES}/ca.pem"
 cert_file = "{CERTIFICATES}/agent.pem"
 key_file = "{CERTIFICATES}/agent-key.pem"
 tls_no_sanity_certificate = 1
+"""
+# The ports are those that service.yaml closes.
+QEMU_SETTINGS = f"""\
+vnc_tls = 1
+vnc_tls_x509_verify = 1
+vnc_tls_x509_cert_dir = "{QEMU_PKI}"
+remote_display_port_min = 5900
+remote_display_port_max = 6299
+migrate_tls_x509_verify = 1
+migrate_tls_x509_cert_dir = "{QEMU_PKI}"
 """
 LISTEN = """\
 [Socket]
@@ -62,19 +76,27 @@ def with_settings(config: str, certificate: bytes) -> str:
 
     A renewed certificate changes it, too: libvirt reads it at its start only.
     """
+    digest = hashlib.sha256(certificate).hexdigest()[:16]
+    return with_block(config, f"# {digest}\n{SETTINGS}")
+
+
+def with_block(config: str, block: str) -> str:
+    """A configuration file with Bob's block at its end."""
     before, _, rest = config.partition(BEGIN)
     after = rest.partition(END)[2]
-    digest = hashlib.sha256(certificate).hexdigest()[:16]
-    return f"{(before + after).rstrip()}\n{BEGIN}# {digest}\n{SETTINGS}{END}".lstrip()
+    return f"{(before + after).rstrip()}\n{BEGIN}{block}{END}".lstrip()
 
 
-def write(place: Path, text: str) -> bool:
-    """True when it was another text."""
+def write(place: Path, text: str, group: int | None = None) -> bool:
+    """True when it was another text. `group` may read it."""
     if place.exists() and place.read_text() == text:
         return False
     place.parent.mkdir(parents=True, exist_ok=True)
     new = place.with_name(f".{place.name}.new")
     with new.open("w") as file:
+        if group is not None:
+            os.fchown(file.fileno(), 0, group)
+            os.fchmod(file.fileno(), 0o640)
         file.write(text)
         file.flush()
         os.fsync(file.fileno())
@@ -92,7 +114,23 @@ def link_certificates() -> None:
             link.symlink_to(CERTIFICATES / f"{ours}.pem")
 
 
-def listen(address: str) -> None:
+def secure_qemu(secrets: Path) -> bool:
+    """Give QEMU its certificate; True when libvirt has to read its configuration again."""
+    group = grp.getgrnam(QEMU_GROUP).gr_gid
+    for directory in (*reversed(QEMU_PKI.parents[:2]), QEMU_PKI):
+        if not directory.exists():
+            directory.mkdir()
+            directory.chmod(0o755)
+    write(QEMU_PKI / "ca-cert.pem", (secrets / "qemu-ca.pem").read_text(), group)
+    write(QEMU_PKI / "bundle.pem", (secrets / "qemu.pem").read_text(), group)
+    for name in ("server-cert", "server-key", "client-cert", "client-key"):
+        if not (link := QEMU_PKI / f"{name}.pem").is_symlink():
+            link.symlink_to("bundle.pem")
+    known = QEMU_CONFIG.read_text() if QEMU_CONFIG.exists() else ""
+    return write(QEMU_CONFIG, with_block(known, QEMU_SETTINGS))
+
+
+def listen(address: str, *, restart: bool) -> None:
     """Have libvirt take VMs of other nodes."""
     link_certificates()
     known = CONFIG.read_text() if CONFIG.exists() else ""
@@ -101,7 +139,7 @@ def listen(address: str) -> None:
     if moved:
         run("systemctl", "daemon-reload")
     active = run("systemctl", "is-active", SOCKET, check=False) == "active"
-    if changed or moved or not active:
+    if restart or changed or moved or not active:
         # The socket cannot be opened for a service that runs.
         run("systemctl", "stop", "libvirtd.service")
         run("systemctl", "enable", SOCKET)
@@ -136,7 +174,7 @@ def run(*argv: str, check: bool = True) -> str:
 
 if __name__ == "__main__":
     os.umask(0o077)
-    listen(sys.argv[1])
+    listen(sys.argv[1], restart=secure_qemu(Path(sys.argv[2])))
     give_way()
-    if text := Path(sys.argv[2]).read_text():
+    if text := Path(sys.argv[2], "ceph.conf").read_text():
         give_key(text)

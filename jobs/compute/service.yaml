@@ -9,6 +9,14 @@ packages:
   - {program: qemu-system-x86_64, name: qemu-system-x86}
 pull: compute
 ports: {state: dynamic}
+access: {}
+port_ranges:
+  - {ports: 4789, protocol: udp, title: VXLAN}
+  - {ports: 5900-6299, title: VNC consoles}
+  - {ports: 16514, title: libvirt}
+  - {ports: 49152-49215, title: live migration}
+certificates:
+  qemu: {ca: qemu, addresses: true}
 check: {port: state, path: /health, interval: 5, timeout: 5}
 update: {healthy_after: 5, deadline: 600}
 parameters:

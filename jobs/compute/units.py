@@ -20,6 +20,7 @@ ROUTING = {
 }
 MACS = "fa:b0:b0"  # how the addresses of VMs on the wire begin; Neutron's `base_mac`
 TUNNELS = IPv4Network("198.18.0.0/15")  # kept free for measurements (RFC 2544): no site uses it
+CA = "ca.pem"  # of the APIs, the database and the queue
 CEPH = "ceph.conf"  # of the service, with its key; empty without storage
 
 ONESHOT = """\
@@ -47,6 +48,7 @@ StartLimitIntervalSec=0
 ExecStart={command}
 Restart=always
 RestartSec=2
+Environment=REQUESTS_CA_BUNDLE=/etc/bob/{ca}
 TimeoutStopSec=10
 LimitNOFILE=65536
 {place}{version}
@@ -84,11 +86,21 @@ class Host:
     """The id of Ceph if the disks of VMs are there; else they are files on this host."""
     closed: bool = False
     """It takes no VMs: its own have their disks in files, and those of other hosts on Ceph."""
+    tenant: str = ""
+    """Its address on the tenant network, which then carries VXLAN."""
+    mtu: int = 1500
+    """Of the guests' networks."""
+    vlans: tuple[int, ...] = ()
+    """The VLANs that the host itself uses on the guests' NIC."""
+    trunk: bool = True
+    """The guests' NIC can carry VLANs: it is not a VLAN interface itself."""
 
     @property
     def wire(self) -> str:
         """Words for wire.py."""
-        place = f"--nic {self.nic}" if self.nic else f"--address {self.address}"
+        place = f"--nic {self.nic} --mtu {self.mtu}" if self.nic else f"--address {self.address}"
+        if self.tenant and self.datapath == "netdev":
+            place += f" --overlay {self.tenant}"
         return f"{place} --vms {MACS} --tunnel {self.tunnel} --datapath {self.datapath}"
 
     @property
@@ -96,6 +108,11 @@ class Host:
         """Where the switches of other hosts reach that of this one: it ends like the address."""
         end = int(IPv4Address(self.address)) & int(TUNNELS.hostmask)
         return IPv4Interface((int(TUNNELS[0]) + end, TUNNELS.prefixlen))
+
+    @property
+    def vxlan_address(self) -> str:
+        """The kernel's datapath sends from any address of the host, the other from a bridge."""
+        return self.tenant if self.tenant and self.datapath == "system" else str(self.tunnel.ip)
 
     def settings(self) -> dict[str, str]:
         """Files of configuration beside those that all hosts have."""
@@ -109,7 +126,8 @@ virt_type = {"kvm" if self.kvm else "qemu"}
 cpu_mode = {"host-model" if self.kvm else "none"}
 live_migration_inbound_addr = {self.address}
 live_migration_uri = qemu+tls://%s/system?no_sanity=1&pkipath=/etc/bob/libvirt
-live_migration_tunnelled = true
+live_migration_with_native_tls = true
+live_migration_permit_auto_converge = true
 [vnc]
 server_listen = {self.address}
 server_proxyclient_address = {self.address}
@@ -134,7 +152,7 @@ host = {self.name}
 dnsmasq_dns_servers = {",".join(self.resolvers)}
 [ovs]
 datapath_type = {self.datapath}
-local_ip = {self.tunnel.ip}
+local_ip = {self.vxlan_address}
 """
         if self.datapath == "netdev":
             # Its own ports would not come back into the namespaces of routers after a restart.
@@ -169,7 +187,7 @@ def units(
             files.append(EMULATED)
         texts = (config[name] for name in files)
         return DAEMON.format(
-            title=title, after=after, command=" ".join(words), place=place,
+            title=title, after=after, ca=CA, command=" ".join(words), place=place,
             version=version(unit, str(root), program, *texts),
         )  # fmt: skip
 

@@ -8,6 +8,7 @@ packages:
   - {program: docker, name: docker.io}
 image: bob-demo
 ports: {http: dynamic}
+access: {}
 check: {port: http, path: /health}
 parameters:
   greeting: {type: text, default: Hello, title: What the page says, live: true}

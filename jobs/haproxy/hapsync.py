@@ -1,8 +1,9 @@
 """Tell a running haproxy at once which instances pass their checks, without a reload.
 
-Each backend has slots: servers s1, s2, …, in maintenance if they have no instance. This program
-changes them over the admin socket of the worker that runs. The file that haproxy reads at a reload
-names the same instances; that of a service that is not HTTP names none. No library is used.
+Each backend has slots: servers s1, s2, …, and t1, t2, … for instances that speak TLS. A slot
+without an instance is in maintenance. This program changes them over the admin socket of the worker
+that runs. The file that haproxy reads at a reload names the same instances; that of a service that
+is not HTTP names none. No library is used.
 
     hapsync.py FOLDER        of the admin sockets; the token for Consul is in $CONSUL_TOKEN
 """
@@ -31,7 +32,8 @@ LOOK_SECONDS = 0.2  # how soon a new worker, which may know less than we do, is 
 BUSY_SECONDS, CALM_SECONDS = 10.0, 2.0  # so long after the last change it looks only so often
 RETRY_SECONDS = 1.0
 MAINTENANCE = 0x01  # of srv_admin_state: nothing is sent to it, it is not checked
-SLOT = re.compile(r"s[0-9]+")
+SLOT = re.compile(r"[st][0-9]+")
+PLAIN, TLS = "s", "t"  # how the names of slots begin
 ADDRESS = re.compile(r"[0-9.]+")  # whoever registers a service must not add commands to ours
 
 
@@ -41,6 +43,14 @@ class Slot(NamedTuple):
     address: str
     port: int
     ready: bool
+
+
+class Instance(NamedTuple):
+    """A healthy instance, and the kind of slot that it needs."""
+
+    address: str
+    port: int
+    kind: str = PLAIN
 
 
 class Change(NamedTuple):
@@ -78,6 +88,20 @@ def plan(wanted: Iterable[tuple[str, int]], slots: Mapping[str, Slot]) -> list[C
             left.remove(name)
             changes.append(Change(name, instance))
     return sorted(changes, key=lambda change: change.slot not in free)
+
+
+def plan_backend(wanted: Iterable[Instance], slots: Mapping[str, Slot]) -> list[Change]:
+    """`plan` for both kinds of slots. The last instance of one kind goes when the other serves."""
+    instances = [each for each in wanted if any(name[0] == each.kind for name in slots)]
+    first: list[Change] = []
+    last: list[Change] = []
+    for kind in (PLAIN, TLS):
+        own = {name: slot for name, slot in slots.items() if name[0] == kind}
+        targets = [(each.address, each.port) for each in instances if each.kind == kind]
+        first += plan(targets, own)
+        if instances and not targets:
+            last += [Change(name, None) for name, slot in own.items() if slot.ready]
+    return first + last
 
 
 def commands(backend: str, change: Change) -> list[str]:
@@ -122,7 +146,7 @@ class Watch:
 
     token: str
     consul: str = CONSUL
-    instances: dict[str, list[tuple[str, int]]] = field(default_factory=dict)
+    instances: dict[str, list[Instance]] = field(default_factory=dict)
     changed: threading.Event = field(default_factory=threading.Event)
     over: threading.Event = field(default_factory=threading.Event)
     _asked: set[str] = field(default_factory=set)
@@ -146,7 +170,7 @@ class Watch:
                 index = 0
                 self.over.wait(RETRY_SECONDS)
 
-    def _ask(self, service: str, index: int) -> tuple[list[tuple[str, int]], int]:
+    def _ask(self, service: str, index: int) -> tuple[list[Instance], int]:
         path = f"/v1/health/service/{service}?passing=1&index={index}&wait={WAIT_SECONDS}s"
         patience = WAIT_SECONDS + 15  # Consul adds up to a sixteenth, and a busy one answers late
         with contextlib.closing(HTTPConnection(self.consul, timeout=patience)) as connection:
@@ -155,10 +179,14 @@ class Watch:
             entries = json.load(answer)
             now = int(answer.headers["X-Consul-Index"])
         every = (
-            (entry["Service"]["Address"] or entry["Node"]["Address"], entry["Service"]["Port"])
+            Instance(
+                entry["Service"]["Address"] or entry["Node"]["Address"],
+                entry["Service"]["Port"],
+                TLS if "haproxy-tls" in (entry["Service"].get("Tags") or ()) else PLAIN,
+            )
             for entry in entries
         )
-        found = sorted(each for each in every if ADDRESS.fullmatch(each[0]))
+        found = sorted(each for each in every if ADDRESS.fullmatch(each.address))
         return found, now if now >= index else 0
 
 
@@ -167,7 +195,7 @@ def synchronise(path: str, watch: Watch) -> None:
     slots = parse(tell(path, "show servers state"))
     watch.add(slots)
     for backend, have in slots.items():
-        for change in plan(watch.instances.get(backend, []), have):
+        for change in plan_backend(watch.instances.get(backend, []), have):
             LOG.info("%s: %s %s", backend, change.slot, change.instance or "out")
             for command in commands(backend, change):
                 if said := tell(path, command).strip():

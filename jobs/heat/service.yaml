@@ -6,6 +6,9 @@ depends: [haproxy, mariadb, keystone, rabbitmq, nova, neutron]
 routed_by: haproxy
 pull: heat
 ports: {api: dynamic}
+access: {}
+https: [api]
+certificates: {server: {}}
 checks:
   - {port: api, path: /healthcheck, interval: 5, timeout: 10, restart_after: 300}
   - {command: [/usr/bin/python3, /local/alive.py, heat, engine], interval: 30, timeout: 25, restart_after: 300}

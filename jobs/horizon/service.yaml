@@ -6,6 +6,9 @@ depends: [haproxy, mariadb, keystone]
 routed_by: haproxy
 pull: horizon
 ports: {api: dynamic}
+access: {}
+https: [api]
+certificates: {server: {}}
 check: {port: api, path: /auth/login/, interval: 15, timeout: 10, restart_after: 300}
 update: {healthy_after: 5, deadline: 300}
 parameters:

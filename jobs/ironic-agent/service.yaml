@@ -6,5 +6,6 @@ depends: [haproxy]
 routed_by: haproxy
 pull: ironic-agent
 ports: {files: dynamic}
+access: {}
 check: {port: files, path: /ramdisk}
 update: {healthy_after: 2, deadline: 600}

@@ -8,6 +8,10 @@ routed_by: haproxy
 pull: ironic
 packages: [{program: dnsmasq, name: dnsmasq-base}]
 ports: {api: dynamic, files: dynamic, dhcp: 67, tftp: 69}
+# Bare-metal machines boot from these before they can log in anywhere.
+access: {files: public, dhcp: public, tftp: public}
+https: [api]
+certificates: {server: {}}
 check: {port: api, path: /, interval: 5, timeout: 10, restart_after: 300}
 update: {healthy_after: 5, deadline: 600}
 parameters:

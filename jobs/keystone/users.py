@@ -37,7 +37,7 @@ RETRY_SECONDS, IDLE_SECONDS = 2, 3600
 
 def connect() -> openstack.connection.Connection:
     """Log in to the instance beside this program."""
-    url = f"http://{os.environ['NOMAD_ADDR_api']}/v3"  # noqa: SIM112 - Nomad's name
+    url = f"http://127.0.0.1:{os.environ['NOMAD_PORT_api']}/v3"  # noqa: SIM112 - Nomad's name
     return openstack.connect(
         auth_url=url,
         username="admin",

@@ -10,6 +10,12 @@ packages:
   - {program: haproxy, name: haproxy, disable: haproxy.service}
 # Clients use `mysql`: it leads to the server that takes writes, on whichever node that is.
 ports: {mysql: 3306, server: 3307, health: 3308, group: 4567, changes: 4568, copy: 4444}
+access: {mysql: clients, server: clients}
+port_ranges:
+  - {ports: 3309, title: "backups, with a client certificate", access: public}
+certificates:
+  server: {}
+  peer: {ca: galera, peers: true}
 checks:
   - {port: health, path: /, interval: 3, timeout: 3}
   - {port: mysql, interval: 5, timeout: 3}

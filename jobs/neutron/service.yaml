@@ -6,6 +6,9 @@ depends: [haproxy, mariadb, keystone, rabbitmq]
 routed_by: haproxy
 pull: neutron
 ports: {api: dynamic}
+access: {}
+https: [api]
+certificates: {server: {}}
 check: {port: api, path: "/healthcheck", interval: 5, timeout: 10, restart_after: 300}
 update: {healthy_after: 5, deadline: 300}
 parameters:

@@ -6,6 +6,11 @@ depends: [haproxy, mariadb, keystone, rabbitmq, placement, glance, neutron]
 routed_by: haproxy
 pull: nova
 ports: {api: dynamic, metadata: 8775, console: dynamic}
+access: {}
+https: [api, metadata, console]
+certificates:
+  server: {names: [nova-metadata.service.consul, nova-console.service.consul]}
+  vnc: {ca: qemu}
 # Above the pipeline that asks for a token. One process answers one request after another, and to start a VM takes some seconds.
 checks:
   - {port: api, path: /, interval: 5, timeout: 10, restart_after: 300}

@@ -6,6 +6,7 @@ routed_by: haproxy
 packages:
   - {program: busybox, name: busybox-static}
 ports: {http: dynamic}
+access: {}
 check: {port: http, path: /index.html, restart_after: 120}
 parameters:
   text: {type: text, default: Hello, title: What the page says}

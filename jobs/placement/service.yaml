@@ -6,6 +6,9 @@ depends: [haproxy, mariadb, keystone]
 routed_by: haproxy
 pull: placement
 ports: {api: dynamic}
+access: {}
+https: [api]
+certificates: {server: {}}
 check: {port: api, path: "/", interval: 5, timeout: 10, restart_after: 300}
 update: {healthy_after: 2, deadline: 180}
 parameters:

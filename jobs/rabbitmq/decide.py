@@ -8,6 +8,8 @@
     has data, and keeps crashing  one of them starts, or none does        puts it aside, and joins
     waits for lost members        too few are missing to have gone on     starts alone, under a lock
                                   most members have lost their data       puts its own aside, too
+    runs                          a virtual host is down here             starts it
+                                  its definitions have changed            imports them
     runs, as the first by name    a member has left                       has it forgotten
                                   a queue has no copy on a member         has one made
     runs, as do all members       a queue has no leader                   starts an election
@@ -61,6 +63,9 @@ class Node:
     """Of the last majority that it was in: see `History`."""
     leaderless: int = 0
     """Quorum queues whose replica here knows no leader."""
+    vhosts_down: tuple[str, ...] = ()
+    """Virtual hosts that refuse connections on this node."""
+    new_definitions: bool = False
     failed_starts: int = 0
     """How many times in a row the server exited before it served."""
 
@@ -100,6 +105,8 @@ class Do(StrEnum):
     GROW = "grow"
     FLAGS = "flags"
     ELECT = "elect"
+    VHOSTS = "start virtual hosts"
+    IMPORT = "import definitions"
 
 
 @dataclass(frozen=True)
@@ -151,7 +158,7 @@ def all_well(now: Situation) -> bool:
     return len(names) == now.count and all(
         node.phase is Phase.RUNNING
         and node.there == node.members == names
-        and not (node.alarms or node.leaderless)
+        and not (node.alarms or node.leaderless or node.vhosts_down)
         for node in now.nodes.values()
     )
 
@@ -237,8 +244,12 @@ def _tend(me: str, now: Situation) -> Decision:
     )
     if strangers:
         return Decision(Do.WAIT, f"runs, but {_list(strangers)} is a cluster of its own")
+    if own.vhosts_down:
+        return Decision(Do.VHOSTS, f"{', '.join(own.vhosts_down)} is down here", after=1.0)
     if own.leaderless and set(own.there) == set(own.members):
         return Decision(Do.ELECT, "quorum queues have no leader", after=2 * SOON)
+    if own.new_definitions:
+        return Decision(Do.IMPORT, "users or virtual hosts have changed", after=1.0)
     if me != min(own.there, default=me):
         return Decision(Do.WAIT, f"runs with {_list(own.there)}")
     for name in sorted(set(own.members) - set(own.there)):

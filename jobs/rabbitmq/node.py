@@ -216,6 +216,10 @@ class Program:
             self._server.command("rabbitmq-queues", "grow", target, "all")
         elif decision.do is Do.ELECT:
             self._server.elect()
+        elif decision.do is Do.VHOSTS:
+            self._server.start_vhosts()
+        elif decision.do is Do.IMPORT:
+            self._server.import_definitions()
         elif decision.do is Do.FLAGS:
             self._server.command("rabbitmqctl", "enable_feature_flag", "all")
 

@@ -7,6 +7,7 @@ import os
 import re
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -32,34 +33,17 @@ FAILED_STARTS = HOME / "failed-starts"  # on disk: this program exits with the s
 UNFINISHED = HOME / "unfinished"
 PROGRAMS = Path("/usr/lib/rabbitmq/bin")
 CONFIG = Path("/etc/rabbitmq/rabbitmq.conf")
+# The server loads the first at its start. Nomad keeps the second current: new services bring users.
+BOOT_DEFINITIONS = Path("/etc/rabbitmq/definitions.json")
+DEFINITIONS = Path("/secrets/kolla/definitions.json")
 
 # The Raft servers on this node that know no leader.
 LEADERLESS = """[{R, node()} || Queue <- rabbit_amqqueue:list_by_type(rabbit_quorum_queue),
   {R, _} <- [amqqueue:get_pid(Queue)], is_pid(whereis(R)),
   ra_leaderboard:lookup_leader(R) =:= undefined]"""
-# One question for all: a command of RabbitMQ takes a second of processor time, this one none.
-# Names of functions differ between versions.
-QUESTION = """
-Try = fun(F, G) -> try F() catch _:_ -> G() end end,
-Texts = fun(L) -> [atom_to_binary(N) || N <- L] end,
-Unloaded = fun() -> mnesia:table_info(rabbit_durable_queue, load_node) =:= unknown end,
-Found = case rabbit:is_running() of
-  false ->
-    #{running => false, booting => Try(fun() -> rabbit:is_booting() end, fun() -> true end),
-      waits => Try(Unloaded, fun() -> false end)};
-  true ->
-    There = Try(fun() -> rabbit_nodes:list_running() end, fun() -> rabbit_nodes:all_running() end),
-    Members = Try(fun() -> rabbit_nodes:list_members() end, fun() -> rabbit_nodes:all() end),
-    Queues = rabbit_amqqueue:list_by_type(rabbit_quorum_queue),
-    Has = fun(N, Q) -> lists:member(N, maps:get(nodes, amqqueue:get_type_state(Q))) end,
-    #{running => true, members => Texts(Members), there => Texts(There),
-      lacking => Texts([N || N <- There, not lists:all(fun(Q) -> Has(N, Q) end, Queues)]),
-      alarms => Texts([R || {{resource_limit, R, _}, _} <- rabbit_alarm:get_local_alarms()]),
-      leaderless => Try(fun() -> length(LEADERLESS) end, fun() -> 0 end),
-      flags => maps:size(rabbit_feature_flags:list(disabled))}
-end,
-binary_to_list(iolist_to_binary(rabbit_json:encode(Found))).
-""".replace("LEADERLESS", LEADERLESS)
+# A command of RabbitMQ takes a second of CPU, and erl_call has no TLS: the server itself answers.
+STATUS_SCRIPT = Path(__file__).with_name("status.erl")
+STATUS_SOCKET = HOME / "status.sock"
 
 
 def say(text: str) -> None:
@@ -90,6 +74,7 @@ class Server:
         self._process: subprocess.Popen[bytes] | None = None
         self._ran = False
         self._joins = ""  # a member of the cluster that it is joining
+        self._imported = ""
 
     def observe(self) -> Node:
         """How this node is. Raises `SystemExit` when the server has ended by itself."""
@@ -102,7 +87,7 @@ class Server:
             if not self._ran:
                 write_durably(FAILED_STARTS, str(failed + 1))
             sys.exit(f"bob: the server ended with {code}")
-        found = self._ask()
+        found = self._ask("status", ASK_SECONDS)
         if not found.get("running"):
             waits = found.get("waits") or (self._ran and found.get("booting") is False)
             phase = Phase.WAITING if waits else Phase.STARTING
@@ -119,12 +104,13 @@ class Server:
         self._ran, self._joins = True, ""
         if failed:
             FAILED_STARTS.unlink()
-        lists = ("members", "there", "lacking", "alarms")
+        lists = ("members", "there", "lacking", "alarms", "vhosts_down")
         return Node(
             Phase.RUNNING,
             **{each: tuple(sorted(found[each])) for each in lists},
             flags=found["flags"],
             leaderless=found["leaderless"],
+            new_definitions=read(DEFINITIONS) not in ("", self._imported),
             epoch=epoch,
         )
 
@@ -139,8 +125,12 @@ class Server:
         if joins:
             with CONFIG.open("a") as file:
                 file.write(f"\ncluster_formation.discovery_retry_limit = {TRIES}\n")
-        self._ran, self._joins = False, joins
-        self._process = subprocess.Popen([PROGRAMS / "rabbitmq-server"], start_new_session=True)
+        self._ran, self._joins, self._imported = False, joins, read(BOOT_DEFINITIONS)
+        STATUS_SOCKET.unlink(missing_ok=True)
+        status = {"ERL_AFLAGS": f"-run file eval {STATUS_SCRIPT}", "BOB_STATUS": str(STATUS_SOCKET)}
+        self._process = subprocess.Popen(
+            [PROGRAMS / "rabbitmq-server"], env={**os.environ, **status}, start_new_session=True
+        )
 
     def stop(self) -> None:
         """End it in order, or after `STOP_SECONDS` by force."""
@@ -164,6 +154,16 @@ class Server:
         """Start elections. A queue declared just before a power cut comes back with empty Raft
         servers, which wait for ever for somebody to begin."""
         self.command("rabbitmqctl", "eval", f"[ra:trigger_election(S) || S <- {LEADERLESS}].")
+
+    def start_vhosts(self) -> None:
+        """A virtual host that one node creates does not start on those that are still booting."""
+        self._ask("vhosts", COMMAND_SECONDS)
+
+    def import_definitions(self) -> None:
+        """Create the users, virtual hosts and policies that Nomad has rendered since the start."""
+        text = read(DEFINITIONS)
+        if self._ask(f"import {DEFINITIONS}", COMMAND_SECONDS).get("done"):
+            self._imported = text
 
     def aside(self) -> None:
         """Begin without data. What there is stays beside, until the next time."""
@@ -193,16 +193,15 @@ class Server:
             say(f"{program} {' '.join(words)}: {(done.stderr or done.stdout).strip()[-500:]}")
         return done.returncode == 0
 
-    def _ask(self) -> dict[str, Any]:
-        """The answer to `QUESTION`; nothing while nobody answers."""
-        argv = ["/usr/lib/erlang/bin/erl_call", "-name", self._name, "-e"]
+    def _ask(self, request: str, seconds: float) -> dict[str, Any]:
+        """What `STATUS_SCRIPT` says; nothing while nobody answers."""
         try:
-            said = subprocess.run(
-                argv, input=QUESTION, capture_output=True, text=True, timeout=ASK_SECONDS,
-                check=False,
-            ).stdout  # fmt: skip
-            found: dict[str, Any] = json.loads(said[said.index("{", 1) : said.rindex('"')])
-        except (subprocess.TimeoutExpired, ValueError):
+            with socket.socket(socket.AF_UNIX) as connection:
+                connection.settimeout(seconds)
+                connection.connect(str(STATUS_SOCKET))
+                connection.sendall(f"{request}\n".encode())
+                found: dict[str, Any] = json.load(connection.makefile("rb"))
+        except (OSError, ValueError):
             return {}
         return found
 

@@ -5,7 +5,11 @@ count: {by_size: {"1": 1, "3": 3}}
 pull: rabbitmq
 stays: true
 majority: true
-ports: {amqp: 5672, distribution: 25672, epmd: 4369, health: dynamic}
+ports: {amqp: 5672, amqps: 5671, distribution: 25672, epmd: 4369, health: dynamic}
+access: {amqp: clients, amqps: clients}
+certificates:
+  server: {}
+  peer: {ca: erlang, peers: true}
 check: {port: health, path: /, interval: 3, timeout: 3}
 update: {healthy_after: 10, deadline: 180}
 parameters:

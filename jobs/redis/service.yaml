@@ -6,6 +6,7 @@ pull: redis
 stays: true
 majority: true
 ports: {redis: 6379, sentinel: 26379, state: dynamic}
+access: {redis: clients, sentinel: clients}
 checks:
   - {port: state, path: /serves}
   - {port: state, path: /alive, restart_after: 120}

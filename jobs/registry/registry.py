@@ -4,11 +4,11 @@
 
 DATA is the folder of the images, PEERS a file with the address of each instance, TRUST the folder
 with this host's certificate and the authority behind it. Hosts pull at one port, where nothing can
-be changed. Whoever pushes shows a certificate of the cluster at another one: docker itself would
-show none to an address that somebody has listed among its insecure registries. An image that
-another instance has is copied from there, at the start and ever after: whoever gets a new one tells
-the others. While something is missing this instance is not healthy, so the registry's name leads to
-the others. It stands alone on the host: no library.
+be changed, and push at another. Both need a certificate of the cluster; pulls do not with
+ANONYMOUS_PULLS=true, since Docker shows none to an address among its insecure registries. An image
+that another instance has is copied from there, at the start and ever after: whoever gets a new one
+tells the others. While something is missing this instance is not healthy, so the registry's name
+leads to the others. It stands alone on the host: no library.
 """
 
 from __future__ import annotations
@@ -137,7 +137,7 @@ class Server:
             "certificate": str(self.trust / CERTIFICATE),
             "key": str(self.trust / KEY),
         }
-        if self.pushes:
+        if self.pushes or os.environ.get("ANONYMOUS_PULLS") != "true":
             tls["clientcas"] = [str(self.trust / CA)]
         news = {
             "name": "news",

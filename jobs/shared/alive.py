@@ -13,7 +13,7 @@ import signal
 import socket
 import sys
 from collections.abc import Iterable, Mapping
-from urllib.parse import urlsplit
+from urllib.parse import parse_qsl, urlsplit
 
 import pymysql
 
@@ -40,12 +40,13 @@ def ask(service: str) -> Mapping[str, int] | None:
     found.read(f"/etc/{service}/{service}.conf")
     url = urlsplit(found["database"]["connection"])
     messages = urlsplit(found["DEFAULT"]["transport_url"])
+    ca = dict(parse_qsl(url.query)).get("ssl_ca")
     try:
         socket.create_connection((messages.hostname, messages.port or 5672), timeout=5).close()
         with pymysql.connect(
             host=url.hostname, port=url.port or 3306, user=url.username,
             password=url.password or "", database=url.path.lstrip("/"), connect_timeout=5,
-            read_timeout=5,
+            read_timeout=5, ssl={"ca": ca} if ca else None,
         ) as connection, connection.cursor() as cursor:  # fmt: skip
             query = QUERY.format(TABLES.get(service, "services"))
             cursor.execute(query, (found["DEFAULT"]["host"],))

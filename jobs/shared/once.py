@@ -4,7 +4,7 @@ once.py STEP COMMAND...  with DB_HOST, DB_PORT, DB_USER and DB_PASSWORD in the e
 is in the database itself, so it ends with its holder; the mark is there too, so it ends with the
 data. A step that was done is not done again; another release is another step, and so is another
 value of ONCE_FOR, like a password that the commands set. DB_MORE names databases that they need
-besides the one called like the user.
+besides the one called like the user; DB_CA the CA of the server, for TLS.
 
 A database that cannot take back half a table never completes what was interrupted. So what the very
 first attempt has left is removed before the next one, for which AGAIN is set. Other accounts'
@@ -36,8 +36,9 @@ def connect(host: str, port: int, user: str, password: str, name: str) -> "pymys
     while True:
         try:
             return pymysql.connect(
-                host=host, port=port, user=user, password=password, database=name, autocommit=True
-            )
+                host=host, port=port, user=user, password=password, database=name, autocommit=True,
+                ssl={"ca": ca} if (ca := os.environ.get("DB_CA")) else None,
+            )  # fmt: skip
         except pymysql.OperationalError:
             if time.monotonic() > deadline:
                 raise

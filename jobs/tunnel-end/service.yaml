@@ -6,6 +6,7 @@ depends: [keepalived]
 packages:
   - {program: haproxy, name: haproxy, disable: haproxy.service}
 ports: {health: dynamic}
+access: {}
 check: {port: health, path: /, restart_after: 120}
 parameters:
   address:

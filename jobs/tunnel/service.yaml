@@ -8,6 +8,7 @@ colocation: [haproxy]
 packages:
   - {program: ssh, name: openssh-client}
 ports: {health: dynamic}
+access: {}
 check: {port: health, path: /, restart_after: 120}
 parameters:
   managers: {type: text, secret: true, title: "Who may reach this cluster; bob tunnel join and leave write it"}

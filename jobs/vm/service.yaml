@@ -4,6 +4,7 @@ count: 1
 packages:
   - {program: qemu-system-x86_64, name: qemu-system-x86}
 ports: {console: dynamic}
+access: {console: public}
 check: {port: console, interval: 5}
 parameters:
   disk_url: {type: text, default: "", pattern: "(https?://.+)?", title: "Where its disk is fetched from; empty for a tiny guest that answers on its console"}

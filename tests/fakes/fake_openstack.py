@@ -25,7 +25,7 @@ SERVICES = {
 ONE = {
     "networks": "network", "subnets": "subnet", "security-groups": "security_group",
     "security-group-rules": "security_group_rule", "flavors": "flavor", "os-keypairs": "keypair",
-    "servers": "server", "images": "",
+    "servers": "server", "ports": "port", "images": "",
 }  # fmt: skip
 
 
@@ -37,8 +37,6 @@ class FakeOpenStack:
     there: dict[str, dict[str, Json]] = field(default_factory=lambda: {name: {} for name in ONE})
     hosts: dict[str, Json] = field(default_factory=dict)
     """Host -> totals and usage: {"VCPU": (4, 1), …}; "state", "status", "arch"."""
-    addresses: tuple[int, int] = (49, 3)
-    """In all, and used."""
     refuse: dict[str, tuple[int, Json]] = field(default_factory=dict)
     away: int = 0  # so many questions about a server are not answered
     """What is answered to whoever makes something in a folder."""
@@ -87,11 +85,6 @@ class FakeOpenStack:
                 self.asked.append((method, folder))
                 self.quota |= body["quota_set"]
             return 200, {"quota_set": {"id": ident, **self.quota}}
-        if folder == "network-ip-availabilities":
-            total, used = self.addresses
-            network = query.get("network_id", "")
-            found = {"network_id": network, "total_ips": total, "used_ips": used}
-            return 200, {"network_ip_availabilities": [found]}
         if folder not in ONE:
             return 404, {"error": {"message": f"the fake has no {path}"}}
         return self._resource(method, folder, ident, query, body)

@@ -240,6 +240,15 @@ class ServiceInstance:
         return all(check.passing for check in self.checks)
 
 
+@dataclass(frozen=True, slots=True)
+class NodeService:
+    """A service as its node has registered it."""
+
+    name: str
+    port: int
+    meta: Mapping[str, str]
+
+
 class Catalog(Calls):
     """The catalog and health calls. `stale` lets any server answer, also without a leader."""
 
@@ -295,6 +304,19 @@ class Catalog(Calls):
         )
         failed = frozenset(check["Node"] for check in found if check["CheckID"] == SERF_HEALTH)
         return Indexed(failed, next_index(index, answered))
+
+    def node_services(
+        self, node: str, *, index: int = 0, wait: float = WAIT_SECONDS
+    ) -> Indexed[tuple[NodeService, ...]]:
+        """The services of a node; with `index` once they differ, at most after `wait` seconds."""
+        answered, found = since(
+            index, wait, self._consul.any_server.catalog.node, self._consul.catalog.node, node
+        )
+        services = tuple(
+            NodeService(each["Service"], each.get("Port", 0), each.get("Meta") or {})
+            for each in (found["Services"] or {} if found else {}).values()
+        )
+        return Indexed(services, next_index(index, answered))
 
     def deregister(self, node: str) -> None:
         """Forget a node with its services and checks. An agent that lives registers them again."""

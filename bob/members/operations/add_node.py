@@ -17,6 +17,7 @@ from bob.clients import consul as api
 from bob.clients.nomad import Node
 from bob.clients.ssh import KeyRefused
 from bob.errors import BobError
+from bob.firewall.publishing import publish
 from bob.keys import FACTS
 from bob.members import joining
 from bob.members.joining import FAREWELL, Site, Wanted, with_node
@@ -325,6 +326,7 @@ class Consul(HostStep):
             if not self._alive(consul):
                 consul.catalog.deregister(self.site.name)
         units = [agents.consul_agent(network).unit for network in context.networks]
+        publish(context)  # the firewalls of the others let it in
         if not self.site.left(context):
             self.site.host(context).run(install.start_script(units))
         cure = f"Look at journalctl -u 'consul-*' on {self.site.name}."

@@ -15,7 +15,7 @@ from bob.members.rehearsal import power
 from bob.operations.record import StepState
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.operations.tasks import TaskState
-from bob.services.openstack import shared_address
+from bob.services.tls.endpoint import shared_address
 from bob.state.view import ClusterView
 from bob.waiting import Deadline, sleep
 

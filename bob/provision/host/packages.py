@@ -26,6 +26,7 @@ NEEDS = {
     "iproute2": "command -v ip",
     "docker.io": "command -v docker",
     "iptables": "command -v iptables",
+    "nftables": "[ -x /usr/sbin/nft ]",
     "apparmor": (
         f'[ "$(cat {APPARMOR})" != Y ] || command -v apparmor_parser || '
         "systemd-detect-virt --container"

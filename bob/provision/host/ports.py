@@ -111,7 +111,7 @@ PATH=$PATH:/usr/sbin:/sbin
   elif iptables -S INPUT | grep -E -- '-P INPUT DROP|-j (DROP|REJECT)'; then echo firewall iptables
   else
     nft list chains | awk '$1 == "table" { t = $2 " " $3 } $1 == "chain" { c = $2 }
-      /hook input/ { print t, c }' | while read -r chain; do
+      /hook input/ && t != "inet bob" { print t, c }' | while read -r chain; do
       nft list chain $chain | grep -Eq 'drop|reject' && echo "firewall nft $chain"
     done
   fi
@@ -155,7 +155,8 @@ def try_ports(
 ) -> list[Finding]:
     """Have these hosts, and this machine, knock at each other's doors. Changes nothing.
 
-    They also knock at the doors of `members`, other hosts whose agents run.
+    They also knock at the doors of `members`, other hosts whose agents run. There only silence
+    counts: Bob's own firewall refuses a host until it joins.
     """
     nodes = [node for node in cluster.nodes if node.name in facts]
     ours = {
@@ -201,8 +202,6 @@ def try_ports(
         ]
         shut[HERE] = knock_from_here(tried[HERE])
     lost = [unreachable(name, error) for name, error in errors.items()]
-    for door in theirs:
-        guards[door.host] = Guard(guards.get(door.host, Guard()).mine | {door})
     return [*lost, *judge(cluster, guards, shut, tried)]
 
 

@@ -20,6 +20,7 @@ from pydantic import (
 )
 
 from bob.services.catalogue.parameter import ItemName, Name, Parameter, Part
+from bob.services.catalogue.security import Access, Certificate, PortRange
 
 Positive = Annotated[int, Field(strict=True, ge=1)]
 Size = Annotated[int, Field(ge=1)]
@@ -227,6 +228,12 @@ class Service(Part):
     ports: Mapping[Label, Port] = {}
     """Ports by label (part of names in the task's environment): a number, or `dynamic` for one that
     Nomad chooses."""
+    access: Mapping[Label, Access] | None = None
+    """Who reaches each port; those that are not named are `cluster`. None: all are `public`."""
+    port_ranges: tuple[PortRange, ...] = ()
+    https: tuple[Label, ...] = ()
+    """The ports that speak HTTPS, with the certificate `server`."""
+    certificates: Mapping[ItemName, Certificate] = {}
     check: Check | None = None
     checks: tuple[Check, ...] = ()
     """More than one check; each has to pass."""
@@ -262,7 +269,22 @@ class Service(Part):
     @property
     def tags(self) -> tuple[str, ...]:
         """How routers find it in the catalog of Consul."""
-        return tags_for(self.routed_by, self.expose)
+        encrypted = self.routed_by and next(iter(self.ports)) in self.https
+        return tags_for(self.routed_by, self.expose) + (f"{self.routed_by}-tls",) * bool(encrypted)
+
+    def access_to(self, label: str) -> Access:
+        """Who reaches a port."""
+        return "public" if self.access is None else self.access.get(label, "cluster")
+
+    @property
+    def closed_ports(self) -> tuple[str, ...]:
+        """The labels of the ports that only the cluster reaches."""
+        return tuple(label for label in self.ports if self.access_to(label) == "cluster")
+
+    @property
+    def peer_tls(self) -> bool:
+        """Whether its instances authenticate each other."""
+        return any(certificate.peers for certificate in self.certificates.values())
 
     @property
     def routes(self) -> tuple[str, ...]:
@@ -300,7 +322,18 @@ class Service(Part):
         if [self.image, self.pull].count(None) != (1 if self.driver == "docker" else 2):
             raise ValueError("an image is needed by the driver docker, and only by it: image, pull")
         self._refuse_contradictions()
+        self._refuse_wrong_security()
         return self
+
+    def _refuse_wrong_security(self) -> None:
+        for key, labels in (("access", self.access or ()), ("https", self.https)):
+            if unknown := sorted(set(labels) - set(self.ports)):
+                raise ValueError(f"{key}: {', '.join(unknown)} is not one of the ports")
+        for label, access in (self.access or {}).items():
+            if access == "clients" and self.ports[label] == "dynamic":
+                raise ValueError(f"access: {label} is for clients, so it needs a fixed port")
+        if self.https and "server" not in self.certificates:
+            raise ValueError("https needs a certificate: add `certificates: {server: {}}`")
 
     def _refuse_contradictions(self) -> None:
         if self.maximum is not None and instances(self.count, sys.maxsize) > self.maximum:

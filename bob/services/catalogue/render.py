@@ -14,7 +14,7 @@ from importlib.resources import files
 from typing import TYPE_CHECKING, Any
 
 from bob.errors import BobError, Permanent
-from bob.keys import CONFIG
+from bob.keys import CA_CERTIFICATES, CONFIG
 from bob.services.catalogue.catalogue import Catalogue
 from bob.services.catalogue.model import Service
 from bob.services.catalogue.parameter import Parameter, as_text
@@ -57,6 +57,24 @@ def secret(service: Service, name: str) -> str:
     if not _known(service, name).secret:
         raise Permanent(f"the parameter {name!r} is not secret: write parameter({name!r})")
     return f'{{{{ with nomadVar "{own(service.name)}" }}}}{{{{ .{name} }}}}{{{{ end }}}}'
+
+
+def certificate(service: Service, name: str) -> str:
+    """The consul-template expression for a certificate and its key, as one PEM text."""
+    if name not in service.certificates:
+        raise Permanent(f"there is no certificate {name!r}")
+    item = certificate_item(name)
+    return f'{{{{ with nomadVar "{own(service.name)}" }}}}{{{{ .{item} }}}}{{{{ end }}}}'
+
+
+def certificate_item(name: str) -> str:
+    """The item of a service's Nomad variable that holds a certificate."""
+    return f"tls_{name}"
+
+
+def ca_certificate(name: str) -> str:
+    """The consul-template expression for the certificate of a CA."""
+    return f'{{{{ key "{CA_CERTIFICATES}{name}" }}}}'
 
 
 def value(service: Service, name: str, values: Mapping[str, str]) -> str:
@@ -126,12 +144,8 @@ def render(
 ) -> str:
     """The job in HCL; `image` is "name:tag" for a service that has one.
 
-    A template sees `service`, `image`, `file(name)` (a file beside it), `template(name)` (a
-    configuration file, rendered like the job), `parameter(name)` and `secret(name)` (what Nomad's
-    template block makes the value of), `value(name)` (the value itself, for the job), `given` (the
-    path of what other services share with this one), `shared(name)` (a file for all services),
-    `package(name)` (files of a Python package of Bob's that runs in a container), `nodes`, and the
-    filter `hcl`. Raises `Permanent` that names file and line.
+    docs/checklist-service.md lists what a template sees. Raises `Permanent` that names file and
+    line.
     """
     environment = _environment(catalogue)
 
@@ -152,6 +166,8 @@ def render(
         "template": template,
         "parameter": lambda name: parameter(service, name, settings.generation),
         "secret": lambda name: secret(service, name),
+        "certificate": lambda name: certificate(service, name),
+        "ca": ca_certificate,
         "value": lambda name: value(service, name, settings.values),
         "given": given(service.name),
         "shared": catalogue.shared,

@@ -17,8 +17,9 @@ from bob.errors import BobError, PreflightRefused, Temporary
 from bob.provision.host.packages import install
 from bob.services.catalogue import Catalogue, Image, Package, Service, build_image
 from bob.services.configuration.store import newest_number, settings_of
-from bob.services.jobs import ServiceSpec, describe, draft, read_spec, unplaced
+from bob.services.jobs import ServiceSpec, describe, draft, needs_full_restart, read_spec, unplaced
 from bob.services.places import Places, places_of, refuse_without_storage, wanted_services
+from bob.services.tls.switch import refuse_old_templates
 from bob.state.cluster_records import sense
 from inventory import NetworkName
 
@@ -55,6 +56,10 @@ class Intent:
         )
         return (*hosts, *jobs)
 
+    def full_restarts(self) -> list[str]:
+        """The services that cannot be updated one instance at a time."""
+        return [item.service.name for item in self.items if needs_full_restart(item.plan)]
+
 
 def intend(
     catalogue: Catalogue,
@@ -74,6 +79,7 @@ def intend(
     `with_storage`: Ceph is deployed by the same operation.
     """
     services = catalogue.in_order(*asked)
+    refuse_old_templates(consul, services)
     lacks, silent, images = look_at_hosts(catalogue, services, fleet)
     names = {service: image.name for service, image in images.items()} | dict(pulled or {})
     known = {s.name: spec for s in services if (spec := read_spec(consul, s.name))}

@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
 
 import requests
+from requests.adapters import HTTPAdapter
 
 from bob.clients.consul import Consul, ServiceInstance
 from bob.clients.nomad import Nomad
@@ -13,6 +17,16 @@ from bob.clients.ssh import Fleet
 from bob.errors import DeadlinePassed
 from bob.services.deploy.intent import Intent, Item, prepare, refuse_unplaced
 from bob.services.deploy.rollout import await_serving
+from bob.services.tls.endpoint import (
+    HAPROXY,
+    Listeners,
+    ca_file,
+    configured_url,
+    https_url,
+    listeners,
+    public_hosts,
+    shared_address,
+)
 from bob.waiting import Deadline, wait_for
 
 REQUEST_SECONDS = 3.0
@@ -27,6 +41,27 @@ class Reply:
 
     url: str
     text: str
+    https_url: str | None = None
+
+
+@dataclass(frozen=True)
+class Tls:
+    """How to ask a load balancer by HTTPS: its port, the name in its certificate, and the CAs."""
+
+    port: int
+    name: str
+    ca_file: Path
+
+
+class _Named(HTTPAdapter):
+    """Expects a certificate for another name than that in the URL."""
+
+    def __init__(self, name: str) -> None:
+        self._name = name
+        super().__init__()
+
+    def init_poolmanager(self, *args: Any, **options: Any) -> None:
+        super().init_poolmanager(*args, **options, server_hostname=self._name)
 
 
 def ask(
@@ -34,6 +69,7 @@ def ask(
     service: str,
     deadline: Deadline,
     paths: Sequence[str] = ("/",),
+    tls: Tls | None = None,
 ) -> Reply:
     """Wait until every router leads to the service; the reply of the first one.
 
@@ -43,14 +79,18 @@ def ask(
     """
     replies: dict[str, Reply] = {}
     said: dict[str, str] = {}
-    entries = [f"http://{router.address}:{router.port}/{service}" for router in routers]
+    entries = [
+        f"{https_url(each.address, tls.port)}/{service}" if tls
+        else f"http://{each.address}:{each.port}/{service}"
+        for each in routers
+    ]  # fmt: skip
 
     def all_answered() -> bool:
         for entry in entries:
             for path in paths:
                 if entry in replies:
                     continue
-                reply = _get(entry + path)
+                reply = _get(entry + path, tls)
                 if isinstance(reply, Reply):
                     replies[entry] = reply
                 else:
@@ -69,11 +109,14 @@ def ask(
     return replies[entries[0]]
 
 
-def _get(url: str) -> Reply | str:
+def _get(url: str, tls: Tls | None) -> Reply | str:
     """The reply, or why there is none."""
     try:
         with requests.Session() as session:
             session.trust_env = False  # a proxy of this machine does not know the cluster
+            if tls:
+                session.verify = str(tls.ca_file)
+                session.mount("https://", _Named(tls.name))
             with session.get(url, timeout=REQUEST_SECONDS, stream=True) as answer:
                 if not answer.ok:
                     return f"{url}: {answer.status_code} {answer.reason}"
@@ -109,6 +152,7 @@ def await_answer(
     nomad: Nomad,
     consul: Consul,
     say: Callable[[str], None],
+    directory: Path,
 ) -> Outcome:
     """Wait until every instance serves, and ask the services of `asked` as their users do.
 
@@ -126,8 +170,32 @@ def await_answer(
         if name in asked and router is not None:
             say(f"asking {name} through {router}")
             paths = ["/", *(check.path for check in item.service.all_checks if check.path)]
-            replies[name] = ask(instances[router], name, Deadline(HEALTHY_SECONDS), paths)
+            offered = listeners(consul) if router == HAPROXY else Listeners(None, plain=True)
+            tls = None if offered.plain else _tls(consul, offered, instances[router], directory)
+            reply = ask(instances[router], name, Deadline(HEALTHY_SECONDS), paths, tls)
+            replies[name] = _with_https_url(reply, consul, offered)
     return Outcome(instances, replies)
+
+
+def _tls(
+    consul: Consul, offered: Listeners, routers: Sequence[ServiceInstance], directory: Path
+) -> Tls | None:
+    trust = ca_file(consul, directory)
+    if trust is None or offered.https_port is None:
+        return None
+    return Tls(offered.https_port, (*public_hosts(consul), routers[0].address)[0], trust)
+
+
+def _with_https_url(reply: Reply, consul: Consul, offered: Listeners) -> Reply:
+    if offered.https_port is None:
+        return reply
+    asked = urlsplit(reply.url)
+    configured = configured_url(consul)
+    host = shared_address(consul) or asked.hostname or ""
+    base = configured if configured.startswith("https://") else https_url(host, offered.https_port)
+    return replace(
+        reply, https_url=base + reply.url.removeprefix(f"{asked.scheme}://{asked.netloc}")
+    )
 
 
 def _await_places(items: tuple[Item, ...], nomad: Nomad, say: Callable[[str], None]) -> None:

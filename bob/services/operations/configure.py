@@ -14,9 +14,10 @@ from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.services.catalogue import Catalogue, Service, as_text
 from bob.services.configuration.store import Generation, generation, newest, write
-from bob.services.jobs import RecordedSpec, ServiceSpec, definition, job_text, read_spec
+from bob.services.jobs import RecordedSpec, ServiceSpec, definition, job_text, parse_spec, read_spec
 from bob.services.service_operation import ServiceOperation
 from bob.services.steps import catalogue_in
+from bob.services.tls.switch import without_tls
 from bob.state.cluster_records import too_much_at_once
 from bob.state.view import ClusterView
 from bob.waiting import Deadline
@@ -49,6 +50,15 @@ class Configure(ServiceOperation):
         if made.texts:  # else the leader finds out before it writes anything
             refuse_broken(catalogue, service, made)
 
+    def warnings(self, request: Request, view: ClusterView) -> Iterable[str]:
+        name = request.target
+        specs = {name: parse_spec(view.services[name])} if name in view.services else {}
+        if without_tls(self.known(view), specs):
+            yield (
+                f"an older release deployed {name}: what needs a restart takes effect with "
+                f"bob deploy {name}"
+            )
+
     def first(self, request: Request) -> tuple[Step[OperationContext], ...]:
         """The configuration is written whether its service is deployed or not."""
         return (WriteGeneration(self.catalogue),)
@@ -61,6 +71,8 @@ class Configure(ServiceOperation):
         latest = newest(context.consul, name)
         if service.config_update == "pinned" or latest.operation != context.operation.id:
             return None
+        if service.certificates and not known.tls:
+            return None  # the switch to TLS needs its dependencies first: that is for a deployment
         if not needs_restart(service, generation(context.consul, name, known.generation), latest):
             return None
         changes = {

@@ -12,6 +12,7 @@ from typing import Any
 from pydantic import ValidationError
 
 from bob.errors import PreflightRefused, UsageError
+from bob.firewall.publishing import publish
 from bob.members.servers.judge import refuse_sick
 from bob.operations.kind import Guard, Kind
 from bob.operations.record import Request
@@ -20,16 +21,17 @@ from bob.state.view import IN_SERVICE, ClusterView
 from bob.upkeep.compute_ha.steps import STEPS
 from bob.upkeep.rotation.absence import ABSENT_NODES, absent, refuse_to_kill
 from bob.waiting import Deadline
-from inventory import Cluster, NetworkName, Node
+from inventory import Cluster, NetworkName, Node, vm_networks
 from inventory.document import key
 from inventory.rules import compute_ha_faults, range_faults
 
 NAME = "settings"
 COMPUTE_HA = "compute_ha"
 FREE_ADDRESSES = "free_addresses"
+VM_NETWORK = "vm_network"
 FIELDS = (
     "servers", "five_servers_from", "server_grace", "single_server", "registry", COMPUTE_HA,
-    FREE_ADDRESSES, "storage",
+    FREE_ADDRESSES, "storage", "firewall", VM_NETWORK,
 )  # fmt: skip
 HARDWARE = "hardware"
 """Of nodes by name: what storage and virtual machines may use of them."""
@@ -75,6 +77,9 @@ def with_settings(cluster: Cluster, settings: Mapping[str, Any]) -> Cluster:
             raise UsageError(f"{key(fault.place)}: {fault.message}")
     if FREE_ADDRESSES in settings:
         refuse_taken(changed)
+    if VM_NETWORK in settings and changed.vm_network:
+        for field, reason in vm_networks.faults(changed.vm_network, *vm_networks.taken(changed)):
+            raise UsageError(f"{VM_NETWORK}.{field}: {reason}")
     return changed
 
 
@@ -117,6 +122,8 @@ class TakeOver(Step[OperationContext]):
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         wanted = context.request.params
         context.records.change_cluster(lambda known: with_settings(known, wanted))
+        if "firewall" in wanted:
+            publish(context)
 
 
 class TakeOverForGood(TakeOver):

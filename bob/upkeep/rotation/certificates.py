@@ -17,12 +17,17 @@ from bob.keys import CERTIFICATES, CERTIFICATES_KEY, ROTATIONS
 from bob.operations.step import DONE, LeaderContext, OperationContext, Probe, Step, needed
 from bob.operations.tasks import TaskState
 from bob.provision.certificates import end_of
+from bob.services.catalogue import own_catalogue
+from bob.services.jobs import read_spec
+from bob.services.tls.endpoint import HAPROXY
+from bob.services.tls.issuing import provide_certificates
 from bob.state.cluster_records import ClusterRecords
 from bob.state.view import ClusterView
 from bob.upkeep.rotation.roll_out import RollOut
 from bob.waiting import Deadline
 
 MARK = f"{ROTATIONS}certificates"
+HTTPS_MARK = f"{ROTATIONS}https"
 NODES = "nodes"  # the parameter that names nodes which were away and are back
 
 
@@ -102,7 +107,23 @@ class NoteEnd(Step[OperationContext]):
         note_end(context)
 
 
-STEPS = (Forget(), Bring(), NoteAbsent(), NoteEnd())
+class RenewHttps(Step[OperationContext]):
+    """The load balancer reloads with it; an operator's own certificate stays in use."""
+
+    name = "https"
+    title = "Issue a new certificate for HTTPS"
+
+    def probe(self, context: OperationContext) -> Probe:
+        entry = context.consul.kv.get(HTTPS_MARK)
+        marked = entry is not None and entry.value.decode() == context.operation.id
+        return DONE if marked or not read_spec(context.consul, HAPROXY) else needed("it is old")
+
+    def apply(self, context: OperationContext, deadline: Deadline) -> None:
+        provide_certificates(context, own_catalogue().service(HAPROXY), rotate=True)
+        context.records.put(HTTPS_MARK, context.operation.id)
+
+
+STEPS = (Forget(), Bring(), NoteAbsent(), NoteEnd(), RenewHttps())
 LATER = (BringLater(), NoteAbsent(), NoteEnd())
 
 

@@ -6,6 +6,7 @@ pymysql.install_as_MySQLdb()
 
 DEBUG = False
 ALLOWED_HOSTS = ["*"]  # who comes here has been let in by haproxy
+SECURE_PROXY_SSL_HEADER = ("HTTP_X_FORWARDED_PROTO", "https")
 SECRET_KEY = "[[ secret("secret_key") ]]"
 OPENSTACK_KEYSTONE_URL = "[[ openstack.internal() ]]/keystone/v3"
 OPENSTACK_ENDPOINT_TYPE = "internalURL"
@@ -22,6 +23,7 @@ DATABASES = {
         "NAME": "horizon",
         "USER": "horizon",
         "PASSWORD": "[[ secret("database_password") ]]",
+        "OPTIONS": {"ssl": {"ca": "[[ openstack.ca_file ]]"}},
     }
 }
 

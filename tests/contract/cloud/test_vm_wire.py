@@ -6,6 +6,7 @@ Three namespaces stand for the world, a host, and a VM that is the only thing in
 from __future__ import annotations
 
 import os
+import shlex
 import subprocess
 from collections.abc import Iterator
 
@@ -15,9 +16,8 @@ from jobs.compute import wire
 
 WORLD, HOST, VM = "10.99.0.1", "10.99.0.2", "10.99.0.3"
 VM_MAC = "fa:b0:b0:00:00:01"
-SHARE = """
-from ipaddress import IPv4Interface
-from jobs.compute import wire
+IMPORTS = "from ipaddress import IPv4Interface; from jobs.compute import wire; "
+SHARE = f"""{IMPORTS}
 wire.plug = print
 wire.share('eth0', 'fa:b0:b0', 'netdev', IPv4Interface('198.18.0.2/15'))
 """
@@ -77,6 +77,24 @@ def test_everybody_reaches_everybody(spaces: dict[str, str], source: str, target
     wire.run("ip", "-n", spaces[source], "neighbour", "flush", "all")
     said = wire.run("ip", "netns", "exec", spaces[source], "python3", "-c", ASK, target)
     assert said.strip() == "50001"
+
+
+@pytest.mark.parametrize(
+    ("change", "told"),
+    [
+        ("ip link set eth0 mtu 1400", "eth0 has another MTU"),
+        ("ip link set eth0 promisc off", "not promiscuous"),
+        ("tc qdisc del dev eth0 clsact", "eth0 has lost a tc filter"),
+    ],
+)
+def test_drift_is_found_and_repaired(change: str, told: str) -> None:
+    drift = "print(repr(wire.shared_drift('eth0', 'fa:b0:b0', IPv4Interface('198.18.0.2/15'))))"
+    share, look = (shlex.join(["python3", "-c", code]) for code in (SHARE, f"{IMPORTS}{drift}"))
+    nic = "mount -t sysfs sysfs /sys; ip link add eth0 type veth peer name far"
+    script = f"{nic}; {share} >/dev/null; {look}; {change}; {look}; {share} >/dev/null; {look}"
+    said = wire.run("unshare", "--net", "--mount", "sh", "-ec", script)
+    before, drifted, after = said.splitlines()
+    assert (before, told in drifted, after) == ("''", True, "''")
 
 
 def test_a_nic_is_given_back(spaces: dict[str, str]) -> None:

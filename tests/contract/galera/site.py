@@ -13,9 +13,10 @@ from pathlib import Path
 
 from bob.sandbox.torn_files import tear
 from galera_bootstrap.situation import ACCEPTED
-from tests.contract import hosts
+from tests.contract import certificates, hosts
 from tests.contract.hosts import HEALTH, NAMES, NETWORK, run
 
+ROOT = Path(__file__).parents[3]
 PORT = 3307
 PROGRAM = (
     "env PYTHONPATH=/local PYTHONDONTWRITEBYTECODE=1 "
@@ -60,8 +61,10 @@ class Site(hosts.Site[Node]):
             (node.root / path).mkdir(parents=True, exist_ok=True)
             run("chroot", str(node.root), "chown", "mysql:mysql", f"/{path}")
         (node.root / "etc/mysql/mariadb.conf.d/99-bob.cnf").write_text(CONFIG)
+        shutil.copy(ROOT / "jobs/mariadb/tls.cnf", node.root / "etc/mysql/conf.d")
+        certificates.for_peers(node.root / "secrets", self.service, "galera")
         for package in ("galera_bootstrap", "localconsul"):
-            shutil.copytree(Path(__file__).parents[3] / package, node.root / "local" / package)
+            shutil.copytree(ROOT / package, node.root / "local" / package)
         (node.root / "etc/hosts").write_text("127.0.0.1 localhost\n")
         (node.root / "settings/token").write_text("")
         (node.root / "settings/databases.sql").write_text(
@@ -74,6 +77,8 @@ class Site(hosts.Site[Node]):
             "cluster": "test",
             "consul": f"http://{NETWORK}.254:8500",
             "token": "/settings/token",
+            "certificate": "/secrets/peer.pem",
+            "ca": "/secrets/peer-ca.pem",
             "folder": "/var/lib/mysql",
             "aside": "/var/lib/aside",
             "port": PORT,

@@ -44,6 +44,7 @@ class Entry:
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         (self.port,) = free_ports(1)
+        (folder / "public.pem").write_text("")
         program = folder / "bin" / "haproxy"
         program.parent.mkdir()
         program.write_text(CHANGES_THE_FILE.format(haproxy=shutil.which("haproxy")))
@@ -51,6 +52,7 @@ class Entry:
         self._environment = {
             "PATH": f"{program.parent}:{os.environ['PATH']}",
             "NOMAD_TASK_DIR": str(folder),
+            "NOMAD_SECRETS_DIR": str(folder),
             "ADMIN_SOCKET": str(folder / "sockets" / "admin.sock"),
             "RELOAD": (JOB / "reload.sh").read_text(),
         }

@@ -13,6 +13,7 @@ import pytest
 from bob.clients.consul import Consul
 from bob.services.catalogue import Catalogue
 from jobs.haproxy.haptcp import read
+from tests.contract import certificates
 from tests.contract.haproxy.rendering import (
     KEEPALIVED,
     SECONDS,
@@ -34,6 +35,7 @@ ENVIRONMENT = {
     "NOMAD_IP_http": "127.0.0.1",
     "NOMAD_PORT_http": "8080",
     "NOMAD_ADDR_http": "127.0.0.1:8080",
+    "NOMAD_ADDR_internal": "127.0.0.1:8598",
     "HEALTH_PATH": "/health",
     "ADMIN_SOCKET": "/run/bob/haproxy/admin.sock",
 }
@@ -73,7 +75,8 @@ def test_the_entry_has_a_path_and_a_port_for_what_is_http(
     consul: Consul, tmp_path: Path, shared: str
 ) -> None:
     text = Catalogue().text("haproxy", "templates/haproxy.cfg")
-    file = render(consul, text, tmp_path, ENVIRONMENT)
+    certificates.for_load_balancer(tmp_path)
+    file = render(consul, text, tmp_path, ENVIRONMENT | {"NOMAD_SECRETS_DIR": str(tmp_path)})
     command = ["haproxy", "-c", "-f", file]
     checked = subprocess.run(command, capture_output=True, text=True, timeout=SECONDS)
     assert checked.returncode == 0, checked.stderr

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from bob.sandbox.torn_files import tear
 from bob.waiting import wait_for
-from tests.contract import hosts
+from tests.contract import certificates, hosts
 from tests.contract.hosts import HEALTH, NAMES, NETWORK, run
 
 ROOT = Path(__file__).parents[3]
@@ -54,6 +54,8 @@ class Site(hosts.Site[Node]):
     def configure(self, node: Node) -> None:
         for package in ("jobs/rabbitmq", "localconsul"):
             shutil.copytree(ROOT / package, node.root / "local" / package)
+        shutil.copy(ROOT / "jobs/rabbitmq/distribution.conf", node.root / "local")
+        certificates.for_peers(node.root / "secrets", self.service, "erlang")
         wanted = {"count": 3, "hosts": [n.address for n in self.nodes.values()], "node": node.name}
         files = {
             "local/start.sh": START,
@@ -120,8 +122,11 @@ def _environment(node: Node) -> str:
         "RABBITMQ_NODENAME": f"rabbit@{node.address}",
         "RABBITMQ_USE_LONGNAME": "true",
         "RABBITMQ_LOGS": "-",
-        "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "+sbwt none +sbwtdcpu none +sbwtdio none",
     }
+    for line in (ROOT / "jobs/rabbitmq/templates/env").read_text().splitlines():
+        name, _, value = line.partition("=")
+        if name.endswith("_ERL_ARGS"):
+            variables[name] = value.strip('"')
     return "".join(f"export {name}='{value}'\n" for name, value in variables.items())
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -11,6 +12,7 @@ import pytest
 from bob.errors import Permanent
 from bob.services.catalogue import Catalogue, Service, render
 from bob.services.catalogue.render import Settings, as_hcl, parameter, secret, value
+from tests.contract.certificates import ca
 
 YAML = """\
 title: Something
@@ -243,3 +245,10 @@ def test_more_workers_get_more_memory(name: str) -> None:
         return int(re.findall(r"memory = (\d+)", own)[0])
 
     assert memory("4") - memory("1") == 3 * (memory("2") - memory("1")) >= 300
+
+
+def test_the_internal_ca_lies_under_the_name_by_which_openssl_looks_for_it() -> None:
+    argv = ["openssl", "x509", "-noout", "-subject_hash"]
+    digest = subprocess.check_output(argv, input=ca("internal").certificate).decode().strip()
+    catalogue = Catalogue()
+    assert f"{digest}.0" in render(catalogue, catalogue.service("nova"), "x:1")

@@ -6,11 +6,12 @@ import contextlib
 import threading
 from dataclasses import replace
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
 from typing import Any, cast
 
 import pytest
 
-from bob.clients.consul import Consul, ServiceInstance
+from bob.clients.consul import ServiceInstance
 from bob.clients.nomad import Nomad, Plan
 from bob.clients.ssh import Fleet, Host
 from bob.errors import DeadlinePassed, PreflightRefused
@@ -21,6 +22,9 @@ from bob.services.deploy.rollout import Verdict
 from bob.services.deploy.run import Reply, await_answer, prepare_hosts
 from bob.services.jobs import ServiceSpec
 from bob.waiting import Deadline
+from tests.fakes.fake_consul import FakeConsul
+from tests.fakes.fake_consul_state import ConsulState
+from tests.fakes.sim_clock import SimClock
 
 SAME = Plan("None", {}, {}, {}, "", 3)
 NO_ROOM = Plan("Edited", {}, {}, {"demo": {"ConstraintFiltered": {"missing drivers": 3}}}, "", 5)
@@ -76,7 +80,8 @@ def prepare(wanted: Intent, world: World) -> None:
 
 
 def answer(wanted: Intent, world: World) -> module.Outcome:
-    return await_answer(wanted, ("demo",), cast(Nomad, world), cast(Consul, None), lambda _: None)
+    consul = FakeConsul(ConsulState(SimClock()))
+    return await_answer(wanted, ("demo",), cast(Nomad, world), consul, lambda _: None, Path())
 
 
 def test_a_host_gets_what_it_lacks(world: World) -> None:

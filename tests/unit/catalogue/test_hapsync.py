@@ -14,7 +14,19 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from bob.waiting import wait_for
-from jobs.haproxy.hapsync import Change, Slot, Watch, attend, commands, parse, plan, synchronise
+from jobs.haproxy.hapsync import (
+    TLS,
+    Change,
+    Instance,
+    Slot,
+    Watch,
+    attend,
+    commands,
+    parse,
+    plan,
+    plan_backend,
+    synchronise,
+)
 
 A, B, C = ("10.0.0.1", 80), ("10.0.0.2", 80), ("10.0.0.3", 80)
 FREE = Slot("127.0.0.1", 1, ready=False)
@@ -279,12 +291,17 @@ def test_without_consul_haproxy_goes_on_as_it_is(
     assert haproxy.slots == {"s1": up(A), "s2": FREE}
 
 
+def test_the_last_plain_instance_goes_after_the_first_one_with_tls_came() -> None:
+    changes = plan_backend([Instance(*B, TLS)], {"s1": up(A), "t1": FREE})
+    assert changes == [Change("t1", B), Change("s1", None)]
+
+
 def test_a_new_worker_is_told_what_the_old_one_knew(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
     haproxy = Haproxy(Path("s"), {"s1": FREE})
-    watch = Watch("token", instances={"demo": [A]})
+    watch = Watch("token", instances={"demo": [Instance(*A)]})
     watch.over.set()  # nobody is asked
     try:
         worker = attend("s", watch, "", changed=False)

@@ -58,15 +58,20 @@ def cloud(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeOpenS
     monkeypatch.setattr(launch, "LOOK_SECONDS", 0.01)
     monkeypatch.setattr(launch, "HOSTS_SECONDS", 0.05)
     monkeypatch.setattr(connection, "PAUSE_SECONDS", 0.01)
+    consul = FakeConsul(ConsulState(SimClock()))
+    record = {"inventory": json.loads(inventory_content(operator_world.cluster()))}
+    consul.kv.put(keys.CLUSTER_KEY, json.dumps(record))
+    context = SimpleNamespace(consul=lambda: consul)
     with serving(FakeOpenStack(hosts={"n1": dict(HOST), "n2": dict(HOST)})) as made:
         for place in (command, vm):
-            monkeypatch.setattr(place, "load_context", lambda cluster: None)
+            monkeypatch.setattr(place, "load_context", lambda cluster: context)
             monkeypatch.setattr(place, "login", lambda context: made.login)
         monkeypatch.setattr(_storage_gate, "check_storage", lambda context: False)
         monkeypatch.setattr(first_use, "ready", lambda context, cloud, say: True)
         monkeypatch.setattr("bob.commands._cluster.load_context", lambda cluster: None)
         with connection.connected(made.login) as client:
-            defaults.ensure(client, SITE)
+            defaults.ensure(client)
+            defaults.ensure_network(client, SITE)
             defaults.ensure_image(client, print)
         yield made
 
@@ -131,12 +136,23 @@ def test_a_cloud_is_prepared_once_and_follows_the_range_of_the_inventory(
     cloud.quota["cores"] = 64
     longer = Site(SITE.network, SITE.first, IPv4Address("10.0.0.250"))
     with connection.connected(cloud.login) as client:
-        defaults.ensure(client, SITE)
+        defaults.ensure(client)
+        defaults.ensure_network(client, SITE)
         defaults.ensure_image(client, print)
         assert cloud.asked == []
-        defaults.ensure(client, longer)
+        defaults.ensure_network(client, longer)
     assert cloud.asked == [("PUT", f"subnets/{subnet['id']}")]
     assert subnet["allocation_pools"] == [{"start": "10.0.0.201", "end": "10.0.0.250"}]
+
+
+def test_the_vip_is_reserved_as_a_port_and_left_out_of_the_pool(cloud: FakeOpenStack) -> None:
+    wider = Site(SITE.network, IPv4Address("10.0.0.191"), SITE.last, vip=IPv4Address("10.0.0.200"))
+    with connection.connected(cloud.login) as client:
+        defaults.ensure_network(client, wider)
+        defaults.ensure_network(client, wider)
+    ((port,), (subnet,)) = (cloud.there[kind].values() for kind in ("ports", "subnets"))
+    assert (port["name"], port["fixed_ips"][0]["ip_address"]) == ("bob-vip", "10.0.0.200")
+    assert [pool["end"] for pool in subnet["allocation_pools"]] == ["10.0.0.199", "10.0.0.249"]
 
 
 def test_without_a_word_a_machine_starts_and_its_ssh_line_is_printed(
@@ -202,8 +218,8 @@ QUOTA = "Quota exceeded for cores: Requested 1, but already used 20 of 20 cores"
         ("", {"hosts": {"n1": HOST | {"state": "down"}}}, 1, "2 GB, 10 GB: n1 is down"),
         ("", {"hosts": {}}, 1, "no host of the cloud runs virtual machines"),
         ("", {"hosts": {"n1": HOST | {"arch": "aarch64"}}}, 2, "those of the hosts are aarch64"),
-        ("", {"addresses": (49, 49)}, 1, "no address is left for virtual machines"),
-        ("--count 2", {"addresses": (49, 48)}, 1, "only 1 of 49 addresses are left"),
+        ("", {"used": 49}, 1, "no address is left for virtual machines"),
+        ("--count 2", {"used": 48}, 1, "only 1 of 49 addresses are left"),
         (
             "", {"refuse": {"servers": (403, {"forbidden": {"code": 403, "message": QUOTA}})}}, 1,
             "the project may not have more cores: 20 of 20 are used",
@@ -215,6 +231,7 @@ QUOTA = "Quota exceeded for cores: Requested 1, but already used 20 of 20 cores"
         ),
         ("", {"fault": "No valid host was found."}, 1, "vm1 cannot start: no host could take it"),
         ("--image nonesuch", {}, 2, "There are: Debian 12. Another one: bob images add FILE"),
+        ("--network nonesuch", {}, 2, "There are: lan."),
         ("--memory much", {}, 2, "--memory 'much' is no size"),
         ("Web_1", {}, 2, "'Web_1' cannot be the name of a virtual machine"),
         ("--open 70000", {}, 2, "--open 70000 is no port"),
@@ -228,6 +245,8 @@ def test_what_is_in_the_way_is_said_with_a_cure_and_nothing_is_left(
 ) -> None:  # fmt: skip
     for name, value in change.items():
         setattr(cloud, name, value)
+    for number in range(change.get("used", 0)):
+        cloud.add("ports", fixed_ips=[{"ip_address": str(SITE.first + number)}])
     text = said(capsys, "launch", *words.split(), code=code)
     assert message in text
     assert "do now:" in text

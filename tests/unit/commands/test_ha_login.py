@@ -12,7 +12,7 @@ import pytest
 from bob.__main__ import run
 from bob.clients.http import Refused, Unreachable
 from bob.errors import BobError, UsageError
-from bob.keys import HA_NOVA_LOGIN_KEY
+from bob.keys import CA_CERTIFICATES, HA_NOVA_LOGIN_KEY, SERVICES
 from bob.services import openstack
 from bob.services.openstack import INSIDE
 from bob.state.operator_context import Context
@@ -68,9 +68,14 @@ def test_the_login_to_our_own_openstack(
 ) -> None:
     """Servers ask inside, where no host's address is in the way; from here it is tried outside."""
     assert run(["ha", "nova"]) == 0
+    assert stored(ha)["auth_url"] == openstack.INSIDE_PLAIN
+    ha.kv.put(f"{SERVICES}haproxy", '{"count": 2, "tls": true}')
+    ha.kv.put(f"{CA_CERTIFICATES}internal", "the CA")
+    cloud.logins.clear()
+    assert run(["ha", "nova"]) == 0
     found = stored(ha)
     assert found is not None
-    assert (found["auth_url"], found["interface"]) == (INSIDE, "internal")
+    assert (found["auth_url"], found["interface"], found["ca"]) == (INSIDE, "internal", "the CA")
     assert (found["username"], found["password"]) == ("admin", "secret")
     tried = cloud.logins[0]
     assert (tried["auth_url"], tried["interface"]) == (OWN["OS_AUTH_URL"], "public")

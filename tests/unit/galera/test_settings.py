@@ -17,7 +17,7 @@ def read(folder: Path, members: dict[str, str]) -> Settings:
     body: dict[str, Any] = {
         "name": "n2", "members": members, "cluster": "c", "consul": "", "token": "t",
         "folder": "/data", "aside": str(folder), "port": 1, "health_port": 2, "databases": "d",
-        "cache": 3,
+        "cache": 3, "certificate": "peer.pem", "ca": "peer-ca.pem",
         "wait_minutes": 15,
     }  # fmt: skip
     file = folder / "settings.json"

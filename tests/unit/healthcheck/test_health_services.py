@@ -51,7 +51,7 @@ def instance(port: int) -> ServiceInstance:
         (services.keystone, http(KEYSTONE), ""),
         (services.keystone, http(b"{}"), "something else than Keystone answers"),
         (services.keystone, http(b"[]"), "something else than Keystone answers"),
-        (services.keystone, http(b"<html>"), "not JSON"),
+        (services.keystone, http(b"<html>"), "something else than Keystone answers"),
         (services.keystone, http(b"", "503 Service Unavailable"), "503"),
         (services.database, HANDSHAKE, ""),
         (services.database, REFUSAL, "Too many connections"),

@@ -98,7 +98,7 @@ def test_no_secret_is_readable_by_others(
 ) -> None:
     secret = secret_values(some_secrets) | {b"PRIVATE KEY"}
     holding = [file for file in files_of(name) if any(value in file.content for value in secret)]
-    assert len(holding) == 10  # one key and one configuration per agent, and those of Bob's own
+    assert len(holding) == 11  # a key and a configuration per agent, Bob's own, and Docker's key
     for file in holding:
         consul = "/consul-" in file.path
         owner = ("root", "consul", 0o640) if consul else ("root", "root", 0o600)

@@ -49,6 +49,8 @@ CASES = {
     "torn data is put aside": (A, now(a=TORN, b=WAITING, c=WAITING), Do.ASIDE),
     "not while a member with the same is off": (A, now(a=TORN, b=WAITING), Do.START),
     "a queue has no leader": (B, now(b=runs(*ALL, leaderless=1)), Do.ELECT),
+    "a vhost is down": (B, now(b=runs(*ALL, vhosts_down=("nova",))), Do.VHOSTS),
+    "a service has brought its user": (B, now(b=runs(*ALL, new_definitions=True)), Do.IMPORT),
     "the first node of all founds": (A, now(FIRST, a=EMPTY, b=EMPTY), Do.FOUND),
     "one founds, the others wait": (B, now(FIRST, a=EMPTY, b=EMPTY, beginner=A), Do.WAIT),
     "what is being founded is waited for": (B, now(FIRST, a=STARTING, b=EMPTY), Do.WAIT),

@@ -13,6 +13,7 @@ from bob.services import openstack
 from bob.services.catalogue import Catalogue
 from bob.services.configuration.store import Generation
 from bob.services.jobs import RecordedSpec
+from bob.services.tls import endpoint
 from tests.fakes.fake_nomad import FakeVariables
 
 
@@ -43,12 +44,14 @@ def configurations(monkeypatch: pytest.MonkeyPatch) -> None:
         return Generation(values=consul.values.get(service, {}))
 
     def read_spec(consul: Any, service: str) -> RecordedSpec | None:
-        return RecordedSpec(count=2) if service in consul.desired else None
+        return RecordedSpec(count=2, tls=True) if service in consul.desired else None
 
     monkeypatch.setattr(openstack, "newest", newest)
-    monkeypatch.setattr(openstack, "read_spec", read_spec)
+    monkeypatch.setattr(endpoint, "newest", newest)
+    monkeypatch.setattr(endpoint, "read_spec", read_spec)
 
 
+WITH_TLS = ("keepalived", "haproxy")
 SHARED = {"keepalived": {"address": "10.0.0.200"}}
 SETTLED = {"keystone": {"public_address": "cloud.example.net"}}
 
@@ -56,23 +59,28 @@ SETTLED = {"keystone": {"public_address": "cloud.example.net"}}
 @pytest.mark.parametrize(
     ("consul", "address"),
     [
-        (Consuls(haproxy("10.0.0.1", "critical"), haproxy("10.0.0.2")), "10.0.0.2:8080"),
-        (Consuls(haproxy("10.0.0.1"), **SHARED), "10.0.0.200:8080"),
-        (Consuls(haproxy("10.0.0.1"), desired=(), **SHARED), "10.0.0.1:8080"),
-        (Consuls(haproxy("10.0.0.1"), **SHARED, **SETTLED), "cloud.example.net"),
-        (Consuls(**SETTLED), "cloud.example.net"),
+        (Consuls(haproxy("10.0.0.1", "critical"), haproxy("10.0.0.2")), "http://10.0.0.2:8080"),
+        (Consuls(haproxy("10.0.0.1"), **SHARED), "http://10.0.0.200:8080"),
+        (Consuls(haproxy("10.0.0.1"), desired=(), **SHARED), "http://10.0.0.1:8080"),
+        (Consuls(haproxy("10.0.0.1"), desired=WITH_TLS, **SHARED), "https://10.0.0.200"),
+        (
+            Consuls(haproxy("10.0.0.1"), desired=WITH_TLS, haproxy={"https_port": "8443"}),
+            "https://10.0.0.1:8443",
+        ),
+        (Consuls(haproxy("10.0.0.1"), **SHARED, **SETTLED), "http://cloud.example.net"),
+        (Consuls(**SETTLED), "http://cloud.example.net"),
     ],
 )
 def test_what_is_settled_comes_first_then_the_shared_address_then_a_passing_entry(
     consul: Consuls, address: str
 ) -> None:
-    assert openstack.public_address(cast(Consul, consul)) == address
+    assert endpoint.public_url(cast(Consul, consul)) == address
 
 
 @pytest.mark.parametrize("consul", [Consuls(), Consuls(haproxy("10.0.0.1", "critical"), **SHARED)])
 def test_without_an_entry_that_passes_nobody_gets_in(consul: Consuls) -> None:
     with pytest.raises(UsageError, match="no haproxy passes"):
-        openstack.public_address(cast(Consul, consul))
+        endpoint.public_url(cast(Consul, consul))
 
 
 def test_the_environment_is_that_of_the_first_user() -> None:
@@ -90,3 +98,13 @@ def test_the_environment_is_that_of_the_first_user() -> None:
     assert found["OS_AUTH_URL"] == "https://cloud.example.net/keystone/v3"
     default = openstack.environment(Catalogue(), cast(Consul, Consuls(haproxy("n"))), variables)
     assert default["OS_REGION_NAME"] == "RegionOne"
+
+
+def test_clouds_yaml_has_the_same_login() -> None:
+    variables = FakeVariables()
+    variables.put("nomad/jobs/keystone", {"admin_password": "pw"})
+    consul = cast(Consul, Consuls(haproxy("10.0.0.1"), desired=WITH_TLS))
+    found = openstack.environment(Catalogue(), consul, variables) | {"OS_CACERT": "/ca.pem"}
+    cloud = openstack.clouds_yaml("c1", found)["clouds"]["c1"]
+    assert (cloud["cacert"], cloud["auth"]["password"]) == ("/ca.pem", "pw")
+    assert cloud["auth"]["auth_url"] == "https://10.0.0.1/keystone/v3"

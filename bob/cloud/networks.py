@@ -1,0 +1,234 @@
+"""The networks on the hosts' own NICs: the flat one, and VLANs. Neutron keeps them."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from ipaddress import IPv4Address, IPv4Network
+from typing import TYPE_CHECKING, Any
+
+from bob.cloud import site_dhcp
+from bob.cloud.defaults import PHYSICAL, VIP_PORT, Cloud, site_of
+from bob.errors import Permanent, UsageError
+from bob.keys import COMPUTE_HOSTS
+from inventory import vm_networks
+from inventory.values import AddressRange
+
+if TYPE_CHECKING:
+    from bob.clients.consul import Consul
+    from inventory import Cluster
+    from inventory.model import VmNetwork
+
+Hosts = Sequence[Mapping[str, Any]]
+"""What the service `compute` says of each host."""
+
+
+@dataclass(frozen=True)
+class Network:
+    """`vlan` is None for the flat network. `site_dhcp`: Bob gives out no addresses there."""
+
+    id: str
+    name: str
+    vlan: int | None
+    subnet: IPv4Network | None
+    ranges: tuple[AddressRange, ...] = ()
+    gateway: IPv4Address | None = None
+    site_dhcp: bool = False
+
+
+def compute_hosts(consul: Consul) -> Hosts:
+    """See `Hosts`."""
+    return [json.loads(entry.value) for entry in consul.kv.list(COMPUTE_HOSTS)]
+
+
+def router(hosts: Hosts) -> str:
+    """The default gateway of the hosts; "" without one."""
+    return str(next((host["gateway"] for host in hosts if host["gateway"]), ""))
+
+
+def refuse_wrong_addresses(consul: Consul, wanted: Cluster) -> None:
+    """Raise `UsageError` for an inventory whose range for VMs holds the hosts' router."""
+    if wanted.free_addresses:
+        site_of(wanted, router(compute_hosts(consul)))
+
+
+def resolvers(hosts: Hosts) -> tuple[str, ...]:
+    """The name servers of the site."""
+    return next((tuple(host["resolvers"]) for host in hosts if host["resolvers"]), ())
+
+
+def listed(cloud: Cloud) -> list[Network]:
+    """All of them, the flat one first."""
+    subnets = {each.network_id: each for each in cloud.network.subnets(ip_version=4)}
+    found = cloud.network.networks(provider_physical_network=PHYSICAL)
+    return sorted((_network(each, subnets.get(each.id)) for each in found), key=_order)
+
+
+def default(networks: Sequence[Network], cluster: Cluster) -> Network | None:
+    """Where `bob launch` puts a VM."""
+    vlan = cluster.vm_network.vlan if cluster.vm_network else None
+    return next((each for each in networks if each.vlan == vlan), None)
+
+
+def choose(cloud: Cloud, cluster: Cluster, name: str) -> Network:
+    """The network of a name or id, or the default for "". Raises `UsageError`."""
+    networks = listed(cloud)
+    if not name:
+        if found := default(networks, cluster):
+            return found
+        raise UsageError("the cloud has no network yet", cure="Run: bob deploy cloud")
+    named = [each for each in networks if name in (each.name, each.id)]
+    if len(named) > 1:
+        ids = ", ".join(each.id for each in named)
+        raise UsageError(f"{len(named)} networks are called {name}", cure=f"Take one: {ids}")
+    if not named:
+        known = ", ".join(each.name for each in networks) or "none"
+        raise UsageError(f"there is no network {name!r}", cure=f"There are: {known}.")
+    return named[0]
+
+
+def conflicts(
+    wanted: VmNetwork, others: Sequence[Network], cluster: Cluster, hosts: Hosts, vip: str
+) -> Iterator[str]:
+    """Why this network cannot be added to the others. Pure."""
+    subnets, addresses = vm_networks.taken(cluster)
+    for other in others:
+        if other.name == wanted.name:
+            yield f"there is a network {other.name} already"
+        if other.vlan == wanted.vlan:
+            yield f"VLAN {wanted.vlan} is in use by the network {other.name}"
+        if other.subnet and other.subnet not in subnets.values():
+            subnets[f"the network {other.name}"] = other.subnet
+    for host in hosts:
+        if wanted.vlan in host.get("vlans", ()):
+            yield f"VLAN {wanted.vlan} is in use by the host {host['name']} itself"
+        if not host.get("trunk", True):
+            yield f"{host['name']} has its VMs on a VLAN interface; give it a vm_nic for a trunk"
+    addresses |= {IPv4Address(vip): "the VIP"} if vip else {}
+    yield from (reason for _, reason in vm_networks.faults(wanted, subnets, addresses))
+
+
+def add(cloud: Cloud, wanted: VmNetwork, cluster: Cluster, hosts: Hosts, vip: str) -> Network:
+    """Create it, or finish an interrupted attempt. Raises `UsageError` before any change."""
+    if any("trunk" not in host for host in hosts if host["name"] in _names(cluster)):
+        raise UsageError(
+            "this cloud was deployed before Bob had VLANs", cure="Update it: bob deploy cloud"
+        )
+    networks = listed(cloud)
+    same = next((each for each in networks if _is_begun(each, wanted)), None)
+    members = [host for host in hosts if host["name"] in _names(cluster)]
+    others = [each for each in networks if each is not same]
+    if reasons := list(conflicts(wanted, others, cluster, members, vip)):
+        raise UsageError(
+            f"the network {wanted.name} cannot be added; nothing was changed:\n  "
+            + "\n  ".join(reasons),
+            cure="See the others: bob network ls",
+        )
+    if same and same.subnet:
+        return same
+    ident = same.id if same else _create(cloud, wanted)
+    if wanted.range:
+        cloud.network.create_subnet(
+            name=wanted.name,
+            network_id=ident,
+            ip_version=4,
+            cidr=str(wanted.subnet),
+            is_dhcp_enabled=False,  # the site may have a server there; the config drive tells them
+            allocation_pools=[{"start": str(wanted.range.first), "end": str(wanted.range.last)}],
+            gateway_ip=str(wanted.router) if wanted.router else None,
+            dns_nameservers=list(map(str, wanted.dns or resolvers(hosts))),
+        )
+    return next(each for each in listed(cloud) if each.id == ident)
+
+
+def users(cloud: Cloud, network: Network) -> list[Any]:
+    """The ports that somebody uses."""
+    ports = cloud.network.ports(network_id=network.id)
+    return [port for port in ports if port.name != VIP_PORT and not site_dhcp.is_left_over(port)]
+
+
+def refuse_removal(cloud: Cloud, network: Network, cluster: Cluster) -> None:
+    """Raise unless the network is unused, and Bob would not create it again."""
+    if default([network], cluster):
+        raise UsageError(
+            f"{network.name} is the default network of the inventory",
+            cure="Name another vm_network in cluster.yaml, then: bob apply",
+        )
+    if ports := users(cloud, network):
+        servers = {each.id: each.name for each in cloud.compute.servers(all_projects=True)}
+        names = sorted(servers.get(port.device_id, f"port {port.id}") for port in ports)
+        raise Permanent(
+            f"{network.name} is in use by {', '.join(names)}; nothing was changed",
+            cure="Remove these first: bob vm rm NAME",
+        )
+
+
+def remove(cloud: Cloud, network: Network) -> None:
+    """With the ports that Bob has left there. Neutron refuses while any other exists."""
+    for port in list(cloud.network.ports(network_id=network.id)):
+        if port.name == VIP_PORT or site_dhcp.is_left_over(port):
+            cloud.network.delete_port(port)
+    cloud.network.delete_network(network.id)
+
+
+def check_addresses(cloud: Cloud, network: Network, count: int) -> None:
+    """Raise `Permanent` when its range has not so many left."""
+    if network.site_dhcp:
+        return
+    ports = cloud.network.ports(network_id=network.id, fields="fixed_ips")
+    taken = [each["ip_address"] for port in ports for each in port.fixed_ips]
+    used = [IPv4Address(each) for each in taken if ":" not in each]
+    total = sum(map(len, network.ranges))
+    left = total - sum(address in pool for address in used for pool in network.ranges)
+    if left < count:
+        what = f"only {left} of {total} addresses are" if left else "no address is"
+        more = (
+            f"extend its range: openstack subnet set {network.name} --allocation-pool …"
+            if network.vlan
+            else "make free_addresses longer: bob apply -f cluster.yaml"
+        )
+        raise Permanent(
+            f"{what} left for virtual machines", cure=f"Remove one (bob vm ls), or {more}"
+        )
+
+
+def _names(cluster: Cluster) -> set[str]:
+    return {node.name for node in cluster.nodes}
+
+
+def _order(network: Network) -> int:
+    return network.vlan or 0
+
+
+def _network(found: Any, subnet: Any) -> Network:
+    vlan = found.provider_segmentation_id if found.provider_network_type == "vlan" else None
+    if subnet is None:
+        cidr = site_dhcp.subnet_of(found.description or "")
+        return Network(found.id, found.name, vlan, cidr, site_dhcp=cidr is not None)
+    pools = (AddressRange.parse(f"{p['start']}-{p['end']}") for p in subnet.allocation_pools)
+    gateway = IPv4Address(subnet.gateway_ip) if subnet.gateway_ip else None
+    return Network(found.id, found.name, vlan, IPv4Network(subnet.cidr), tuple(pools), gateway)
+
+
+def _is_begun(known: Network, wanted: VmNetwork) -> bool:
+    """Whether it is this very network, complete or still without its subnet."""
+    if (known.name, known.vlan) != (wanted.name, wanted.vlan):
+        return False
+    if wanted.range is None:
+        return known.site_dhcp and known.subnet == wanted.subnet
+    same = (wanted.subnet, (wanted.range,), wanted.router)
+    return known.subnet is None or (known.subnet, known.ranges, known.gateway) == same
+
+
+def _create(cloud: Cloud, wanted: VmNetwork) -> str:
+    made = cloud.network.create_network(
+        name=wanted.name,
+        description="" if wanted.range else site_dhcp.description(wanted.subnet),
+        is_shared=True,
+        is_router_external=wanted.range is not None,
+        provider_network_type="vlan",
+        provider_physical_network=PHYSICAL,
+        provider_segmentation_id=wanted.vlan,
+    )
+    return str(made.id)

@@ -1,0 +1,116 @@
+"""VMs that get their address from the site's own DHCP server.
+
+Neutron has no subnet there, so each VM needs a port without an address. Nova then describes no NIC
+on the config drive: a boot hook asks for a lease, and prints the address on the serial console.
+"""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from email import message_from_bytes
+from email.message import Message
+from email.mime.multipart import MIMEMultipart
+from ipaddress import IPv4Address, IPv4Network
+from typing import Any
+
+from bob.cloud.defaults import Cloud
+from bob.machine.caching import Say
+from bob.waiting import wait_for
+
+DESCRIPTION = "The site's DHCP server gives out the addresses of "
+PORT = "bob-site-dhcp"
+ADDRESS = "dhcp-address"  # key of a VM's metadata: its first lease
+LEASE_SECONDS = 900.0  # cloud-init needs minutes on an emulated CPU
+LOOK_SECONDS = 3.0
+BOOT_HOOK = """\
+#!/bin/sh
+nic=$(grep -l {mac} /sys/class/net/*/address | cut -d/ -f5)
+lease() {{ ip -4 -o address show dev "$nic" scope global | grep -o 'inet [0-9.]*'; }}
+(
+  [ -n "$(lease)" ] || {{
+    ip link set "$nic" up
+    dhclient "$nic" || dhcpcd -4 "$nic" || udhcpc -i "$nic" || nmcli device connect "$nic"
+  }}
+  for _ in $(seq 300); do [ -z "$(lease)" ] || break; sleep 2; done
+  echo "{mac} $(lease)" >/dev/console
+) </dev/null >/dev/null 2>&1 &
+"""
+
+
+def description(subnet: IPv4Network) -> str:
+    """Of such a network in Neutron."""
+    return f"{DESCRIPTION}{subnet}"
+
+
+def subnet_of(text: str) -> IPv4Network | None:
+    """The subnet in a `description`; None for any other text."""
+    with suppress(ValueError):
+        if text.startswith(DESCRIPTION):
+            return IPv4Network(text.removeprefix(DESCRIPTION))
+    return None
+
+
+def create_port(cloud: Cloud, network: str, subnet: IPv4Network, group: str) -> Any:
+    """A port that may send from any address of the subnet.
+
+    It is not in the group `default`, whose members would then accept the whole subnet.
+    """
+    found = cloud.network.find_security_group(group, project_id=cloud.current_project_id)
+    return cloud.network.create_port(
+        name=PORT, network_id=network, fixed_ips=[], security_group_ids=[found.id],
+        allowed_address_pairs=[{"ip_address": str(subnet)}],
+    )  # fmt: skip
+
+
+def is_left_over(port: Any) -> bool:
+    """Whether it is such a port, and its VM is gone: Nova deletes only its own ports."""
+    return bool(port.name == PORT and not port.device_id)
+
+
+def with_boot_hook(user_data: bytes, mac: str) -> bytes:
+    """User data that runs the hook, and then what the user gave."""
+    whole = MIMEMultipart()
+    whole.attach(_part("text/cloud-boothook", BOOT_HOOK.format(mac=mac).encode()))
+    if user_data.startswith(b"Content-Type:"):
+        whole.attach(message_from_bytes(user_data))
+    elif user_data:
+        whole.attach(_part("text/plain", user_data))  # cloud-init goes by its first line
+    return whole.as_bytes()
+
+
+def address_in(console: str, mac: str, subnet: IPv4Network) -> str:
+    """The last address that a line with the MAC address names; "" without one. Pure."""
+    found = ""
+    for line in console.splitlines():
+        for text in re.findall(r"[0-9]{1,3}(?:\.[0-9]{1,3}){3}", line) if mac in line else ():
+            with suppress(ValueError):
+                found = text if IPv4Address(text) in subnet else found
+    return found
+
+
+def await_address(cloud: Cloud, server: Any, subnet: IPv4Network, say: Say) -> str:
+    """The lease of a VM that runs; it is kept in its metadata. Raises `DeadlinePassed`."""
+    mac = next(iter(cloud.network.ports(device_id=server.id))).mac_address
+
+    def told() -> str:
+        say(f"{server.name}: waiting for its address from the site's DHCP server")
+        output = cloud.compute.get_server_console_output(server.id) or {}
+        return address_in(output.get("output", ""), mac, subnet)
+
+    address = wait_for(
+        told, what=f"{server.name} ({mac}) reports an address of {subnet}",
+        deadline=LEASE_SECONDS, interval=LOOK_SECONDS,
+        cure="Check that the switch carries the VLAN to every host, and look for the lease on "
+        f"your DHCP server. Its console: bob vm console {server.name}",
+    )  # fmt: skip
+    cloud.compute.set_server_metadata(server.id, **{ADDRESS: address})
+    return address
+
+
+def _part(kind: str, content: bytes) -> Message:
+    part = Message()
+    part["Content-Type"] = f'{kind}; charset="utf-8"'
+    part["Content-Transfer-Encoding"] = "8bit"
+    part.set_payload(content.decode("ascii", "surrogateescape"))
+    return part

@@ -1,0 +1,77 @@
+"""From the cluster as it is to its firewall policy. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from bob.firewall.policy import TCP, Policy, Ports
+from bob.firewall.ports import AGENTS, CEPH, STORAGE, Port, ports_of
+from bob.services.catalogue import Catalogue
+from bob.services.jobs import ServiceSpec, is_current, parse_spec
+from bob.state.view import ClusterView
+from inventory.model import Firewall
+
+CONSOLE = Ports(TCP, 6080, 6080, "haproxy")  # Nova's consoles by plain HTTP, amid the VNC ports
+
+
+def decide(view: ClusterView, own: Catalogue) -> Policy:
+    """The policy that follows the one in the view."""
+    cluster, catalogue = view.cluster, own.extended(view.catalogue)
+    settings, before = cluster.firewall or Firewall(), known(view)
+    specs = {n: parse_spec(view.services[n]) for n in catalogue.names() if n in view.services}
+    legacy: tuple[str, ...] = ()
+    if settings.clients is None:
+        legacy = before.legacy if before else _legacy(view, catalogue, specs)
+    closed: set[Ports] = set()
+    public = {CONSOLE}
+    for port, nodes in _ports(view, catalogue, specs, before):
+        clients = settings.clients or ("anyone" if port.owner in legacy else "trusted")
+        is_open = port.access == "public" or (port.access == "clients" and clients == "anyone")
+        entry = Ports(port.protocol, port.first, port.last, port.owner, nodes)
+        (public if is_open else closed).add(entry)
+    return Policy(
+        enabled=settings.enabled,
+        nodes={n.name: tuple(sorted(map(str, n.addresses.values()))) for n in cluster.nodes},
+        networks=tuple(sorted(str(each.cidr) for each in cluster.networks.values())),
+        trusted=tuple(map(str, settings.trusted)),
+        closed=tuple(sorted(closed)),
+        public=tuple(sorted(public)),
+        ssh_port=cluster.ssh.port,
+        vm_nics={node.name: node.vm_nic for node in cluster.nodes if node.vm_nic},
+        legacy=legacy,
+    )
+
+
+def known(view: ClusterView) -> Policy | None:
+    """The published policy; None without a readable one."""
+    try:
+        return Policy.parse(view.firewall) if view.firewall else None
+    except ValueError:
+        return None
+
+
+def _legacy(
+    view: ClusterView, catalogue: Catalogue, specs: Mapping[str, ServiceSpec]
+) -> tuple[str, ...]:
+    """What a release without a firewall has deployed may have clients anywhere."""
+    old = [
+        name
+        for name, spec in specs.items()
+        if any(port.access == "clients" for port in ports_of(catalogue.service(name)))
+        and not is_current(catalogue, name, spec)
+    ]
+    has_ceph = any(found.get("ready") for found in view.storage.values())
+    return (*old, *([CEPH] if has_ceph else ()))
+
+
+def _ports(
+    view: ClusterView, catalogue: Catalogue, specs: Mapping[str, ServiceSpec], before: Policy | None
+) -> Iterator[tuple[Port, tuple[str, ...]]]:
+    """Each port with the nodes that have it."""
+    yield from ((port, ()) for port in (*AGENTS, *(STORAGE if view.storage else ())))
+    for name, spec in specs.items():
+        for port in ports_of(catalogue.service(name)):
+            yield port, spec.nodes if port.owner == name else ()
+    # VMs keep running after `bob undeploy compute`.
+    if before and "compute" not in specs and any(e.owner == "compute" for e in before.closed):
+        yield from ((port, ()) for port in ports_of(catalogue.service("compute")))

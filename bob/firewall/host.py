@@ -1,0 +1,171 @@
+"""Keeps this host's nftables tables as the policy says, and rolls back one that cuts it off."""
+
+from __future__ import annotations
+
+import json
+import math
+import threading
+from collections.abc import Callable, Collection
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Protocol
+
+from bob import logs
+from bob.errors import BobError, Permanent
+from bob.firewall.policy import Policy
+from bob.firewall.ruleset import GUEST_TABLE, TABLE, Local, guest_rules, guest_uplink, host_rules
+from bob.machine.programs import NoProgram, attempt
+from bob.paths import write_private
+
+NFT_SECONDS = 20.0
+RETRY_SECONDS = 60.0  # until a policy that was rolled back is tried again
+LINGER_SECONDS = 300.0  # an instance leaves the catalog before it stops listening
+SYSFS = Path("/sys/class/net")
+NO_NFT = "nft is not installed, so no port is closed; on that host: apt-get install nftables"
+
+
+class Probes(Protocol):
+    """What must keep working."""
+
+    def peers(self, admitted: Callable[[str], bool]) -> bool:
+        """Whether one of the live members that are `admitted` answers."""
+
+    def ssh(self, port: int) -> bool:
+        """Whether the SSH server of this host answers."""
+
+
+def nft(*words: str, text: str = "") -> str:
+    """The output of nft. Raises `BobError`."""
+    try:
+        ended = attempt("/usr/sbin/nft", *words, text=text, seconds=NFT_SECONDS)
+    except NoProgram:
+        raise Permanent(NO_NFT) from None
+    if ended.code:
+        raise Permanent(f"nft failed: {ended.errors.strip()[:300]}")
+    return ended.output
+
+
+class HostFirewall:
+    """Any thread may call it. `file` keeps the last state that worked, for the next boot."""
+
+    def __init__(self, node: str, file: Path, probes: Probes, now: Callable[[], float]) -> None:
+        self._file = file
+        self._probes = probes
+        self._now = now
+        self._lock = threading.RLock()
+        self._policy: Policy | None = None
+        self._wanted: Policy | None = None
+        self._local = Local(node)
+        self._until: dict[int, float] = {}  # how long each port of an instance stays closed
+        self._loaded: dict[str, object] = {}
+        self._retry_at = 0.0
+        self._rolled_back = self._failure = ""
+        with suppress(OSError, ValueError, KeyError, TypeError):
+            kept = json.loads(file.read_bytes())
+            self._policy = self._wanted = Policy.parse(kept["policy"])
+            self._until = dict.fromkeys(map(int, kept["ports"]), math.inf)
+
+    @property
+    def fault(self) -> str:
+        """Why the host is not protected as the policy says; "" when it is."""
+        return self._failure or self._rolled_back
+
+    def follow(self, policy: Policy) -> None:
+        """Switch to this policy."""
+        with self._lock:
+            if policy != self._wanted:
+                self._wanted, self._retry_at = policy, 0.0
+            self._reconcile()
+
+    def close(self, ports: Collection[int], reused: Collection[int] = ()) -> None:
+        """Close the ports of this host's instances. `reused` ones belong to open services now."""
+        with self._lock:
+            end = self._now() + LINGER_SECONDS
+            gone = {port: min(at, end) for port, at in self._until.items() if port not in reused}
+            self._until = gone | dict.fromkeys(ports, math.inf)
+            self._reconcile()
+
+    def isolate(self, *, isolated: bool) -> None:
+        """See `Local.isolated`."""
+        with self._lock:
+            self._local = replace(self._local, isolated=isolated)
+            self._reconcile()
+
+    def repair(self) -> None:
+        """Load the tables again if somebody has flushed them."""
+        with self._lock:
+            if self._policy and self._policy.enabled:
+                with suppress(BobError):  # loading tells why
+                    present = nft("list", "tables").splitlines()
+                    self._loaded = {
+                        table: state
+                        for table, state in self._loaded.items()
+                        if f"table {table}" in present or state is None
+                    }
+            self._reconcile()
+
+    def _reconcile(self) -> None:
+        now = self._now()
+        self._until = {port: end for port, end in self._until.items() if end > now}
+        self._local = replace(self._local, ports=frozenset(self._until))
+        try:
+            if self._wanted == self._policy:
+                self._rolled_back = ""
+            elif self._wanted and now >= self._retry_at:
+                self._retry_at = now + RETRY_SECONDS
+                self._try(self._wanted)
+            if self._policy:
+                self._load(self._policy)
+                self._load_for_guests(self._policy)
+                self._keep(self._policy)
+            self._failure = ""
+        except (BobError, OSError) as error:
+            self._failure = str(error)
+
+    def _try(self, policy: Policy) -> None:
+        had_peers, had_ssh = self._probes.peers(lambda _: True), self._probes.ssh(policy.ssh_port)
+        self._rolled_back = ""
+        try:
+            self._load(policy)
+        except BobError as error:
+            self._rolled_back = str(error)
+            return
+        lost = ""
+        if had_peers and not self._probes.peers(policy.admits):
+            lost = "all its peers"
+        elif had_ssh and not self._probes.ssh(policy.ssh_port):
+            lost = "SSH"
+        if not lost:
+            self._policy = policy
+            return
+        self._load(self._policy)
+        self._rolled_back = (
+            f"new firewall rules were rolled back: this node lost {lost}; "
+            "compare the nodes' addresses with the inventory: bob plan"
+        )
+        logs.get().error("firewall rolled back", lost=lost)
+
+    def _load(self, policy: Policy | None) -> None:
+        text = host_rules(policy, self._local)
+        if self._loaded.get(TABLE) != text:
+            nft("-f", "-", text=text)
+            self._loaded[TABLE] = text
+
+    def _load_for_guests(self, policy: Policy) -> None:
+        """The kernel drops the chain with its NIC, so a new NIC needs it again."""
+        nic = guest_uplink(policy, self._local.node)
+        try:
+            index = (SYSFS / nic / "ifindex").read_text()
+        except OSError:
+            nic = index = ""
+        text = guest_rules(policy, nic)
+        state = (text, index) if nic else None
+        if GUEST_TABLE not in self._loaded or self._loaded[GUEST_TABLE] != state:
+            nft("-f", "-", text=text)
+            self._loaded[GUEST_TABLE] = state
+
+    def _keep(self, policy: Policy) -> None:
+        content = json.dumps({"policy": policy.dump(), "ports": sorted(self._until)}).encode()
+        if not self._file.exists() or self._file.read_bytes() != content:
+            write_private(self._file, content)

@@ -1,0 +1,1 @@
+"""Certificates of services, and the HTTPS endpoint that users reach."""

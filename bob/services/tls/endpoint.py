@@ -1,0 +1,126 @@
+"""Where users reach the load balancer, and whom they have to trust there.
+
+jobs/shared/openstack.j2 derives the same URL on the hosts.
+"""
+
+from __future__ import annotations
+
+import re
+import ssl
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from bob.clients.consul import Consul
+from bob.errors import UsageError
+from bob.keys import CA_CERTIFICATES
+from bob.paths import read_private, write_private
+from bob.services.configuration.store import newest
+from bob.services.jobs import read_spec
+
+KEYSTONE, KEEPALIVED, HAPROXY = "keystone", "keepalived", "haproxy"
+PUBLIC_CA, INTERNAL_CA = "public", "internal"
+OWN_CA = "_own"  # the root of the operator's own certificate; no CA of Bob can have this name
+HTTPS_PORT = 443
+HOST = re.compile(r"([A-Za-z0-9][A-Za-z0-9-]{0,62}\.){0,10}[A-Za-z0-9][A-Za-z0-9-]{0,62}")
+CA_FILE = "pki/https-ca.pem"  # in the cluster's directory
+
+
+@dataclass(frozen=True)
+class Listeners:
+    """What the load balancer offers. `https_port` is None until `bob deploy` has upgraded it."""
+
+    https_port: int | None
+    plain: bool
+
+
+def listeners(consul: Consul) -> Listeners:
+    """As deployed and configured now."""
+    spec = read_spec(consul, HAPROXY)
+    if spec is None or not spec.tls:
+        return Listeners(None, plain=True)
+    values = newest(consul, HAPROXY).values
+    return Listeners(https_port_of(values), plain_http(values))
+
+
+def https_port_of(values: Mapping[str, str]) -> int:
+    """The HTTPS port by the parameters of the load balancer."""
+    return int(values.get("https_port", HTTPS_PORT))
+
+
+def plain_http(values: Mapping[str, str]) -> bool:
+    """Whether plain HTTP is on, by the same parameters."""
+    return values.get("plain_http") != "false"
+
+
+def https_url(host: str, port: int) -> str:
+    """Without the port if that is the usual one."""
+    return f"https://{host}" if port == HTTPS_PORT else f"https://{host}:{port}"
+
+
+def configured_url(consul: Consul) -> str:
+    """Keystone's `public_address` as a URL; "" when it is not set."""
+    address = newest(consul, KEYSTONE).values.get("public_address", "")
+    return address if not address or address.startswith("https://") else f"http://{address}"
+
+
+def public_url(consul: Consul) -> str:
+    """`public_address`, else the VIP, else a healthy load balancer. Raises `UsageError`."""
+    if configured := configured_url(consul):
+        return configured
+    passing = [each for each in consul.catalog.service(HAPROXY) if each.passing]
+    if not passing:
+        raise UsageError(
+            "no haproxy passes its check: nobody reaches OpenStack", cure="See: bob status"
+        )
+    host, port = shared_address(consul) or passing[0].address, listeners(consul).https_port
+    return https_url(host, port) if port else f"http://{host}:{passing[0].port}"
+
+
+def shared_address(consul: Consul) -> str:
+    """The VIP; "" when keepalived is not deployed or has none."""
+    address = newest(consul, KEEPALIVED).values.get("address", "")
+    return address if address and read_spec(consul, KEEPALIVED) else ""
+
+
+def public_hosts(consul: Consul) -> tuple[str, ...]:
+    """The host of `public_address` and the VIP, as far as they are set."""
+    named = urlsplit(configured_url(consul)).hostname
+    vip = newest(consul, KEEPALIVED).values.get("address")
+    return tuple(host for host in (named, vip) if host)
+
+
+def public_host(consul: Consul, given: str = "") -> str:
+    """The name that a certificate has to be valid for. Raises `UsageError`."""
+    if given and not HOST.fullmatch(given):
+        raise UsageError(f"{given!r} is not a host name", cure="Write it like cloud.example.net.")
+    return given or urlsplit(public_url(consul)).hostname or ""
+
+
+def ca_certificate(consul: Consul, name: str) -> str:
+    """The certificate of a CA in PEM; "" when there is no such CA."""
+    entry = consul.kv.get(CA_CERTIFICATES + name)
+    return entry.value.decode() if entry else ""
+
+
+def trusted(consul: Consul) -> str:
+    """The CAs that a client of the public URL needs, in PEM; "" when the cluster has none.
+
+    A name or a certificate of the operator's may rely on this machine's CAs, too.
+    """
+    cluster, own = ca_certificate(consul, PUBLIC_CA), ca_certificate(consul, OWN_CA)
+    system = ssl.get_default_verify_paths().cafile
+    if cluster and system and configured_url(consul).startswith("https://"):
+        return cluster + own + Path(system).read_text(encoding="utf-8", errors="replace")
+    return cluster + own
+
+
+def ca_file(consul: Consul, directory: Path) -> Path | None:
+    """`trusted` as a file in the cluster's directory."""
+    content, file = trusted(consul).encode(), directory / CA_FILE
+    if not content:
+        return None
+    if read_private(file) != content:
+        write_private(file, content, durable=False)
+    return file

@@ -1,0 +1,89 @@
+"""Issues the certificates that `service.yaml` asks for, into the service's Nomad variable.
+
+Each purpose has a CA of its own, so the certificate of an API does not let anybody join the
+database. Only the load balancer can change its certificate without a restart, so only that one is
+short-lived. The others last as long as their CA: a VM keeps its certificate while it runs.
+"""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from ipaddress import AddressValueError, IPv4Address
+
+from bob.clients.consul import KvEntry
+from bob.errors import Temporary
+from bob.keys import CA_CERTIFICATES, CA_KEYS
+from bob.operations.step import LeaderContext
+from bob.provision.certificates import (
+    LEAF_LIFE,
+    KeyPair,
+    LeafRequest,
+    create_authority,
+    end_of,
+    issue,
+    renewal_reason,
+)
+from bob.services.catalogue import Service
+from bob.services.catalogue.render import certificate_item, own
+from bob.services.catalogue.security import Certificate
+from bob.services.configuration.store import keep_items
+from bob.services.tls.endpoint import PUBLIC_CA, public_hosts
+from inventory import NetworkName
+
+
+def provide_certificates(context: LeaderContext, service: Service, *, rotate: bool = False) -> None:
+    """Issue those that are missing, near their end, or lack a name.
+
+    `rotate`: the public one is replaced in any case.
+    """
+    if not service.certificates:
+        return
+    variables, now = context.nomad.variables, datetime.now(UTC)
+    found = variables.get(own(service.name))
+    issued = {}
+    for name, wanted in service.certificates.items():
+        item, public = certificate_item(name), wanted.ca == PUBLIC_CA
+        ca, request = _ca(context, wanted.ca, now), _request(context, service, wanted)
+        known = KeyPair.from_bundle(found.items.get(item, "") if found else "")
+        if (rotate and public) or renewal_reason(known, ca, request, now):
+            life = LEAF_LIFE if public else end_of(ca.certificate) - now
+            issued[item] = issue(ca, request, now, life).bundle()
+    if issued:
+        keep_items(variables, own(service.name), issued)
+
+
+def ca_name(name: str, cluster: str) -> str:
+    """The common name of a CA. That of `internal` is the same in all clusters: its hash is a file
+    name in jobs/shared/openstack.j2."""
+    return f"Bob {cluster} CA"[:64] if name == PUBLIC_CA else f"Bob {name} CA"[:64]
+
+
+def _ca(context: LeaderContext, name: str, now: datetime) -> KeyPair:
+    """A CA, created at its first use and never replaced."""
+
+    def kept(entry: KvEntry | None) -> bytes | str:
+        if entry:
+            return entry.value
+        cluster = context.records.cluster().name if name == PUBLIC_CA else ""
+        return create_authority(ca_name(name, cluster), now).bundle()
+
+    context.records.change(CA_KEYS + name, kept)
+    entry = context.consul.kv.get(CA_KEYS + name, consistent=True)
+    if entry is None:
+        raise Temporary(f"{CA_KEYS}{name} was deleted just now")
+    pair = KeyPair.from_bundle(entry.value.decode())
+    context.records.put(CA_CERTIFICATES + name, pair.certificate)
+    return pair
+
+
+def _request(context: LeaderContext, service: Service, wanted: Certificate) -> LeafRequest:
+    names = [f"{service.name}.service.consul", *wanted.names]
+    addresses: list[IPv4Address] = []
+    if wanted.addresses:
+        addresses += context.records.cluster().addresses(NetworkName.MGMT).values()
+    for host in public_hosts(context.consul) if wanted.ca == PUBLIC_CA else ():
+        try:
+            addresses.append(IPv4Address(host))
+        except AddressValueError:
+            names.append(host)
+    return LeafRequest(tuple(dict.fromkeys(names)), tuple(sorted(set(addresses))))

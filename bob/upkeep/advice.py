@@ -1,0 +1,78 @@
+"""What `bob doctor` says about the cluster's security settings."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+from bob.clients.consul import Consul
+from bob.firewall.policy import Policy
+from bob.keys import FIREWALL_KEY, OWN_CERTIFICATE_KEY
+from bob.provision.certificates import end_of
+from bob.services.catalogue import Catalogue
+from bob.services.jobs import read_specs
+from bob.services.tls.endpoint import listeners
+from bob.services.tls.switch import without_tls
+from healthcheck.findings import Finding, Level
+
+WARN_BEFORE = timedelta(days=21)
+
+
+@dataclass(frozen=True)
+class Security:
+    """`plain_http` is served beside HTTPS. `own_until`: when the operator's certificate ends."""
+
+    policy: Policy | None
+    without_tls: tuple[str, ...] = ()
+    plain_http: bool = False
+    own_until: datetime | None = None
+
+
+def sense(consul: Consul, catalogue: Catalogue) -> Security:
+    """Raises `BobError` when Consul does not answer."""
+    policy, offered = None, listeners(consul)
+    with suppress(ValueError):  # the robot replaces a damaged one
+        policy = Policy.parse(entry.value) if (entry := consul.kv.get(FIREWALL_KEY)) else None
+    own = consul.kv.get(OWN_CERTIFICATE_KEY)
+    return Security(
+        policy,
+        tuple(without_tls(catalogue, read_specs(consul))),
+        plain_http=offered.plain and offered.https_port is not None,
+        own_until=end_of(own.value) if own else None,
+    )
+
+
+def decide(found: Security, now: datetime) -> Iterator[Finding]:
+    """A setting that is merely less safe is a note: it does not change the exit code."""
+    if found.own_until and found.own_until - now < WARN_BEFORE:
+        over = found.own_until < now
+        yield Finding(
+            Level.CRITICAL if over else Level.WARNING, "HTTPS certificate",
+            f"{'expired' if over else 'expires'} on {found.own_until:%F}",
+            "Install a renewed one: bob certificate set FILE --key FILE",
+        )  # fmt: skip
+    if found.without_tls:
+        yield Finding(
+            Level.NOTE, "TLS", f"not used yet by {', '.join(found.without_tls)}",
+            f"bob deploy {' '.join(found.without_tls)}",
+        )  # fmt: skip
+    elif found.plain_http:
+        yield Finding(
+            Level.NOTE, "plain HTTP", "port 8080 takes passwords and tokens unencrypted",
+            "When your scripts use HTTPS: bob config set haproxy plain_http=false",
+        )  # fmt: skip
+    if found.policy is None:
+        return
+    if not found.policy.enabled:
+        yield Finding(
+            Level.NOTE, "firewall", "is disabled, so internal ports are open to everybody",
+            "Remove `enabled: false` from cluster.yaml, then: bob apply",
+        )  # fmt: skip
+    elif stores := found.policy.legacy:
+        yield Finding(
+            Level.NOTE, "firewall", f"everybody can try to log in to {', '.join(stores)}",
+            "List their outside clients in cluster.yaml, like "
+            "`firewall: {clients: trusted, trusted: [10.0.0.5]}`, then: bob apply",
+        )  # fmt: skip

@@ -1,0 +1,54 @@
+% Runs in the server before it boots. A connection to the socket sends one line, and gets JSON back:
+% "status", "vhosts" (start those that are down here) or "import FILE" (of definitions).
+% Names of functions differ between versions.
+os:unsetenv("ERL_AFLAGS"),
+Try = fun(F, G) -> try F() catch _:_ -> G() end end,
+Texts = fun(L) -> [atom_to_binary(N) || N <- L] end,
+Unloaded = fun() -> mnesia:table_info(rabbit_durable_queue, load_node) =:= unknown end,
+Down = fun() -> [V || V <- rabbit_vhost:list_names(), not rabbit_vhost_sup_sup:is_vhost_alive(V)] end,
+Status = fun() ->
+  case rabbit:is_running() of
+    false ->
+      #{running => false, booting => Try(fun() -> rabbit:is_booting() end, fun() -> true end),
+        waits => Try(Unloaded, fun() -> false end)};
+    true ->
+      There = Try(fun() -> rabbit_nodes:list_running() end, fun() -> rabbit_nodes:all_running() end),
+      Members = Try(fun() -> rabbit_nodes:list_members() end, fun() -> rabbit_nodes:all() end),
+      Queues = rabbit_amqqueue:list_by_type(rabbit_quorum_queue),
+      Has = fun(N, Q) -> lists:member(N, maps:get(nodes, amqqueue:get_type_state(Q))) end,
+      Leaderless = fun() ->
+        length([R || Q <- Queues, {R, _} <- [amqqueue:get_pid(Q)], is_pid(whereis(R)),
+                     ra_leaderboard:lookup_leader(R) =:= undefined])
+      end,
+      #{running => true, members => Texts(Members), there => Texts(There),
+        lacking => Texts([N || N <- There, not lists:all(fun(Q) -> Has(N, Q) end, Queues)]),
+        alarms => Texts([R || {{resource_limit, R, _}, _} <- rabbit_alarm:get_local_alarms()]),
+        vhosts_down => Down(),
+        leaderless => Try(Leaderless, fun() -> 0 end),
+        flags => maps:size(rabbit_feature_flags:list(disabled))}
+  end
+end,
+Do = fun
+  ("status\n") -> Status();
+  ("vhosts\n") -> [rabbit_vhost_sup_sup:start_vhost(V) || V <- Down()], #{done => Down() =:= []};
+  ("import " ++ File) ->
+    {ok, Text} = file:read_file(string:trim(File)),
+    #{done => rabbit_definitions:import_raw(Text) =:= ok}
+end,
+Answer = fun(Client) ->
+  catch gen_tcp:send(Client, rabbit_json:encode(Do(element(2, gen_tcp:recv(Client, 0, 60000))))),
+  gen_tcp:close(Client)
+end,
+Serve = fun Loop(Listener) ->
+  case gen_tcp:accept(Listener) of
+    {ok, Client} -> spawn(fun() -> Answer(Client) end);
+    {error, _} -> timer:sleep(1000)
+  end,
+  Loop(Listener)
+end,
+spawn(fun() ->
+  Socket = os:getenv("BOB_STATUS"),
+  {ok, Listener} = gen_tcp:listen(0, [{ifaddr, {local, Socket}}, {active, false}, {packet, line}]),
+  file:change_mode(Socket, 8#600),
+  Serve(Listener)
+end).
