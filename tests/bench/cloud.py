@@ -7,7 +7,6 @@ BOB_TESTS_CLOUD names a sandbox that has a cloud already.
 
 from __future__ import annotations
 
-import json
 import os
 import socket
 import tempfile
@@ -19,8 +18,8 @@ from pathlib import Path
 from typing import Any
 
 from bob.waiting import wait_for
-from tests.bench import evacuation, idle
-from tests.lab.clouds import SMALL, Cloud, behind_router, given, new_key, of_bare_hosts, said
+from tests.bench import evacuation, https, idle
+from tests.lab.clouds import Cloud, behind_router, given, new_key, of_bare_hosts, said
 from tests.lab.harness import Lab, power
 from tests.lab.sandboxes import sandboxes
 
@@ -52,6 +51,7 @@ def main() -> None:
             tell("three bare hosts are a cloud, and a trial answered", since(began), 480)
             phases(cloud)
         rest(cloud)
+        https.measure(cloud)
         key = new_key(home)
         evacuation.measure(cloud, key)
         reroute(cloud, key)
@@ -84,8 +84,7 @@ def rest(cloud: Cloud) -> None:
 
 def heal(cloud: Cloud, key: str) -> None:
     """One virtual machine through its start, and a power cut of all hosts."""
-    words = ("launch", "--key", key, *SMALL, "-o", "json")
-    (machine,) = json.loads(cloud.bob(*words))["machines"]
+    machine = cloud.launch(key)
     launch: float = machine["answered"]
     tell("bob launch: the virtual machine runs", machine["started"], 30)
     print(f"and it answers: {launch:.1f} s", flush=True)

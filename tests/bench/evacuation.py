@@ -17,7 +17,7 @@ from pathlib import Path
 from bob.clients.consul.kv import leader_of
 from bob.keys import HA_LEADER_KEY
 from bob.waiting import wait_for
-from tests.lab.clouds import SMALL, Cloud, given, new_key
+from tests.lab.clouds import Cloud, given, new_key
 from tests.lab.end_state import consul, nomad
 from tests.lab.harness import LONG, await_true
 
@@ -28,7 +28,7 @@ NOVA = re.compile(r"Evacuating instance|Claim successful|Creating image|Messagin
 
 def measure(cloud: Cloud, key: str, runs: int = RUNS) -> None:
     """The first run loses the host that leads compute HA."""
-    (vm,) = json.loads(cloud.bob("launch", "--key", key, *SMALL, "-o", "json"))["machines"]
+    vm = cloud.launch(key)
     migrate(cloud, vm["id"], leaders(cloud)["compute HA"])
     seconds = [lose_host(cloud, vm["id"]) for _ in range(runs)]
     each = ", ".join(f"{one:.1f}" for one in seconds)

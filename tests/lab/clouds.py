@@ -71,10 +71,16 @@ class Cloud:
         """What a command prints as JSON."""
         return json.loads(self.bob(*words, "-o", "json"))
 
+    def launch(self, key: str, *words: str) -> dict[str, Any]:
+        """One small VM."""
+        (machine,) = self.asked("launch", "--key", key, *SMALL, *words)["machines"]
+        return machine
+
     def bring_up(self, *services: str, images: tuple[str, ...] = IMAGES) -> dict[str, Any]:
         """Images into the registry, one cluster, one address, and services on it."""
         self.lab.bob("images", "build", *images, seconds=BUILD_SECONDS)
         self.lab.bob("images", "push", *images, "--sandbox", self.lab.sandbox.name)
+        self.lab.trust_this_machine()
         self.lab.init()
         self.bob("config", "set", "keepalived", f"address={self.shared}", "--yes")
         found: dict[str, Any] = self.asked("deploy", *services, "--yes")
@@ -110,8 +116,17 @@ class Cloud:
             user_domain_id=given["OS_USER_DOMAIN_ID"],
             project_domain_id=given["OS_PROJECT_DOMAIN_ID"],
             region_name=given["OS_REGION_NAME"],
+            cacert=given.get("OS_CACERT"),
             connect_retries=5,  # the entry's address may move while its host is busy
         )
+
+    def ask_instance(self, instance: ServiceInstance, path: str, headers: dict[str, str]) -> str:
+        """GET from an API past the load balancer, on its own host: the answer, or the error."""
+        lines = "".join(f"{name}: {value}\n" for name, value in headers.items())
+        url = f"https://{instance.address}:{instance.port}{path}"
+        argv = self.lab.sandbox.ssh_command(instance.node, ["curl", "-fksS", "-H", "@-", url])
+        done = subprocess.run(argv, input=lines.encode(), capture_output=True, timeout=LONG)
+        return (done.stdout + done.stderr).decode()
 
     def instances(self, service: str) -> tuple[ServiceInstance, ...]:
         """Those that pass their checks."""
@@ -152,12 +167,14 @@ def given() -> Cloud | None:
     return Cloud(Lab(Sandbox.load(name), state_dir())) if name else None
 
 
-def of_bare_hosts(lab: Lab, home: Path) -> Cloud:
+def of_bare_hosts(lab: Lab, home: Path, *, https_only: bool = False) -> Cloud:
     """By the commands of the README; Bob tries it with a virtual machine of its own."""
     hosts = [f"root@{node.addresses['mgmt']}" for node in lab.sandbox.nodes]
     key = ("--key", str(lab.sandbox.layout.ssh_key), "--file", str(home / "cluster.yaml"))
     lab.bob("init", *hosts, *key, "--cluster", lab.sandbox.name, "--yes")
     made = Cloud(lab)
+    if https_only:
+        made.bob("config", "set", "haproxy", "plain_http=false", "--yes")
     made.bob("deploy", "cloud", "--yes", seconds=2 * BUILD_SECONDS)
     return made
 
@@ -210,14 +227,14 @@ def _router_host(api: Any, router: Any) -> str:
     return next((str(agent.host) for agent in agents if agent.ha_state == "active"), "")
 
 
-def said(machine: dict[str, Any], key: str, command: str) -> str:
+def said(machine: dict[str, Any], key: str, command: str, seconds: float = 60) -> str:
     """What a command prints there; "" when nobody can log in."""
     try:
         done = subprocess.run(
             ["ssh", "-i", key, "-o", "BatchMode=yes", "-o", "ConnectTimeout=20",
              "-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile=/dev/null",
              f"debian@{machine['address']}", command],
-            capture_output=True, text=True, timeout=60, check=False,
+            capture_output=True, text=True, timeout=seconds, check=False,
         )  # fmt: skip
     except subprocess.TimeoutExpired:  # its host went away under the session
         return ""

@@ -13,6 +13,8 @@ from pathlib import Path
 from typing import Any, Protocol, TypeVar
 from unittest.mock import patch
 
+import yaml
+
 from bob.clients.ssh import Login
 from bob.commands._status import look
 from bob.errors import BobError, DeadlinePassed, Temporary
@@ -153,6 +155,12 @@ class Lab:
         done = await_true(tried, what=" ".join(words), deadline=2 * LONG, interval=1.0)
         assert done.returncode == code, done.stderr
         return done.stderr
+
+    def trust_this_machine(self) -> None:
+        """Have the inventory open the internal ports to the tests."""
+        known = yaml.safe_load(self.inventory.read_text())
+        known["firewall"] = {"trusted": [self.sandbox.layout.machine_address]}
+        self.inventory.write_text(yaml.safe_dump(known, sort_keys=False))
 
     def init(self, *words: str, code: int = 0) -> subprocess.CompletedProcess[str]:
         """Run `bob init` on the sandbox's inventory."""

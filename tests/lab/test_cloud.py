@@ -86,7 +86,7 @@ def test_keystone_gives_a_token_through_the_entry_and_names_every_service(cloud:
             if each["interface"] == "public"
         }
 
-    entry = f"http://{cloud.shared}:8080"
+    entry = f"https://{cloud.shared}"
     await_true(
         lambda: (
             public()
@@ -133,8 +133,7 @@ def test_tokens_are_valid_at_every_instance_also_at_a_third_one(cloud: Cloud) ->
     assert len({instance.node for instance in instances}) == 3
     headers = {"X-Auth-Token": token, "X-Subject-Token": token}
     for instance in instances:
-        url = f"http://{instance.address}:{instance.port}/v3/auth/tokens"
-        assert requests.get(url, headers=headers, timeout=10).status_code == 200
+        assert '"expires_at"' in cloud.ask_instance(instance, "/v3/auth/tokens", headers)
     cloud.bob("scale", "keystone", "2", "--yes")
 
 

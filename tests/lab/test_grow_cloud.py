@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import json
-
 import pytest
 import yaml
 
 from bob.cloud import room
-from tests.lab.clouds import BUILD_SECONDS, SMALL, Cloud, new_key, said
+from tests.lab.clouds import BUILD_SECONDS, Cloud, new_key, said
 from tests.lab.harness import LONG, Lab, await_true
 
 pytestmark = [
@@ -42,11 +40,6 @@ def grow(cloud, file):
     cloud.bob("deploy", "cloud", "--yes", seconds=2 * BUILD_SECONDS)
 
 
-def launch(cloud, key):
-    (vm,) = json.loads(cloud.bob("launch", "--key", key, *SMALL, "-o", "json"))["machines"]
-    return vm
-
-
 def move_to_ceph(cloud, vm):
     compute = cloud.openstack().compute
     compute.stop_server(vm["id"])
@@ -61,7 +54,7 @@ def test_its_vm_runs_on_and_can_follow_the_new_ones_to_ceph(sandbox_factory, tmp
     lab = Lab(sandbox_factory("grow", 3), tmp_path / "state")
     cloud, key, file = Cloud(lab), new_key(tmp_path), tmp_path / "cluster.yaml"
     start_with_one_host(cloud, file)
-    old = launch(cloud, key)
+    old = cloud.launch(key)
     boot = said(old, key, f"{BOOTED} | sudo tee /kept && sudo sync")
 
     grow(cloud, file)
@@ -70,7 +63,7 @@ def test_its_vm_runs_on_and_can_follow_the_new_ones_to_ceph(sandbox_factory, tmp
     counts = {service["name"]: service["healthy"] for service in status["services"]}
     assert [counts[name] for name in ("mariadb", "rabbitmq", "compute", "ceph")] == [3] * 4
     assert await_true(lambda: said(old, key, BOOTED), what="it answers", deadline=LONG) == boot
-    new = launch(cloud, key)
+    new = cloud.launch(key)
     assert new["host"] != "n1"
     assert f"{new['id']}_disk" in lab.on("n1", "rbd ls vms")
 

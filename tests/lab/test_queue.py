@@ -29,6 +29,7 @@ def cloud(sandbox_factory: Factory, tmp_path_factory: pytest.TempPathFactory) ->
     made = Cloud(Lab(sandbox_factory("queue", 4), tmp_path_factory.mktemp("state")))
     made.lab.bob("images", "build", "rabbitmq", seconds=BUILD_SECONDS)
     made.lab.bob("images", "push", "rabbitmq", "--sandbox", made.lab.sandbox.name)
+    made.lab.trust_this_machine()
     made.lab.init()
     made.bob("deploy", "rabbitmq", "--yes")
     return made

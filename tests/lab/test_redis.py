@@ -19,6 +19,7 @@ pytestmark = [pytest.mark.services, pytest.mark.full, pytest.mark.timeout(2 * BU
 def lab(sandbox_factory: Factory, tmp_path: Path) -> Iterator[Lab]:
     made = Lab(sandbox_factory("redis", 3), tmp_path)
     made.bob("images", "build", "redis", seconds=BUILD_SECONDS)
+    made.trust_this_machine()
     made.init()
     made.bob("deploy", "redis", "--yes", "--cluster", made.sandbox.name, seconds=BUILD_SECONDS)
     yield made

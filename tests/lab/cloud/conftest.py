@@ -3,23 +3,37 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
+from tests.lab.capture import capturing
 from tests.lab.clouds import Cloud, given, new_key, of_bare_hosts
 from tests.lab.harness import Lab
 from tests.lab.sandboxes import sandboxes
 
 
 @pytest.fixture(scope="package")
-def cloud(without_orphans: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cloud]:
+def wire(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """What was readable on the switch while the cloud was deployed."""
+    return tmp_path_factory.mktemp("capture") / "frames"
+
+
+@pytest.fixture(scope="package")
+def cloud(
+    without_orphans: None, tmp_path_factory: pytest.TempPathFactory, wire: Path
+) -> Iterator[Cloud]:
     """A test leaves it with all its hosts."""
     if ready := given():
         yield ready
         return
     home = tmp_path_factory.mktemp("cloud")
     with sandboxes() as bring_up:
-        yield of_bare_hosts(Lab(bring_up("cloud", 3), home / "state"), home)
+        lab = Lab(bring_up("cloud", 3), home / "state")
+        with capturing(lab.sandbox.layout.netns, wire):
+            made = of_bare_hosts(lab, home, https_only=True)
+        made.bob("config", "set", "haproxy", "plain_http=true", "--yes")
+        yield made
 
 
 @pytest.fixture(scope="package")

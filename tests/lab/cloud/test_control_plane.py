@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import openstack
 import pytest
 import requests
 
@@ -61,8 +62,22 @@ def test_consoles_are_behind_the_shared_address_and_metadata_at_its_port(cloud: 
     instances = cloud.instances("nova-metadata")
     assert len(instances) == 2
     for instance in instances:
-        answer = requests.get(f"http://{instance.address}:8775/", timeout=30)
-        assert "latest" in answer.text.split()
+        name, ca = "nova-metadata.service.consul", "/var/lib/bob/compute/etc/ca.pem"
+        ask = f"curl -s --cacert {ca} --resolve {name}:8775:{instance.address} https://{name}:8775/"
+        assert "latest" in cloud.lab.on("n1", ask).split()
+
+
+def test_a_script_without_the_ca_still_works_on_port_8080(cloud: Cloud) -> None:
+    given = cloud.environment()
+    client = openstack.connect(
+        load_envvars=False, load_yaml_config=False, username="admin", project_name="admin",
+        auth_url=f"http://{cloud.shared}:8080/keystone/v3", password=given["OS_PASSWORD"],
+        user_domain_id="default", project_domain_id="default",
+    )  # fmt: skip
+    assert list(client.compute.flavors())
+    assert list(client.network.networks())
+    assert list(client.image.images())
+    assert cloud.openstack().compute.get_endpoint().startswith(f"https://{cloud.shared}/")
 
 
 def test_each_instance_has_prepared_the_databases_and_there_is_one_cell(cloud: Cloud) -> None:

@@ -113,12 +113,8 @@ def test_each_instance_reads_a_secret_also_after_a_restart(
 
     def read() -> list[str]:
         headers = {"X-Auth-Token": keeper.get_token(), "Accept": "text/plain"}
-        place = f"v1/secrets/{secret.secret_id}/payload"
-        return [
-            requests.get(f"http://{each.address}:{each.port}/{place}", headers=headers, timeout=60)
-            .content.decode()
-            for each in cloud.instances("barbican")
-        ]  # fmt: skip
+        path = f"/v1/secrets/{secret.secret_id}/payload"
+        return [cloud.ask_instance(each, path, headers) for each in cloud.instances("barbican")]
 
     def all_know() -> bool:
         return read() == ["läuft"] * 2

@@ -85,7 +85,7 @@ def test_none_runs_twice_after_the_database_has_gone_back_in_time(
     cloud.bob("db", "backup", "--yes")
     cloud.bob("maintain", host, "--yes")
     cloud.bob("maintain", host, "--off", "--yes")
-    (late,) = json.loads(cloud.bob("launch", "--key", key, *SMALL, "-o", "json"))["machines"]
+    late = cloud.launch(key)
     cloud.bob("db", "restore", "last", "--yes", "--accept", "data-loss")
 
     def runs_on(machine: dict[str, Any]) -> list[str]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any
@@ -11,7 +10,7 @@ import openstack
 import pytest
 import requests
 
-from tests.lab.clouds import BUILD_SECONDS, SMALL, Cloud, said
+from tests.lab.clouds import BUILD_SECONDS, Cloud, said
 from tests.lab.harness import LONG, await_true
 
 pytestmark = [
@@ -33,7 +32,7 @@ def volumes(cloud: Cloud) -> Iterator[None]:
 
 @pytest.fixture(scope="module")
 def machine(cloud: Cloud, key: str) -> Iterator[dict[str, Any]]:
-    (made,) = json.loads(cloud.bob("launch", "--key", key, *SMALL, "-o", "json"))["machines"]
+    made = cloud.launch(key)
     yield made
     cloud.bob("vm", "rm", made["name"], "--yes")
 

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import json
-
 import pytest
 
 from bob.sandbox import lifecycle
-from tests.lab.clouds import BUILD_SECONDS, SMALL, said
+from tests.lab.clouds import BUILD_SECONDS, said
 from tests.lab.harness import LONG, await_true, power
 
 pytestmark = [
@@ -21,7 +19,7 @@ ACCEPTED = ("--accept", "data-loss", "--yes")
 
 def test_the_same_vm_boots_from_the_old_disks(cloud, key, tmp_path):
     lab, sandbox = cloud.lab, cloud.lab.sandbox
-    (vm,) = json.loads(cloud.bob("launch", "--key", key, *SMALL, "-o", "json"))["machines"]
+    vm = cloud.launch(key)
     backup, secret, dumps = tmp_path / "backup", tmp_path / "secret", tmp_path / "dumps"
     secret.write_text("correct horse battery staple")
     secret.chmod(0o600)
