@@ -14,20 +14,21 @@ from statistics import median
 
 from tests.lab.clouds import Cloud, given
 
-PATHS = ("/keystone/v3", "/placement/resource_providers")
+# Whether each needs a token. Keystone's version costs the API least, so TLS weighs most there.
+PATHS = {"/keystone/v3": False, "/placement/resource_providers": True}
 CLIENTS, ROUNDS, SECONDS = 4, 3, 5.0
 GOAL = 0.8
 
 
 def rate(connect: Callable[[], http.client.HTTPConnection], path: str, token: str) -> float:
     """Requests per second of clients that keep their connection, like OpenStack's SDK."""
-    end = time.monotonic() + SECONDS
+    end, headers = time.monotonic() + SECONDS, {"X-Auth-Token": token} if PATHS[path] else {}
 
     def client(_: int) -> int:
         done = 0
         with closing(connect()) as connection:
             while time.monotonic() < end:
-                connection.request("GET", path, headers={"X-Auth-Token": token})
+                connection.request("GET", path, headers=headers)
                 answer = connection.getresponse()
                 assert answer.status == 200, answer.read()
                 answer.read()
