@@ -39,6 +39,7 @@ def program(plain_consul: tuple[Consul, int], tmp_path: Path) -> Iterator[Progra
             name="n1", members={"n1": "127.0.0.1"}, cluster="c1", token=token,
             consul=f"http://127.0.0.1:{port}", folder=tmp_path, aside=tmp_path, port=1,
             health_port=1, databases=tmp_path / "databases.sql", cache=128, patience=0,
+            certificate=tmp_path / "peer.pem", ca=tmp_path / "peer-ca.pem",
         )
     )  # fmt: skip
     made._database = Database()  # type: ignore[assignment]

@@ -7,6 +7,7 @@ import shutil
 import sys
 from contextlib import ExitStack
 from datetime import UTC, datetime
+from functools import partial
 from ipaddress import IPv4Address
 from pathlib import Path
 
@@ -148,7 +149,7 @@ def test_an_instance_at_rest_is_told_of_a_new_image(site: Site) -> None:
         )  # fmt: skip
 
 
-def test_everybody_may_pull_and_only_who_shows_a_certificate_of_the_cluster_pushes(
+def test_pulls_and_pushes_need_a_certificate_of_the_cluster(
     site: Site,
 ) -> None:
     host = HOSTS[0]
@@ -156,15 +157,17 @@ def test_everybody_may_pull_and_only_who_shows_a_certificate_of_the_cluster_push
         site.await_healthy(host)
         digest, ca = put(site.registry(host), "bob/web", "text"), str(site.home / host / "ca.pem")
         pull, push = (f"https://{host}:{port}/v2/bob/web" for port in (site.pull, site.push))
-        assert requests.get(f"{pull}/manifests/{digest}", verify=ca, timeout=5).ok
-        assert requests.post(f"{pull}/blobs/uploads/", verify=ca, timeout=5).status_code == 405
-        assert (
-            requests.delete(f"{pull}/manifests/{digest}", verify=ca, timeout=5).status_code == 405
-        )
+        own = tuple(str(site.home / host / name) for name in ("agent.pem", "agent-key.pem"))
+        ask = partial(requests.request, verify=ca, cert=own, timeout=5)
+        assert ask("GET", f"{pull}/manifests/{digest}").ok
+        assert ask("POST", f"{pull}/blobs/uploads/").status_code == 405
+        assert ask("DELETE", f"{pull}/manifests/{digest}").status_code == 405
         now = datetime.now(UTC)
         stranger = create_authority("stranger", now)
         pair = issue(stranger, LeafRequest((host,), (IPv4Address(host),)), now)
         other = site.trust("stranger", stranger, pair)
         for shown in (None, (str(other.certificate), str(other.key))):
             with pytest.raises(requests.RequestException):
-                requests.post(f"{push}/blobs/uploads/", verify=ca, cert=shown, timeout=5)
+                ask("POST", f"{push}/blobs/uploads/", cert=shown)
+            with pytest.raises(requests.RequestException):
+                ask("GET", f"{pull}/manifests/{digest}", cert=shown)

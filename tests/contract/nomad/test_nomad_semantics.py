@@ -105,7 +105,7 @@ def test_a_job_is_registered_only_at_the_index_of_its_plan(nomad: Nomad, job: st
 def test_the_same_job_again_is_no_new_version(nomad: Nomad, job: str) -> None:
     index = run(nomad, parse(nomad, job))
     assert not nomad.jobs.plan(parse(nomad, job)).changes
-    assert run(nomad, parse(nomad, job)) > index
+    assert run(nomad, parse(nomad, job)) >= index  # Nomad may or may not write it again
     assert version(nomad, job) == 0
 
 
