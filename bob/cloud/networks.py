@@ -222,11 +222,15 @@ def _is_begun(known: Network, wanted: VmNetwork) -> bool:
 
 
 def _create(cloud: Cloud, wanted: VmNetwork) -> str:
+    """Nova refuses a network with port security but no subnet. There each port turns it on for
+    itself, which other projects could leave out: so it is not shared."""
+    ranged = wanted.range is not None
     made = cloud.network.create_network(
         name=wanted.name,
-        description="" if wanted.range else site_dhcp.description(wanted.subnet),
-        is_shared=True,
-        is_router_external=wanted.range is not None,
+        description="" if ranged else site_dhcp.description(wanted.subnet),
+        is_shared=ranged,
+        is_router_external=ranged,
+        is_port_security_enabled=ranged,
         provider_network_type="vlan",
         provider_physical_network=PHYSICAL,
         provider_segmentation_id=wanted.vlan,

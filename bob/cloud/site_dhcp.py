@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from contextlib import suppress
 from email import message_from_bytes
+from email.encoders import encode_base64
 from email.message import Message
 from email.mime.multipart import MIMEMultipart
 from ipaddress import IPv4Address, IPv4Network
@@ -59,7 +60,7 @@ def create_port(cloud: Cloud, network: str, subnet: IPv4Network, group: str) -> 
     found = cloud.network.find_security_group(group, project_id=cloud.current_project_id)
     return cloud.network.create_port(
         name=PORT, network_id=network, fixed_ips=[], security_group_ids=[found.id],
-        allowed_address_pairs=[{"ip_address": str(subnet)}],
+        is_port_security_enabled=True, allowed_address_pairs=[{"ip_address": str(subnet)}],
     )  # fmt: skip
 
 
@@ -111,6 +112,6 @@ def await_address(cloud: Cloud, server: Any, subnet: IPv4Network, say: Say) -> s
 def _part(kind: str, content: bytes) -> Message:
     part = Message()
     part["Content-Type"] = f'{kind}; charset="utf-8"'
-    part["Content-Transfer-Encoding"] = "8bit"
-    part.set_payload(content.decode("ascii", "surrogateescape"))
+    part.set_payload(content)
+    encode_base64(part)  # cloud-init garbles 8bit parts
     return part

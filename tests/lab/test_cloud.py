@@ -4,19 +4,16 @@ from __future__ import annotations
 
 import json
 import os
-import threading
-from collections.abc import Iterator
-from contextlib import contextmanager
 from typing import Any
 
 import pytest
 import requests
 
 from bob.services.catalogue import Catalogue
-from bob.waiting import sleep
 from tests.lab.clouds import BUILD_SECONDS, SERVICES, Cloud, say_to
 from tests.lab.end_state import nomad
 from tests.lab.harness import LONG, Factory, Lab, await_true, power
+from tests.lab.traffic import asking
 
 pytestmark = [
     pytest.mark.services,
@@ -24,8 +21,6 @@ pytestmark = [
     pytest.mark.full,
     pytest.mark.timeout(2 * BUILD_SECONDS),
 ]
-
-EVERY = 0.05
 
 
 @pytest.fixture(scope="module")
@@ -35,29 +30,6 @@ def cloud(sandbox_factory: Factory, tmp_path_factory: pytest.TempPathFactory) ->
     made.bring_up(*SERVICES)
     await_true(lambda: len(made.holders()) == 1, what="one holder", deadline=LONG)
     return made
-
-
-@contextmanager
-def asking(url: str) -> Iterator[list[str]]:
-    """Ask all the time; what did not succeed."""
-    failed: list[str] = []
-    over = threading.Event()
-
-    def ask() -> None:
-        while not over.is_set():
-            try:
-                requests.get(url, timeout=5).raise_for_status()
-            except requests.RequestException as error:
-                failed.append(str(error))
-            sleep(EVERY)
-
-    thread = threading.Thread(target=ask)
-    thread.start()
-    try:
-        yield failed
-    finally:
-        over.set()
-        thread.join()
 
 
 def answers(url: str) -> bool:

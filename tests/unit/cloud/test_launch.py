@@ -18,7 +18,7 @@ import pytest
 from bob import keys
 from bob.__main__ import run as bob
 from bob.cloud import __main__ as on_host
-from bob.cloud import connection, defaults, first_use, guest, launch
+from bob.cloud import connection, defaults, first_use, guest, launch, networks
 from bob.cloud.defaults import Site, Size
 from bob.cloud.ssh_key import own_key
 from bob.commands import _storage_gate, vm
@@ -27,6 +27,7 @@ from bob.errors import Temporary, UsageError
 from bob.machine.programs import Ended
 from bob.state.operator_context import inventory_content
 from bob.waiting import wait_for
+from inventory.model import VmNetwork
 from inventory.values import AddressRange
 from tests.fakes.fake_consul import FakeConsul
 from tests.fakes.fake_consul_state import ConsulState
@@ -112,6 +113,25 @@ def test_the_network_is_made_by_what_inventory_and_hosts_say(
         know("10.77.0.100-199")
         READY(context, client, print)
         assert subnet["allocation_pools"] == [{"start": "10.77.0.101", "end": "10.77.0.199"}]
+
+
+def test_a_vlan_in_the_inventory_takes_the_place_of_the_flat_network(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    consul = FakeConsul(ConsulState(SimClock()))
+    wanted = VmNetwork.model_validate(
+        {"vlan": 20, "subnet": "192.168.20.0/24", "range": "192.168.20.50-99"}
+    )
+    cluster = operator_world.cluster().model_copy(update={"vm_network": wanted})
+    record = {"inventory": json.loads(inventory_content(cluster))}
+    consul.kv.put(keys.CLUSTER_KEY, json.dumps(record))
+    monkeypatch.setattr(first_use, "_image_by_host", lambda context, cloud, say: None)
+    with serving(FakeOpenStack()) as made, connection.connected(made.login) as client:
+        for _ in range(2):
+            READY(SimpleNamespace(consul=lambda: consul), client, print)
+        (network,) = networks.listed(client)
+        assert networks.choose(client, cluster, "") == network
+    assert (network.name, network.vlan, network.ranges) == ("vms", 20, (wanted.range,))
 
 
 def said(capsys: pytest.CaptureFixture[str], *words: str, code: int = 0) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from email import message_from_bytes
+from email import message_from_string
 from ipaddress import IPv4Address, IPv4Network
 
 import pytest
@@ -79,6 +79,8 @@ def test_the_address_is_the_last_one_of_that_nic_in_the_subnet():
 
 def test_the_users_data_stays_whole_behind_the_boot_hook():
     given = "#cloud-config\nhostname: größe\n".encode()
-    hook, kept = message_from_bytes(site_dhcp.with_boot_hook(given, MAC)).get_payload()
-    assert (hook.get_content_type(), MAC in hook.get_payload()) == ("text/cloud-boothook", True)
+    text = site_dhcp.with_boot_hook(given, MAC).decode()  # cloud-init parses it as text
+    hook, kept = message_from_string(text).get_payload()
+    assert hook.get_content_type() == "text/cloud-boothook"
+    assert MAC.encode() in hook.get_payload(decode=True)
     assert kept.get_payload(decode=True) == given

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from bob import console
+from bob.commands._vm_network import parse_network
 from bob.discovery.decide import Proposal, decide
 from bob.discovery.writing import render, write
 from bob.errors import UsageError
@@ -42,6 +43,13 @@ def test_the_file_says_what_was_found(tmp_path: Path) -> None:
     assert cluster.compute_ha is not None
     assert cluster.compute_ha.isolation == "keep"
     assert "\n\n\n" not in text
+
+
+@pytest.mark.parametrize("pool", [None, "192.168.20.50-99"])
+def test_a_vlan_for_the_vms_is_written_down(tmp_path: Path, pool: str | None) -> None:
+    network = parse_network("vms", 20, "192.168.20.0/24", pool, dhcp=pool is None)
+    text = render("c1", proposal(), Ssh(), None, vm_network=network)
+    assert write(tmp_path / "cluster.yaml", text).vm_network == network
 
 
 def test_names_that_yaml_takes_for_something_else(tmp_path: Path) -> None:
