@@ -270,6 +270,30 @@ def accepts(
             return False
 
 
+@pytest.fixture(scope="module")
+def trusted(cluster: Lab) -> Iterator[None]:
+    """The firewalls refuse this machine until the inventory names it."""
+
+    def admitted() -> set[bool]:
+        found = set()
+        for node in cluster.sandbox.nodes:
+            with socket.socket() as way:
+                way.settimeout(LONG)
+                found.add(way.connect_ex((node.addresses["mgmt"], CONSUL_RPC_PORT)) == 0)
+        return found
+
+    await_true(lambda: admitted() == {False}, what="all hosts refuse it", deadline=LONG)
+    before = cluster.inventory.read_text()
+    cluster.trust_this_machine()
+    cluster.bob("apply", "-f", str(cluster.inventory), "--yes")
+    await_true(lambda: admitted() == {True}, what="all hosts let it in", deadline=LONG)
+    yield
+    cluster.inventory.write_text(before)
+    cluster.bob("apply", "-f", str(cluster.inventory), "--yes")
+    await_true(lambda: admitted() == {False}, what="all hosts refuse it again", deadline=LONG)
+
+
+@pytest.mark.usefixtures("trusted")
 @pytest.mark.parametrize(
     ("product", "first", "port", "network"),
     [("consul", CONSUL_TLS, CONSUL_RPC_PORT, "mgmt"), ("nomad", NOMAD_TLS, NOMAD_RPC_PORT, "mgmt")],
@@ -290,6 +314,7 @@ def test_rpc_takes_only_certificates_of_the_cluster(
             assert not accepts(tmp_path, address, first, own, leaf, 30)
 
 
+@pytest.mark.usefixtures("trusted")
 @pytest.mark.parametrize(
     ("first", "port"), [(CONSUL_PLAIN, CONSUL_RPC_PORT), (NOMAD_PLAIN, NOMAD_RPC_PORT)]
 )
