@@ -111,13 +111,14 @@ def conflicts(
 
 def add(cloud: Cloud, wanted: VmNetwork, cluster: Cluster, hosts: Hosts, vip: str) -> Network:
     """Create it, or finish an interrupted attempt. Raises `UsageError` before any change."""
-    if any("trunk" not in host for host in hosts if host["name"] in _names(cluster)):
+    names = {node.name for node in cluster.nodes}
+    members = [host for host in hosts if host["name"] in names]
+    if any("trunk" not in host for host in members):
         raise UsageError(
             "this cloud was deployed before Bob had VLANs", cure="Update it: bob deploy cloud"
         )
     networks = listed(cloud)
     same = next((each for each in networks if _is_begun(each, wanted)), None)
-    members = [host for host in hosts if host["name"] in _names(cluster)]
     others = [each for each in networks if each is not same]
     if reasons := list(conflicts(wanted, others, cluster, members, vip)):
         raise UsageError(
@@ -191,10 +192,6 @@ def check_addresses(cloud: Cloud, network: Network, count: int) -> None:
         raise Permanent(
             f"{what} left for virtual machines", cure=f"Remove one (bob vm ls), or {more}"
         )
-
-
-def _names(cluster: Cluster) -> set[str]:
-    return {node.name for node in cluster.nodes}
 
 
 def _order(network: Network) -> int:

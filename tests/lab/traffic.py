@@ -8,24 +8,23 @@ from contextlib import contextmanager
 
 import requests
 
-from bob.waiting import sleep
-
 EVERY = 0.05
 
 
 @contextmanager
-def asking(url: str, ca: str | bool = True, seconds: float = 5) -> Iterator[list[str]]:
-    """Ask all the time; what did not succeed."""
+def asking(*urls: str, ca: str | bool = True, seconds: float = 5) -> Iterator[list[str]]:
+    """Ask each URL in turn, until the end; yields what did not succeed."""
     failed: list[str] = []
     over = threading.Event()
 
     def ask() -> None:
         while not over.is_set():
-            try:
-                requests.get(url, timeout=seconds, verify=ca).raise_for_status()
-            except requests.RequestException as error:
-                failed.append(str(error))
-            sleep(EVERY)
+            for url in urls:
+                try:
+                    requests.get(url, timeout=seconds, verify=ca).raise_for_status()
+                except requests.RequestException as error:
+                    failed.append(f"{url}: {error}")
+            over.wait(EVERY)
 
     thread = threading.Thread(target=ask)
     thread.start()

@@ -31,6 +31,12 @@ HTTPS_MARK = f"{ROTATIONS}https"
 NODES = "nodes"  # the parameter that names nodes which were away and are back
 
 
+def _is_marked(context: OperationContext, key: str) -> bool:
+    """Whether this operation has written its id there."""
+    entry = context.consul.kv.get(key)
+    return entry is not None and entry.value.decode() == context.operation.id
+
+
 class Forget(Step[OperationContext]):
     """What is not kept is issued anew; the agents go on with what they have until then."""
 
@@ -38,9 +44,7 @@ class Forget(Step[OperationContext]):
     title = "Let every agent have a new certificate"
 
     def probe(self, context: OperationContext) -> Probe:
-        entry = context.consul.kv.get(MARK)
-        marked = entry is not None and entry.value.decode() == context.operation.id
-        return DONE if marked else needed("the old ones are kept")
+        return DONE if _is_marked(context, MARK) else needed("the old ones are kept")
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         context.records.delete_tree(CERTIFICATES)
@@ -114,8 +118,7 @@ class RenewHttps(Step[OperationContext]):
     title = "Issue a new certificate for HTTPS"
 
     def probe(self, context: OperationContext) -> Probe:
-        entry = context.consul.kv.get(HTTPS_MARK)
-        marked = entry is not None and entry.value.decode() == context.operation.id
+        marked = _is_marked(context, HTTPS_MARK)
         return DONE if marked or not read_spec(context.consul, HAPROXY) else needed("it is old")
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:

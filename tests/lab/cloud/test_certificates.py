@@ -35,7 +35,7 @@ def test_an_own_certificate_comes_and_goes_without_a_lost_request(
     file, trust = tmp_path / "own.pem", tmp_path / "trust.pem"
     file.write_bytes(own.certificate + ca.certificate + own.key)
     trust.write_text(ca.certificate.decode() + cloud.bob("certificate", "ca"))
-    with asking(f"https://{cloud.shared}/placement/", str(trust), LONG) as failed:
+    with asking(f"https://{cloud.shared}/placement/", ca=str(trust), seconds=LONG) as failed:
         cloud.bob("certificate", "set", str(file), "--name", "other.example.net", "--yes", code=2)
         cloud.bob("certificate", "set", str(file), "--yes")
         await_true(lambda: served(cloud) == own.certificate.decode(), what="own", deadline=LONG)
@@ -48,7 +48,7 @@ def test_an_own_certificate_comes_and_goes_without_a_lost_request(
 def test_a_rotation_drops_no_request(cloud: Cloud) -> None:
     first = served(cloud)
     url, ca = f"https://{cloud.shared}/placement/", cloud.environment()["OS_CACERT"]
-    with asking(url, ca, LONG) as failed:
+    with asking(url, ca=ca, seconds=LONG) as failed:
         cloud.bob("rotate", "certificates", "--yes")
         await_true(lambda: served(cloud) != first, what="a new certificate", deadline=LONG)
     assert failed == []

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import json
-import threading
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
+from contextlib import AbstractContextManager
 from typing import Any
 
 import pytest
@@ -13,13 +12,12 @@ import requests
 
 from bob.clients.consul import Consul
 from bob.clients.nomad import Allocation, Nomad
-from bob.waiting import sleep
+from tests.lab import traffic
 from tests.lab.harness import Lab, await_true, power
 
 pytestmark = pytest.mark.services
 
 HEAL_SECONDS = 300.0  # measured: 8 s on a quiet machine
-ASKING_INTERVAL = 0.05
 ANSWER_SECONDS = 30.0  # generous: a router needs up to 3 when the host of an instance is gone
 
 
@@ -181,28 +179,8 @@ def test_an_unknown_service_is_refused_with_the_known_ones(cluster: Lab) -> None
     assert {"demo", "haproxy"} <= set(known)
 
 
-@contextmanager
-def asking(*routers: str) -> Iterator[list[str]]:
-    """Requests to all routers, one after the other, until the end; yields what went wrong."""
-    failures: list[str] = []
-    over = threading.Event()
-
-    def work() -> None:
-        while not over.is_set():
-            for router in routers:
-                try:
-                    get(router)
-                except requests.RequestException as error:
-                    failures.append(f"{router}: {error}")
-            sleep(ASKING_INTERVAL)
-
-    thread = threading.Thread(target=work)
-    thread.start()
-    try:
-        yield failures
-    finally:
-        over.set()
-        thread.join()
+def asking(*routers: str) -> AbstractContextManager[list[str]]:
+    return traffic.asking(*(f"http://{each}/demo/" for each in routers), seconds=ANSWER_SECONDS)
 
 
 def current(nomad: Nomad, service: str) -> list[Allocation]:
