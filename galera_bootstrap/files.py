@@ -12,7 +12,7 @@ from pathlib import Path
 
 from galera_bootstrap import facts
 from galera_bootstrap.facts import Data, NodeFacts, Position, SavedState, Server, View
-from localconsul import write_durably
+from sidecars.runtime.files import write_durably
 
 GRASTATE, GVWSTATE, GCACHE = "grastate.dat", "gvwstate.dat", "galera.cache"
 # Galera would form a group by itself from this file, whatever is decided: it is read, and put away.

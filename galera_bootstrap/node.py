@@ -7,7 +7,6 @@ a record from which the next one goes on.
 from __future__ import annotations
 
 import shutil
-import signal
 import socket
 import sys
 import threading
@@ -32,7 +31,10 @@ from galera_bootstrap.situation import (
     Situation,
     situation,
 )
-from localconsul import Consul, Entry, Session, Unreachable, answer_checks
+from sidecars.runtime.consul import Consul, Entry, Session, Unreachable
+from sidecars.runtime.daemon import Daemon, serve
+from sidecars.runtime.log import StateLog
+from sidecars.runtime.settings import token_in
 
 ROUND_SECONDS = 1.0
 CALM_SECONDS = 3.0
@@ -48,10 +50,13 @@ QUICK_COPY = 1 << 30
 UNDECIDED = Decision(Do.WAIT, "just started")
 
 
-class Program:
+class Supervisor(Daemon):
     """One node of the cluster."""
 
+    stall_seconds = STALE_SECONDS
+
     def __init__(self, settings: Settings) -> None:
+        super().__init__(f"{settings.members[settings.name]}:{settings.health_port}")
         self._own = settings
         self._files = Files(settings.folder, settings.aside)
         self._database = Database(
@@ -68,14 +73,11 @@ class Program:
             ),
             self._files,
         )
-        self._consul = Consul(
-            settings.consul,
-            lambda: settings.token.read_text(encoding="utf-8").strip(),
-            f"galera/{settings.cluster}/",
-        )
+        prefix = f"galera/{settings.cluster}/"
+        self._consul = Consul(settings.consul, token_in(settings.token), prefix)
         self._session = Session(self._consul, f"galera {settings.cluster} {settings.name}", TTL)
         self._held = (UNDECIDED, 0.0)
-        self._said = ""
+        self._log = StateLog()
         self._told: tuple[str, NodeFacts, float] | None = None  # session, record, when
         self._calm, self._changed, self._view_changed = False, threading.Event(), 0
         self._joins = False
@@ -88,34 +90,31 @@ class Program:
         self.own = NodeFacts(Server.DOWN, Data.EMPTY)
         self._writer = threading.Event()
         self._was_writer = float("-inf")
-        self.looked = 0.0
-        self.ending = threading.Event()
 
-    def run(self) -> None:
-        """Until told to end; then the server leaves its group in order."""
+    def start(self) -> None:
         self._session.start()
         self._consul.watch(self._changed)
-        while not self.ending.is_set():
-            began = time.monotonic()
-            self._changed.clear()
-            self._view_changed = self._files.view_changed()
-            try:
-                self.round()
-            except Unreachable as error:
-                self._act_alone(str(error))
-            except (Failed, OSError) as error:
-                self._say(f"failed: {error}")
-            self.looked = time.monotonic()
-            self._rest(began)
+
+    def cycle(self) -> None:
+        self._changed.clear()
+        self._view_changed = self._files.view_changed()
+        try:
+            self.round()
+        except Unreachable as error:
+            self._act_alone(str(error))
+        except (Failed, OSError) as error:
+            self._log(f"failed: {error}")
+
+    def shutdown(self) -> None:
         self._database.stop()
         self._session.end()
 
-    def _rest(self, began: float) -> None:
+    def pause(self, stop: threading.Event, began: float) -> None:
         """Until the next round, or until the group has changed: the writer may have left it.
 
         While all is well the next round waits for a change, or for `CALM_SECONDS`.
         """
-        while not self.ending.wait(GLANCE_SECONDS):
+        while not stop.wait(GLANCE_SECONDS):
             due = CALM_SECONDS if self._calm and not self._changed.is_set() else ROUND_SECONDS
             if time.monotonic() >= began + due:
                 return
@@ -137,7 +136,7 @@ class Program:
         if (held.do, held.after) != (self.decision.do, self.decision.after):
             since = time.monotonic()
         self._held = (self.decision, since)
-        self._say(f"{self.decision.do}: {self.decision.why}")
+        self._log(f"{self.decision.do}: {self.decision.why}")
         if self._joins and self.own.server is not Server.STARTING:
             self._consul.release(LOCK, self._session.id)
             self._joins = False
@@ -167,19 +166,13 @@ class Program:
 
     def _act_alone(self, reason: str) -> None:
         """Consul does not answer: nothing is begun, and what runs goes on."""
-        self._say(f"Consul does not answer: {reason}")
+        self._log(f"Consul does not answer: {reason}")
         self.own = self._observe()
         silence = time.monotonic() - self._session.heard
         if silence >= SETTLE:  # who comes back together with Consul has to be heard first
             self._held = (UNDECIDED, 0.0)
         if without_consul(self.own, silence, self._opened).do is Do.STOP:
             self._database.kill()
-
-    def _say(self, text: str) -> None:
-        if text != self._said:
-            sys.stdout.write(f"{text}\n")
-            sys.stdout.flush()
-            self._said = text
 
     # Consul
 
@@ -214,7 +207,7 @@ class Program:
         if HISTORY in unreadable:
             raise Failed(unreadable[HISTORY])
         for key, why in unreadable.items():
-            self._say(f"{key}: {why}")
+            self._log(f"{key}: {why}")
         return replace(now, nodes={**now.nodes, self._own.name: self.own}), entries
 
     def _write(self, history: History, before: Entry | None) -> bool:
@@ -231,7 +224,7 @@ class Program:
                 self._join(now)
             case Do.SET_ASIDE if self._others(now):
                 kept = self._files.set_aside()
-                self._say(f"the data of this node was set aside to {kept}: {decision.why}")
+                self._log(f"the data of this node was set aside to {kept}: {decision.why}")
             case Do.STOP:
                 self._database.kill()
             case Do.ADOPT:
@@ -348,8 +341,8 @@ class Program:
         """
         if path == "/writer" and time.monotonic() - self._was_writer > STALE_SECONDS:
             self._writer.wait(HOLD_SECONDS)
-        if time.monotonic() - self.looked > STALE_SECONDS:
-            return 503, "the program beside the server stands still"
+        if self.stalled:
+            return super().health(path)
         well = self.own.server is Server.PRIMARY and (path != "/writer" or self._writer.is_set())
         note = f" ({self.own.note})" if self.own.note else ""
         return (200 if well else 503), f"{self.decision.do}: {self.decision.why}{note}"
@@ -365,18 +358,5 @@ def _answers(address: str, port: int) -> bool:
         return False
 
 
-def main() -> None:
-    """Run the node whose settings are in the file named first."""
-    try:
-        settings = Settings.read(Path(sys.argv[1]))
-    except ValueError as error:
-        sys.exit(f"unusable settings: {error}")
-    program = Program(settings)
-    for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, lambda *_: program.ending.set())
-    answer_checks(f"{settings.members[settings.name]}:{settings.health_port}", program.health)
-    program.run()
-
-
 if __name__ == "__main__":
-    main()
+    serve(lambda: Supervisor(Settings.read(Path(sys.argv[1]))))

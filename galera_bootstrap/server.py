@@ -7,7 +7,6 @@ import os
 import select
 import signal
 import subprocess
-import sys
 import time
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
@@ -16,6 +15,7 @@ from pathlib import Path
 from galera_bootstrap import facts
 from galera_bootstrap.facts import Data, NodeFacts, Position, Server
 from galera_bootstrap.files import PROGRAM, Files
+from sidecars.runtime.log import LOG
 
 PIECE_BYTES = 1 << 16
 STOP_SECONDS = 50  # less than Nomad waits
@@ -74,7 +74,7 @@ class Database:
             self.note = f"the server ended with {self._process.returncode}"
             self.kill()  # what it started may hold its ports
             if not self._synced:
-                sys.stderr.write(f"{self.note} before it was synced; its cache is deleted\n")
+                LOG.warning("%s before it was synced; deleting its gcache", self.note)
                 self._files.start_failed()
         found = self._files.with_sizes(self._files.observe(self.note))
         return replace(found, failed_starts=self._files.failed_starts)

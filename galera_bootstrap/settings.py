@@ -7,8 +7,10 @@ import json
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
-from localconsul import write_durably
+from sidecars.runtime.files import write_durably
+from sidecars.runtime.settings import load
 
 ADDRESSES = "addresses.json"
 
@@ -38,30 +40,30 @@ class Settings:
 
     @classmethod
     def read(cls, path: Path) -> Settings:
-        """From a file. Raises `ValueError` that says what is wrong."""
-        try:
-            body = json.loads(path.read_text(encoding="utf-8"))
-            members = remembered(Path(body["aside"]) / ADDRESSES, body["members"])
-            made = cls(
-                name=body["name"],
-                members=members,
-                cluster=body["cluster"],
-                consul=body["consul"],
-                token=Path(body["token"]),
-                certificate=Path(body["certificate"]),
-                ca=Path(body["ca"]),
-                folder=Path(body["folder"]),
-                aside=Path(body["aside"]),
-                port=int(body["port"]),
-                health_port=int(body["health_port"]),
-                databases=Path(body["databases"]),
-                cache=int(body["cache"]),
-                patience=60 * float(body["wait_minutes"]),
-            )
-        except (OSError, KeyError, TypeError, ValueError, AttributeError) as error:
-            raise ValueError(f"{path}: {error!r}") from error
+        """From a file. Raises `InvalidSettings`."""
+        return load(path, cls._parse)
+
+    @classmethod
+    def _parse(cls, body: dict[str, Any]) -> Settings:
+        members = remembered(Path(body["aside"]) / ADDRESSES, body["members"])
+        made = cls(
+            name=body["name"],
+            members=members,
+            cluster=body["cluster"],
+            consul=body["consul"],
+            token=Path(body["token"]),
+            certificate=Path(body["certificate"]),
+            ca=Path(body["ca"]),
+            folder=Path(body["folder"]),
+            aside=Path(body["aside"]),
+            port=int(body["port"]),
+            health_port=int(body["health_port"]),
+            databases=Path(body["databases"]),
+            cache=int(body["cache"]),
+            patience=60 * float(body["wait_minutes"]),
+        )
         if not members.get(made.name):
-            raise ValueError(f"{path}: {made.name} is not one of the members {', '.join(members)}")
+            raise ValueError(f"{made.name} is not one of the members {', '.join(members)}")
         return made
 
 

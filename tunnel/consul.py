@@ -6,7 +6,7 @@ import base64
 from collections.abc import Callable
 from datetime import UTC, datetime
 
-from localconsul import Consul, Session, Unreachable
+from sidecars.runtime.consul import Consul, Session, Unreachable
 
 SESSION_SECONDS = 15.0
 CHECK_SECONDS = 30.0  # without word of a check for so long it fails

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import contextlib
 import fcntl
-import json
 import os
 from collections.abc import Iterator
 from functools import lru_cache
 from pathlib import Path
 
-from localconsul import Consul, Unreachable
+from sidecars.runtime.consul import Consul, Unreachable
+from sidecars.runtime.files import Owner, write_durably
+from sidecars.runtime.settings import InvalidSettings, load
 from tunnel.clusters import Cluster, Refused, Settings, dump, parse
 from tunnel.configs import HAPROXY, KEYS, authorized_keys, haproxy
 
@@ -28,9 +29,9 @@ def clusters(folder: Path) -> dict[str, Cluster]:
 def load_settings(folder: Path) -> Settings:
     """What this end was told. Raises `Refused`."""
     try:
-        return Settings(**json.loads((folder / SETTINGS).read_text(encoding="utf-8")))
-    except (OSError, ValueError, TypeError) as error:
-        raise Refused(f"{folder / SETTINGS}: {error}") from None
+        return load(folder / SETTINGS, lambda body: Settings(**body))
+    except InvalidSettings as error:
+        raise Refused(str(error)) from None
 
 
 def _shared(settings: Settings) -> tuple[dict[str, Cluster], int]:
@@ -57,7 +58,8 @@ def changing(folder: Path) -> Iterator[dict[str, Cluster]]:
     """
     with (folder / LOCK).open("a") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        _give(folder / LOCK)
+        if owner := _owner(folder):
+            os.fchown(lock.fileno(), *owner)
         settings, found, index = load_settings(folder), clusters(folder), -1
         before = dict(found)
         if settings.consul:
@@ -96,18 +98,10 @@ def follow(folder: Path) -> None:
 
 def write(file: Path, text: str) -> None:
     """Replace a file at once; only the owner of its folder reads it."""
-    part = file.with_name(f".{file.name}.part")
-    part.unlink(missing_ok=True)
-    with os.fdopen(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as output:
-        output.write(text)
-        output.flush()
-        os.fsync(output.fileno())
-    _give(part)
-    part.replace(file)
+    write_durably(file, text, 0o600, _owner(file.parent))
 
 
-def _give(file: Path) -> None:
-    """What root writes belongs to the user whose folder it is in."""
-    if os.geteuid() == 0:
-        owner = file.parent.stat()
-        os.chown(file, owner.st_uid, owner.st_gid)
+def _owner(folder: Path) -> Owner:
+    """What root writes belongs to the owner of the directory."""
+    status = folder.stat()
+    return (status.st_uid, status.st_gid) if os.geteuid() == 0 else None

@@ -22,7 +22,6 @@ import signal
 import socket
 import subprocess
 import sys
-import threading
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -30,6 +29,9 @@ from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import Any
 
+from sidecars.runtime.daemon import Daemon, serve
+from sidecars.runtime.log import LOG
+from sidecars.runtime.process import terminate
 from tunnel.clusters import Refused, accept
 from tunnel.configs import CHECK_SOCKET, HAPROXY, SSHD, sshd
 from tunnel.invitation import GENTLY
@@ -177,7 +179,7 @@ class Child:
     def keep(self, now: float) -> None:
         """Start it if it does not run, at most once in two seconds."""
         if self.process and self.process.poll() is not None:
-            sys.stderr.write(f"{self.argv[0]} ended with {self.process.returncode}\n")
+            LOG.warning("%s exited with status %s", self.argv[0], self.process.returncode)
             self.process = None
         if self.process is None and now - self.started >= 2:
             self.started = now
@@ -186,51 +188,49 @@ class Child:
     def stop(self, seconds: float = 5.0) -> None:
         """End it, by force if it needs longer."""
         if self.process and self.process.poll() is None:
-            self.process.terminate()
-            try:
-                self.process.wait(seconds)
-            except subprocess.TimeoutExpired:
-                self.process.kill()
-                self.process.wait()
+            terminate(self.process, seconds)
 
 
-def serve(folder: Path, over: threading.Event) -> None:
-    """Run both programs; haproxy learns of clusters and certificates without losing a request."""
-    settings = load_settings(folder)
-    write(folder / SSHD, sshd(folder, settings, pwd.getpwuid(os.geteuid()).pw_name))
-    with changing(folder):
-        pass  # written by another version, perhaps
-    sshd_program = Child(["/usr/sbin/sshd", "-D", "-e", "-f", str(folder / SSHD)])
-    web = Child(["haproxy", "-W", "-db", "-f", str(folder / HAPROXY)])
-    read = [folder / HAPROXY, *([Path(settings.certificate)] if settings.certificate else [])]
-    loaded = [file.read_bytes() for file in read]
-    try:
-        while not over.wait(0.2):
-            now = time.monotonic()
-            sshd_program.keep(now)
-            web.keep(now)
-            wanted = [file.read_bytes() for file in read]
-            if wanted != loaded and web.process and now - web.started >= 2:
-                loaded = wanted
-                web.process.send_signal(signal.SIGUSR2)
-    finally:
-        sshd_program.stop()
-        cut(folder)
-        web.stop()
+class Servers(Daemon):
+    """Runs sshd and HAProxy. HAProxy reloads for new clusters and certificates."""
+
+    interval = 0.2
+
+    def __init__(self, folder: Path) -> None:
+        super().__init__()
+        settings = load_settings(folder)
+        write(folder / SSHD, sshd(folder, settings, pwd.getpwuid(os.geteuid()).pw_name))
+        with changing(folder):
+            pass  # another version may have written the files
+        self._folder = folder
+        self._sshd = Child(["/usr/sbin/sshd", "-D", "-e", "-f", str(folder / SSHD)])
+        self._web = Child(["haproxy", "-W", "-db", "-f", str(folder / HAPROXY)])
+        self._files = [folder / HAPROXY, *map(Path, filter(None, [settings.certificate]))]
+        self._loaded = [file.read_bytes() for file in self._files]
+
+    def cycle(self) -> None:
+        now = time.monotonic()
+        self._sshd.keep(now)
+        self._web.keep(now)
+        wanted = [file.read_bytes() for file in self._files]
+        if wanted != self._loaded and self._web.process and now - self._web.started >= 2:
+            self._loaded = wanted
+            self._web.process.send_signal(signal.SIGUSR2)
+
+    def shutdown(self) -> None:
+        self._sshd.stop()
+        cut(self._folder)
+        self._web.stop()
 
 
 def main() -> None:
     """One of the programs above."""
     what, folder, *more = sys.argv[1:]
     if what == "serve":
-        over = threading.Event()
-        for number in (signal.SIGTERM, signal.SIGINT):
-            signal.signal(number, lambda *_: over.set())
         try:
-            serve(Path(folder), over)
+            serve(lambda: Servers(Path(folder)))
         except Refused as error:
             sys.exit(str(error))
-        return
     programs: dict[str, Callable[[Path, str], None]] = {"join": join, "watch": watch}
     programs[what](Path(folder), *more)
 

@@ -10,9 +10,7 @@ with the part that is broken.
 from __future__ import annotations
 
 import contextlib
-import json
 import random
-import signal
 import sys
 import threading
 import time
@@ -21,7 +19,10 @@ import urllib.request
 from dataclasses import dataclass
 from pathlib import Path
 
-from localconsul import Unreachable, answer_checks
+from sidecars.runtime.consul import Unreachable
+from sidecars.runtime.daemon import Daemon, serve
+from sidecars.runtime.log import StateLog
+from sidecars.runtime.settings import load, token_in, with_paths
 from tunnel.consul import Records
 from tunnel.decide import Broken, Decision, Do, Situation, decide, pause
 from tunnel.ssh import SSH_SECONDS, Manager, Ssh, load_managers
@@ -46,13 +47,8 @@ class Settings:
 
     @classmethod
     def read(cls, path: Path) -> Settings:
-        """From a file. Raises `ValueError`."""
-        try:
-            body = json.loads(path.read_text(encoding="utf-8"))
-            paths = {name: Path(body[name]) for name in ("token", "managers", "folder")}
-            return cls(**{**body, **paths})
-        except (OSError, KeyError, TypeError, ValueError) as error:
-            raise ValueError(f"{path}: {error!r}") from error
+        """From a file. Raises `InvalidSettings`."""
+        return load(path, lambda body: cls(**with_paths(body, "token", "managers", "folder")))
 
 
 class Tunnel:
@@ -70,7 +66,7 @@ class Tunnel:
         # As if something were said: what a former start told Consul is still there after a reboot.
         self._word: tuple[bool, str] | None = (False, "")
         self._broken: Broken | None = None
-        self._said = ("", "")
+        self._log = StateLog()
         self.decision = Decision(Do.WAIT, "just started")
         self.over = threading.Event()
         self.looked = time.monotonic()
@@ -95,20 +91,13 @@ class Tunnel:
             except OSError as error:
                 self.decision = Decision(Do.WAIT, f"failed: {error}")
             self.looked = time.monotonic()
-            self._say()
+            state = (self.manager.label, self.decision.why, str(self._broken or ""))
+            self._log(": ".join(filter(None, state)))
         self._ssh.end()
         with contextlib.suppress(Unreachable):
             self._consul.forget(self.manager.service)
             if self._mine:
                 self._consul.leave(self.manager.label)
-
-    def _say(self) -> None:
-        """A line in the log of the task for whatever is new."""
-        now = self.decision.why, str(self._broken or "").replace("\n", " ")
-        if now != self._said:
-            self._said = now
-            sys.stderr.write(f"{self.manager.label}: {': '.join(filter(None, now))}\n")
-            sys.stderr.flush()
 
     def _patience(self) -> float:
         """Who has just got the lock connects at once."""
@@ -206,40 +195,45 @@ def answers(entry: str) -> bool:
         return False
 
 
-class Program:
+class Tunnels(Daemon):
     """All tunnels of this node; managers come and go while it runs."""
 
+    interval = ROUND_SECONDS
+
     def __init__(self, own: Settings) -> None:
+        super().__init__(own.health)
         self._own = own
-        self._consul = Records(own.consul, lambda: own.token.read_text().strip(), own.node)
+        self._consul = Records(own.consul, token_in(own.token), own.node)
         self.tunnels: dict[str, Tunnel] = {}
         self.fault = ""
 
-    def run(self, over: threading.Event) -> None:
-        """Until told to end."""
+    def start(self) -> None:
         self._consul.start()
-        while not over.wait(ROUND_SECONDS):
-            try:
-                wanted = load_managers(self._own.managers.read_text(encoding="utf-8"))
-            except (OSError, ValueError) as error:  # it may be half written
-                self.fault = str(error)
-                continue
-            self.fault = ""
-            for label, tunnel in list(self.tunnels.items()):
-                if wanted.get(label) != tunnel.manager:
-                    tunnel.end()
-                    del self.tunnels[label]
-            for label, manager in wanted.items():
-                if label not in self.tunnels:
-                    self.tunnels[label] = Tunnel(manager, self._own, self._consul)
-                    self.tunnels[label].start()
+
+    def cycle(self) -> None:
+        try:
+            wanted = load_managers(self._own.managers.read_text(encoding="utf-8"))
+        except (OSError, ValueError) as error:  # it may be half written
+            self.fault = str(error)
+            return
+        self.fault = ""
+        for label, tunnel in list(self.tunnels.items()):
+            if wanted.get(label) != tunnel.manager:
+                tunnel.end()
+                del self.tunnels[label]
+        for label, manager in wanted.items():
+            if label not in self.tunnels:
+                self.tunnels[label] = Tunnel(manager, self._own, self._consul)
+                self.tunnels[label].start()
+
+    def shutdown(self) -> None:
         for tunnel in self.tunnels.values():
             tunnel.over.set()
         for tunnel in self.tunnels.values():
             tunnel.end()
         self._consul.end()
 
-    def health(self) -> tuple[int, str]:
+    def health(self, path: str) -> tuple[int, str]:
         """Whether the program works, whatever the managers do, and a line about each tunnel."""
         now = time.monotonic()
         hangs = any(now - each.looked > STALE_SECONDS for each in self.tunnels.values())
@@ -248,19 +242,5 @@ class Program:
         return (503 if hangs or self.fault else 200), text
 
 
-def main() -> None:
-    """Run with the settings of the file named first."""
-    try:
-        own = Settings.read(Path(sys.argv[1]))
-    except ValueError as error:
-        sys.exit(f"unusable settings: {error}")
-    over = threading.Event()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, lambda *_: over.set())
-    program = Program(own)
-    answer_checks(own.health, lambda _: program.health())
-    program.run(over)
-
-
 if __name__ == "__main__":
-    main()
+    serve(lambda: Tunnels(Settings.read(Path(sys.argv[1]))))

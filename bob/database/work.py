@@ -10,7 +10,6 @@ import json
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from importlib import resources
 from typing import Any
 
 from bob.clients.http import Refused, Unreachable
@@ -23,11 +22,12 @@ from bob.provision.certificates import LeafRequest
 from bob.services.batch import COMPLETE, FAILED, LOOK_SECONDS, BatchJob
 from bob.services.catalogue import own_catalogue
 from bob.services.catalogue.render import own
+from bob.services.catalogue.scripts import script
 from bob.waiting import Clock, Deadline, sleep
 
 JOB, TASK = "work.nomad.hcl", "work"
 PORT = 3309
-FILES = ("__init__.py", "facts.py", "backup/__init__.py", "backup/archive.py", "backup/program.py")
+PROGRAM = "galera_bootstrap.backup.program"
 BEGIN_SECONDS = 900.0  # a node may have to fetch the image first
 RESULT_BYTES = 64_000
 SECONDS = 24 * 3600.0  # a large database over a slow network
@@ -91,7 +91,7 @@ class Work:
             return
         self.nomad.variables.put(own(self.id), certificate())
         variables = {
-            "id": self.id, "image": self.image, "files": _files(),
+            "id": self.id, "image": self.image, "script": script(PROGRAM),
             "parts": [
                 {
                     "name": f"{each.does}-{each.node}", "node": each.node, "memory": each.memory,
@@ -176,12 +176,3 @@ def certificate() -> dict[str, str]:
         "ca": authority.certificate.decode(), "cert": pair.certificate.decode(),
         "key": pair.key.decode(),
     }  # fmt: skip
-
-
-def _files() -> dict[str, str]:
-    """The program, by path in the container."""
-    root = resources.files("galera_bootstrap")
-    return {
-        f"local/galera_bootstrap/{name}": root.joinpath(name).read_text(encoding="utf-8")
-        for name in FILES
-    }

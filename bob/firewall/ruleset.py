@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from bob.firewall.policy import TCP, UDP, Policy, Ports
 
 TABLE, GUEST_TABLE = "inet bob", "netdev bob"
-SHARED_UPLINK = "bob-vms"  # jobs/compute/wire.py
+SHARED_UPLINK = "bob-vms"  # sidecars/compute/wire.py
 GUEST_MACS = "ether saddr & ff:ff:ff:00:00:00 == fa:b0:b0:00:00:00"
 OVERLAY = "198.18.0.0/15"
 SYN = "tcp flags & (syn | ack) == syn"

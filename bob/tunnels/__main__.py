@@ -9,11 +9,8 @@ both think they have the address do no harm.
 
 from __future__ import annotations
 
-import json
 import os
-import signal
 import sys
-import threading
 import time
 from dataclasses import dataclass
 from pathlib import Path
@@ -21,15 +18,16 @@ from pathlib import Path
 from bob import logs
 from bob.errors import BobError
 from bob.tunnels import manager_host
-from localconsul import Unreachable, answer_checks
+from sidecars.runtime.consul import Unreachable
+from sidecars.runtime.daemon import Daemon, serve
+from sidecars.runtime.log import StateLog
+from sidecars.runtime.settings import load, with_paths
 from tunnel import kept
 from tunnel.clusters import Refused, Settings
 from tunnel.configs import HOST_KEY
 from tunnel.invitation import KEY_BYTES, key_file, public_line
 from tunnel.manager import Child, taken
 
-ROUND_SECONDS = 1.0
-STALE_SECONDS = 60.0  # a loop that stands still for so long hangs
 END_SECONDS = 12.0
 PATHS = "/usr/sbin:/usr/bin:/sbin:/bin"
 NO_ADDRESS = "waits for an address: bob config set tunnel-end address=manager.example.net"
@@ -58,13 +56,8 @@ class Own:
 
     @classmethod
     def read(cls, path: Path) -> Own:
-        """From a file. Raises `ValueError`."""
-        try:
-            body = json.loads(path.read_text(encoding="utf-8"))
-            paths = {name: Path(body[name]) for name in ("token", "host_key", "folder")}
-            return cls(**{**body, **paths})
-        except (OSError, KeyError, TypeError, ValueError) as error:
-            raise ValueError(f"{path}: {error!r}") from error
+        """From a file. Raises `InvalidSettings`."""
+        return load(path, lambda body: cls(**with_paths(body, "token", "host_key", "folder")))
 
     def settings(self) -> Settings:
         """For the programs of the end. Raises `OSError`."""
@@ -80,10 +73,11 @@ class Own:
         )
 
 
-class End:
+class End(Daemon):
     """Keeps sshd and haproxy of this host running, and what they know as all hosts know it."""
 
     def __init__(self, own: Own, user: str = manager_host.USER) -> None:
+        super().__init__(own.health)
         self._own = own
         self._user = user
         # Nomad gives us tokens that are not for them, and a folder that they may not enter.
@@ -92,20 +86,13 @@ class End:
         self._ports: dict[str, int] = {}  # of each program, once both can start
         self._certificate: bytes | None = None  # the last one that was tried
         self._wrong = ""
-        self._said = ""
+        self._log = StateLog()
         self.fault = "starts"
-        self.looked = time.monotonic()
 
-    def run(self, over: threading.Event) -> None:
-        """Until told to end."""
-        while True:
-            self.round()
-            self.looked = time.monotonic()
-            if over.wait(ROUND_SECONDS):
-                break
+    def shutdown(self) -> None:
         self._programs.stop(END_SECONDS)
 
-    def round(self) -> None:
+    def cycle(self) -> None:
         """Take over what is new, and start what does not run."""
         if not self._own.address:
             self.fault = ""
@@ -113,7 +100,7 @@ class End:
         self._prepare()
         if not self._ports:
             self.fault = self._wrong
-            self._say(self._wrong)
+            self._log(self._wrong)
             return
         self._programs.keep(time.monotonic())
         silent = ""
@@ -122,7 +109,7 @@ class End:
         except (Unreachable, Refused, ValueError) as error:  # what was known last holds
             silent = f"the clusters cannot be read from Consul: {error}"
         self.fault = self._deaf()
-        self._say(self.fault or self._wrong or silent or self._where)
+        self._log(self.fault or self._wrong or silent or self._where)
 
     @property
     def _where(self) -> str:
@@ -161,17 +148,9 @@ class End:
                 return f"{program} does not listen at port {port}"
         return ""
 
-    def _say(self, what: str) -> None:
-        """A line in the log of the task for whatever is new."""
-        if what != self._said:
-            self._said = what
-            sys.stderr.write(f"{' '.join(what.split())}\n")
-            sys.stderr.flush()
-
-    def health(self) -> tuple[int, str]:
-        """For Consul's check."""
-        if time.monotonic() - self.looked > STALE_SECONDS:
-            return 503, "hangs"
+    def health(self, path: str) -> tuple[int, str]:
+        if self.stalled:
+            return super().health(path)
         if self.fault:
             return 503, self.fault
         return 200, self._where if self._own.address else NO_ADDRESS
@@ -181,16 +160,7 @@ def main(path: str) -> None:
     """Run with the settings of a file."""
     logs.start_daemon()
     os.environ["PATH"] = f"{os.environ.get('PATH', '')}:{PATHS}"
-    try:
-        own = Own.read(Path(path))
-    except ValueError as error:
-        sys.exit(f"unusable settings: {error}")
-    over = threading.Event()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, lambda *_: over.set())
-    end = End(own)
-    answer_checks(own.health, lambda _: end.health())
-    end.run(over)
+    serve(lambda: End(Own.read(Path(path))))
 
 
 if __name__ == "__main__":

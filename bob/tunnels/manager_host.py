@@ -32,7 +32,7 @@ from tunnel.manager import taken
 FOLDER, USER = Path("/var/lib/bob-tunnel"), "bob-tunnel"
 UNIT = Path("/etc/systemd/system/bob-tunnel.service")
 CERTIFICATE = "certificate.pem"
-PACKAGES = ("localconsul", "tunnel")
+PACKAGES = ("sidecars", "sidecars.runtime", "tunnel")
 START_SECONDS = 15.0
 PROGRAMS = {"/usr/sbin/sshd": "openssh-server", "haproxy": "haproxy", "/usr/bin/python3": "python3"}
 TRIAL = """\
@@ -128,7 +128,7 @@ def _copy_program(target: Path) -> bool:
     """This Bob may be in a folder of root's own, which the user cannot read; true if it changed."""
     changed = False
     for package in PACKAGES:
-        folder = target / package
+        folder = target.joinpath(*package.split("."))
         folder.mkdir(mode=0o755, parents=True, exist_ok=True)
         for place in (target, folder):
             place.chmod(0o755)

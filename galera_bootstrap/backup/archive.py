@@ -12,17 +12,17 @@ from __future__ import annotations
 
 import hashlib
 import json
-import os
 import zlib
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, Protocol
 
+from sidecars.runtime.files import replacing
+
 FORMAT = b"bob-database/1\n"
 PIECE = 1 << 20
 LINE_LIMIT = 64 << 10
 ENDING = ".backup"
-PART = ".part"
 
 
 class Broken(Exception):
@@ -117,19 +117,11 @@ def receive(source: Source, file: Path, room: Callable[[], None] | None = None) 
     `room` is asked before each piece, and raises when the disk gets too full.
     """
     label: dict[str, Any] = {}
-    part = file.with_name(f"{file.name}{PART}")
-    try:
-        with os.fdopen(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as sink:
-            for piece in pieces(source, label.update):
-                if room is not None:
-                    room()
-                sink.write(piece)
-            sink.flush()
-            os.fsync(sink.fileno())
-        part.replace(file)
-        sync_folder(file.parent)
-    finally:
-        part.unlink(missing_ok=True)
+    with replacing(file, 0o600) as sink:
+        for piece in pieces(source, label.update):
+            if room is not None:
+                room()
+            sink.write(piece)
     return label
 
 
@@ -145,15 +137,6 @@ def send(parts: Iterable[bytes], sink: Sink) -> None:
     """Pass a stream on."""
     for part in parts:
         sink.write(part)
-
-
-def sync_folder(folder: Path) -> None:
-    """Have the names in a folder survive a loss of power."""
-    handle = os.open(folder, os.O_RDONLY)
-    try:
-        os.fsync(handle)
-    finally:
-        os.close(handle)
 
 
 def _exactly(source: Source, size: int) -> bytes:

@@ -30,6 +30,10 @@ from typing import IO, Any
 
 from galera_bootstrap import facts
 from galera_bootstrap.backup import archive
+from sidecars.runtime import log
+from sidecars.runtime.files import PART, sync_directory
+from sidecars.runtime.log import LOG
+from sidecars.runtime.settings import secrets_directory
 
 DATA, SOCKET = Path("/var/lib/mysql"), Path("/run/mysqld/mysqld.sock")
 BACKUPS, RESTORED = Path("/backups"), Path("/restored")
@@ -46,12 +50,6 @@ PROGRESS_SECONDS = 5.0
 
 class Failed(Exception):
     """It cannot be done; the text says why."""
-
-
-def say(text: str) -> None:
-    """Tell how far it is."""
-    sys.stderr.write(f"{text}\n")
-    sys.stderr.flush()
 
 
 # Connections
@@ -123,7 +121,7 @@ class Progress:
         self._size += len(data)
         if time.monotonic() - self._told > PROGRESS_SECONDS:
             self._told = time.monotonic()
-            say(f"{self._size / 1e6:.0f} MB are sent")
+            LOG.info(f"{self._size / 1e6:.0f} MB are sent")
 
 
 # Work
@@ -155,13 +153,13 @@ def keep(work: dict[str, Any], tls: Path) -> dict[str, Any]:
     """Take a backup in, see that a server runs with it, and only then call it one."""
     BACKUPS.mkdir(parents=True, exist_ok=True)
     BACKUPS.chmod(0o700)
-    for left in (*BACKUPS.glob(f"*{archive.PART}"), *BACKUPS.glob(f"*{UNTRIED}")):
+    for left in (*BACKUPS.glob(f"*{PART}"), *BACKUPS.glob(f"*{UNTRIED}")):
         left.unlink()
     file = BACKUPS / f"{work['backup']}{archive.ENDING}"
     untried = file.with_suffix(UNTRIED)
-    say("waits for the other node")
+    LOG.info("waits for the other node")
     with accept(work["at"], trust(tls, server=True)) as connection:
-        say("receives the backup")
+        LOG.info("receives the backup")
         with connection.makefile("rb") as source:
             label = archive.receive(source, untried, lambda: _room(BACKUPS))
         connection.sendall(b"\n")  # who sent it may go now
@@ -170,7 +168,7 @@ def keep(work: dict[str, Any], tls: Path) -> dict[str, Any]:
     finally:
         _clear(RESTORED)
     untried.replace(file)
-    archive.sync_folder(BACKUPS)
+    sync_directory(BACKUPS)
     prune(BACKUPS, work["backup"], work["others"])
     return {**found, "label": label, "bytes": file.stat().st_size}
 
@@ -209,7 +207,7 @@ def swap(work: dict[str, Any], tls: Path) -> dict[str, Any]:
     if data.exists() and not aside.exists():
         aside.parent.mkdir(mode=0o700, exist_ok=True)
         data.rename(aside)
-        archive.sync_folder(aside.parent)
+        sync_directory(aside.parent)
     if "epoch" in work and (restored / "mysql").is_dir():
         (restored / "bob-epoch").write_text(f"{work['epoch']}\n")
         shutil.chown(restored / "bob-epoch", OWNER, OWNER)
@@ -217,7 +215,7 @@ def swap(work: dict[str, Any], tls: Path) -> dict[str, Any]:
         if data.exists():  # empty: who mounts a folder that is missing makes it
             data.rmdir()
         restored.rename(data)
-    archive.sync_folder(HOST)
+    sync_directory(HOST)
     return {}
 
 
@@ -230,7 +228,7 @@ def back(work: dict[str, Any], tls: Path) -> dict[str, Any]:
             shutil.rmtree(restored, ignore_errors=True)  # empty: what was in it is the data now
             data.rename(restored)
         aside.rename(data)
-        archive.sync_folder(HOST)
+        sync_directory(HOST)
     return {}
 
 
@@ -262,7 +260,7 @@ def _back_up(label: dict[str, Any], sink: IO[bytes]) -> None:
         "mariadb-backup", "--backup", "--stream=mbstream", f"--user={OWNER}", f"--socket={SOCKET}",
         f"--datadir={DATA}", "--target-dir=/tmp",
     ]  # fmt: skip
-    say("copies the database")
+    LOG.info("copies the database")
     with _log() as log, _child(command, stdout=subprocess.PIPE, stderr=log) as process:
 
         def whole() -> None:
@@ -279,7 +277,7 @@ def _unfold(file: Path) -> dict[str, Any]:
     RESTORED.mkdir(parents=True, exist_ok=True)
     shutil.chown(RESTORED, OWNER, OWNER)
     RESTORED.chmod(0o700)
-    say("unpacks the backup")
+    LOG.info("unpacks the backup")
     with _log() as log, file.open("rb") as source:
         command = ["mbstream", "--extract", f"--directory={RESTORED}"]
         parts = archive.content(source)
@@ -293,12 +291,12 @@ def _unfold(file: Path) -> dict[str, Any]:
                 for _ in parts:  # a wrong checksum at the end is the better explanation
                     pass
                 raise Failed(f"the backup cannot be unpacked: {_last(log)}")
-    say("makes a database of it")
+    LOG.info("makes a database of it")
     command = ["mariadb-backup", "--prepare", f"--target-dir={RESTORED}", "--use-memory=64M"]
     with _log() as log, _child(command, stdout=subprocess.DEVNULL, stderr=log) as process:
         if process.wait():
             raise Failed(f"no database can be made of the backup: {_last(log)}")
-    say("starts a server with it")
+    LOG.info("starts a server with it")
     return _try()
 
 
@@ -402,12 +400,11 @@ WORK: dict[str, Callable[[dict[str, Any], Path], dict[str, Any]]] = {
 
 def main() -> None:
     """Do what the arguments say."""
-    tls = Path(os.environ.get("NOMAD_SECRETS_DIR", "/secrets"))
+    log.start()
     try:
-        done = WORK[sys.argv[1]](json.loads(sys.argv[2]), tls)
+        done = WORK[sys.argv[1]](json.loads(sys.argv[2]), secrets_directory())
     except (Failed, archive.Broken, OSError, subprocess.SubprocessError) as error:
-        say(str(error))
-        sys.exit(1)
+        sys.exit(str(error))
     sys.stdout.write(f"{json.dumps(done)}\n")
 
 

@@ -8,8 +8,8 @@ variable "image" {
   type = string
 }
 
-variable "files" {
-  type = map(string)
+variable "script" {
+  type = string
 }
 
 variable "parts" {
@@ -57,26 +57,16 @@ job "work" {
           image        = var.image
           network_mode = "host"
           command      = "/usr/bin/python3"
-          args         = concat(["-m", "galera_bootstrap.backup.program"], part.value.arguments)
+          args         = concat(["/local/backup.py"], part.value.arguments)
           volumes      = part.value.volumes
         }
 
-        env {
-          PYTHONPATH              = "/local"
-          PYTHONDONTWRITEBYTECODE = "1"
-        }
-
-        dynamic "template" {
-          for_each = var.files
-          iterator = file
-
-          content {
-            destination     = file.key
-            data            = file.value
-            change_mode     = "noop"
-            left_delimiter  = "<<<<"
-            right_delimiter = ">>>>"
-          }
+        template {
+          destination     = "local/backup.py"
+          data            = var.script
+          change_mode     = "noop"
+          left_delimiter  = "<<<<"
+          right_delimiter = ">>>>"
         }
 
         dynamic "template" {

@@ -30,7 +30,7 @@ PROGRAMS = {
     r"qemu-system": GUESTS,
     r"beam\.smp|erl_child_setup|epmd|inet_gethost": "rabbitmq",
     r"galera_bootstrap": "galera sidecar",
-    r"jobs[./](\w+)": r"\1 sidecar",
+    r"jobs\.(\w+)": r"\1 sidecar",
     r"/((?:nova|neutron|keystone|placement|glance|cinder|heat)-[\w-]+)": r"\1",
     r"openstack-dashboard": "horizon",
     r"^\S*python.*/(\w+\.py)": r"\1",

@@ -15,7 +15,7 @@ def test_no_file_imports_another_in_a_circle() -> None:
         "galera_bootstrap",
         "healthcheck",
         "inventory",
-        "localconsul",
+        "sidecars",
         "tunnel",
         cache_dir=None,
     )

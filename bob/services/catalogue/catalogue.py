@@ -15,6 +15,7 @@ from pydantic import ValidationError
 
 from bob.errors import Permanent, UsageError
 from bob.services.catalogue.model import FORMER_EXPOSE, Service
+from bob.services.catalogue.scripts import script
 from inventory.document import Document, NotText, Place, decode, parse
 from inventory.names import InventoryError, Violation
 
@@ -25,6 +26,7 @@ SERVICE_FILE = "service.yaml"
 STORED = Path("bob/catalogue")  # the place of stored files in Consul's KV
 OF_A_KEY = "[key]"  # how pydantic ends the place of a key
 VALUE_ERROR = "Value error, "  # how pydantic begins what our own rules say
+SHARED_SCRIPTS = {"once.py": "sidecars.openstack.once", "alive.py": "sidecars.openstack.alive"}
 AFTER = "depends"
 NAMED = (AFTER, "colocation", "affinity", "anti_affinity")
 
@@ -113,6 +115,8 @@ class Catalogue:
 
     def shared(self, file: str) -> str:
         """A text file that the job templates of all services may use."""
+        if file in SHARED_SCRIPTS:
+            return script(SHARED_SCRIPTS[file])
         return (self._root / "shared" / file).read_text(encoding="utf-8")
 
     def where(self, service: str, file: str) -> Path:

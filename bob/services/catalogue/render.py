@@ -10,11 +10,11 @@ import traceback
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import lru_cache
-from importlib.resources import files
 from typing import TYPE_CHECKING, Any
 
 from bob.errors import BobError, Permanent
 from bob.keys import CA_CERTIFICATES, CONFIG
+from bob.services.catalogue import scripts
 from bob.services.catalogue.catalogue import Catalogue
 from bob.services.catalogue.model import Service
 from bob.services.catalogue.parameter import Parameter, as_text
@@ -28,7 +28,6 @@ TEMPLATE = "job.nomad.hcl.j2"
 TEMPLATES = "templates"  # folder of the configuration files
 SHARED = "shared/"
 OF = "//"  # between a service and its file in the name of a template; no name of a file has it
-FOR_CONTAINERS = ("galera_bootstrap", "localconsul", "tunnel")
 KEPT = 16  # catalogues whose compiled templates are kept: each kind of operation has its own
 
 
@@ -171,20 +170,11 @@ def render(
         "value": lambda name: value(service, name, settings.values),
         "given": given(service.name),
         "shared": catalogue.shared,
-        "package": package,
+        "script": scripts.script,
+        "package": scripts.package,
         "nodes": settings.nodes,
     }
     return _render(environment, catalogue, service, TEMPLATE, context)
-
-
-@lru_cache
-def package(name: str) -> Mapping[str, str]:
-    """The files of a package for containers, by name: they need nothing but Python itself."""
-    if name not in FOR_CONTAINERS:
-        raise Permanent(f"there is no package {name!r} for containers")
-    folder = files(name)
-    texts = {one.name: one for one in folder.iterdir() if one.name.endswith(".py")}
-    return {found: texts[found].read_text(encoding="utf-8") for found in sorted(texts)}
 
 
 def render_text(
@@ -273,4 +263,5 @@ def _environment(catalogue: Catalogue) -> Environment:
         lstrip_blocks=True,
     )  # fmt: skip
     environment.filters["hcl"] = as_hcl
+    environment.filters["uncommented"] = scripts.uncommented
     return environment

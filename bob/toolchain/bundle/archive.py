@@ -210,8 +210,9 @@ def members(entries: Iterable[Entry], texts: Mapping[str, bytes], *, compiled: b
 
 
 def _of_a_task(place: str) -> bool:
-    """A program that a service brings along; it may hold marks which its job's template fills."""
-    return place.startswith("jobs/") and place != "jobs/__init__.py"
+    """A job's template, or a sidecar that the agent ships as source and never imports."""
+    shipped = place.startswith(("jobs/", "sidecars/")) and not place.startswith("sidecars/runtime/")
+    return shipped and place not in ("jobs/__init__.py", "sidecars/__init__.py")
 
 
 def _cached(place: str) -> str:

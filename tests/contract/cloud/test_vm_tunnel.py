@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from jobs.compute import wire
-from jobs.compute.units import MACS, Host
+from sidecars.compute import wire
+from sidecars.compute.units import MACS, Host
 from tests.contract.cloud.test_vm_wire import ASK, SERVE
 
 SCHEMA = "/usr/share/openvswitch/vswitch.ovsschema"
@@ -88,7 +88,7 @@ class Switch:
         wire.run("ip", "-n", self.vm, "link", "set", "eth0", "mtu", "1450", "up")
         address = f"{VMS[self.host.name]}/24"
         wire.run("ip", "-n", self.vm, "address", "add", address, "dev", "eth0")
-        finish = "from jobs.compute import wire; wire.finish_packets('eth0')"
+        finish = "from sidecars.compute import wire; wire.finish_packets('eth0')"
         wire.run("ip", "netns", "exec", self.vm, "python3", "-c", finish)
         words = TUNNEL.format(here=self.host.tunnel.ip, there=other.host.tunnel.ip).split()
         wire.run(*self.inside, "ovs-vsctl", "--timeout=20", *words)

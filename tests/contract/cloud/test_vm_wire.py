@@ -12,11 +12,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from jobs.compute import wire
+from sidecars.compute import wire
 
 WORLD, HOST, VM = "10.99.0.1", "10.99.0.2", "10.99.0.3"
 VM_MAC = "fa:b0:b0:00:00:01"
-IMPORTS = "from ipaddress import IPv4Interface; from jobs.compute import wire; "
+IMPORTS = "from ipaddress import IPv4Interface; from sidecars.compute import wire; "
 SHARE = f"""{IMPORTS}
 wire.plug = print
 wire.share('eth0', 'fa:b0:b0', 'netdev', IPv4Interface('198.18.0.2/15'))
@@ -99,7 +99,7 @@ def test_drift_is_found_and_repaired(change: str, told: str) -> None:
 
 def test_a_nic_is_given_back(spaces: dict[str, str]) -> None:
     host = spaces[HOST]
-    leave = "from jobs.compute import wire; wire.leave('eth0')"
+    leave = "from sidecars.compute import wire; wire.leave('eth0')"
     wire.run("ip", "netns", "exec", host, "python3", "-c", leave)
     assert "clsact" not in wire.run("ip", "netns", "exec", host, "tc", "qdisc")
     assert wire.WIRE not in wire.run("ip", "-n", host, "link")

@@ -15,6 +15,7 @@ from bob.sandbox.torn_files import tear
 from galera_bootstrap.situation import ACCEPTED
 from tests.contract import certificates, hosts
 from tests.contract.hosts import HEALTH, NAMES, NETWORK, run
+from tests.scripts import install
 
 ROOT = Path(__file__).parents[3]
 PORT = 3307
@@ -63,8 +64,8 @@ class Site(hosts.Site[Node]):
         (node.root / "etc/mysql/mariadb.conf.d/99-bob.cnf").write_text(CONFIG)
         shutil.copy(ROOT / "jobs/mariadb/tls.cnf", node.root / "etc/mysql/conf.d")
         certificates.for_peers(node.root / "secrets", self.service, "galera")
-        for package in ("galera_bootstrap", "localconsul"):
-            shutil.copytree(ROOT / package, node.root / "local" / package)
+        install("galera_bootstrap.node", node.root / "local/galera_bootstrap/node.py")
+        install("galera_bootstrap.backup.program", node.root / "local/backup.py")
         (node.root / "etc/hosts").write_text("127.0.0.1 localhost\n")
         (node.root / "settings/token").write_text("")
         (node.root / "settings/databases.sql").write_text(

@@ -41,7 +41,7 @@ def begin(site: Site, name: str, does: str, /, **what: object) -> subprocess.Pop
     inside = (
         f'mount -t proc proc {node.root}/proc && exec chroot {node.root} env PYTHONPATH=/local '
         'PYTHONDONTWRITEBYTECODE=1 NOMAD_SECRETS_DIR=/secrets '
-        'python3 -m galera_bootstrap.backup.program "$@"'
+        'python3 /local/backup.py "$@"'
     )  # fmt: skip
     return subprocess.Popen(
         [

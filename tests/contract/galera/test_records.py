@@ -10,9 +10,9 @@ import pytest
 from bob.clients.consul import Consul, KvEntry
 from bob.waiting import wait_for
 from galera_bootstrap.facts import Data, NodeFacts, Position, Server
-from galera_bootstrap.node import Program
+from galera_bootstrap.node import Supervisor
 from galera_bootstrap.settings import Settings
-from localconsul import Unreachable
+from sidecars.runtime.consul import Unreachable
 
 KEY = "galera/c1/nodes/n1"
 CLUSTER = "11111111-1111-1111-1111-111111111111"
@@ -30,11 +30,11 @@ class Database:
 
 
 @pytest.fixture
-def program(plain_consul: tuple[Consul, int], tmp_path: Path) -> Iterator[Program]:
+def program(plain_consul: tuple[Consul, int], tmp_path: Path) -> Iterator[Supervisor]:
     consul, port = plain_consul
     token = tmp_path / "token"
     token.write_text(consul.http._headers["X-Consul-Token"])
-    made = Program(
+    made = Supervisor(
         Settings(
             name="n1", members={"n1": "127.0.0.1"}, cluster="c1", token=token,
             consul=f"http://127.0.0.1:{port}", folder=tmp_path, aside=tmp_path, port=1,
@@ -50,7 +50,7 @@ def program(plain_consul: tuple[Consul, int], tmp_path: Path) -> Iterator[Progra
 
 
 def test_the_record_is_written_when_it_is_new_and_again_when_its_session_was_lost(
-    program: Program, plain_consul: tuple[Consul, int]
+    program: Supervisor, plain_consul: tuple[Consul, int]
 ) -> None:
     consul = plain_consul[0]
 

@@ -12,7 +12,7 @@ import pytest
 
 from bob.clients.consul import Consul
 from bob.services.catalogue import Catalogue
-from jobs.haproxy.haptcp import read
+from sidecars.haproxy.haptcp import read
 from tests.contract import certificates
 from tests.contract.haproxy.rendering import (
     KEEPALIVED,

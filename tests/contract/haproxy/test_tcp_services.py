@@ -15,9 +15,10 @@ from pathlib import Path
 import pytest
 
 from bob.services.catalogue import Catalogue
+from bob.services.catalogue.scripts import script
 from bob.waiting import wait_for
-from jobs.haproxy import haptcp
-from jobs.haproxy.hapsync import commands, parse, plan, tell
+from sidecars.haproxy import haptcp
+from sidecars.haproxy.hapsync import commands, parse, plan, tell
 from tests.contract.clients.loopback_agents import free_ports
 
 SECONDS = 60.0
@@ -85,7 +86,8 @@ class Entry:
         config = folder / "tcp.cfg"
         config.write_text(Catalogue().text("haproxy", "templates/tcp.cfg"))
         self.process = subprocess.Popen(
-            [sys.executable, haptcp.__file__, self._list, config, self._sockets], cwd=ROOT
+            [sys.executable, "-c", script(haptcp.__name__), self._list, config, self._sockets],
+            cwd=ROOT,
         )
 
     def want(self, **doors: str) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import sys
 from contextlib import ExitStack
 from datetime import UTC, datetime
@@ -14,16 +13,15 @@ from pathlib import Path
 import pytest
 import requests
 
-import jobs.registry
 from bob.images.manifest import MANIFEST_TYPE, digest_of
 from bob.images.registry import Registry, Trust
 from bob.provision.certificates import KeyPair, LeafRequest, create_authority, issue
 from bob.sandbox import registry as sandbox_registry
+from bob.services.catalogue.scripts import script
 from bob.waiting import sleep, wait_for
 from tests.contract.clients.loopback_agents import free_ports, running
 
 HOSTS = ("127.0.0.2", "127.0.0.3")
-PROGRAMS = Path(next(iter(jobs.registry.__path__)))
 SECONDS = 60.0
 
 
@@ -33,6 +31,8 @@ class Site:
     def __init__(self, home: Path, program: Path) -> None:
         self.home, self._program = home, program
         self.pull, self.push, self.state_port = free_ports(3)
+        self.script = home / "registry.py"
+        self.script.write_text(script("sidecars.registry.registry"))
         now = datetime.now(UTC)
         self._authority = create_authority("cluster", now)
         (home / "peers").write_text("\n".join(HOSTS))
@@ -49,7 +49,7 @@ class Site:
         found.key.write_bytes(pair.key)
         return found
 
-    def start(self, host: str, root: Path = PROGRAMS.parents[1]) -> ExitStack:
+    def start(self, host: str) -> ExitStack:
         """Its instance; closing what is returned ends it like a host that is switched off."""
         folder, stack = self.home / host, ExitStack()
         (folder / "peers").write_text("\n".join(HOSTS))
@@ -59,10 +59,10 @@ class Site:
             "NOMAD_ADDR_push": f"{host}:{self.push}",
             "NOMAD_ADDR_state": f"{host}:{self.state_port}",
         }
-        program = [sys.executable, "-u", "-m", "jobs.registry.registry"]
+        program = [sys.executable, "-IS", self.script]
         argv = [*program, folder / "data", folder / "peers", folder]
         variables = (f"{name}={value}" for name, value in environment.items())
-        command = ["env", "-C", str(root), *variables, *map(str, argv)]
+        command = ["env", *variables, *map(str, argv)]
         stack.enter_context(running(command, folder / "log"))
         return stack
 
@@ -131,14 +131,14 @@ def test_an_instance_has_all_images_before_it_is_healthy_and_keeps_them(site: Si
 
 def test_an_instance_at_rest_is_told_of_a_new_image(site: Site) -> None:
     """Without that it would be looked for in an hour."""
-    copied = shutil.copytree(PROGRAMS, site.home / "jobs" / "registry") / "registry.py"
+    copied = site.script
     text = copied.read_text()
     for name, before, after in (("BUSY", "60.0", "1.0"), ("REST", "60.0", "3600.0")):
         assert f"{name}_SECONDS = {before}" in text
         text = text.replace(f"{name}_SECONDS = {before}", f"{name}_SECONDS = {after}")
     copied.write_text(text)
     first, second = HOSTS
-    with site.start(first, site.home), site.start(second, site.home):
+    with site.start(first), site.start(second):
         for host in HOSTS:
             site.await_healthy(host)
         sleep(3.0)

@@ -10,9 +10,11 @@ import sys
 from pathlib import Path
 
 from bob.sandbox.torn_files import tear
+from bob.services.catalogue.scripts import uncommented
 from bob.waiting import wait_for
 from tests.contract import certificates, hosts
 from tests.contract.hosts import HEALTH, NAMES, NETWORK, run
+from tests.scripts import install
 
 ROOT = Path(__file__).parents[3]
 # The loop is Nomad's restart policy. HAProxy stands for the host's Consul agent.
@@ -52,8 +54,9 @@ class Site(hosts.Site[Node]):
         super().__exit__()
 
     def configure(self, node: Node) -> None:
-        for package in ("jobs/rabbitmq", "localconsul"):
-            shutil.copytree(ROOT / package, node.root / "local" / package)
+        install("sidecars.rabbitmq.node", node.root / "local/jobs/rabbitmq/node.py")
+        erlang = (ROOT / "jobs/rabbitmq/status.erl").read_text()
+        (node.root / "local/status.erl").write_text(uncommented(erlang, "%"))
         shutil.copy(ROOT / "jobs/rabbitmq/distribution.conf", node.root / "local")
         certificates.for_peers(node.root / "secrets", self.service, "erlang")
         wanted = {"count": 3, "hosts": [n.address for n in self.nodes.values()], "node": node.name}
@@ -117,8 +120,7 @@ def _environment(node: Node) -> str:
     variables = {
         "PYTHONPATH": "/local",
         "HOME": "/var/lib/rabbitmq",
-        "NOMAD_IP_health": node.address,
-        "NOMAD_PORT_health": HEALTH,
+        "NOMAD_ADDR_health": f"{node.address}:{HEALTH}",
         "RABBITMQ_NODENAME": f"rabbit@{node.address}",
         "RABBITMQ_USE_LONGNAME": "true",
         "RABBITMQ_LOGS": "-",

@@ -10,11 +10,11 @@ import sys
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
-from importlib import resources
 from pathlib import Path
 
 from bob.waiting import wait_for
 from tests.contract.clients.loopback_agents import free_ports
+from tests.scripts import install
 
 ADDRESSES = ("127.0.0.2", "127.0.0.3", "127.0.0.4")
 ANOTHER = "127.0.0.5"
@@ -81,15 +81,14 @@ class Hosts:
                 "CONSUL_ADDRESS": self.consul,
                 "NOMAD_SECRETS_DIR": str(own / "secrets"),
                 "NOMAD_IP_redis": host,
-                "NOMAD_IP_state": host,
-                "NOMAD_PORT_state": str(self.ports["state"]),
+                "NOMAD_ADDR_state": f"{host}:{self.ports['state']}",
             }
             self._start(host, environment)
 
     def _start(self, host: str, environment: Mapping[str, str]) -> None:
-        program = str(resources.files("jobs") / "redis" / "start.py")
+        program = install("sidecars.redis.start", self.folder / host / "start.py")
         self._running[host] = [
-            Task([sys.executable, "-B", program, what], environment, self.folder / host / what)
+            Task([sys.executable, "-IS", program, what], environment, self.folder / host / what)
             for what in ("redis", "sentinel")
         ]
 

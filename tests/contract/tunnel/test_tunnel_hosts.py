@@ -95,7 +95,7 @@ class Hosts:
         thread.start()
         made = Host(site, end, over, thread)
         try:
-            wait_for(lambda: end.health()[0] == 200, what="both programs", deadline=SOON)
+            wait_for(lambda: end.health("/")[0] == 200, what="both programs", deadline=SOON)
             yield made
         finally:
             made.lose()
@@ -203,4 +203,4 @@ def test_while_consul_is_silent_nothing_changes_and_nothing_stops(hosts: Hosts) 
                 manager.invite(manager.Folder(host.site.folder), "new")
             time.sleep(2)
             assert host.site.reaches("here")
-            assert host.end.health()[0] == 200
+            assert host.end.health("/")[0] == 200

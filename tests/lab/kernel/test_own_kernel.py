@@ -7,7 +7,7 @@ import inspect
 import pytest
 
 from bob.provision.wiping import blockdev_script
-from localconsul import write_durably
+from sidecars.runtime import files
 from tests.lab.kernel.host import KernelHost
 
 pytestmark = [pytest.mark.full, pytest.mark.alone]
@@ -64,7 +64,7 @@ def test_an_osd_on_4kn_sectors_is_found_after_a_power_cut_that_renames_disks(hos
         f"printf '[global]\\nfsid = {OSD}\\n' >/etc/ceph/ceph.conf; "
         f"{as_ceph} ceph-osd --mkfs -i 0 --osd-uuid {OSD} --no-mon-config && sync"
     )
-    program = f"import os\nfrom pathlib import Path\n{inspect.getsource(write_durably)}"
+    program = inspect.getsource(files)
     program += "write_durably(Path('/root/state'), 'kept')\nPath('/root/plain').write_text('x')"
     host.run("python3 -", program)
 

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import importlib.util
+import importlib
 import sys
-from importlib import resources
 from types import ModuleType
 
 import pytest
@@ -13,13 +12,7 @@ import pytest
 @pytest.fixture
 def program(monkeypatch: pytest.MonkeyPatch) -> ModuleType:
     monkeypatch.setitem(sys.modules, "pymysql", ModuleType("pymysql"))
-    file = str(resources.files("jobs") / "shared" / "alive.py")
-    spec = importlib.util.spec_from_file_location("alive", file)
-    assert spec is not None
-    assert spec.loader is not None
-    made = importlib.util.module_from_spec(spec)
-    spec.loader.exec_module(made)
-    return made
+    return importlib.import_module("sidecars.openstack.alive")
 
 
 @pytest.mark.parametrize(

@@ -125,7 +125,7 @@ def test_the_jobs_of_the_catalogue_carry_what_their_service_says() -> None:
         assert f'job "{service.name}"' in text
         assert f'group "{service.name}"' in text
         assert all(check.path and check.path in text for check in service.all_checks)
-        assert "[[" not in text.replace("[[:", "")
+        assert "[[ " not in text
         # A task with a template and without this block reads Consul with an empty token.
         assert text.count("consul {}") == text.count('task "')
     assert "bob-demo:0123" in text

@@ -11,10 +11,10 @@ import pytest
 from bob.services.catalogue import own_catalogue
 from bob.storage.files import client_config
 from bob.storage.record import Storage
-from jobs.compute import host
-from jobs.compute.host import clean, rarely, with_storage
-from jobs.compute.hypervisor import SETTINGS, setting, with_settings
-from jobs.compute.units import (
+from sidecars.compute import host
+from sidecars.compute.host import clean, rarely, with_storage
+from sidecars.compute.hypervisor import SETTINGS, setting, with_settings
+from sidecars.compute.units import (
     COMPUTE,
     MACS,
     ROUTING,
@@ -24,7 +24,7 @@ from jobs.compute.units import (
     units,
     version_of,
 )
-from jobs.compute.wire import filters
+from sidecars.compute.wire import filters
 from tests.fakes.sim_clock import SimClock
 
 HOST = Host("n1", "10.0.0.11", "", kvm=True, datapath="system")

@@ -14,7 +14,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from bob.waiting import wait_for
-from jobs.haproxy.hapsync import (
+from sidecars.haproxy.hapsync import (
     TLS,
     Change,
     Instance,
@@ -240,7 +240,7 @@ def consul() -> Iterator[tuple[type[Consul], str]]:
         server.daemon_threads = True
         server.block_on_close = False
         threading.Thread(target=server.serve_forever, daemon=True).start()
-        yield handler, f"127.0.0.1:{server.server_port}"
+        yield handler, f"http://127.0.0.1:{server.server_port}"
         server.shutdown()
 
 
@@ -280,7 +280,7 @@ def test_without_consul_haproxy_goes_on_as_it_is(
     haproxy = Haproxy(Path("s"), {"s1": up(A), "s2": FREE})
     with socket.socket() as nobody:
         nobody.bind(("127.0.0.1", 0))  # and nobody listens there
-        watch = Watch("token", f"127.0.0.1:{nobody.getsockname()[1]}")
+        watch = Watch("token", f"http://127.0.0.1:{nobody.getsockname()[1]}")
         try:
             synchronise("s", watch)
             wait_for(lambda: "Consul, demo" in caplog.text, what="it is told", deadline=60)

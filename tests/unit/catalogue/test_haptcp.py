@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from jobs.haproxy.haptcp import GONE_SECONDS, RETRY_SECONDS, Changes, plan, read
+from sidecars.haproxy.haptcp import GONE_SECONDS, RETRY_SECONDS, Changes, plan, read
 
 NOW = 1000.0
 DB, MQ = "10.0.0.1:3306", "10.0.0.1:5672"

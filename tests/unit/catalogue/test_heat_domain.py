@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import importlib.util
-from importlib import resources
-from pathlib import Path
+import configparser
 from types import ModuleType, SimpleNamespace
 from typing import Any
 
 import pytest
+
+from sidecars.openstack import heat_domain
 
 CONF = """\
 [DEFAULT]
@@ -64,20 +64,15 @@ class Keystone:
 
 
 @pytest.fixture
-def program(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> ModuleType:
-    file = str(resources.files("jobs") / "heat" / "domain.py")
-    spec = importlib.util.spec_from_file_location("heat_domain", file)
-    assert spec is not None
-    assert spec.loader is not None
-    made = importlib.util.module_from_spec(spec)
-    spec.loader.exec_module(made)
-    monkeypatch.setattr(made, "CONFIGURATION", str(tmp_path / "heat.conf"))
-    monkeypatch.setattr(made, "RETRY_SECONDS", 0)
-    return made
+def program(monkeypatch: pytest.MonkeyPatch) -> ModuleType:
+    monkeypatch.setattr(heat_domain, "RETRY_SECONDS", 0)
+    return heat_domain
 
 
-def settle(program: ModuleType, password: str) -> None:
-    Path(program.CONFIGURATION).write_text(CONF.format(password=password))
+def settle(monkeypatch: pytest.MonkeyPatch, password: str) -> None:
+    parser = configparser.RawConfigParser(strict=False)
+    parser.read_string(CONF.format(password=password))
+    monkeypatch.setattr(heat_domain, "configuration", lambda _: parser)
 
 
 def test_it_may_run_again_and_follows_another_password(
@@ -86,7 +81,7 @@ def test_it_may_run_again_and_follows_another_password(
     keystone = Keystone()
     monkeypatch.setattr(program, "connect", lambda login: SimpleNamespace(identity=keystone))
     for password in ("first", "second"):
-        settle(program, password)
+        settle(monkeypatch, password)
         program.main()
         ((place, user),) = keystone.users.items()
         assert (place, user.password) == (("id of heat", "keeper"), password)
@@ -95,9 +90,9 @@ def test_it_may_run_again_and_follows_another_password(
 
 
 def test_it_waits_for_keystone_and_tells_what_it_says_at_the_end(
-    program: ModuleType, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    program: ModuleType, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    settle(program, "first")
+    settle(monkeypatch, "first")
     answers = iter([OSError("not yet"), OSError("no such user"), Keystone()])
 
     def connect(login: Any) -> Any:
@@ -108,7 +103,7 @@ def test_it_waits_for_keystone_and_tells_what_it_says_at_the_end(
 
     monkeypatch.setattr(program, "connect", connect)
     program.main()
-    assert "not yet" in capsys.readouterr().out
+    assert "not yet" in caplog.text
     answers = iter([OSError("no such user")])
     monkeypatch.setattr(program, "WAIT_SECONDS", -1)
     with pytest.raises(OSError, match="no such user"):

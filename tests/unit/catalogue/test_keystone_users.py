@@ -2,23 +2,20 @@
 
 from __future__ import annotations
 
-import importlib.util
-import json
 from dataclasses import dataclass, field, replace
-from importlib import resources
-from pathlib import Path
-from types import ModuleType, SimpleNamespace
+from types import SimpleNamespace
 from typing import Any
 
-import pytest
+from sidecars.openstack.keystone_users import Settings, ensure_all
 
-SETTINGS = {
-    "internal": "http://inside:8080",
-    "public": "http://outside:8080",
-    "region": "north",
-    "admin_password": "pw",
-    "passwords": {"glance": "secret", "tool": "other"},
-}
+SETTINGS = Settings(
+    "http://inside:8080",
+    "http://outside:8080",
+    "north",
+    "pw",
+    {"glance": "secret", "tool": "other"},
+)
+CHANGED = replace(SETTINGS, passwords={"glance": "changed", "tool": "other"})
 
 
 @dataclass
@@ -86,24 +83,9 @@ class Keystone:
         return {each.interface: each.url for each in found}
 
 
-@pytest.fixture
-def program(monkeypatch: pytest.MonkeyPatch) -> ModuleType:
-    monkeypatch.setattr(Path, "read_text", lambda self, **_: json.dumps(SETTINGS))
-    file = str(resources.files("jobs") / "keystone" / "users.py")
-    spec = importlib.util.spec_from_file_location("keystone_users", file)
-    assert spec is not None
-    assert spec.loader is not None
-    made = importlib.util.module_from_spec(spec)
-    spec.loader.exec_module(made)
-    monkeypatch.undo()
-    return made
-
-
-def test_every_service_gets_a_user_with_roles_and_those_with_an_api_endpoints(
-    program: ModuleType,
-) -> None:
+def test_every_service_gets_a_user_with_roles_and_those_with_an_api_endpoints() -> None:
     keystone = Keystone()
-    program.ensure_all(keystone)
+    ensure_all(keystone, SETTINGS)
     assert {user.name: user.password for user in keystone.things["user"]} == {
         "glance": "secret",
         "tool": "other",
@@ -119,41 +101,36 @@ def test_every_service_gets_a_user_with_roles_and_those_with_an_api_endpoints(
     assert keystone.urls("tool") == {}
 
 
-def test_who_only_validates_tokens_is_no_admin_any_more(program: ModuleType) -> None:
+def test_who_only_validates_tokens_is_no_admin_any_more() -> None:
     keystone = Keystone(assigned={("service", "glance", "admin")})
-    program.ensure_all(keystone)
+    ensure_all(keystone, SETTINGS)
     assert {role for _, user, role in keystone.assigned if user == "glance"} == {"service"}
 
 
-def test_what_two_instances_have_made_at_once_is_there_once(program: ModuleType) -> None:
+def test_what_two_instances_have_made_at_once_is_there_once() -> None:
     keystone = Keystone()
-    program.ensure_all(keystone)
+    ensure_all(keystone, SETTINGS)
     for kind in ("service", "endpoint"):
         keystone.things[kind] += [replace(each, id=f"z{each.id}") for each in keystone.things[kind]]
-    program.ensure_all(keystone)
+    ensure_all(keystone, SETTINGS)
     assert [each.name for each in keystone.services()] == ["keystone", "glance"]
     assert len(keystone.urls("glance")) == 3
     assert not [e for e in keystone.things["endpoint"] if e.id.startswith("z")]
 
 
-def test_a_password_that_is_right_is_not_set_again(program: ModuleType) -> None:
+def test_a_password_that_is_right_is_not_set_again() -> None:
     keystone = Keystone()
-    program.ensure_all(keystone)
-    program.PASSWORDS["glance"] = "changed"
-    program.ensure_all(keystone)
-    program.ensure_all(keystone)
+    ensure_all(keystone, SETTINGS)
+    ensure_all(keystone, CHANGED)
+    ensure_all(keystone, CHANGED)
     assert keystone.updated == ["glance"]
 
 
-def test_it_may_run_again_and_follows_another_address_and_another_password(
-    program: ModuleType,
-) -> None:
+def test_it_may_run_again_and_follows_another_address_and_another_password() -> None:
     keystone = Keystone()
-    program.ensure_all(keystone)
+    ensure_all(keystone, SETTINGS)
     before = {kind: len(found) for kind, found in keystone.things.items()}
-    program.SETTINGS["public"] = "http://elsewhere"
-    program.PASSWORDS["glance"] = "changed"
-    program.ensure_all(keystone)
+    ensure_all(keystone, replace(CHANGED, public="http://elsewhere"))
     assert {kind: len(found) for kind, found in keystone.things.items()} == before
     assert keystone.urls("glance")["public"] == "http://elsewhere/glance/"
     assert keystone.urls("glance")["internal"] == "http://inside:8080/glance/"

@@ -5,12 +5,12 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
-from importlib import resources
 from pathlib import Path
 
 import pytest
 
-PROGRAM = str(resources.files("jobs") / "nova" / "schema.py")
+from tests.scripts import install
+
 # As Nova's own: a cell that is made twice is there twice.
 NOVA_MANAGE = """\
 import sys
@@ -34,13 +34,14 @@ def main():
 def folder(tmp_path: Path) -> Path:
     (tmp_path / "nova/cmd").mkdir(parents=True)
     (tmp_path / "nova/cmd/manage.py").write_text(NOVA_MANAGE)
+    install("sidecars.openstack.nova_schema", tmp_path / "schema.py")
     return tmp_path
 
 
 def prepare(folder: Path) -> int:
     environment = {**os.environ, "PYTHONPATH": str(folder)}
     return subprocess.run(
-        [sys.executable, PROGRAM], cwd=folder, env=environment, check=False
+        [sys.executable, "schema.py"], cwd=folder, env=environment, check=False
     ).returncode
 
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
-from importlib import resources
 from pathlib import Path
 
 import pytest
 
-PROGRAM = str(resources.files("jobs") / "shared" / "once.py")
+from tests.scripts import install
+
 # Stands for the library: the marks are lines of a file, the lock is free unless it is said.
 DATABASE = """
 import os
@@ -59,13 +59,14 @@ def connect(**_): return Connection()
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
     (tmp_path / "pymysql.py").write_text(DATABASE)
+    install("sidecars.openstack.once", tmp_path / "once.py")
     return tmp_path
 
 
 def once(folder: Path, step: str, *commands: str, **more: str) -> subprocess.CompletedProcess[str]:
     account = {"DB_HOST": "h", "DB_PORT": "1", "DB_USER": "keystone", "DB_PASSWORD": "pw"}
     return subprocess.run(
-        [sys.executable, PROGRAM, step, *commands], capture_output=True, text=True, check=False,
+        [sys.executable, "once.py", step, *commands], capture_output=True, text=True, check=False,
         cwd=folder, env={**os.environ, "PYTHONPATH": str(folder), **account, **more},
     )  # fmt: skip
 

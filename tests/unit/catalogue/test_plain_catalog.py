@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from jobs.keystone.plain_catalog import with_plain_catalog
+from sidecars.openstack.keystone_wsgi import with_plain_catalog
 
 BODY = b'{"url": "https://10.0.0.2/nova/", "other": "https://10.0.0.20/s3/"}'
 

@@ -2,39 +2,35 @@
 
 from __future__ import annotations
 
-import importlib
-import json
 import socket
-import sys
 import threading
 from collections.abc import Callable, Iterator
-from importlib import resources
-from pathlib import Path
 from typing import Any
 
 import pytest
 
+from sidecars.redis import keeper, start
+from sidecars.redis.decide import Observation, choose, decide
+from sidecars.redis.peers import Peers, Server
+
 A, B, C = "10.0.0.1", "10.0.0.2", "10.0.0.3"
-SETTINGS = {
-    "password": "pw", "down_after": 2000, "memory": 64, "port": 6379, "sentinel_port": 26379,
-    "hosts": [A, B, C],
-}  # fmt: skip
-MODULES = ("start", "keeper", "peers")
+SENTINEL = 26379
+
+
+def peers_of(address: str, members: tuple[str, ...] = (A, B, C)) -> Peers:
+    return Peers(address, members, "pw", 6379, SENTINEL, down_after=2000, memory=64)
 
 
 class Host:
-    """The programs as they are on one host. `masters` say that they are, `names` is what the
-    sentinel of a host says; nobody else answers, and no time passes."""
+    """One instance. `masters` claim to be master, `names` is what each host's sentinel says; nobody
+    else answers, and no real time passes."""
 
-    def __init__(self) -> None:
-        self.start, self.keeper, self.peers = map(importlib.import_module, MODULES)
+    def __init__(self, peers: Peers) -> None:
+        self.peers = peers
         self.now, self.masters, self.names = 0.0, list[str](), dict[str, str]()
-        self.really_ask = self.peers.ask
-        self.peers.ask = self._ask
-        self.start.time = self
 
-    def _ask(self, host: str, port: int, *words: str) -> list[str]:
-        if port == SETTINGS["sentinel_port"]:
+    def ask(self, host: str, port: int, *words: str) -> list[str]:
+        if port == SENTINEL:
             return [self.names[host], "6379"] if host in self.names else []
         return ["master", "7"] if words == ("ROLE",) and host in self.masters else []
 
@@ -44,47 +40,25 @@ class Host:
     def sleep(self, seconds: float) -> None:
         self.now += seconds
 
-    def lines(self, what: str) -> list[str]:
-        """The configuration that a program would be started with."""
-        found: list[str] = []
-        self.start.become = lambda name, lines, *options: found.extend(lines)
-        self.start.os = Os()
-        self.keeper.appointed = lambda: self.keeper.Appointed(B, 17)
-        getattr(self.start, what)()
-        return found
+    def lines(self, role: str) -> list[str]:
+        if role == "redis":
+            return start.server_config(self.peers, None)
+        return start.sentinel_config(self.peers)
 
 
-class Os:
-    """No second process, no folder."""
-
-    W_OK = 2
-
-    def fork(self) -> int:
-        return 1
-
-    def access(self, *_: object) -> bool:
-        return False
-
-
-On = Callable[[str], Host]
+On = Callable[..., Host]
 
 
 @pytest.fixture
-def host(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[On]:
-    (tmp_path / "kolla").mkdir()
+def host(monkeypatch: pytest.MonkeyPatch) -> On:
+    def on(address: str, members: tuple[str, ...] = (A, B, C)) -> Host:
+        made = Host(peers_of(address, members))
+        monkeypatch.setattr(Peers, "ask", made.ask)
+        monkeypatch.setattr(start, "time", made)
+        monkeypatch.setattr(keeper, "appointed", lambda _: keeper.Appointed(B, 17))
+        return made
 
-    def load(address: str) -> Host:
-        (tmp_path / "kolla" / "settings.json").write_text(json.dumps(SETTINGS))
-        monkeypatch.setenv("NOMAD_SECRETS_DIR", str(tmp_path))
-        monkeypatch.setenv("NOMAD_IP_redis", address)
-        for name in MODULES:
-            sys.modules.pop(name, None)
-        return Host()
-
-    monkeypatch.syspath_prepend(str(resources.files("jobs") / "redis"))
-    yield load
-    for name in MODULES:
-        sys.modules.pop(name, None)
+    return on
 
 
 @pytest.mark.parametrize(
@@ -121,7 +95,7 @@ def test_a_master_that_restarts_waits_for_another_one_to_be_chosen(host: On) -> 
     made = host(A)
     made.names = {B: A, C: A}
     assert "replicaof 127.0.0.1 1" in made.lines("redis")
-    assert made.now >= made.peers.SWITCH_SECONDS
+    assert made.now >= made.peers.failover_seconds
     made.masters = [B]
     assert f"replicaof {B} 6379" in made.lines("redis")
 
@@ -130,20 +104,16 @@ def test_a_master_that_restarts_waits_for_another_one_to_be_chosen(host: On) -> 
     ("size", "replicas"), [(0, 0), (1, 0), (2, 0), (3, 1), (4, 1), (5, 2), (7, 3)]
 )
 def test_a_master_needs_replicas_only_where_the_others_could_choose_another_one(
-    host: On, monkeypatch: pytest.MonkeyPatch, size: int, replicas: int
+    host: On, size: int, replicas: int
 ) -> None:
-    monkeypatch.setitem(SETTINGS, "hosts", [f"10.0.0.{number}" for number in range(size)])
-    made = host("10.0.0.0")
-    assert replicas == made.peers.REPLICAS
+    made = host("10.0.0.0", tuple(f"10.0.0.{number}" for number in range(size)))
+    assert replicas == made.peers.replicas
     assert f"min-replicas-to-write {replicas}" in made.lines("redis")
 
 
-def test_a_host_that_consul_does_not_know_is_not_asked_but_counts(
-    host: On, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setitem(SETTINGS, "hosts", ["", B, C])
-    peers = host(C).peers
-    assert (peers.HOSTS, peers.SIZE, peers.MOST) == ([B, C], 3, 2)
+def test_a_host_that_consul_does_not_know_is_not_asked_but_counts() -> None:
+    peers = peers_of(C, ("", B, C))
+    assert (peers.hosts, peers.size, peers.majority) == ([B, C], 3, 2)
 
 
 def test_sentinels_keep_their_identity_and_watch_the_living_master(host: On) -> None:
@@ -162,7 +132,7 @@ def test_sentinels_keep_their_identity_and_watch_the_living_master(host: On) -> 
 
 
 def test_a_sentinel_ends_when_no_master_comes(host: On) -> None:
-    with pytest.raises(SystemExit, match="no server was the master for 600 s"):
+    with pytest.raises(SystemExit, match="no master after 600 s"):
         host(B).lines("sentinel")
 
 
@@ -182,12 +152,9 @@ def test_a_sentinel_ends_when_no_master_comes(host: On) -> None:
         ({"of": A, "linked": True}, {"master": A, "contradicted": 8}, "renew"),
     ],
 )
-def test_what_the_keeper_does(
-    host: On, me: dict[str, Any] | None, seen: dict[str, Any], done: str
-) -> None:
-    keeper = host(B).keeper
-    server = None if me is None else keeper.Server(B, **{"master": False, **me})
-    assert keeper.decide(keeper.Seen(server, **seen)) == done
+def test_what_the_keeper_does(me: dict[str, Any] | None, seen: dict[str, Any], done: str) -> None:
+    server = None if me is None else Server(B, **{"master": False, **me})
+    assert decide(Observation(server, **seen), 8.0) == done
 
 
 @pytest.mark.parametrize(
@@ -201,11 +168,10 @@ def test_what_the_keeper_does(
     ],
 )
 def test_the_newest_data_of_most_servers_is_chosen(
-    host: On, living: dict[str, tuple[int, int] | None], chosen: str | None
+    living: dict[str, tuple[int, int] | None], chosen: str | None
 ) -> None:
-    keeper = host(A).keeper
-    servers = [keeper.Server(name, master=False, data=data) for name, data in living.items()]
-    found = keeper.choose(servers)
+    servers = [Server(name, master=False, data=data) for name, data in living.items()]
+    found = choose(servers, 2)
     assert (found and found.host) == chosen
 
 
@@ -246,7 +212,7 @@ def server() -> Iterator[tuple[int, dict[bytes, bytes]]]:
         (b"-ERR no such master\r\n", []),
     ],
 )
-def test_answers_are_read_whole(host: On, server: Any, answer: bytes, texts: list[str]) -> None:
+def test_answers_are_read_whole(server: Any, answer: bytes, texts: list[str]) -> None:
     port, answers = server
     answers[b"main"] = answer
-    assert host(A).really_ask("127.0.0.1", port, "main") == texts
+    assert peers_of(A).ask("127.0.0.1", port, "main") == texts

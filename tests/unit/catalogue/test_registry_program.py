@@ -6,8 +6,8 @@ import pytest
 
 from bob.provision.agents import REGISTRY_PORT, REGISTRY_SERVICE
 from bob.services.catalogue import own_catalogue
-from jobs.registry.copies import Held, Lack, lacking
-from jobs.registry.registry import BUSY_SECONDS, LATE_SECONDS, REST_SECONDS, State
+from sidecars.registry.copies import Held, Lack, lacking
+from sidecars.registry.registry import BUSY_SECONDS, LATE_SECONDS, REST_SECONDS, State
 
 WEB = "bob/web"
 

@@ -15,7 +15,7 @@ from bob.errors import Permanent
 from bob.keys import STORAGE_REPORT_KEY
 from bob.services.nova import Server
 from bob.storage.report import DiskFacts, Report
-from jobs.compute import capacity
+from sidecars.compute import capacity
 from tests.fakes.fake_consul import FakeConsul
 from tests.fakes.fake_consul_state import ConsulState
 from tests.fakes.sim_clock import SimClock

@@ -7,7 +7,7 @@ import threading
 
 import pytest
 
-from localconsul import Consul, Unreachable
+from sidecars.runtime.consul import Consul, Unreachable
 
 ANSWER = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n[]"
 

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from jobs.rabbitmq.decide import (
+from sidecars.rabbitmq.decide import (
     Do,
     History,
     Node,

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from jobs.rabbitmq import node as module
-from jobs.rabbitmq.decide import Node, Phase
-from localconsul import Entry, Unreachable
+from sidecars.rabbitmq import node as module
+from sidecars.rabbitmq.decide import Node, Phase
+from sidecars.runtime.consul import Entry, Unreachable
 
 ME, OTHER = "rabbit@10.0.0.1", "rabbit@10.0.0.2"
 
@@ -70,9 +70,11 @@ def clock(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> list[float]:
     return now
 
 
-def program(monkeypatch: pytest.MonkeyPatch, name: str, node: Node, keys: Keys) -> module.Program:
+def program(
+    monkeypatch: pytest.MonkeyPatch, name: str, node: Node, keys: Keys
+) -> module.Supervisor:
     monkeypatch.setenv("RABBITMQ_NODENAME", name)
-    made = module.Program()
+    made = module.Supervisor("")
     made._server, made._consul = Server(node), keys  # type: ignore[assignment]
     made._session.id = f"session of {name}"
     return made
@@ -85,14 +87,14 @@ def test_one_founds_and_the_other_joins(
     first = program(monkeypatch, ME, Node(Phase.EMPTY), keys)
     second = program(monkeypatch, OTHER, Node(Phase.EMPTY), keys)
     for each in (first, second, first):
-        each._round()
+        each.cycle()
     assert (first._server.done, second._server.done) == (["start"], [])
     first._server.node = Node(Phase.RUNNING, (ME,), (ME,))
     for each in (first, second):
-        each._round()
+        each.cycle()
     assert second._server.done == [f"join {ME}"]
     assert sorted(keys.held) == ["history", f"nodes/{ME}", f"nodes/{OTHER}"]
-    first._round()
+    first.cycle()
     assert module.EPOCH.read_text() == "1"
 
 
@@ -105,9 +107,9 @@ def test_without_consul_who_has_data_starts_and_nobody_else(
     empty = program(monkeypatch, OTHER, Node(Phase.EMPTY), keys)
     for clock[0] in (0.0, module.ALONE_SECONDS, 10 * module.ALONE_SECONDS):
         for each in (holder, empty):
-            each._round()
+            each.cycle()
     assert (holder._server.done, empty._server.done) == (["start"], [])
-    assert empty.health()[0] == 503
+    assert empty.health("/")[0] == 503
 
 
 def test_the_check_tells_who_serves_and_who_makes_senders_wait(
@@ -115,14 +117,14 @@ def test_the_check_tells_who_serves_and_who_makes_senders_wait(
 ) -> None:
     runs = Node(Phase.RUNNING, (ME,), (ME,))
     mine = program(monkeypatch, ME, runs, Keys())
-    mine._round()
-    assert mine.health() == (200, "runs with 10.0.0.1")
+    mine.cycle()
+    assert mine.health("/") == (200, "runs with 10.0.0.1")
     mine._server.node = Node(Phase.RUNNING, (ME,), (ME,), alarms=("disk",))
-    mine._round()
-    code, why = mine.health()
+    mine.cycle()
+    code, why = mine.health("/")
     assert (code, "too little disk" in why) == (429, True)
     clock[0] += 2 * module.STALE_SECONDS
-    assert mine.health()[0] == 503
+    assert mine.health("/")[0] == 503
 
 
 @pytest.mark.parametrize(

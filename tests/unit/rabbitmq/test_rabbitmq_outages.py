@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 
 import pytest
 
-from jobs.rabbitmq.decide import Do, History, Node, Phase, Situation, decide, written
+from sidecars.rabbitmq.decide import Do, History, Node, Phase, Situation, decide, written
 
 NAMES = tuple(f"rabbit@10.0.0.{number}" for number in range(1, 4))
 EXPIRY = 8  # rounds until the record of a dead program is gone

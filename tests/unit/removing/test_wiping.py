@@ -10,8 +10,8 @@ import pytest
 
 from bob.provision import host_report, wiping
 from bob.provision.wiping import OF_ANOTHER_CLUSTER, wipe_script
-from jobs.compute import units
-from jobs.compute.hypervisor import with_settings
+from sidecars.compute import units
+from sidecars.compute.hypervisor import with_settings
 
 
 @pytest.mark.parametrize("leave", [True, False])

@@ -105,7 +105,7 @@ def test_every_module_has_byte_code_that_is_valid_at_any_time(files: dict[str, b
 
 def test_a_program_that_a_service_brings_along_is_left_as_it_is(files: dict[str, bytes]) -> None:
     """It may hold marks of its job's template, which are no Python."""
-    place = "jobs/haproxy/hapsync.py"
+    place = "sidecars/haproxy/hapsync.py"
     assert place in files
     assert archive._cached(place) not in files
     source = b"port = [[ value('port') ]] once {{ key }}\n"

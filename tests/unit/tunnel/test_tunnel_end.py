@@ -53,9 +53,9 @@ def test_other_hosts_pass_requests_on_but_one_alone_does_not() -> None:
 
 def test_without_an_address_it_waits_and_says_for_what() -> None:
     end = End(replace(OWN, address=""))
-    assert end.health()[0] == 503  # it has not looked yet
-    end.round()
-    assert end.health() == (200, NO_ADDRESS)
+    assert end.health("/")[0] == 503  # it has not looked yet
+    end.cycle()
+    assert end.health("/") == (200, NO_ADDRESS)
 
 
 @pytest.mark.parametrize("text", ["", "c2hvcnQ=", "no base64 §", "x" * 44])

@@ -1,0 +1,120 @@
+"""Ships a sidecar in a job as one script: the module and everything of Bob that it imports.
+
+The script's text is part of the job, so any change to it restarts the service. Comments, docstrings
+and blank lines are therefore left out. The rest is copied line by line: `ast.unparse` would give
+another text with each version of Python.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from functools import cache
+from importlib.resources import files
+from importlib.resources.abc import Traversable
+
+from bob.errors import Permanent
+
+ROOTS = ("sidecars", "galera_bootstrap", "tunnel")
+LOADER = "sidecars.runtime.embedded"
+RUNTIME = """\
+from sidecars.runtime import daemon, files, process
+from sidecars.runtime.consul import Consul, Entry, Session, Unreachable
+from sidecars.runtime.health import answer_checks
+"""
+
+
+@cache
+def script(module: str) -> str:
+    """A script that runs `module` as if it were that module. Raises `Permanent`."""
+    return _standalone(module, _source(module))
+
+
+@cache
+def package(name: str) -> Mapping[str, str]:
+    """The files of a package by name, for operators' job templates. Raises `Permanent`.
+
+    Such a template does not ship the runtime, so `__init__.py` brings it along.
+    """
+    if name not in ("localconsul", *ROOTS[1:]):
+        raise Permanent(f"unknown package {name!r}")
+    entries = () if name == "localconsul" else files(name).iterdir()
+    modules = sorted(each.name for each in entries if each.name.endswith(".py"))
+    texts = {file: _source(f"{name}.{file.removesuffix('.py')}") for file in modules}
+    return texts | {"__init__.py": _standalone("_runtime", RUNTIME)}
+
+
+def uncommented(text: str, mark: str = "#") -> str:
+    """A shell or Erlang script without its comment lines."""
+    return re.sub(rf"(?m)^[ \t]*{re.escape(mark)}(?!!).*\n", "", text)
+
+
+def stripped(source: str) -> str:
+    """Python source without comments, docstrings and blank lines."""
+    import ast
+    import io
+    import tokenize
+
+    lines = dict(enumerate(source.split("\n"), start=1))
+    for token in tokenize.generate_tokens(io.StringIO(source).readline):
+        row, column = token.start
+        if token.type in (tokenize.COMMENT, tokenize.NL) and row in lines:
+            lines[row] = lines[row][:column].rstrip()
+            if not lines[row]:
+                del lines[row]
+    for node in ast.walk(ast.parse(source)):
+        body = getattr(node, "body", None)
+        for each in body if isinstance(body, list) else ():
+            if isinstance(each, ast.Expr) and isinstance(getattr(each.value, "value", 0), str):
+                for row in range(each.lineno + 1, (each.end_lineno or 0) + 1):
+                    del lines[row]
+                if body == [each] and each.col_offset:
+                    lines[each.lineno] = lines[each.lineno][: each.col_offset] + "pass"
+                else:
+                    del lines[each.lineno]
+    return "\n".join(lines.values())
+
+
+def _standalone(name: str, source: str) -> str:
+    sources, pending = {name: source}, [source]
+    while pending:
+        for module in _imports(pending.pop()):
+            if module not in sources:
+                sources[module] = _source(module)
+                pending.append(sources[module])
+    if len(sources) == 1:
+        return source
+    if any("'''" in text for text in sources.values()):
+        raise Permanent(f"cannot ship {name}: its source contains '''")
+    table = "".join(f"{key!r}: r'''\n{sources[key]}''',\n" for key in sorted(sources))
+    return f"{_source(LOADER)}embed({{\n{table}}}).execute({name!r}, globals())\n"
+
+
+def _imports(source: str) -> Iterator[str]:
+    """Bob's modules that a source imports, with their parent packages."""
+    import ast
+
+    for node in ast.walk(ast.parse(source)):
+        if isinstance(node, ast.Import | ast.ImportFrom):
+            base = f"{node.module}." if isinstance(node, ast.ImportFrom) else ""
+            for alias in node.names:
+                parts = f"{base}{alias.name}".split(".")
+                names = (".".join(parts[:end]) for end in range(1, len(parts) + 1))
+                yield from filter(_file, names)
+
+
+@cache
+def _source(module: str) -> str:
+    file = _file(module)
+    if file is None:
+        raise Permanent(f"unknown sidecar {module!r}")
+    return stripped(file.read_text(encoding="utf-8"))
+
+
+def _file(module: str) -> Traversable | None:
+    root, *path = module.split(".")
+    if root not in ROOTS or not all(part.isidentifier() for part in path):
+        return None
+    base = "/".join(path)
+    names = (f"{base}.py", f"{base}/__init__.py") if path else ("__init__.py",)
+    return next((file for name in names if (file := files(root) / name).is_file()), None)

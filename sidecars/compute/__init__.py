@@ -1,0 +1,1 @@
+"""The systemd units, networking and libvirt configuration of a compute host."""

@@ -1,0 +1,321 @@
+"""Manages the units that run VMs on this host: the wire, the Open vSwitch agent, nova-compute.
+
+Servers also get routers and DHCP for project networks. They are systemd units, so they outlive
+Nomad and start with the host. A unit restarts when its own configuration changes, which stops no
+VM.
+
+    host.py IMAGE NODE HOST:PORT
+"""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+import platform
+import re
+import shutil
+import sys
+import time
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
+from dataclasses import asdict, replace
+from ipaddress import IPv4Address
+from pathlib import Path
+from typing import Any
+
+from sidecars.compute import capacity, uplink
+from sidecars.compute.units import (
+    CA,
+    CEPH,
+    CONFIG,
+    EMULATED,
+    HOME,
+    ROUTER,
+    STARTED,
+    Host,
+    units,
+    version_of,
+)
+from sidecars.runtime import consul
+from sidecars.runtime.daemon import Daemon, serve
+from sidecars.runtime.files import write_if_changed
+from sidecars.runtime.log import LOG
+from sidecars.runtime.process import run
+from sidecars.runtime.settings import secrets_directory
+
+HOSTS = "compute/hosts/"
+ROOTS = HOME / "root"  # the images, unpacked
+UNITS = Path("/etc/systemd/system")
+AT_BOOT = UNITS / "multi-user.target.wants"
+VMS, PORTS = Path("/var/lib/nova/instances"), Path("/var/lib/neutron")
+MODULE = Path("/sys/module/openvswitch")
+NICS, UP = Path("/sys/class/net"), 1
+# That of systemd-resolved names only itself in the second one.
+RESOLVERS = (Path("/run/systemd/resolve/resolv.conf"), Path("/etc/resolv.conf"))
+AGENT = Path("/etc/bob/consul-mgmt/consul.json")
+PROCESSES, CPU = Path("/proc"), Path("/proc/cpuinfo")
+KVM, CREATE_VM = Path("/dev/kvm"), 0xAE01
+HYPERVISOR = "hypervisor.py"
+PROGRAMS = ("wire.py", "enter.sh", EMULATED, HYPERVISOR)  # beside this one
+CERTIFICATE = Path("/etc/bob/nomad/agent.pem")
+INVOCATIONS = Path("/run/systemd/units")
+CALM_SECONDS = 60.0
+ROLE_SECONDS = 60.0  # until a new server has routers, too: those of the others go on meanwhile
+
+
+class Records:
+    """What Consul knows of hosts. `token` may read the inventory, and write what hosts can do."""
+
+    def __init__(self, token: str) -> None:
+        self._consul = consul.Consul(consul.AGENT, lambda: token, HOSTS)
+
+    def _read(self, key: str) -> dict[str, Any]:
+        found = self._consul.call("GET", f"kv/{key}")
+        if found is None:
+            raise consul.Unreachable(f"{key} is missing in Consul")
+        return dict(found)
+
+    def node(self, name: str) -> dict[str, Any]:
+        """What the inventory says of a node."""
+        nodes = self._read("bob/cluster?raw")["inventory"]["nodes"]
+        return next((dict(node) for node in nodes if node["name"] == name), {})
+
+    def is_server(self, name: str) -> bool:
+        """Whether a node is one of those that keep the cluster together."""
+        return bool(self._read(f"bob/nodes/{name}?raw&stale")["role"] == "server")
+
+    def any_on_ceph(self) -> bool:
+        """Whether some host keeps the disks of its VMs on Ceph."""
+        return any(json.loads(each.value).get("storage") for each in self._consul.read().values())
+
+    def tell(self, host: Host) -> None:
+        """`bob launch` makes the network of the VMs by this."""
+        self._consul.call("PUT", f"kv/{HOSTS}{host.name}", asdict(host))
+
+
+def gateway() -> str:
+    """The router of this host; "" without one."""
+    words = run("ip", "-4", "route", "show", "default").split()
+    return words[words.index("via") + 1] if "via" in words else ""
+
+
+def resolvers(files: Iterable[Path] = RESOLVERS, agent: Path = AGENT) -> tuple[str, ...]:
+    """Whom this host asks for names, besides itself. If it asks Consul alone, that knows them."""
+    file = next(file for file in files if file.exists())
+    found = re.findall(r"^nameserver\s+([0-9.]+)\s*$", file.read_text(), re.MULTILINE)
+    others = tuple(each for each in found if not IPv4Address(each).is_loopback)
+    if others or not agent.exists():
+        return others
+    behind = json.loads(agent.read_text()).get("recursors", ())
+    return tuple(each for each in behind if re.fullmatch("[0-9.]+", each))
+
+
+def can_kvm() -> bool:
+    """Whether the processor runs VMs; a device that is there may still refuse, or be a program that
+    is slower than emulation (measured: a VM that boots in 40 s was not half there after 10 min).
+    """
+    if platform.machine() == "x86_64" and not re.search(r"\b(vmx|svm)\b", CPU.read_text()):
+        return False
+    try:
+        with KVM.open("rb") as device:
+            os.close(fcntl.ioctl(device, CREATE_VM, 0))
+    except OSError:
+        return False
+    return True
+
+
+def datapath() -> str:
+    """`system` when the kernel switches, `netdev` when it cannot: then Open vSwitch does."""
+    if not MODULE.exists():
+        run("modprobe", "-q", "openvswitch", check=False)
+    return "system" if MODULE.exists() else "netdev"
+
+
+def with_storage(host: Host, ceph: str, any_on_ceph: Callable[[], bool], vms: Path = VMS) -> Host:
+    """Switch the host to Ceph once no VM has its disk in a file there: Nova has one backend a host.
+
+    Until then it takes no VMs if others are on Ceph. Nova would rebuild an evacuated one from its
+    image, and say nothing.
+    """
+    fsid = re.search(r"^fsid = (\S+)$", ceph, re.MULTILINE)
+    if host.storage or not fsid:
+        return host
+    if any(vms.glob("*/disk")):
+        return replace(host, closed=any_on_ceph())
+    return replace(host, storage=fsid[1], closed=False)
+
+
+def systemctl(*words: str, check: bool = True) -> str:
+    """What systemd answers."""
+    return run("systemctl", *words, check=check)
+
+
+def write(place: Path, text: str) -> bool:
+    """Replace a file that is not to be read by others; True when it was another one."""
+    return write_if_changed(place, text, 0o600)
+
+
+def bring_up(wanted: Mapping[str, str]) -> list[str]:
+    """Have each unit run in its version, now and after each boot; those that do not even so."""
+    changed = [write(UNITS / f"{name}.service", text) for name, text in wanted.items()]
+    if any(changed):
+        systemctl("daemon-reload")
+    if not all((AT_BOOT / f"{name}.service").is_symlink() for name in wanted):
+        systemctl("enable", *wanted)  # has systemd read all its units again, whatever has changed
+    down = stopped(wanted)
+    for name, text in wanted.items():
+        stamp = STARTED / name
+        known = stamp.read_text().strip() if stamp.exists() else ""
+        if known != version_of(text):
+            LOG.info("%s starts", name)
+            systemctl("restart", name)
+        elif name in down:
+            systemctl("start", name, check=False)
+    return stopped(wanted)
+
+
+def stopped(units: Iterable[str]) -> list[str]:
+    """Those that do not run, though nothing on this host keeps them from it: compute HA may have
+    closed the host."""
+    shown = systemctl("show", "-p", "ActiveState,ConditionResult", *units).split("\n\n")
+    runs = ("ActiveState=active", "ConditionResult=no")
+    return [
+        name
+        for name, lines in zip(units, shown, strict=True)
+        if not any(line in runs for line in lines.splitlines())
+    ]
+
+
+def invocations() -> int:
+    """Changes whenever a unit of this host starts or stops."""
+    return INVOCATIONS.stat().st_mtime_ns
+
+
+def raise_ends() -> None:
+    """Switch on the ends of VMs in the switch. On a busy host one came up switched off (measured):
+    the switch had been told of it before it was there."""
+    for end in NICS.glob("tap*"):
+        if not int((end / "flags").read_text(), 16) & UP:
+            LOG.info("%s was switched off", end.name)
+            run("ip", "link", "set", end.name, "up", check=False)
+
+
+def clean(root: Path) -> None:
+    """Remove the images of before, unless a program goes on in them, like those of routers."""
+    for place in ROOTS.iterdir():
+        if place != root and not place.name.endswith(".new") and not is_used(place):
+            shutil.rmtree(place, ignore_errors=True)
+
+
+def is_used(root: Path) -> bool:
+    """Whether a process has this folder as its root."""
+    for process in PROCESSES.glob("[0-9]*/root"):
+        with suppress(OSError):  # it has just ended
+            if process.samefile(root):
+                return True
+    return False
+
+
+def rarely(
+    ask: Callable[[], bool], now: Callable[[], float] = time.monotonic
+) -> Callable[[], bool]:
+    """The same question, but Consul hears it once in `ROLE_SECONDS`; no in between."""
+    due = now()
+
+    def asked() -> bool:
+        nonlocal due
+        if now() < due:
+            return False
+        due = now() + ROLE_SECONDS
+        return ask()
+
+    return asked
+
+
+class ComputeHost(Daemon):
+    """Reconciles the units. They keep running when this daemon exits."""
+
+    interval, interruptible = 3.0, True
+
+    def __init__(self, root: Path, name: str, address: str) -> None:
+        super().__init__(address)
+        self._root, self._fault = root, "starting"
+        self._task, self._secrets = Path(os.environ["NOMAD_TASK_DIR"]), secrets_directory()
+        self._records = Records((self._secrets / "token").read_text().strip())
+        self._ceph = (self._secrets / CEPH).read_text()
+        node = self._records.node(name)
+        self._host = Host(
+            name, address.rpartition(":")[0], node.get("vm_nic") or "", kvm=can_kvm(),
+            datapath=datapath(), gateway=gateway(), resolvers=resolvers(),
+            tenant=node.get("addresses", {}).get("tenant", ""),
+            mtu=int((self._task / "mtu").read_text()),
+        )  # fmt: skip
+        self._capacity = json.loads((self._task / "capacity.json").read_text())
+        self._routes = (UNITS / f"{ROUTER}.service").exists()
+        self._is_server = rarely(lambda: self._records.is_server(name))
+        self._config: dict[str, str] = {}
+        self._certificates: tuple[int, ...] = ()
+        self._reconciled: object = None
+        self._published: Host | None = None
+
+    def start(self) -> None:
+        for place, mode in ((CONFIG, 0o700), (VMS, 0o711), (PORTS, 0o711), (STARTED, 0o755)):
+            place.mkdir(mode=mode, parents=True, exist_ok=True)
+        for file in (*self._secrets.glob("*.conf"), self._secrets / CA):
+            self._install(CONFIG / file.name, file.read_text())
+        for program in PROGRAMS:
+            self._install(HOME / program, (self._task / program).read_text())
+
+    def cycle(self) -> None:
+        try:
+            self._configure_libvirt()
+            self._routes = self._routes or self._is_server()
+            # Asking systemd starts a process; it notes each start and stop of a unit in /run.
+            period = time.monotonic() // CALM_SECONDS
+            state = self._routes, invocations(), uplink.fingerprint(), period
+            if self._fault or state != self._reconciled:
+                self._reconcile()
+                self._reconciled = state
+            raise_ends()
+        except (OSError, consul.Unreachable) as error:
+            self._fault = str(error)
+            LOG.warning("%s", error)
+
+    def health(self, path: str) -> tuple[int, str]:
+        fault = self._fault
+        return (503, fault) if fault else (200, "ready to run VMs")
+
+    def _install(self, place: Path, text: str) -> None:
+        write(place, text)
+        self._config[place.name] = text
+
+    def _configure_libvirt(self) -> None:
+        """At the start, and whenever a certificate is renewed."""
+        issued = tuple(
+            each.stat().st_mtime_ns for each in (CERTIFICATE, self._secrets / "qemu.pem")
+        )
+        if issued != self._certificates:
+            run("python3", str(HOME / HYPERVISOR), self._host.address, str(self._secrets))
+            self._certificates = issued
+
+    def _reconcile(self) -> None:
+        host = with_storage(self._host, self._ceph, self._records.any_on_ceph)
+        self._host = host = uplink.with_vlans(host, uplink.links())
+        if host != self._published:
+            self._records.tell(host)
+            self._published = host
+        offer = capacity.settings(
+            self._capacity, capacity.osd_memory(), on_ceph=bool(host.storage), closed=host.closed
+        )
+        for file, text in (host.settings() | {capacity.FILE: offer}).items():
+            self._install(CONFIG / file, text)
+        down = bring_up(units(host, self._root, self._config, routes=self._routes))
+        self._fault = f"{down[0]} is not running: journalctl -u {down[0]}" if down else ""
+        if not down:
+            uplink.reconcile(host)
+            clean(self._root)
+
+
+if __name__ == "__main__":
+    serve(lambda: ComputeHost(ROOTS / sys.argv[1], *sys.argv[2:]))

@@ -1,0 +1,164 @@
+"""Tells libvirt on this host with which key VMs open their disks, and how they come from others.
+
+VMs also give way to the services of the cluster there, on which they depend themselves.
+
+    hypervisor.py ADDRESS SECRETS
+
+libvirt's port needs the certificate of a node. QEMU has one of its own, from SECRETS, for VNC and
+live migration. This may run at any time; libvirt restarts after a change, which ends no VM.
+"""
+
+from __future__ import annotations
+
+import grp
+import hashlib
+import os
+import re
+import sys
+import tempfile
+from pathlib import Path
+
+from sidecars.runtime.files import write_if_changed
+from sidecars.runtime.process import run
+
+CERTIFICATES = Path("/etc/bob/nomad")
+PKI = Path("/etc/bob/libvirt")  # the same under the names that libvirt looks for
+CONFIG = Path("/etc/libvirt/libvirtd.conf")
+QEMU_CONFIG = Path("/etc/libvirt/qemu.conf")
+QEMU_PKI = Path("/etc/pki/qemu/bob")  # AppArmor lets QEMU read below /etc/pki/qemu
+QEMU_GROUP = "libvirt-qemu"
+SOCKET, PORT = "libvirtd-tls.socket", 16514
+DROP_IN = Path(f"/etc/systemd/system/{SOCKET}.d/bob.conf")
+VMS, SHARE = "machine.slice", "CPUWeight=20"  # of 100 that all services of the host have
+BEGIN, END = "# Bob: VMs that move\n", "# Bob: end\n"
+
+# Boards of the same make may have the same UUID, and libvirt refuses to move a VM to its own host.
+# Its check of certificates asks for a use that keys of elliptic curves do not have.
+SETTINGS = f"""\
+host_uuid_source = "machine-id"
+ca_file = "{CERTIFICATES}/ca.pem"
+cert_file = "{CERTIFICATES}/agent.pem"
+key_file = "{CERTIFICATES}/agent-key.pem"
+tls_no_sanity_certificate = 1
+"""
+# The ports are those that service.yaml closes.
+QEMU_SETTINGS = f"""\
+vnc_tls = 1
+vnc_tls_x509_verify = 1
+vnc_tls_x509_cert_dir = "{QEMU_PKI}"
+remote_display_port_min = 5900
+remote_display_port_max = 6299
+migrate_tls_x509_verify = 1
+migrate_tls_x509_cert_dir = "{QEMU_PKI}"
+"""
+LISTEN = """\
+[Socket]
+ListenStream=
+ListenStream={address}:{port}
+FreeBind=yes
+"""
+LIBVIRT_KEY = """\
+<secret ephemeral="no" private="yes">
+  <uuid>{storage}</uuid><usage type="ceph"><name>client.nova</name></usage>
+</secret>
+"""
+
+
+def setting(ceph: str, name: str) -> str:
+    """What Ceph's configuration says of something; "" when nothing."""
+    found = re.search(rf"^{name} = (\S+)$", ceph, re.MULTILINE)
+    return found[1] if found else ""
+
+
+def with_settings(config: str, certificate: bytes) -> str:
+    """libvirtd.conf with ours at its end, where they count; what people wrote stays.
+
+    A renewed certificate changes it, too: libvirt reads it at its start only.
+    """
+    digest = hashlib.sha256(certificate).hexdigest()[:16]
+    return with_block(config, f"# {digest}\n{SETTINGS}")
+
+
+def with_block(config: str, block: str) -> str:
+    """A configuration file with Bob's block at its end."""
+    before, _, rest = config.partition(BEGIN)
+    after = rest.partition(END)[2]
+    return f"{(before + after).rstrip()}\n{BEGIN}{block}{END}".lstrip()
+
+
+def link_certificates() -> None:
+    """They are renewed where they are."""
+    PKI.mkdir(mode=0o700, exist_ok=True)
+    names = {"cacert": "ca", "clientcert": "agent", "clientkey": "agent-key"}
+    for theirs, ours in names.items():
+        link = PKI / f"{theirs}.pem"
+        if not link.is_symlink():
+            link.symlink_to(CERTIFICATES / f"{ours}.pem")
+
+
+def secure_qemu(secrets: Path) -> bool:
+    """Give QEMU its certificate; True when libvirt has to read its configuration again."""
+    group = grp.getgrnam(QEMU_GROUP).gr_gid
+    for directory in (*reversed(QEMU_PKI.parents[:2]), QEMU_PKI):
+        if not directory.exists():
+            directory.mkdir()
+            directory.chmod(0o755)
+    for name, source in (("ca-cert.pem", "qemu-ca.pem"), ("bundle.pem", "qemu.pem")):
+        write_if_changed(QEMU_PKI / name, (secrets / source).read_text(), 0o640, (0, group))
+    for name in ("server-cert", "server-key", "client-cert", "client-key"):
+        if not (link := QEMU_PKI / f"{name}.pem").is_symlink():
+            link.symlink_to("bundle.pem")
+    known = QEMU_CONFIG.read_text() if QEMU_CONFIG.exists() else ""
+    return write_if_changed(QEMU_CONFIG, with_block(known, QEMU_SETTINGS), 0o600)
+
+
+def listen(address: str, *, restart: bool) -> None:
+    """Have libvirt take VMs of other nodes."""
+    link_certificates()
+    known = CONFIG.read_text() if CONFIG.exists() else ""
+    wanted = with_settings(known, (CERTIFICATES / "agent.pem").read_bytes())
+    changed = write_if_changed(CONFIG, wanted, 0o600)
+    DROP_IN.parent.mkdir(parents=True, exist_ok=True)
+    moved = write_if_changed(DROP_IN, LISTEN.format(address=address, port=PORT))
+    if moved:
+        run("systemctl", "daemon-reload")
+    active = run("systemctl", "is-active", SOCKET, check=False) == "active"
+    if restart or changed or moved or not active:
+        # The socket cannot be opened for a service that runs.
+        run("systemctl", "stop", "libvirtd.service")
+        run("systemctl", "enable", SOCKET)
+        run("systemctl", "restart", SOCKET)
+        run("systemctl", "start", "libvirtd.service")
+
+
+def give_way() -> None:
+    """VMs may take the whole processor, but only what is left of it. What people have set stays."""
+    if "[not set]" in run("systemctl", "show", "-p", "CPUWeight", VMS):
+        run("systemctl", "set-property", VMS, SHARE)
+
+
+def give_key(ceph: str) -> None:
+    """Store the key under the id of the storage."""
+    ident = setting(ceph, "fsid")
+    with tempfile.TemporaryDirectory(dir="/run") as folder:
+        secret, key = Path(folder, "secret.xml"), Path(folder, "key")
+        secret.write_text(LIBVIRT_KEY.format(storage=ident))
+        key.write_text(setting(ceph, "key"))
+        run("virsh", "secret-define", str(secret))
+        run("virsh", "secret-set-value", "--secret", ident, "--file", str(key))
+
+
+def main(address: str, secrets: Path) -> None:
+    """Configure libvirt. Raises `OSError`."""
+    os.umask(0o077)
+    listen(address, restart=secure_qemu(secrets))
+    give_way()
+    if text := (secrets / "ceph.conf").read_text():
+        give_key(text)
+
+
+if __name__ == "__main__":
+    try:
+        main(sys.argv[1], Path(sys.argv[2]))
+    except OSError as error:
+        sys.exit(str(error))

@@ -1,0 +1,57 @@
+"""The NIC that carries the guests: its VLANs, and whether its wiring has drifted."""
+
+from __future__ import annotations
+
+import json
+import sys
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from sidecars.compute.units import HOME, WIRE, Host
+from sidecars.runtime.log import LOG
+from sidecars.runtime.process import run
+
+NICS, UPLINK = Path("/sys/class/net"), Path("/run/bob/compute/uplink")
+
+
+def with_vlans(host: Host, links: Sequence[Mapping[str, Any]]) -> Host:
+    """The host with what `ip -details -json address` says about VLANs on the guests' NIC."""
+
+    def carries_guests(link: Mapping[str, Any]) -> bool:
+        if host.nic:
+            return bool(link["ifname"] == host.nic)
+        return any(each.get("local") == host.address for each in link.get("addr_info", ()))
+
+    uplinks = {link["ifname"] for link in links if carries_guests(link)}
+    tagged = [link for link in links if link.get("linkinfo", {}).get("info_kind") == "vlan"]
+    ids = (link["linkinfo"]["info_data"]["id"] for link in tagged if link.get("link") in uplinks)
+    trunk = uplinks.isdisjoint(link["ifname"] for link in tagged)
+    return replace(host, vlans=tuple(sorted(ids)), trunk=trunk)
+
+
+def links() -> list[dict[str, Any]]:
+    """All NICs of this host."""
+    found: list[dict[str, Any]] = json.loads(run("ip", "-details", "-json", "address", "show"))
+    return found
+
+
+def fingerprint() -> tuple[str, ...]:
+    """Changes when the NIC is recreated or reconfigured. It costs no process."""
+    with suppress(OSError):
+        nic = NICS / UPLINK.read_text()
+        return tuple((nic / name).read_text() for name in ("ifindex", "mtu", "address", "flags"))
+    return ()
+
+
+def reconcile(host: Host) -> None:
+    """Set the tc filters and the MTU up again if they have drifted."""
+    try:
+        run(sys.executable, "-IS", str(HOME / "wire.py"), *host.wire.split(), "--check")
+    except TimeoutError:
+        raise  # a slow host is no reason to interrupt the VMs' network
+    except OSError as drift:
+        LOG.warning("restarting %s: %s", WIRE, drift)
+        run("systemctl", "restart", WIRE)

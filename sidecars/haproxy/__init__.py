@@ -1,0 +1,1 @@
+"""Backend updates and TCP proxies of the load balancer."""

@@ -1,0 +1,1 @@
+"""Schema migrations, health checks and patches that run in OpenStack's containers."""

@@ -1,0 +1,149 @@
+"""Runs commands once for a database, however many instances start at the same time.
+
+once.py STEP COMMAND...  with DB_HOST, DB_PORT, DB_USER and DB_PASSWORD in the environment. The lock
+is in the database itself, so it ends with its holder; the mark is there too, so it ends with the
+data. A step that was done is not done again; another release is another step, and so is another
+value of ONCE_FOR, like a password that the commands set. DB_MORE names databases that they need
+besides the one called like the user; DB_CA the CA of the server, for TLS.
+
+A database that cannot take back half a table never completes what was interrupted. So what the very
+first attempt has left is removed before the next one, for which AGAIN is set. Other accounts'
+databases are emptied by the commands:
+
+once.py --empty FILE SECTION  with the `connection` of that section
+"""
+
+from __future__ import annotations
+
+import configparser
+import hashlib
+import os
+import subprocess
+import sys
+import time
+from urllib.parse import unquote, urlsplit
+
+import pymysql
+
+WAIT_SECONDS = 120
+LOCK_SECONDS = 300
+ROUNDS = 100_000  # the mark of a password must not help to guess it
+PING_SECONDS = 2
+FIRST = "first attempt"  # a mark: no service has used this database yet
+
+
+def connect(host: str, port: int, user: str, password: str, name: str) -> pymysql.Connection:
+    """The database, as soon as it answers."""
+    deadline = time.monotonic() + WAIT_SECONDS
+    while True:
+        try:
+            return pymysql.connect(
+                host=host, port=port, user=user, password=password, database=name, autocommit=True,
+                ssl={"ca": ca} if (ca := os.environ.get("DB_CA")) else None,
+            )  # fmt: skip
+        except pymysql.OperationalError:
+            if time.monotonic() > deadline:
+                raise
+            time.sleep(0.5)
+
+
+def tables(cursor: pymysql.cursors.Cursor) -> list[str]:
+    """All but our own."""
+    cursor.execute("SHOW FULL TABLES WHERE Table_type = 'BASE TABLE'")
+    return [row[0] for row in cursor.fetchall() if row[0] != "bob_once"]
+
+
+def empty(cursor: pymysql.cursors.Cursor) -> None:
+    """Remove all tables."""
+    cursor.execute("SET SESSION foreign_key_checks = 0")
+    for name in tables(cursor):
+        cursor.execute(f"DROP TABLE `{name}`")
+
+
+def run(command: str, connection: pymysql.Connection, **more: str) -> None:
+    """Carry out a command. It ends with our connection: whoever gets the lock next begins anew."""
+    process = subprocess.Popen(["/bin/sh", "-ec", command], env={**os.environ, **more})
+    while True:
+        try:
+            if code := process.wait(PING_SECONDS):
+                sys.exit(code)
+            return
+        except subprocess.TimeoutExpired:
+            try:
+                connection.ping(reconnect=False)
+            except pymysql.Error:
+                process.kill()
+                sys.exit("the database has dropped the connection with the lock")
+
+
+def empty_other(file: str, section: str) -> None:
+    """Drop all tables of the database that a configuration file names."""
+    parser = configparser.ConfigParser(strict=False, interpolation=None)
+    parser.read(file)
+    url = urlsplit(parser[section]["connection"])
+    account = (url.username or "", unquote(url.password or ""), url.path.strip("/"))
+    with connect(url.hostname or "", url.port or 3306, *account).cursor() as cursor:
+        empty(cursor)
+
+
+def lock(cursor: pymysql.cursors.Cursor, name: str) -> None:
+    """Hold a lock until the connection closes."""
+    cursor.execute("SET SESSION wait_timeout = 3600")
+    cursor.execute(
+        "CREATE TABLE IF NOT EXISTS bob_once"
+        " (step VARCHAR(64) PRIMARY KEY, at TIMESTAMP DEFAULT CURRENT_TIMESTAMP)"
+    )
+    cursor.execute("SELECT GET_LOCK(%s, %s)", (name, LOCK_SECONDS))
+    if cursor.fetchone()[0] != 1:
+        sys.exit(f"another instance holds the lock {name}; gave up after {LOCK_SECONDS} s")
+
+
+def prepare(cursor: pymysql.cursors.Cursor) -> bool:
+    """Create the other databases; True if an interrupted first attempt had to be removed."""
+    more = os.environ.get("DB_MORE", "").split()
+    cursor.execute("SELECT at FROM bob_once WHERE step = %s", (FIRST,))
+    again = bool(cursor.fetchone())
+    if again:
+        sys.stdout.write("the first attempt was interrupted; starting over\n")
+        empty(cursor)
+        for name in more:
+            cursor.execute(f"DROP DATABASE IF EXISTS `{name}`")
+    elif not tables(cursor):
+        cursor.execute("INSERT INTO bob_once (step) VALUES (%s)", (FIRST,))
+    for name in more:
+        cursor.execute(f"CREATE DATABASE IF NOT EXISTS `{name}` CHARACTER SET utf8mb3")
+    return again
+
+
+def main(name: str, *commands: str) -> None:
+    """Run the commands unless this step is done."""
+    step = name
+    if value := os.environ.get("ONCE_FOR"):
+        digest = hashlib.pbkdf2_hmac("sha256", value.encode(), name.encode(), ROUNDS)
+        step = f"{name}-{digest.hex()[:16]}"
+    user = os.environ["DB_USER"]
+    connection = connect(
+        os.environ["DB_HOST"], int(os.environ["DB_PORT"]), user, os.environ["DB_PASSWORD"], user
+    )
+    with connection.cursor() as cursor:
+        lock(cursor, f"bob_once_{user}")
+        cursor.execute("SELECT at FROM bob_once WHERE step = %s", (step,))
+        if done := cursor.fetchone():
+            sys.stdout.write(f"{step} was done at {done[0]}\n")
+            return
+        if value:  # going back to the previous value is a step, too
+            cursor.execute("DELETE FROM bob_once WHERE step LIKE %s", (f"{name}-%",))
+        again = prepare(cursor)
+        for command in commands:
+            run(command, connection, AGAIN="yes" if again else "")
+        connection.ping(reconnect=False)
+        # In this order: an interruption in between must not get a complete database emptied.
+        cursor.execute("DELETE FROM bob_once WHERE step = %s", (FIRST,))
+        cursor.execute("INSERT INTO bob_once (step) VALUES (%s)", (step,))
+
+
+if __name__ == "__main__":
+    if sys.argv[1] == "--empty":
+        empty_other(*sys.argv[2:])
+    else:
+        main(*sys.argv[1:])

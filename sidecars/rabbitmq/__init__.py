@@ -1,0 +1,1 @@
+"""Cluster formation and recovery of RabbitMQ."""

@@ -1,0 +1,255 @@
+"""Runs RabbitMQ on one node of its cluster: starts the server when that is safe, and looks after
+it.
+
+What it knows of itself is in Consul for as long as it lives; `decide` makes of all records what is
+to be done. It answers at the port `health`: 200 when the server serves, 429 when senders have to
+wait, else 503, with the reason. It runs in the container of the server, with nothing but Python.
+"""
+
+from __future__ import annotations
+
+import os
+import threading
+import time
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from sidecars.rabbitmq.decide import (
+    Decision,
+    Do,
+    History,
+    Node,
+    Phase,
+    Situation,
+    all_well,
+    decide,
+    dump,
+    load_history,
+    load_node,
+    written,
+)
+from sidecars.rabbitmq.server import COMMAND_SECONDS, EPOCH, UNFINISHED, Server
+from sidecars.runtime import settings
+from sidecars.runtime.consul import AGENT, Consul, Entry, Session, Unreachable
+from sidecars.runtime.daemon import Daemon, serve
+from sidecars.runtime.files import write_durably
+from sidecars.runtime.log import LOG
+
+PREFIX = "rabbitmq/bob/"
+NODES, HISTORY, BEGINNER = "nodes/", "history", "beginner"
+SESSION_SECONDS = 10.0
+ROUND_SECONDS = 2.0
+CALM_SECONDS = 20.0
+LEAVE_SECONDS = 30.0  # with `STOP_SECONDS` less than Nomad waits
+STALE_SECONDS = 2 * COMMAND_SECONDS  # what was seen longer ago says nothing
+ALONE_SECONDS = 15.0  # without Consul a node with data starts all the same
+
+TOKEN = Path("/secrets/kolla/consul_token")
+WANTED = Path("/local/wanted.json")
+
+
+class Supervisor(Daemon):
+    """Starts the server when that is safe, and repairs its cluster."""
+
+    stall_seconds = STALE_SECONDS
+
+    def __init__(self, health_address: str) -> None:
+        super().__init__(health_address)
+        self._name = os.environ["RABBITMQ_NODENAME"]
+        self._server = Server(self._name)
+        self._consul = Consul(AGENT, settings.token_in(TOKEN), PREFIX)
+        self._session = Session(self._consul, f"rabbitmq {self._name}", SESSION_SECONDS)
+        self._own = Node(Phase.STOPPED)
+        self._told: tuple[str, bytes] = ("", b"")
+        self._decision = Decision(Do.WAIT, "")
+        self._since = time.monotonic()
+        self._changed = threading.Event()
+        self._calm = False
+
+    def start(self) -> None:
+        self._server.clean()
+        self._session.start()
+        self._consul.watch(self._changed)
+
+    def shutdown(self) -> None:
+        try:
+            self._leave()
+        finally:
+            self._server.stop()
+            self._session.end()
+
+    def pause(self, stop: threading.Event, began: float) -> None:
+        """Until the next round. A healthy cluster is asked rarely, since each question starts a
+        process and connects it to the server; a node that leaves changes the records."""
+        until = time.monotonic() + CALM_SECONDS
+        while not stop.wait(ROUND_SECONDS):
+            undisturbed = self._calm and self._server.runs() and not self._changed.is_set()
+            if not undisturbed or time.monotonic() >= until:
+                return
+
+    def _leave(self) -> None:
+        """Give up the copies of queues while there is a majority that agrees, if it is for good.
+
+        Of two copies the one that is left could do nothing without the other.
+        """
+        if self._own.phase is Phase.RUNNING and self._server.runs() and self._is_removed():
+            LOG.info("this node leaves the cluster")
+            self._server.command("rabbitmq-queues", "shrink", self._name, seconds=LEAVE_SECONDS)
+
+    def _is_removed(self) -> bool:
+        """Whether Bob is removing this host from the cluster."""
+        try:
+            record = self._consul.call("GET", f"kv/bob/nodes/{_wanted().node}?raw=true")
+        except Unreachable:
+            return False
+        return isinstance(record, dict) and record.get("state") == "leaving"
+
+    def health(self, path: str) -> tuple[int, str]:
+        if self.stalled:
+            return super().health(path)
+        if self._own.phase is not Phase.RUNNING:
+            return 503, self._decision.why or "it starts"
+        if UNFINISHED.exists():
+            return 503, "Consul does not know of this new cluster yet"
+        if self._own.alarms:
+            return 429, f"senders have to wait: too little {', '.join(self._own.alarms)} is left"
+        return 200, self._decision.why
+
+    def cycle(self) -> None:
+        self._changed.clear()
+        self._own, self._calm = self._server.observe(), False
+        try:
+            now, entries = self._look()
+            self._remember(now, entries)
+            decision = decide(self._name, now)
+            self._calm = decision.do is Do.WAIT and all_well(now)
+            begins = decision.do in (Do.FOUND, Do.FORCE) or self._own.phase is Phase.STARTING
+            if now.beginner == self._name and not begins:
+                self._consul.delete(BEGINNER)
+        except Unreachable as error:
+            decision = self._without_consul(str(error))
+        if decision != self._decision:
+            if decision.why != self._decision.why:
+                LOG.info(f"{decision.do}: {decision.why}")
+            self._decision, self._since = decision, time.monotonic()
+        if time.monotonic() - self._since >= decision.after:
+            try:
+                self._act(decision)
+            except Unreachable as error:  # it is decided anew
+                LOG.info(str(error))
+
+    def _look(self) -> tuple[Situation, dict[str, Entry]]:
+        """What all say. Raises `Unreachable`."""
+        if not self._session.id:
+            raise Unreachable("there is no session yet")
+        told = (self._session.id, dump(self._own))
+        if told != self._told:
+            key = NODES + self._name
+            if not self._consul.take(key, told[1], told[0]):
+                self._consul.delete(key)  # it belongs to the session of a former start
+                return self._look()
+            self._told = told
+        entries = self._consul.read()
+        nodes, history = {}, History()
+        for key, entry in entries.items():
+            try:
+                if key.startswith(NODES):
+                    nodes[key.removeprefix(NODES)] = load_node(entry.value)
+                elif key == HISTORY:
+                    history = load_history(entry.value)
+            except ValueError as error:
+                LOG.info(f"{PREFIX}{key}: {error}")
+        if NODES + self._name not in entries:
+            self._told = ("", b"")  # the session has ended meanwhile
+        beginner = entries[BEGINNER].value.decode() if BEGINNER in entries else ""
+        wanted = _wanted()
+        nodes[self._name] = self._own
+        return Situation(nodes, history, wanted.count, wanted.places, beginner), entries
+
+    def _remember(self, now: Situation, entries: dict[str, Entry]) -> None:
+        """Keep up what others need to know when everybody was off."""
+        if self._own.phase is not Phase.RUNNING:
+            return
+        if changed := written(self._name, now):
+            index = entries[HISTORY].index if HISTORY in entries else 0
+            self._consul.change(HISTORY, dump(changed), index)
+        elif self._name in now.history.there and self._own.epoch != now.history.epoch:
+            write_durably(EPOCH, str(now.history.epoch))
+
+    def _without_consul(self, why: str) -> Decision:
+        """Nothing is decided for others; but a cluster that is there needs no Consul."""
+        if self._own.phase is Phase.STOPPED:
+            return Decision(
+                Do.START, "it has data, and Consul does not answer", after=ALONE_SECONDS
+            )
+        if self._own.phase is Phase.RUNNING:
+            return Decision(Do.WAIT, f"runs with {', '.join(self._own.there)}, without Consul")
+        return Decision(Do.WAIT, f"waits for Consul: {why}")
+
+    def _act(self, decision: Decision) -> None:
+        target = decision.target
+        if decision.do in (Do.FOUND, Do.FORCE) and not self._may_begin(decision):
+            return
+        if decision.do is not Do.WAIT:
+            LOG.info(f"{decision.do} {target}".strip())
+            self._since = time.monotonic()  # once more only when it was right for as long again
+        if decision.do is Do.START:
+            self._server.start(joins=target)
+        elif decision.do is Do.BACK:
+            self._server.stop()
+            self._server.clean()
+        elif decision.do is Do.FOUND:
+            self._server.start()
+        elif decision.do is Do.FORCE:
+            self._server.force()
+        elif decision.do is Do.ASIDE:
+            self._server.stop()
+            self._server.aside()
+        elif decision.do is Do.FORGET:
+            self._server.command("rabbitmqctl", "forget_cluster_node", target)
+        elif decision.do is Do.GROW:
+            self._server.command("rabbitmq-queues", "grow", target, "all")
+        elif decision.do is Do.ELECT:
+            self._server.elect()
+        elif decision.do is Do.VHOSTS:
+            self._server.start_vhosts()
+        elif decision.do is Do.IMPORT:
+            self._server.import_definitions()
+        elif decision.do is Do.FLAGS:
+            self._server.command("rabbitmqctl", "enable_feature_flag", "all")
+
+    def _may_begin(self, decision: Decision) -> bool:
+        """Whether it still is right when nobody else can begin."""
+        if not self._consul.take(BEGINNER, self._name.encode(), self._session.id):
+            return False
+        now, _ = self._look()
+        return now.beginner == self._name and decide(self._name, now) == decision
+
+
+@dataclass(frozen=True)
+class Wanted:
+    """What Bob wants of the service: how many instances, and where they may be."""
+
+    count: int = 0
+    places: tuple[str, ...] = ()
+    node: str = ""
+    """What Bob calls this host."""
+
+
+def _wanted() -> Wanted:
+    """Nothing of it while it is not known."""
+
+    def parse(found: dict[str, Any]) -> Wanted:
+        hosts = found["hosts"]
+        places = tuple(f"rabbit@{host}" for host in hosts) if all(hosts) else ()
+        return Wanted(int(found["count"]), places, str(found["node"]))
+
+    try:
+        return settings.load(WANTED, parse)
+    except settings.InvalidSettings:
+        return Wanted()
+
+
+if __name__ == "__main__":
+    serve(lambda: Supervisor(settings.address_of("health")), log_prefix="bob: ")

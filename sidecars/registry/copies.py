@@ -1,0 +1,201 @@
+"""What each instance of the registry has, and how it gets from the others what it lacks."""
+
+from __future__ import annotations
+
+import http.client
+import json
+import os
+import ssl
+import threading
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import closing, contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import IO, Any, NamedTuple, TypedDict
+from urllib.parse import quote, urlsplit
+
+from sidecars.runtime.log import LOG
+
+REPOSITORIES = "docker/registry/v2/repositories"  # where docker-registry keeps what it has
+SILENT_SECONDS = 3.0  # another instance that says nothing for so long is left out
+COPY_SECONDS = 60.0  # the same for one that sends an image, or ourselves when we take it
+MANIFESTS = ", ".join(
+    (
+        "application/vnd.docker.distribution.manifest.v2+json",
+        "application/vnd.docker.distribution.manifest.list.v2+json",
+        "application/vnd.oci.image.manifest.v1+json",
+        "application/vnd.oci.image.index.v1+json",
+    )
+)
+NEWS = "/news"
+
+
+class Refused(Exception):
+    """A registry does not do what it was asked for."""
+
+
+class Held(TypedDict):
+    """Of one repository: the digests of its images, and what each tag means since when."""
+
+    images: list[str]
+    tags: dict[str, list[Any]]  # digest, Unix time
+
+
+class Lack(NamedTuple):
+    """An image that is missing, or is not called `tag` here; there it is since `since`."""
+
+    repository: str
+    digest: str
+    tag: str = ""
+    since: float = 0.0
+
+
+def held(data: Path) -> dict[str, Held]:
+    """All that is kept in the folder, by repository."""
+    root, found = data / REPOSITORIES, {}
+    for place, folders, _ in os.walk(root):
+        manifests = Path(place, "_manifests")
+        if manifests.name in folders:
+            images = (link.read_text() for link in manifests.glob("revisions/*/*/link"))
+            tags = {
+                link.parts[-3]: [link.read_text(), link.stat().st_mtime]
+                for link in manifests.glob("tags/*/current/link")
+            }
+            name = str(Path(place).relative_to(root))
+            found[name] = Held(images=sorted(filter(None, images)), tags=tags)
+        folders[:] = [name for name in folders if not name.startswith("_")]
+    return found
+
+
+def lacking(mine: Mapping[str, Held], theirs: Mapping[str, Held]) -> Iterator[Lack]:
+    """What another instance has and this one has not. Of two meanings of a tag the newer holds."""
+    for repository, there in theirs.items():
+        here = mine.get(repository) or Held(images=[], tags={})
+        for digest in there["images"]:
+            if digest not in here["images"]:
+                yield Lack(repository, digest)
+        for tag, (digest, since) in there["tags"].items():
+            known, known_since = here["tags"].get(tag, ("", 0.0))
+            if known != digest and known_since < since:
+                yield Lack(repository, digest, tag, since)
+
+
+class Place:
+    """The registry at `address` ("host:port"), asked with the certificate of this host."""
+
+    def __init__(self, address: str, tls: ssl.SSLContext) -> None:
+        self.address = address
+        self._tls = tls
+
+    @contextmanager
+    def ask(
+        self, method: str, path: str, body: bytes | IO[bytes] | None = None,
+        headers: Mapping[str, str] | None = None, accept: tuple[int, ...] = (),
+    ) -> Iterator[http.client.HTTPResponse]:  # fmt: skip
+        """The answer to one request. Raises `Refused` for an error that is not in `accept`."""
+        host, _, port = self.address.rpartition(":")
+        connection = http.client.HTTPSConnection(
+            host, int(port), timeout=COPY_SECONDS, context=self._tls
+        )
+        with closing(connection):
+            connection.request(method, path, body, dict(headers or {}))
+            answer = connection.getresponse()
+            if answer.status >= http.HTTPStatus.BAD_REQUEST and answer.status not in accept:
+                said = answer.read(300).decode(errors="replace").strip()
+                raise Refused(f"{self.address}: {method} {path}: {answer.status} {said}")
+            yield answer
+
+
+@dataclass
+class Copier:
+    """Brings images from other instances into the registry `own`, whose folder is `data`."""
+
+    data: Path
+    own: Place
+
+    def copy(self, lack: Lack, source: Place) -> None:
+        """One image: its layers first, so that it is there whole or not at all."""
+        base = f"/v2/{quote(lack.repository)}"
+        with source.ask(
+            "GET", f"{base}/manifests/{lack.digest}", headers={"Accept": MANIFESTS}
+        ) as answer:
+            manifest, kind = answer.read(), answer.headers["Content-Type"]
+        document = json.loads(manifest)
+        for part in (document.get("config"), *document.get("layers", ())):
+            if part:
+                self._blob(lack.repository, part["digest"], source)
+        name = quote(lack.tag) or lack.digest
+        with self.own.ask("PUT", f"{base}/manifests/{name}", manifest, {"Content-Type": kind}):
+            pass
+        if lack.tag:  # as old as there: else it would look newer than what comes there next
+            link = self.data / REPOSITORIES / lack.repository / "_manifests/tags" / lack.tag
+            os.utime(link / "current/link", (lack.since, lack.since))
+
+    def _blob(self, repository: str, digest: str, source: Place) -> None:
+        base = f"/v2/{quote(repository)}/blobs"
+        with self.own.ask("HEAD", f"{base}/{digest}", accept=(404,)) as answer:
+            if answer.status == http.HTTPStatus.OK:
+                return
+        with self.own.ask("POST", f"{base}/uploads/{self._elsewhere(digest)}") as answer:
+            if answer.status == http.HTTPStatus.CREATED:  # another repository had it
+                return
+            place = urlsplit(answer.headers["Location"])
+        with source.ask("GET", f"{base}/{digest}") as content:
+            size = {"Content-Length": content.headers["Content-Length"]}
+            target = f"{place.path}?{place.query}&digest={digest}"
+            with self.own.ask("PUT", target, content, size):
+                pass
+
+    def _elsewhere(self, digest: str) -> str:
+        """The words that take a layer from a repository of this registry."""
+        root, layer = self.data / REPOSITORIES, f"_layers/{digest.replace(':', '/')}/link"
+        for name in held(self.data):
+            if (root / name / layer).exists():
+                return f"?mount={digest}&from={quote(name, safe='')}"
+        return ""
+
+
+def catch_up(copier: Copier, peers: Mapping[str, Place], state_port: int) -> str:
+    """Copy what the other instances have; what is missing still, in words.
+
+    One that does not answer is left out: it is looked at again when it is back.
+    """
+    faults = []
+    for host, source in peers.items():
+        try:
+            theirs = told(host, state_port)
+        except (OSError, http.client.HTTPException, ValueError):
+            continue
+        for lack in lacking(held(copier.data), theirs):
+            what = f"{lack.repository}{f':{lack.tag}' if lack.tag else f'@{lack.digest[:19]}'}"
+            try:
+                copier.copy(lack, source)
+                LOG.info("%s is here, from %s", what, source.address)
+            except (OSError, http.client.HTTPException, ValueError, KeyError, Refused) as error:
+                LOG.warning("%s is missing: %s", what, error)
+                faults.append(f"{what} of {host} is missing: {error}")
+    return faults[0] if faults else ""
+
+
+def told(host: str, port: int) -> dict[str, Held]:
+    """What another instance says that it has."""
+    found: dict[str, Held] = json.loads(ask_state(host, port, "/images"))
+    return found
+
+
+def ask_state(host: str, port: int, path: str) -> bytes:
+    """What another instance answers; see `Registry.health`."""
+    with closing(http.client.HTTPConnection(host, port, timeout=SILENT_SECONDS)) as connection:
+        connection.request("GET", path)
+        return connection.getresponse().read()
+
+
+def tell(hosts: Iterable[str], port: int) -> None:
+    """Let the other instances know that there is something new here."""
+
+    def say(host: str) -> None:
+        with suppress(OSError, http.client.HTTPException):  # it looks at us when it is back
+            ask_state(host, port, NEWS)
+
+    for host in hosts:  # at once: one that is down takes its time
+        threading.Thread(target=say, args=(host,), daemon=True).start()

@@ -1,0 +1,1 @@
+"""What all sidecars share: main loop, settings, logging, health endpoint, files, Consul."""
