@@ -32,6 +32,8 @@ ssh:                           # how bare hosts are reached; needed only while a
   port: 22
   # key: ssh/id_ed25519            # default: your agent and your own keys
   # known_hosts: known_hosts       # default: keys are pinned at the first contact
+  # proxy_jump: me@bastion         # default: what ~/.ssh/config says for the hosts
+  # proxy_command: nc -x proxy %h %p
 
 # servers: 3                   # quorum: 3 or 5; default 3, and 5 from 30 nodes
 # five_servers_from: 30        # moves that border

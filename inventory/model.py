@@ -24,6 +24,7 @@ from pydantic import (
     SerializerFunctionWrapHandler,
     ValidationInfo,
     model_serializer,
+    model_validator,
 )
 
 from inventory.names import NetworkName
@@ -173,6 +174,9 @@ class Network(Part):
     """Range of the network, like 10.101.0.0/24."""
 
 
+JUMP_HOSTS = r"^[^\s,-][^\s,]*(,[^\s,-][^\s,]*)*$"
+
+
 class Ssh(Part):
     """How a bare host is reached."""
 
@@ -183,6 +187,21 @@ class Ssh(Part):
     """Private key; without it the agent and the default keys of the user are tried."""
     known_hosts: FilePath | None = None
     """File with the pinned host keys; without it each key is pinned at the first contact."""
+    proxy_jump: Annotated[str, Field(pattern=JUMP_HOSTS)] | None = Field(None, exclude=True)
+    """Bastions, as `[user@]host[:port]` with commas; default: `ProxyJump` in ~/.ssh/config."""
+    proxy_command: Annotated[str, Field(min_length=1)] | None = Field(None, exclude=True)
+    """A command that connects to `%h` and `%p`; default: `ProxyCommand` in ~/.ssh/config."""
+
+    @model_validator(mode="after")
+    def _one_proxy(self) -> Ssh:
+        if self.proxy_jump and self.proxy_command:
+            raise ValueError("set proxy_jump or proxy_command, not both")
+        return self
+
+    def proxy_keys(self) -> dict[str, str]:
+        """The proxy settings. Dumps leave them out: they never leave the workstation."""
+        keys = {"proxy_jump": self.proxy_jump, "proxy_command": self.proxy_command}
+        return {key: value for key, value in keys.items() if value}
 
 
 class Bmc(Part):

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO
 from urllib.parse import quote, urlencode, urlsplit
 
+from bob.clients import routes
 from bob.clients.connection import SAFE_METHODS, Connection
 from bob.errors import BobError, Permanent, Temporary
 from bob.waiting import Deadline, sleep
@@ -245,13 +246,11 @@ class Http:
 
     def _connect(self, address: str, where: str, seconds: float) -> socket.socket:
         url = urlsplit(address)
-        host: Any = url.hostname or ""
-        if host.isascii():  # text would load the tables of all letters that a name may have
-            host = host.encode()
+        host = url.hostname or ""
         context = self._context(where) if url.scheme == "https" else None
-        made = socket.create_connection((host, url.port or PORTS[url.scheme]), seconds)
-        made.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        return context.wrap_socket(made, server_hostname=host) if context else made
+        made = routes.connect(host, url.port or PORTS[url.scheme], seconds)
+        name = host.encode() if host.isascii() else host  # text would load the IDNA tables
+        return context.wrap_socket(made, server_hostname=name) if context else made
 
     def _context(self, where: str) -> ssl.SSLContext:
         """Whom we trust. Authorities may be replaced."""

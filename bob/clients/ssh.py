@@ -13,12 +13,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from bob import logs
-from bob.clients.ssh_login import CHECK_HOST, log_in
-from bob.clients.ssh_login import KeyRefused as KeyRefused
-from bob.clients.ssh_login import Login as Login
+from bob.clients import routes
+from bob.clients.ssh_config import Proxy, client_config, effective_proxy
+from bob.clients.ssh_errors import CHECK_HOST
+from bob.clients.ssh_errors import KeyRefused as KeyRefused
 from bob.clients.ssh_shell import Result as Result
 from bob.clients.ssh_shell import converse
 from bob.clients.ssh_shell import quote as quote
+from bob.clients.ssh_target import Login as Login
 from bob.errors import BobError, Permanent, Temporary
 from bob.waiting import Deadline, awaiting, sleep, some_ended
 from inventory.names import NetworkName
@@ -26,7 +28,7 @@ from inventory.names import NetworkName
 if TYPE_CHECKING:
     import paramiko
 
-    from inventory import Cluster
+    from inventory import Cluster, Ssh
 
 T = TypeVar("T")
 
@@ -131,6 +133,8 @@ class Host:
         if self._interrupted:
             raise Permanent("interrupted")
         if self._connection is None or not self._connection.is_connected:
+            from bob.clients.ssh_login import log_in
+
             limit = min(CONNECT_TIMEOUT, max(deadline.left(), 1))
             self._connection, self.login = log_in(self.login, limit)
         connection = self._connection
@@ -195,16 +199,26 @@ class Fleet:
             host.close()
 
 
+def prepare(ssh: Ssh, first: str) -> Proxy:
+    """Unlock the key, and route this process like the host `first`; the inventory's proxy.
+
+    Call it before anything else uses the terminal.
+    """
+    from bob.clients import ssh_keys
+
+    ssh_keys.unlock(ssh.key, lambda: client_config(first))
+    proxy = Proxy(ssh.proxy_jump or "", ssh.proxy_command or "", ssh.user, ssh.key)
+    routes.use(lambda: effective_proxy(proxy, first))
+    return proxy
+
+
 def make_fleet(cluster: Cluster, folder: Path) -> Fleet:
     """SSH logins to all nodes. Host keys: the inventory's file, else pinned at first contact.
 
     Asks for the passphrase of the key if nothing else opens the hosts.
     """
-    from bob.clients import ssh_keys
-
     ssh = cluster.ssh
-    first = str(cluster.nodes[0].addresses[NetworkName.MGMT])
-    ssh_keys.unlock(ssh.key, lambda: ssh_keys.client_config(first))
+    proxy = prepare(ssh, str(cluster.nodes[0].addresses[NetworkName.MGMT]))
     strict = ssh.known_hosts is not None
     # A second operator has the folder of the cluster, not the files of the first one.
     given = ssh.known_hosts if ssh.known_hosts and ssh.known_hosts.exists() else None
@@ -218,6 +232,7 @@ def make_fleet(cluster: Cluster, folder: Path) -> Fleet:
                 key=ssh.key,
                 pins=given or folder / "known_hosts",
                 strict=strict,
+                proxy=proxy,
             )
         )
         for node in cluster.nodes

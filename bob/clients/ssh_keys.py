@@ -1,55 +1,46 @@
-"""The SSH keys of whoever runs Bob: files, agent, and what ~/.ssh/config says of a host.
+"""The operator's SSH keys, from files and from the agent.
 
-A key that is there and cannot be used now is no reason to stop while another one opens the host; so
-it becomes an `Obstacle`, which is told when none does.
+An unusable key is no error while another one opens the host. It becomes an `Obstacle`, which is
+reported only if the login fails. (fabric's own search stops at the first encrypted key.)
 """
 
 from __future__ import annotations
 
-import base64
-import binascii
-import functools
 import getpass
 import io
-import logging
 import os
 import shlex
 import socket
-import subprocess
 import sys
 import threading
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
 import paramiko
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization as forms
-from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
+from cryptography.hazmat.primitives.asymmetric import ed25519
 from paramiko.agent import AgentSSH
 
-DEFAULT_FILES = ("id_rsa", "id_ecdsa", "id_ed25519")
-AGENT_SECONDS = 5.0  # to say which keys it has
-SIGN_SECONDS = 60.0  # somebody may have to touch a token
-CERTIFICATE = "-cert.pub"
-PUTTY = b"PuTTY-User-Key-File"
-OPENSSH_MARK = b"openssh-key-v1\0"
-ASKED = 3  # times for a passphrase, as ssh does
+from bob.clients.ssh_config import ClientConfig
 
-# It writes a traceback for each host that does not answer, and to the terminal if nobody listens.
-logging.getLogger("paramiko").addHandler(logging.NullHandler())
+AGENT_SECONDS = 5.0
+SIGN_SECONDS = 60.0  # a hardware token may wait for a touch
+PROMPTS = 3
 
 
 @dataclass(frozen=True)
 class Obstacle:
-    """Why a key cannot be used, and what to do about it; both are clauses of a sentence."""
+    """Why a key cannot be used, and the fix. Both are clauses of a sentence."""
 
     problem: str
     cure: str
 
 
 class Unusable(Exception):
-    """This key file opens nothing."""
+    """A key file cannot be used."""
 
     def __init__(self, problem: str, cure: str) -> None:
         super().__init__(problem)
@@ -62,7 +53,7 @@ class Locked(Unusable):
 
 @dataclass(frozen=True)
 class Offer:
-    """A key that may open a host, and how to call it."""
+    """A key to try, and its name in messages."""
 
     label: str
     key: paramiko.PKey
@@ -71,51 +62,32 @@ class Offer:
 
 @dataclass
 class Ring:
-    """All keys that may open a host, in the order in which they are tried."""
+    """The keys to try, in order."""
 
     offers: list[Offer] = field(default_factory=list)
     obstacles: list[Obstacle] = field(default_factory=list)
 
     def add(self, offer: Offer) -> None:
-        """Each key once: a host gives up on whoever tries too many."""
+        """Each key once: sshd limits the number of attempts."""
         if offer.key.asbytes() not in [known.key.asbytes() for known in self.offers]:
             self.offers.append(offer)
 
 
-@dataclass(frozen=True)
-class ClientConfig:
-    """How `ssh HOST` reaches a host from here. `user` is empty when the configuration names none.
-    `keys` are all that may open it, and `named` those of the configuration alone; `jump` is what
-    lies between."""
-
-    address: str
-    user: str = ""
-    port: int = 22
-    keys: tuple[Path, ...] = ()
-    named: tuple[Path, ...] = ()
-    agent: str = ""
-    only: bool = False
-    jump: str = ""
-
-
 def ring(key: Path | None, config: Callable[[], ClientConfig]) -> Ring:
-    """The keys to try: the given one alone, or those of the agent and of the user."""
+    """The given key alone, or those that `ssh` would try."""
     found = Ring()
     if key and key.exists():
-        agent = _agent_keys("", found)
-        _add_file(key, agent, found)
+        _add_file(key, _agent_keys("", found), found)
         return found
     if key:
         found.obstacles.append(
-            Obstacle(f"there is no SSH key {key}", "correct ssh.key in the inventory")
+            Obstacle(f"the SSH key {key} does not exist", "correct ssh.key in the inventory")
         )
     known = config()
     agent = _agent_keys(known.agent, found)
     files = [file for file in known.keys if file.is_file()]
-    publics = [public for file in files if (public := _public(file))]
-    # Those that have a file first: a host ends the login after some keys that it does not know.
-    agent.sort(key=lambda offer: offer.key.asbytes() not in publics)
-    for offer in agent:
+    publics = [_public(file) for file in files]
+    for offer in sorted(agent, key=lambda offer: offer.key.asbytes() not in publics):
         if not known.only or offer.key.asbytes() in publics:
             found.add(offer)
     for file in files:
@@ -124,10 +96,7 @@ def ring(key: Path | None, config: Callable[[], ClientConfig]) -> Ring:
 
 
 def unlock(key: Path | None, config: Callable[[], ClientConfig]) -> None:
-    """Ask for the passphrase of a key without which nothing opens, if somebody can be asked.
-
-    To be called before anything else uses the terminal.
-    """
+    """On a terminal, ask for a passphrase if there is no usable key without one."""
     if not (sys.stdin and sys.stdin.isatty() and sys.stderr.isatty()):
         return
     if key is None and ring(None, config).offers:
@@ -137,7 +106,7 @@ def unlock(key: Path | None, config: Callable[[], ClientConfig]) -> None:
             if file.is_file() and not ring(file, config).offers:
                 load(file)
         except Locked:
-            for _ in range(ASKED):
+            for _ in range(PROMPTS):
                 phrase = getpass.getpass(f"Passphrase for the SSH key {file}: ", sys.stderr)
                 try:
                     if phrase:
@@ -154,120 +123,81 @@ _loading = threading.Lock()
 
 
 def load(file: Path, passphrase: str = "") -> paramiko.PKey:
-    """The private key of a file, in any format that OpenSSH reads. Raises `Unusable`.
-
-    It is read once: to check a long RSA key takes a quarter of a second, and there are many hosts.
-    """
+    """The private key in a file, read once for all hosts. Raises `Unusable`."""
     with _loading:
         if file not in _loaded:
-            _loaded[file] = _load(file, passphrase)
+            _loaded[file] = _load(file, passphrase.encode() or None)
         return _loaded[file]
 
 
-def _load(file: Path, passphrase: str) -> paramiko.PKey:
+def _load(file: Path, secret: bytes | None) -> paramiko.PKey:
     word = shlex.quote(str(file))
+    start = "" if os.environ.get("SSH_AUTH_SOCK") else 'eval "$(ssh-agent)" && '
+    ssh_add = f"run {start}ssh-add {word}"
     try:
         data = file.read_bytes()
     except OSError as error:
-        owner = "make it readable for you, or run bob as its owner"
+        owner = "make it readable, or run bob as its owner"
         raise Unusable(f"cannot read the SSH key {file}: {error.strerror}", owner) from None
-    if data.startswith(PUTTY):
-        raise Unusable(
-            f"{file} is a key of PuTTY",
-            f"convert it: puttygen {word} -O private-openssh -o {shlex.quote(f'{file}.openssh')}, "
-            "and name that file in ssh.key",
-        )
+    if data.startswith(b"PuTTY-User-Key-File"):
+        convert = f"puttygen {word} -O private-openssh -o {word}.openssh"
+        raise Unusable(f"{file} is a PuTTY key", f"convert it ({convert}), and set ssh.key")
     if b"PRIVATE KEY" not in data:
-        what = "the public half of a key" if _public(file) else "no SSH key"
-        raise Unusable(f"{file} is {what}", "name the private key in ssh.key")
-    secret = passphrase.encode() or None
+        what = "a public key" if _public(file) else "not an SSH key"
+        raise Unusable(f"{file} is {what}", "set ssh.key to the private key")
     try:
-        made = _read(data, secret)
-    except UnsupportedAlgorithm:  # also: the key lies in a token
-        raise Unusable(
-            f"{file} is a key of a kind that only an agent can use", f"run ssh-add {word}"
-        ) from None
-    except (TypeError, ValueError) as error:
-        if _encrypted(data):
-            if passphrase:
-                raise Locked("that is not its passphrase", _ssh_add(word)) from None
-            raise Locked(f"the SSH key {file} needs its passphrase", _ssh_add(word)) from None
-        raise Unusable(f"{file} is damaged: {error}", "name another key in ssh.key") from None
-    certificate = Path(f"{file}{CERTIFICATE}")
-    if certificate.is_file():
-        made.load_certificate(str(certificate))
-    return made
+        if b"BEGIN OPENSSH" not in data:
+            return _from_pem(file, data, secret)
+        return paramiko.PKey.from_path(file, secret)  # type: ignore[arg-type]  # needs bytes
+    except (UnsupportedAlgorithm, paramiko.pkey.UnknownKeyType):  # also: it is in a token
+        raise Unusable(f"only an SSH agent can use the key {file}", ssh_add) from None
+    except (TypeError, ValueError, paramiko.SSHException) as error:
+        if secret:
+            raise Locked("wrong passphrase", ssh_add) from None
+        if isinstance(error, TypeError):
+            raise Locked(f"the SSH key {file} needs its passphrase", ssh_add) from None
+        raise Unusable(f"{file} is damaged: {error}", "set ssh.key to another key") from None
 
 
-# Of each option ssh takes the first that it reads. So the last lines tell what nobody has said from
-# what was said and is like ssh's own default.
-_UNSAID = "unsaid"
-_CONFIG = f"""\
-Include "{{home}}/.ssh/config"
-Include /etc/ssh/ssh_config
-Host *
-  User {_UNSAID}
-  IdentityFile none
-"""
+def _from_pem(file: Path, data: bytes, secret: bytes | None) -> paramiko.PKey:
+    """paramiko does not read PKCS #8, which OpenSSL writes."""
+    raw = forms.load_pem_private_key(data, secret)
+    text = raw.private_bytes(forms.Encoding.PEM, forms.PrivateFormat.OpenSSH, forms.NoEncryption())
+    edwards = isinstance(raw, ed25519.Ed25519PrivateKey)
+    kind = paramiko.ECDSAKey if hasattr(raw, "curve") else paramiko.RSAKey
+    key = (paramiko.Ed25519Key if edwards else kind).from_private_key(io.StringIO(text.decode()))
+    with suppress(FileNotFoundError):
+        certificate = Path(f"{file}-cert.pub").read_text()
+        key.load_certificate(certificate)
+    return key
 
 
-@functools.cache
-def client_config(host: str) -> ClientConfig:
-    """What OpenSSH's own client would do; it knows its files best."""
-    try:
-        home = Path.home()
-    except RuntimeError:  # no home, and no name
-        return ClientConfig(host)
-    own = tuple(home / ".ssh" / name for name in DEFAULT_FILES)
-    try:
-        done = subprocess.run(
-            ["ssh", "-G", "-F", "/dev/stdin", "--", host], input=_CONFIG.format(home=home).encode(),
-            capture_output=True, timeout=AGENT_SECONDS, check=False,
-        )  # fmt: skip
-    except (OSError, subprocess.TimeoutExpired):
-        return ClientConfig(host, keys=own)
-    return _parse(host, own, done.stdout.decode(errors="replace").splitlines())
+def _public(file: Path) -> bytes:
+    """The public key in or next to a file; empty if there is none."""
+    for place in (file, f"{file}.pub"):
+        with suppress(OSError, ValueError, paramiko.SSHException):
+            return bytes(paramiko.pkey.PublicBlob.from_file(str(place)).key_blob)
+    return b""
 
 
-def _parse(host: str, own: tuple[Path, ...], lines: Iterable[str]) -> ClientConfig:
-    found: dict[str, list[str]] = {}
-    for line in lines:
-        name, _, value = line.partition(" ")
-        if value != "none":
-            found.setdefault(name, []).append(value)
-
-    def one(name: str, default: str = "") -> str:
-        return found.get(name, [default])[0]
-
-    keys = dict.fromkeys(Path(name).expanduser() for name in found.get("identityfile", []))
-    agent = one("identityagent")
-    return ClientConfig(
-        address=one("hostname", host),
-        user=one("user").removeprefix(_UNSAID),
-        port=int(one("port", "22")),
-        keys=(*keys, *(file for file in own if file not in keys)),
-        named=tuple(keys),
-        agent="" if agent == "SSH_AUTH_SOCK" else agent,
-        only=one("identitiesonly") == "yes",
-        jump=one("proxyjump") or one("proxycommand"),
-    )
-
-
-def _add_file(file: Path, agent: Iterable[Offer], found: Ring) -> None:
-    """Take a key from its file, or from the agent when only that can use it."""
-    public = _public(file)
+def _add_file(file: Path, agent: Sequence[Offer], found: Ring) -> None:
+    """Take a key from its file, or else from the agent."""
     try:
         found.add(Offer(str(file), load(file), file))
     except Unusable as error:
-        held = [offer for offer in agent if public and offer.key.asbytes() == public]
+        public = _public(file)
+        held = [offer.key for offer in agent if offer.key.asbytes() == public]
         if held:
-            found.add(Offer(str(file), held[0].key, file))
-        else:
-            found.obstacles.append(error.obstacle)
+            found.add(Offer(str(file), held[0], file))
+            return
+        found.obstacles.append(error.obstacle)
+        if isinstance(error, Locked) and not public:
+            for offer in agent:  # any of them may be this key
+                found.add(offer)
 
 
 class _Agent(AgentSSH):
-    """The agent behind a socket; paramiko's own says nothing about one that is dead."""
+    """`paramiko.Agent` knows neither `IdentityAgent` nor timeouts, and hides a dead agent."""
 
     _connect: Callable[[socket.socket], None]
 
@@ -284,86 +214,17 @@ def _agent_keys(path: str, found: Ring) -> list[Offer]:
     path = os.path.expandvars(path) or os.environ.get("SSH_AUTH_SOCK", "")
     if not path:
         if sudoer := os.environ.get("SUDO_USER"):
-            found.obstacles.append(
-                Obstacle(
-                    f"sudo hides the keys and the agent of {sudoer}",
-                    "run bob without sudo, or with sudo --preserve-env=SSH_AUTH_SOCK",
-                )
-            )
+            cure = "run bob without sudo, or with sudo --preserve-env=SSH_AUTH_SOCK"
+            found.obstacles.append(Obstacle(f"sudo hides the keys and the agent of {sudoer}", cure))
         return []
     try:
         keys = _Agent(Path(path).expanduser()).get_keys()
     except (OSError, paramiko.SSHException) as error:
-        found.obstacles.append(
-            Obstacle(
-                f"the SSH agent at {path} does not answer: {str(error) or type(error).__name__}",
-                'start another one: eval "$(ssh-agent)" && ssh-add',
-            )
-        )
+        problem = f"the SSH agent at {path} is not responding: {str(error) or type(error).__name__}"
+        found.obstacles.append(Obstacle(problem, 'start a new one: eval "$(ssh-agent)" && ssh-add'))
         return []
     if not keys:
         found.obstacles.append(
             Obstacle("the SSH agent is locked or has no keys", "run ssh-add -X, or ssh-add")
         )
-    return [Offer(f"{key.comment or key.get_name()} of the agent", key) for key in keys]
-
-
-def _ssh_add(word: str) -> str:
-    start = "" if os.environ.get("SSH_AUTH_SOCK") else 'eval "$(ssh-agent)" && '
-    return f"run {start}ssh-add {word}"
-
-
-def _read(data: bytes, secret: bytes | None) -> paramiko.PKey:
-    """paramiko itself takes no keys in PKCS#8, which openssl writes."""
-    try:
-        raw = forms.load_ssh_private_key(data, secret)
-    except ValueError:
-        if OPENSSH_MARK in _body(data):
-            raise
-        raw = forms.load_pem_private_key(data, secret)  # type: ignore[assignment]
-    if isinstance(raw, rsa.RSAPrivateKey):
-        return paramiko.RSAKey(key=raw)
-    if isinstance(raw, ec.EllipticCurvePrivateKey):
-        return paramiko.ECDSAKey(vals=(raw, raw.public_key()))
-    if isinstance(raw, ed25519.Ed25519PrivateKey):
-        text = raw.private_bytes(
-            forms.Encoding.PEM, forms.PrivateFormat.OpenSSH, forms.NoEncryption()
-        )
-        return paramiko.Ed25519Key.from_private_key(io.StringIO(text.decode()))
-    raise ValueError(f"keys of the kind {type(raw).__name__} are too weak for today's sshd")
-
-
-def _body(data: bytes) -> bytes:
-    """What a PEM file holds between its first and its last line."""
-    lines = [line for line in data.splitlines() if b"-" not in line and b":" not in line]
-    try:
-        return base64.b64decode(b"".join(lines))
-    except binascii.Error:
-        return b""
-
-
-def _encrypted(data: bytes) -> bool:
-    body = _body(data)
-    if body.startswith(OPENSSH_MARK):
-        return paramiko.Message(body[len(OPENSSH_MARK) :]).get_text() != "none"
-    return b"ENCRYPTED" in data
-
-
-def _public(file: Path) -> bytes:
-    """The public half of a key, which is legible also when the key is locked; empty if unknown."""
-    for place in (file, Path(f"{file}.pub")):
-        try:
-            data = place.read_bytes()
-        except OSError:
-            continue
-        body = _body(data)
-        if body.startswith(OPENSSH_MARK):
-            parts = paramiko.Message(body[len(OPENSSH_MARK) :])
-            for _ in range(3):  # cipher, key derivation, its options
-                parts.get_string()
-            parts.get_int()
-            return bytes(parts.get_string())
-        words = data.split()
-        if len(words) > 1 and words[0].startswith((b"ssh-", b"ecdsa-", b"sk-")):
-            return base64.b64decode(words[1])
-    return b""
+    return [Offer(f"{key.comment or key.get_name()} (agent)", key) for key in keys]

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from bob.clients.ssh_login import CHECK_HOST
+from bob.clients.ssh_errors import CHECK_HOST
 from bob.errors import Permanent, Temporary
 from bob.waiting import Deadline
 

@@ -14,6 +14,7 @@ from keystoneauth1.session import Session
 from openstack.exceptions import SDKException
 
 from bob import logs
+from bob.clients import routes
 from bob.cloud import room
 from bob.cloud.defaults import Cloud
 from bob.waiting import Deadline, sleep
@@ -96,6 +97,7 @@ def connected(login: Mapping[str, str]) -> Iterator[Cloud]:
     site.set_session_constructor(PatientSession)
     try:
         with openstack.connection.Connection(config=site) as cloud:
+            routes.follow(cloud.session.session)
             cloud.session.get_token()
             yield cloud
     except (ClientException, SDKException) as error:

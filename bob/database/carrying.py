@@ -9,6 +9,7 @@ from pathlib import Path
 from ssl import SSLContext, SSLSocket
 from typing import Any
 
+from bob.clients import routes
 from bob.clients.nomad import Nomad
 from bob.database.backups import time_of
 from bob.database.state import SERVICE
@@ -110,7 +111,7 @@ def _connect(work: Work, at: str, trust: SSLContext, node: str) -> SSLSocket:
     limit = Deadline(BEGIN_SECONDS)
     while True:
         try:
-            return program.connect(at, trust, LOOK_SECONDS)
+            return program.connect(at, trust, LOOK_SECONDS, routes.connect)
         except program.Failed as error:
             work.check()
             if limit.passed():

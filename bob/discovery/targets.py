@@ -9,14 +9,11 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from ipaddress import IPv4Address
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+from bob.clients.ssh_config import DIRECT, ClientConfig, Proxy, client_config
 from bob.errors import UsageError
 from inventory import Ssh
 from inventory.document import odd
-
-if TYPE_CHECKING:
-    from bob.clients.ssh_keys import ClientConfig
 
 FEWEST = 3
 _TARGET = re.compile(
@@ -33,6 +30,7 @@ class Target:
     user: str = "root"
     port: int = 22
     key: Path | None = None
+    proxy: Proxy = DIRECT
 
     @property
     def where(self) -> str:
@@ -51,8 +49,6 @@ def targets(
     `config` is how the operator's own ssh reaches a host: it may know it by another name, with a
     login. Commas may stand between hosts, as other tools want it.
     """
-    from bob.clients.ssh_keys import client_config
-
     given = [word for text in given for word in text.split(",") if word.strip()]
     ways = (config or client_config, resolve or _resolve)
     if len(given) != 1 and len(given) < FEWEST:
@@ -81,21 +77,24 @@ def targets(
 
 def login(found: Iterable[Target]) -> Ssh:
     """How all of them are reached. Raises `UsageError` when that is not the same for each."""
-    ways = {(target.user, target.port, target.key): target for target in found}
-    (user, port, key), first = next(iter(ways.items()))
-    for other in list(ways.values())[1:]:
+    first, *others = found
+    for other in others:
         for what, one, two in (
             ("user", first.user, other.user),
             ("port", first.port, other.port),
             ("key", first.key, other.key),
+            ("proxy setting", str(first.proxy or "none"), str(other.proxy or "none")),
         ):
             if one != two:
                 raise UsageError(
                     f"{first.given} and {other.given} have different SSH {what}s: {one} and {two}",
-                    cure="A cluster has one user, one port and one key for all hosts: set up the "
+                    cure="A cluster has one user, port, key and proxy for all hosts: set up the "
                     "same login on each, then name them all with it.",
                 )
-    return Ssh(user=user, port=port, key=key)
+    return Ssh(
+        user=first.user, port=first.port, key=first.key, proxy_jump=first.proxy.jump or None,
+        proxy_command=first.proxy.command or None,
+    )  # fmt: skip
 
 
 def _target(
@@ -110,18 +109,14 @@ def _target(
             raise UsageError(f"{text!r} holds {unseen}; type it anew")
         raise UsageError(f"{text!r} is no host; write it like root@10.0.0.11")
     known = config(parts["host"])
-    if known.jump:
-        raise UsageError(
-            f"{text}: your ~/.ssh/config goes there through another host; Bob has to reach the "
-            "hosts directly: run it inside their network"
-        )
     port = int(parts["port"] or known.port)
     if not 0 < port < 65536:
         raise UsageError(f"{text}: there is no port {port}")
     own_key = key or next((path for path in known.named if path.is_file()), None)
     address = _address(text, known.address, resolve)
     user = parts["user"] or known.user or "root"
-    return Target(text, address, user, port, own_key.expanduser().absolute() if own_key else None)
+    own_key = own_key.expanduser().absolute() if own_key else None
+    return Target(text, address, user, port, own_key, known.proxy)
 
 
 def _address(text: str, host: str, resolve: Callable[[str], list[str]]) -> IPv4Address:

@@ -14,6 +14,7 @@ from urllib.parse import urljoin, urlsplit
 
 import requests
 
+from bob.clients import routes
 from bob.errors import Permanent, Temporary, UsageError
 from bob.images.manifest import MANIFEST_TYPE, PACKAGE_LABEL
 from bob.provision import nomad_config
@@ -59,6 +60,7 @@ class Registry:
         self._url = f"{parts.scheme}://{parts.netloc}"
         self._session = requests.Session()
         self._session.trust_env = False  # a registry of ours is not behind the operator's proxy
+        routes.follow(self._session)
         if trust:
             self._session.verify = str(trust.authority)
             self._session.cert = (str(trust.certificate), str(trust.key))

@@ -23,8 +23,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from bob import logs, paths
+from bob.clients import routes
 from bob.clients.consul import Consul, KvEntry
 from bob.clients.nomad import Nomad
+from bob.clients.ssh_config import Proxy, effective_proxy
 from bob.errors import BobError, UsageError
 from bob.keys import CLUSTER_KEY, NODES, SECRETS_KEY
 from bob.paths import locked, read_private, write_private
@@ -121,7 +123,7 @@ class Context:
                 raise UsageError(
                     f"{path} has the format {schema!r}, this version reads {SCHEMA!r}", cure=cure
                 )
-            return _parsed(content)
+            context = _parsed(content)
         except FileNotFoundError:
             known = ", ".join(known_clusters())
             raise UsageError(
@@ -130,6 +132,18 @@ class Context:
             ) from None
         except (ValueError, KeyError, TypeError, AttributeError) as error:  # no JSON, a bad field
             raise UsageError(f"{path} is damaged: {error}", cure=cure) from error
+        routes.use(context.proxy)
+        return context
+
+    def proxy(self) -> Proxy:
+        """The SSH proxy to the cluster, read without the inventory's slow model."""
+        try:
+            ssh = json.loads((self.folder / INVENTORY_FILE).read_bytes())["ssh"]
+            key = Path(ssh["key"]) if ssh.get("key") else None
+            given = Proxy(ssh.get("proxy_jump", ""), ssh.get("proxy_command", ""), ssh["user"], key)
+        except (OSError, ValueError, KeyError, TypeError):
+            given = Proxy()
+        return effective_proxy(given, str(self.nodes[0].addresses[NetworkName.MGMT]))
 
     def save(self) -> Path:
         """Write the context and make this cluster the current one. Returns the file."""
@@ -278,7 +292,9 @@ def kept_inventory(folder: Path) -> Cluster | None:
 
 def inventory_content(cluster: Cluster) -> bytes:
     """What INVENTORY_FILE holds of it."""
-    return cluster.model_dump_json(indent=2, by_alias=True).encode()
+    content = cluster.model_dump(mode="json", by_alias=True)
+    content["ssh"] |= cluster.ssh.proxy_keys()
+    return json.dumps(content, indent=2, ensure_ascii=False).encode()
 
 
 def unchoose(cluster: str) -> None:
@@ -334,8 +350,9 @@ def merged_inventory(kept: Cluster | None, recorded: Cluster) -> Cluster:
 
     The way to hosts and to programs, and passwords of BMCs, are matters of the machine.
     """
-    if kept is None:
-        return recorded
+    if kept is None:  # a command from the cluster must not run on the workstation
+        ssh = recorded.ssh.model_copy(update={"proxy_jump": None, "proxy_command": None})
+        return recorded.model_copy(update={"ssh": ssh})
     known = {node.name: node for node in kept.nodes}
     nodes = tuple(_with_login(node, known.get(node.name)) for node in recorded.nodes)
     own = {"ssh": kept.ssh, "toolchain": kept.toolchain, "nodes": nodes}

@@ -65,13 +65,22 @@ def trust(folder: Path, *, server: bool) -> ssl.SSLContext:
     return made
 
 
-def connect(to: str, tls: ssl.SSLContext, seconds: float = MEET_SECONDS) -> ssl.SSLSocket:
+def _direct(host: str, port: int, seconds: float) -> socket.socket:
+    return socket.create_connection((host, port), seconds)
+
+
+def connect(
+    to: str,
+    tls: ssl.SSLContext,
+    seconds: float = MEET_SECONDS,
+    dial: Callable[[str, int, float], socket.socket] = _direct,
+) -> ssl.SSLSocket:
     """The other end, as soon as it is there. Raises `Failed`."""
     host, _, port = to.rpartition(":")
     deadline = time.monotonic() + seconds
     while True:
         try:
-            plain = socket.create_connection((host, int(port)), 10.0)
+            plain = dial(host, int(port), 10.0)
             plain.settimeout(SILENT_SECONDS)
             return tls.wrap_socket(plain)
         except OSError as error:

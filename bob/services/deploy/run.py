@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 import requests
 from requests.adapters import HTTPAdapter
 
+from bob.clients import routes
 from bob.clients.consul import Consul, ServiceInstance
 from bob.clients.nomad import Nomad
 from bob.clients.ssh import Fleet
@@ -117,6 +118,7 @@ def _get(url: str, tls: Tls | None) -> Reply | str:
             if tls:
                 session.verify = str(tls.ca_file)
                 session.mount("https://", _Named(tls.name))
+            routes.follow(session)
             with session.get(url, timeout=REQUEST_SECONDS, stream=True) as answer:
                 if not answer.ok:
                     return f"{url}: {answer.status_code} {answer.reason}"

@@ -15,7 +15,7 @@ from bob.sandbox.record import Sandbox
 from bob.waiting import wait_for
 from computeha.bmc.power import PowerController
 from computeha.bmc.session import Account
-from computeha.leader.situation import Power, Reading
+from computeha.fencing import Power, Reading
 from tests.lab.harness import LONG
 
 pytestmark = pytest.mark.computeha

@@ -143,7 +143,7 @@ def test_a_wrong_key_and_a_missing_one(sandbox: Sandbox, tmp_path: Path) -> None
     with pytest.raises(Permanent, match=r"n1: .* refused the SSH key") as wrong:
         connect(sandbox, key=make_key(tmp_path / "stranger")).run("true")
     assert "authorized_keys" in wrong.value.cure
-    with pytest.raises(Permanent, match=f"n1: .*there is no SSH key {tmp_path}/lost") as missing:
+    with pytest.raises(Permanent, match=f"n1: .*{tmp_path}/lost does not exist") as missing:
         connect(sandbox, key=tmp_path / "lost").run("true")
     assert "ssh.key" in missing.value.cure
 

@@ -16,9 +16,11 @@ import pytest
 from cryptography.hazmat.primitives import serialization as forms
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
-from bob.clients import ssh_keys
-from bob.clients.ssh_keys import ClientConfig, Obstacle, Offer, ring
-from bob.clients.ssh_login import Login, NoGreeting, _pin, refusal, unreachable
+from bob.clients import ssh_config, ssh_keys
+from bob.clients.ssh_config import ClientConfig, Proxy
+from bob.clients.ssh_errors import NoGreeting, refusal, unreachable
+from bob.clients.ssh_keys import Obstacle, Offer, ring
+from bob.clients.ssh_target import Login, pin
 
 PHRASE = b"open sesame"
 OPENSSH, PKCS8 = forms.PrivateFormat.OpenSSH, forms.PrivateFormat.PKCS8
@@ -106,7 +108,7 @@ def test_a_key_is_read_in_every_format_and_when_it_has_a_passphrase(
     assert [offer.label for offer in ring(plain, nothing).offers] == [str(plain)]
     with pytest.raises(ssh_keys.Locked, match="needs its passphrase"):
         ssh_keys.load(locked)
-    with pytest.raises(ssh_keys.Locked, match="not its passphrase"):
+    with pytest.raises(ssh_keys.Locked, match="wrong passphrase"):
         ssh_keys.load(locked, "wrong")
     ssh_keys.load(locked, PHRASE.decode())
     assert ring(locked, nothing).offers  # from now on
@@ -143,7 +145,8 @@ def test_a_locked_key_or_its_public_half_alone_is_used_by_the_agent(
     for file in (locked, Path(f"{locked}.pub")):
         (offer,) = ring(file, nothing).offers
         assert isinstance(offer.key, paramiko.AgentKey)
-    assert ssh_keys._public(locked) == agent[0]  # without the file beside it
+    Path(f"{locked}.pub").unlink()
+    assert [offer.key.asbytes() for offer in ring(locked, nothing).offers] == agent
 
 
 def test_keys_that_have_a_file_come_first_and_each_once(make: Make, agent: list[bytes]) -> None:
@@ -163,9 +166,9 @@ def test_what_is_wrong_with_a_key_file_is_said(make: Make, tmp_path: Path) -> No
 
     public = Path(f"{make()}.pub")
     damaged = file("-----BEGIN OPENSSH PRIVATE KEY-----\nAAAA\n-----END OPENSSH PRIVATE KEY-----\n")
-    assert "public half" in problems(public)
-    assert "key of PuTTY" in problems(file("PuTTY-User-Key-File-3: ssh-ed25519\n"))
-    assert "no SSH key" in problems(file("hello"))
+    assert "a public key" in problems(public)
+    assert "PuTTY key" in problems(file("PuTTY-User-Key-File-3: ssh-ed25519\n"))
+    assert "not an SSH key" in problems(file("hello"))
     assert "damaged" in problems(damaged)
     assert f"cannot read the SSH key {tmp_path}: Is a directory" in problems(tmp_path)
 
@@ -174,7 +177,7 @@ def test_a_missing_key_gives_way_to_ones_own(make: Make, tmp_path: Path) -> None
     own = make()
     found = ring(tmp_path / "of-somebody-else", lambda: ClientConfig("", keys=(own,)))
     assert [offer.file for offer in found.offers] == [own]
-    assert "there is no SSH key" in problems(tmp_path / "lost")
+    assert "lost does not exist" in problems(tmp_path / "lost")
 
 
 def test_what_is_wrong_with_the_agent_is_said(
@@ -182,7 +185,7 @@ def test_what_is_wrong_with_the_agent_is_said(
 ) -> None:
     assert "locked or has no keys" in problems(None)
     monkeypatch.setenv("SSH_AUTH_SOCK", "/nowhere/agent")
-    assert "the SSH agent at /nowhere/agent does not answer" in problems(None)
+    assert "the SSH agent at /nowhere/agent is not responding" in problems(None)
     monkeypatch.delenv("SSH_AUTH_SOCK")
     assert "there is no SSH key to log in with" in problems(None)
     monkeypatch.setenv("SUDO_USER", "alice")
@@ -194,14 +197,14 @@ def test_ssh_itself_tells_how_it_reaches_a_host() -> None:
         "user admin", "hostname 10.0.0.7", "port 2222", "identitiesonly yes",
         "identityfile /keys/a", "identityagent none", "proxyjump gate",
     )  # fmt: skip
-    assert ssh_keys._parse("n7", (Path("/me/id"),), lines) == ClientConfig(
+    assert ssh_config._parse("n7", (Path("/me/id"),), lines) == ClientConfig(
         "10.0.0.7",
         "admin",
         2222,
         (Path("/keys/a"), Path("/me/id")),
         (Path("/keys/a"),),
         only=True,
-        jump="gate",
+        proxy=Proxy("gate"),
     )
 
 
@@ -275,7 +278,7 @@ def test_a_known_hosts_file_is_read_as_ssh_reads_it(
     pins = tmp_path / "known_hosts"
     pins.write_text(f"10.0.0.1 ssh-ed25519 !!!\nx\n\n{names} {public}", encoding="latin-1")
     keys = paramiko.HostKeys()
-    _pin(keys, Login("n1", "10.0.0.1", port=port, pins=pins))
+    pin(keys, Login("n1", "10.0.0.1", port=port, pins=pins))
     assert bool(len(keys)) == known
 
 
@@ -291,12 +294,12 @@ def test_what_the_operators_ssh_would_do_is_taken_from_ssh_itself(
         f"Include {folder}/more\nHost rack-a\n  HostName 10.0.0.21\n  User {me}\n  Port 23\n"
         "Host far\n  ProxyJump gate\n"
     )
-    ssh_keys.client_config.cache_clear()
-    named = ssh_keys.client_config("rack-a")
+    ssh_config.client_config.cache_clear()
+    named = ssh_config.client_config("rack-a")
     assert (named.address, named.user, named.port) == ("10.0.0.21", me, 23)
     assert named.named == (folder / "id_ed25519",)
-    assert ssh_keys.client_config("far").jump == "gate"
-    plain = ssh_keys.client_config("10.0.0.9")
+    assert ssh_config.client_config("far").proxy.jump == "gate"
+    plain = ssh_config.client_config("10.0.0.9")
     assert (plain.address, plain.user, plain.port, plain.named) == ("10.0.0.9", "", 22, ())
     assert folder / "id_ed25519" in plain.keys
-    ssh_keys.client_config.cache_clear()
+    ssh_config.client_config.cache_clear()

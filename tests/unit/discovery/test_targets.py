@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from bob.clients.ssh_keys import ClientConfig
+from bob.clients.ssh_config import ClientConfig, Proxy
 from bob.discovery.targets import Target, login, targets
 from bob.errors import UsageError
 
@@ -100,9 +100,11 @@ def test_the_operators_ssh_configuration_counts(tmp_path: Path) -> None:
     assert find("root@rack-a", "db1", "db2", config=config)[0].user == "root"
 
 
-def test_a_way_through_another_host_is_refused() -> None:
-    with pytest.raises(UsageError, match="through another host"):
-        find("db1", "db2", "10.0.0.13", config={"db2": ClientConfig("db2", jump="gate")})
+def test_the_proxy_of_the_hosts_goes_into_the_inventory() -> None:
+    behind = {name: ClientConfig(name, proxy=Proxy("gate")) for name in ("db1", "db2", "10.0.0.13")}
+    assert login(find(*behind, config=behind)).proxy_jump == "gate"
+    with pytest.raises(UsageError, match="none and ProxyJump=gate"):
+        login(find(*behind, config={"db2": behind["db2"]}))
 
 
 @pytest.mark.parametrize(("other", "said"), [("ann@db2", "SSH users"), ("db2:23", "SSH ports")])

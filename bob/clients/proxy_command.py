@@ -1,0 +1,47 @@
+"""OpenSSH's `ProxyCommand`, as a socket.
+
+fabric's own string gateway runs no shell, takes %p for 22, and spins when the command has exited.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+import socket
+import subprocess
+import threading
+from collections import deque
+
+from bob.clients.ssh_config import Proxy
+
+EXIT_SECONDS = 1.0
+
+
+class ProxyCommand:
+    """A command whose standard input and output lead to host:port. It ends with `socket`."""
+
+    def __init__(self, proxy: Proxy, host: str, port: int) -> None:
+        tokens = {"h": host, "n": host, "p": str(port), "r": proxy.user}
+        line = re.sub(
+            "%([hnpr%])", lambda m: "%" if m[1] == "%" else shlex.quote(tokens[m[1]]), proxy.command
+        )
+        self.socket, theirs = socket.socketpair()
+        with theirs:
+            self._process = subprocess.Popen(
+                ["/bin/sh", "-c", f"exec {line}"],
+                stdin=theirs.fileno(), stdout=theirs.fileno(), stderr=subprocess.PIPE,
+            )  # fmt: skip
+        self._errors: deque[bytes] = deque(maxlen=3)
+        self._reaper = threading.Thread(target=self._reap, daemon=True)
+        self._reaper.start()
+
+    def complaint(self) -> str:
+        """End the command; its last lines on standard error."""
+        self.socket.close()
+        self._reaper.join(EXIT_SECONDS)
+        self._process.kill()
+        return " ".join(b"".join(self._errors).decode(errors="replace").split())
+
+    def _reap(self) -> None:
+        with self._process:
+            self._errors.extend(self._process.stderr or ())

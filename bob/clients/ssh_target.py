@@ -1,0 +1,104 @@
+"""Where and as whom to log in by SSH, and which host key to expect."""
+
+from __future__ import annotations
+
+import base64
+import fnmatch
+import threading
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from bob.clients.ssh_config import DIRECT, Proxy
+from bob.errors import Permanent
+
+if TYPE_CHECKING:
+    import paramiko
+
+
+@dataclass(frozen=True)
+class Login:
+    """How to reach one host. `pins` is the known-hosts file; a key not in it is added at the
+    first contact unless `strict`, and one that differs from it is always refused.
+
+    Instead of these files: `identity` is the private key itself (OpenSSH text), and `host_key`
+    ("ssh-ed25519 AAAA…") the only one that is taken for the host's.
+    """
+
+    name: str
+    address: str
+    user: str = "root"
+    port: int = 22
+    key: Path | None = None
+    pins: Path | None = None
+    strict: bool = False
+    identity: str = field(default="", repr=False)
+    host_key: str = ""
+    proxy: Proxy = DIRECT
+
+    def __str__(self) -> str:
+        """As messages call it."""
+        return f"{self.user}@{self.address}:{self.port}"
+
+
+def known_as(login: Login) -> str:
+    """The host in a known-hosts file."""
+    return login.address if login.port == 22 else f"[{login.address}]:{login.port}"
+
+
+def pin(known: paramiko.HostKeys, login: Login) -> None:
+    """Tell paramiko which key the host has. Its own reader stops at a line that it cannot read, and
+    takes patterns for names."""
+    import paramiko
+
+    place = known_as(login)
+    if login.host_key:
+        kind, _, content = login.host_key.partition(" ")
+        pinned = paramiko.PKey.from_type_string(kind, base64.b64decode(content))
+        known.add(place, kind, pinned)
+        return
+    if not login.pins or not login.pins.exists():
+        return
+    for line in login.pins.read_text(encoding="utf-8", errors="replace").splitlines():
+        names, *rest = line.split()[:3] or [""]
+        if len(rest) < 2 or names.startswith(("#", "@")):
+            continue
+        hashed = names.startswith("|1|")
+        if hashed and paramiko.HostKeys.hash_host(place, names) != names:
+            continue
+        patterns = names.replace("[", "[[]").split(",")  # brackets are letters here
+        if not hashed and not any(fnmatch.fnmatchcase(place, one) for one in patterns):
+            continue
+        try:
+            pinned = paramiko.PKey.from_type_string(rest[0], base64.b64decode(rest[1]))
+        except (ValueError, paramiko.SSHException, paramiko.pkey.UnknownKeyType):
+            continue
+        known.add(place, rest[0], pinned)
+
+
+_pin_lock = threading.Lock()
+
+
+class PinPolicy:
+    """Trust at first use: write the key down, so that any later change is noticed."""
+
+    def __init__(self, login: Login) -> None:
+        self._login = login
+
+    def missing_host_key(self, _: Any, hostname: str, key: Any) -> None:
+        login = self._login
+        if login.host_key:
+            raise Permanent(f"{hostname} shows a host key of another kind than the pinned one")
+        if login.strict:
+            port = f"-p {login.port} " if login.port != 22 else ""
+            raise Permanent(
+                f"host key of {hostname} is not in {login.pins}",
+                cure="Add it after checking its fingerprint: "
+                f"ssh-keyscan {port}{login.address} >> {login.pins}",
+            )
+        if login.pins:
+            login.pins.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            with _pin_lock, login.pins.open("a", encoding="utf-8") as pins:
+                torn = pins.tell() and not login.pins.read_bytes().endswith(b"\n")
+                line = f"{hostname} {key.get_name()} {key.get_base64()}\n"
+                pins.write("\n" + line if torn else line)
