@@ -69,12 +69,12 @@ lab: setup apt-test
 
 campaign: $(if $(filter galera power-cuts,$(ONLY)),setup apt-test,$(BIN)/.ready) ## Simulated outages (SEEDS, FIRST), or N real ones: ONLY=galera, ONLY=power-cuts
 ifeq ($(ONLY),galera)
-	@$(BIN)/python -m tests.contract.galera.campaign $(N) $(FIRST)
+	@$(BIN)/python -m tests.contract.galera_bootstrap.campaign $(N) $(FIRST)
 else ifeq ($(ONLY),power-cuts)
 	@$(BIN)/python -m tests.contract.power_cuts mariadb $(N) $(FIRST)
 	@$(BIN)/python -m tests.contract.power_cuts rabbitmq $(N) $(FIRST)
 else
-	@$(BIN)/python tests/sim/ha/ha_campaign.py $(SEEDS) $(FIRST)
+	@$(BIN)/python tests/sim/computeha/ha_campaign.py $(SEEDS) $(FIRST)
 endif
 
 bench: setup ## Measure: commands, init and demo against their floors, healing, services, cost of operations

@@ -2,14 +2,14 @@
 
 Promise: a VM never runs twice, and none stays down for want of a human while one proof is possible.
 
-model       the words: leases, orders, records, and how long each party waits
+model       leases, orders, records, and how long each party waits
 config      what an operator may set: times, limits, and which networks a host may lose
-node/       on compute nodes: renew the lease, feed the watchdog, obey, fence when cut off
-leader/     on one server: who is lost, fence, proof, return
-evacuation/ on the same server: what Nova has to do for a host, and in which order
-bmc/        on the same server: ask the hosts' BMCs, switch hosts off and on
-host_store  how a host tells its lease and reads its orders, in Consul's KV on each network; the
-            leader's side is `leader/store`
+fencing     requests to BMCs and Ceph, and their answers
+host_store  a host's lease and orders in Consul's KV, on each network
+bmc/, ceph/ the fencing devices
+evacuation/ what Nova has to do for a host, and in which order
+node/       on compute nodes: renew the lease, feed the watchdog, obey orders, self-fence
+leader/     on one server: detect failures, fence, prove it, evacuate, readmit
 
 Everything is sense -> decide -> act: `decide` is pure, and time is an argument.
 """

@@ -12,8 +12,9 @@ from bob.daemon.codec import SCHEMA
 from bob.daemon.metrics import Sample
 from computeha.config import Action
 from computeha.evacuation.facts import HostFacts, Progress
+from computeha.fencing import NO_BMC, NOT_ASKED, OWN
 from computeha.leader.network_state import Heard
-from computeha.leader.situation import NO_BMC, NOT_ASKED, OWN, HostState, Situation
+from computeha.leader.situation import HostState, Situation
 from computeha.model import Isolation, Lease, Link, Record, Stage
 
 LIMIT = 4000  # bytes; Consul cuts an output off at 4 KiB (check_output_max_size)

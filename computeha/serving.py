@@ -29,10 +29,10 @@ from bob.keys import (
     HA_SIGHTINGS,
 )
 from computeha.config import MGMT, HaConfig, Mode
-from computeha.evacuation.worker import Evacuating
 from computeha.host_store import ConsulHostStore, agents
+from computeha.leader.evacuator import Evacuating
 from computeha.leader.loop import HeldEpoch, LeaderThread
-from computeha.leader.network_state import NOBODY, SIGHTING_SECONDS, Seen, most, see
+from computeha.leader.network_state import NOBODY, SIGHTING_SECONDS, ObservedSighting, most, see
 from computeha.leader.store import SiteReader, Stored, Wire
 from computeha.model import Member, Own, Sighting
 from computeha.report import Known, calm, document, said, samples
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from computeha.bmc.power import PowerController
     from computeha.bmc.session import Account
     from computeha.ceph.blocklist import CephStorage
-    from computeha.evacuation.worker import Nova
+    from computeha.leader.evacuator import Nova
 
 READ_SECONDS = 2.0  # the leases of a large cluster are one long answer
 TELL_SECONDS = 1.0
@@ -303,7 +303,7 @@ class Candidate:
         self._over = over
         self._site = SiteReader(consul, now, SITE_SECONDS)
         self._shelf = Shelf(Sighting, HA_SIGHTINGS)
-        self._seen: dict[str, Seen] = {}
+        self._seen: dict[str, ObservedSighting] = {}
         self.unfit = ""
         """Why this server does not take part, "" when it does."""
 
@@ -343,7 +343,7 @@ class Candidate:
 def unfit(
     name: str,
     networks: Sequence[str],
-    seen: Mapping[str, Seen],
+    seen: Mapping[str, ObservedSighting],
     observers: Sequence[str],
     now: float,
 ) -> str:
@@ -359,7 +359,7 @@ def unfit(
     return ""
 
 
-def is_well(sees: Seen, network: str, observers: Sequence[str]) -> bool:
+def is_well(sees: ObservedSighting, network: str, observers: Sequence[str]) -> bool:
     """An observer is well on a network by itself, and sees most observers there."""
     there = sees.alive.get(network, NOBODY).intersection(observers)
     return sees.sighting.own.get(network) is Own.WELL and most(len(there), len(observers))

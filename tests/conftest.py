@@ -27,6 +27,12 @@ settings.register_profile(
 settings.load_profile("bob")
 
 
+def directories(file: Path) -> set[str]:
+    """The directories of a test file; `galera_bootstrap` also counts as `galera`."""
+    names = file.relative_to(HERE).parts[:-1]
+    return {*names, *(name.partition("_")[0] for name in names)}
+
+
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--only", default="", help="a capability: a marker, or a folder of tests")
 
@@ -44,8 +50,8 @@ def pytest_configure(config: pytest.Config) -> None:
         return
     if only := config.getoption("only"):
         markers = {line.partition(":")[0] for line in config.getini("markers")} - KINDS
-        files = [file for file in HERE.glob("*/*/test_*.py") if "unit" not in file.parts]
-        folders = {file.parent.name for file in files}
+        files = [file for file in HERE.glob("*/*/**/test_*.py") if "unit" not in file.parts]
+        folders = {name for file in files for name in directories(file)}
         if only not in markers | folders:
             known = ", ".join(sorted(markers))
             raise pytest.UsageError(f"no tests are about {only!r}; take {known} or a folder")
@@ -60,7 +66,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     def wanted(item: pytest.Item) -> bool:
         if item.get_closest_marker("full") and not FULL:
             return False
-        folders = item.path.relative_to(HERE).parts[:-1]
+        folders = directories(item.path)
         return not only or only in folders or item.get_closest_marker(only) is not None
 
     left_out = [item for item in items if not wanted(item)]

@@ -38,7 +38,7 @@ class Image(NamedTuple):
     name: str
 
 
-class Seen(NamedTuple):
+class ImageUsage(NamedTuple):
     """When an image was seen first, and since when no container has it (Unix time)."""
 
     first: float
@@ -72,17 +72,17 @@ def look(machine: Machine, file: Path, clock: Callable[[], float] = time.time) -
 
 
 def remember(
-    images: Sequence[Image], used: frozenset[str], before: Mapping[str, Seen], now: float
-) -> dict[str, Seen]:
+    images: Sequence[Image], used: frozenset[str], before: Mapping[str, ImageUsage], now: float
+) -> dict[str, ImageUsage]:
     """What is known of each image after a look. Pure."""
     found = {}
     for image in images:
-        known = before.get(image.ident, Seen(now, now))
-        found[image.ident] = Seen(known.first, now if image.ident in used else known.idle)
+        known = before.get(image.ident, ImageUsage(now, now))
+        found[image.ident] = ImageUsage(known.first, now if image.ident in used else known.idle)
     return found
 
 
-def old(images: Sequence[Image], seen: Mapping[str, Seen], now: float) -> list[Image]:
+def old(images: Sequence[Image], seen: Mapping[str, ImageUsage], now: float) -> list[Image]:
     """Those that nothing has run for long, but for the latest of each repository. Pure."""
     latest = {
         image.repository: image.ident for image in sorted(images, key=lambda i: seen[i.ident])
@@ -103,9 +103,9 @@ def _parse(listed: str) -> list[Image]:
     return found
 
 
-def _load(file: Path) -> dict[str, Seen]:
+def _load(file: Path) -> dict[str, ImageUsage]:
     try:
-        return {ident: Seen(*times) for ident, times in json.loads(file.read_bytes()).items()}
+        return {ident: ImageUsage(*times) for ident, times in json.loads(file.read_bytes()).items()}
     except FileNotFoundError:
         return {}
     except (OSError, ValueError, TypeError, AttributeError) as error:

@@ -42,14 +42,14 @@ def try_one(context: Context, login: Login, say: Say) -> float:
     with TemporaryDirectory() as home, connected(login()) as cloud:
         key = own_key(None, Path(home), say, agent=False)
         _await_hypervisor(cloud, say)
-        finished = ready(context, cloud, say)
+        software_checksums = ready(context, cloud, say)
         left = [each for each in cloud.compute.servers() if each.name == TRIAL]
         launch.remove(cloud, left)  # of a trial that was interrupted
         size = Size(1, 512, 4)
         image = launch.wanted_image(cloud, "", size, say)
         network = networks.choose(cloud, ClusterRecords(context.consul()).cluster(), "")
-        wish = launch.Wish((TRIAL,), size, key, finished=finished)
-        (server,) = launch.start(cloud, wish, image, network)
+        request = launch.LaunchRequest((TRIAL,), size, key, software_checksums=software_checksums)
+        (server,) = launch.start(cloud, request, image, network)
         try:
             machine = launch.await_running(cloud, server, say)
             launch.await_login(launch.with_address(cloud, machine, network, say), key, say)
@@ -118,7 +118,7 @@ def _serves(context: Context, service: str) -> bool:
 def ready(context: Context, cloud: Cloud, say: Say) -> bool:
     """Have a network for virtual machines, with the addresses that the inventory gives them.
 
-    True when their packets have to leave them finished: a switch that is a program adds nothing.
+    True when guests must turn checksum offload off: the userspace datapath has none.
     """
     consul = context.consul()
     hosts, cluster = networks.compute_hosts(consul), ClusterRecords(consul).cluster()

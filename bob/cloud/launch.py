@@ -7,11 +7,13 @@ from __future__ import annotations
 
 import base64
 import re
+import shlex
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any
 
+from bob.clients import routes
 from bob.cloud import defaults, guest, room, site_dhcp
 from bob.cloud.defaults import Cloud, Size
 from bob.cloud.networks import Network, check_addresses
@@ -50,16 +52,16 @@ _DOING = {
 
 
 @dataclass(frozen=True)
-class Wish:
-    """What somebody wants; `names` are free ones. `finished`: no hardware adds checksums to what
-    the virtual machine sends, so it has to do that itself. `on_ceph`: all hosts share the disks."""
+class LaunchRequest:
+    """The VMs to start; `names` are unused ones. `software_checksums`: the guest must turn checksum
+    offload off, because the userspace datapath has none. `on_ceph`: all hosts share the disks."""
 
     names: tuple[str, ...]
     size: Size
     key: Key
     user_data: bytes = b""
     ports: tuple[int, ...] = ()
-    finished: bool = False
+    software_checksums: bool = False
     on_ceph: bool = False
 
 
@@ -160,31 +162,31 @@ def wanted_image(cloud: Cloud, name: str, size: Size, say: Say) -> Any:
 
 
 def start(
-    cloud: Cloud, wish: Wish, image: Any, network: Network, warn: Say | None = None
+    cloud: Cloud, request: LaunchRequest, image: Any, network: Network, warn: Say | None = None
 ) -> list[Any]:
     """Ask for the virtual machines, after a look at what could be in their way.
 
     One after another: Nova chooses the emptiest host, and does not count there what is still on its
     way. Several that were asked for at once would all die with one host.
     """
-    check_addresses(cloud, network, len(wish.names))
+    check_addresses(cloud, network, len(request.names))
     rooms = _rooms(cloud)
-    room.refuse(wish.size, rooms, image.architecture or "")
-    if wish.on_ceph:
-        room.refuse_shared_disk(wish.size.disk * len(wish.names), rooms)
+    room.refuse(request.size, rooms, image.architecture or "")
+    if request.on_ceph:
+        room.refuse_shared_disk(request.size.disk * len(request.names), rooms)
     if warn:
         there = (described(cloud, each, {}) for each in cloud.compute.servers(all_projects=True))
         vms = ((each.host, each.size) for each in there)
-        if warning := room.failover_warning([wish.size] * len(wish.names), rooms, vms):
+        if warning := room.failover_warning([request.size] * len(request.names), rooms, vms):
             warn(warning)
-    flavor = defaults.ensure_size(cloud, wish.size)
-    group = defaults.ensure_group(cloud, wish.ports)
-    key = defaults.ensure_key(cloud, wish.key.public)
+    flavor = defaults.ensure_size(cloud, request.size)
+    group = defaults.ensure_group(cloud, request.ports)
+    key = defaults.ensure_key(cloud, request.key.public)
     started: list[Any] = []
-    for name in wish.names:
+    for name in request.names:
         if started:
             _await_place(cloud, started[-1])
-        user_data = wish.user_data
+        user_data = request.user_data
         place: dict[str, Any] = {
             "networks": [{"uuid": network.id}],
             "security_groups": [{"name": "default"}, {"name": group}],
@@ -195,7 +197,7 @@ def start(
             user_data = site_dhcp.with_boot_hook(user_data, port.mac_address)
         started.append(cloud.compute.create_server(
             name=name, flavor_id=flavor.id, image_id=image.id, key_name=key, config_drive=True,
-            metadata={guest.FINISHED: "yes"} if wish.finished else {}, **place,
+            metadata={guest.FINISHED: "yes"} if request.software_checksums else {}, **place,
             **({"user_data": base64.b64encode(user_data).decode()} if user_data else {}),
         ))  # fmt: skip
     return started
@@ -364,7 +366,14 @@ def ssh_line(machine: Machine, key: Key) -> str:
     """What to type, without what ssh finds by itself."""
     own = key.file is None or (key.file.name in KEYS and key.file.parent.name == ".ssh")
     option = "" if own else f"-i {key.file} "
-    return f"ssh {option}{machine.user or 'USER'}@{machine.address}"
+    proxy = f"{shlex.join(words)} " if (words := _proxy_options()) else ""
+    return f"ssh {proxy}{option}{machine.user or 'USER'}@{machine.address}"
+
+
+def _proxy_options() -> tuple[str, ...]:
+    """VMs are reached the way the hosts are."""
+    proxy = routes.proxy()
+    return () if proxy is None else ("-J", proxy.jump) if proxy.jump else ("-o", str(proxy))
 
 
 def await_login(machine: Machine, key: Key, say: Say) -> bool:
@@ -378,7 +387,7 @@ def await_login(machine: Machine, key: Key, say: Say) -> bool:
     while True:
         login = f"{machine.user or 'root'}@{machine.address}"
         try:
-            tried = attempt(*SSH, *own, login, "true", seconds=TRY_SECONDS)
+            tried = attempt(*SSH, *_proxy_options(), *own, login, "true", seconds=TRY_SECONDS)
         except DeadlinePassed:
             said = "it answers too slowly"
         else:

@@ -30,7 +30,7 @@ NONE = "none"
 
 
 @dataclass(frozen=True)
-class Wishes:
+class InitOptions:
     """What an operator may say besides the hosts."""
 
     name: str | None = None
@@ -39,7 +39,7 @@ class Wishes:
 
 
 def cluster_of(
-    hosts: Sequence[str], file: Path, wishes: Wishes, *, yes: bool
+    hosts: Sequence[str], file: Path, options: InitOptions, *, yes: bool
 ) -> tuple[Cluster, Look | None]:
     """The cluster of these hosts: as the file says if it is about them, else as they are found.
 
@@ -48,26 +48,26 @@ def cluster_of(
     """
     from bob.discovery import targets
 
-    if wishes.key and not wishes.key.is_file():
-        raise UsageError(f"there is no SSH key {wishes.key}", cure="Name the private key.")
-    found = targets.targets(hosts, wishes.key)
+    if options.key and not options.key.is_file():
+        raise UsageError(f"there is no SSH key {options.key}", cure="Name the private key.")
+    found = targets.targets(hosts, options.key)
     if file.exists():
-        return _known(file, found, wishes), None
-    name = _new_name(wishes.name)
+        return _known(file, found, options), None
+    name = _new_name(options.name)
     ssh = targets.login(found)
     if not yes and not sys.stdin.isatty():
         raise UsageError("There is no terminal to ask on.", cure="Add --yes to take all defaults.")
     if not file.absolute().parent.is_dir():
         raise UsageError(f"there is no folder {file.absolute().parent} for {file.name}")
-    return _discover(name, found, ssh, file, wishes.network, yes=yes)
+    return _discover(name, found, ssh, file, options.network, yes=yes)
 
 
-def _known(file: Path, found: Sequence[Target], wishes: Wishes) -> Cluster:
+def _known(file: Path, found: Sequence[Target], options: InitOptions) -> Cluster:
     """The cluster of a file that is there. Raises `UsageError` when it has other hosts."""
     from inventory import NetworkName
 
-    cluster, name = load_cluster(file), wishes.name
-    if wishes.network and wishes.network != cluster.vm_network:
+    cluster, name = load_cluster(file), options.name
+    if options.network and options.network != cluster.vm_network:
         raise UsageError(
             f"{file} has another vm_network, and is left as it is",
             cure="Edit it there, and leave out the --vm- options.",
@@ -98,17 +98,17 @@ def _discover(
     name: str, found: Sequence[Target], ssh: Ssh, file: Path, vms: VmNetwork | None, *, yes: bool
 ) -> tuple[Cluster, Look]:
     from bob.bootstrap.run import look
-    from bob.clients import ssh_keys
-    from bob.clients.ssh import Fleet, Host, Login
+    from bob.clients.ssh import Fleet, Host, Login, prepare
     from bob.discovery import addresses, writing
     from bob.paths import private_folder
     from bob.toolchain import sandbox_versions
     from inventory import vm_networks
 
-    ssh_keys.unlock(found[0].key, lambda: ssh_keys.client_config(str(found[0].address)))
+    proxy = prepare(ssh, str(found[0].address))
     pins = private_folder(paths.cluster_dir(name)) / "known_hosts"
     fleet = Fleet(
-        Host(Login(t.where, str(t.address), t.user, t.port, t.key, pins=pins)) for t in found
+        Host(Login(t.where, str(t.address), t.user, t.port, t.key, pins=pins, proxy=proxy))
+        for t in found
     )
     console.err.print(
         f"Looking at {len(found)} host{'s' * (len(found) > 1)}. Nothing is changed yet."

@@ -22,7 +22,7 @@ from bob.errors import BobError
 from bob.keys import HA_LEASES, HA_ORDERS, HA_SIGHTINGS
 from bob.waiting import SYSTEM_CLOCK, Clock, Deadline, sleep
 from computeha.config import MGMT, Action, Patience
-from computeha.leader.situation import NO_BMC, NOT_ASKED, OWN
+from computeha.fencing import NO_BMC, NOT_ASKED, OWN
 from computeha.model import (
     Isolation,
     Lease,

@@ -16,7 +16,7 @@ from bob.clients.http import Unreachable
 from bob.commands._ha_status import HaState, below, records
 from bob.errors import DeadlinePassed, GuardRefused, Permanent, PreflightRefused, Unfinished
 from bob.keys import HA_EVACUATIONS, HA_HOSTS, HA_LEADER_KEY
-from bob.operations.kind import Guard
+from bob.operations.kind import SafetyCheck
 from bob.waiting import Deadline, sleep
 from computeha.config import Limits
 from computeha.evacuation.facts import Progress
@@ -44,7 +44,7 @@ def fence_done(host: str, state: HaState) -> str:
     return f"{host} is fenced already" if record.stage is Stage.FENCED and record.manual else ""
 
 
-def fence_guards(host: str, state: HaState) -> Iterator[Guard]:
+def fence_guards(host: str, state: HaState) -> Iterator[SafetyCheck]:
     """What speaks against it.
 
     Raises `PreflightRefused` when it would never be done.
@@ -55,7 +55,9 @@ def fence_guards(host: str, state: HaState) -> Iterator[Guard]:
             cure="Write `mode: act` into the section compute_ha of cluster.yaml, then: bob apply",
         )
     if reason := _nowhere(host, state):
-        yield Guard(STAY_DOWN, f"the VMs of {host} would be killed and start nowhere: {reason}")
+        yield SafetyCheck(
+            STAY_DOWN, f"the VMs of {host} would be killed and start nowhere: {reason}"
+        )
 
 
 def unfence_done(host: str, state: HaState) -> str:

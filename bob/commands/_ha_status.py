@@ -31,7 +31,8 @@ from bob.keys import (
 from bob.state.operator_context import Context, refresh
 from computeha.config import Action
 from computeha.evacuation.facts import Progress
-from computeha.leader.situation import NO_BMC, NOT_ASKED, OWN, Asked
+from computeha.fencing import NO_BMC, NOT_ASKED, OWN
+from computeha.leader.situation import Asked
 from computeha.leader.store import reason, site
 from computeha.model import Link, Phase, Record, Stage, unknown_record
 from inventory import NetworkName

@@ -71,7 +71,7 @@ def init(
     """
     from bob.bootstrap.run import begun
     from bob.bootstrap.run import init as run
-    from bob.commands._discover import Wishes, cluster_of
+    from bob.commands._discover import InitOptions, cluster_of
     from bob.provision.install import Binary
     from bob.toolchain import packed
     from bob.toolchain.display import Display
@@ -82,7 +82,7 @@ def init(
     if vm_vlan is not None or vm_subnet or vm_range or vm_dhcp:
         network = parse_network("vms", vm_vlan, vm_subnet, vm_range, dhcp=vm_dhcp, prefix="--vm-")
     if hosts:
-        cluster, seen = cluster_of(hosts, file, Wishes(cluster_name, key, network), yes=yes)
+        cluster, seen = cluster_of(hosts, file, InitOptions(cluster_name, key, network), yes=yes)
         alone = " on one host, without redundancy" if len(cluster.nodes) == 1 else ""
         console.confirm(f'Build cluster "{cluster.name}"{alone}?', yes=yes or begun(cluster))
     elif key or cluster_name:

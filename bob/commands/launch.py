@@ -72,13 +72,15 @@ def launch(
         on_ceph = _storage_gate.check_storage(context)
         own = own_key(key, Path.home(), _note)
         with connected(login(context)) as cloud:
-            finished = ready(context, cloud, status.update)
+            software_checksums = ready(context, cloud, status.update)
             chosen = networks.choose(cloud, ClusterRecords(context.consul()).cluster(), network)
             taken = {each.name for each in cloud.compute.servers(all_projects=True, details=False)}
             names = work.free_names(name, count, taken)
             found = work.wanted_image(cloud, image, size, status.update)
-            wish = work.Wish(names, size, own, content, tuple(opened or ()), finished, on_ceph)
-            servers = work.start(cloud, wish, found, chosen, _warn)
+            request = work.LaunchRequest(
+                names, size, own, content, tuple(opened or ()), software_checksums, on_ceph
+            )
+            servers = work.start(cloud, request, found, chosen, _warn)
             if output is Format.TEXT:
                 for each in names:
                     console.out.print(f"{each}: {work.title(found)}, {size}, your key {own.name}")

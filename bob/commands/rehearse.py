@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from bob.operations.record import Operation
-    from bob.services.outages import Door, Meter, Outage, Sample
+    from bob.services.outages import Meter, Outage, Sample, ServiceEndpoint
     from bob.state.operator_context import Context
 
 SCHEMA = "bob/rehearse/1"
@@ -164,7 +164,7 @@ def _meter(context: Context) -> Meter:
     catalogue = catalogue_of(consul)
     deployed = [key.removeprefix(SERVICES) for key in consul.kv.keys(SERVICES)]
 
-    def look() -> Sequence[Door]:
+    def look() -> Sequence[ServiceEndpoint]:
         return doors(consul, catalogue, deployed)
 
     with console.err.status("asking every service once"):
@@ -176,7 +176,7 @@ def _meter(context: Context) -> Meter:
 def _report(
     context: Context,
     ended: Operation,
-    doors: Mapping[str, Door],
+    doors: Mapping[str, ServiceEndpoint],
     samples: Mapping[str, Sequence[Sample]],
     over: float,
     options: Options,
@@ -230,7 +230,7 @@ def _report(
         )
 
 
-def _draw(host: str, found: Mapping[str, Outage], doors: Mapping[str, Door]) -> None:
+def _draw(host: str, found: Mapping[str, Outage], doors: Mapping[str, ServiceEndpoint]) -> None:
     """A line for each service."""
     from rich.table import Table
 

@@ -24,8 +24,8 @@ from bob.operations.step import OperationContext
 from bob.paths import read_private
 from bob.provision import agents, host_report
 from bob.provision.host import fitness, ports, setup
-from bob.provision.host.doors import Door
 from bob.provision.host.packages import install
+from bob.provision.host.port_findings import Endpoint
 from bob.provision.host_report import HostReport, gather
 from bob.provision.install import Binary
 from bob.provision.secrets import Secrets
@@ -294,7 +294,7 @@ class Site:
 
 
 @dataclass(frozen=True)
-class Seen:
+class HostSurvey:
     """What was found on one host."""
 
     report: host_report.HostReport
@@ -314,12 +314,12 @@ def claim_of(folder: Path, cluster: str) -> str:
 
 def look(
     fleet: Fleet, view: ClusterView, nodes: Sequence[Node], ssh: Ssh, claim: str
-) -> tuple[dict[str, Seen], tuple[str, ...]]:
+) -> tuple[dict[str, HostSurvey], tuple[str, ...]]:
     """Look at every host. Returns what was seen by name, and warnings.
 
     Raises `PreflightRefused` with everything that is wrong with any of them.
     """
-    seen, errors = fleet.attempt(lambda host: Seen(host_report.gather(host), host.host_key()))
+    seen, errors = fleet.attempt(lambda host: HostSurvey(host_report.gather(host), host.host_key()))
     findings = [fitness.unreachable(name, error) for name, error in errors.items()]
     reports, stuck, _ = fitness.judge_packages(
         fleet, {name: one.report for name, one in seen.items()}, claim
@@ -335,22 +335,22 @@ def look(
         {node.name: agents.listeners(view.cluster, node, server=False) for node in reached},
     )
     fitness.refuse_unfit(findings)
-    findings += ports.try_ports(fleet, joining, reports, (), doors_of_servers(view))
+    findings += ports.try_ports(fleet, joining, reports, (), server_endpoints(view))
     fitness.refuse_unfit(findings)
     return seen, tuple(str(finding) for finding in findings)
 
 
-def doors_of_servers(view: ClusterView) -> list[Door]:
+def server_endpoints(view: ClusterView) -> list[Endpoint]:
     """Where the servers take new nodes in, on every network where they are alive."""
     return [
-        door
+        endpoint
         for name in view.servers
-        for door in ports.doors(view.cluster, view.cluster.node(name), server=True)
-        if view.alive(name, NetworkName(door.network))
+        for endpoint in ports.endpoints(view.cluster, view.cluster.node(name), server=True)
+        if view.alive(name, NetworkName(endpoint.network))
     ]
 
 
-def wanted(view: ClusterView, node: Node, host: Host, seen: Seen, claim: str) -> Wanted:
+def wanted(view: ClusterView, node: Node, host: Host, seen: HostSurvey, claim: str) -> Wanted:
     """The request for a host that was looked at."""
     spec = view.specs.get(node.name)
     at = host.login
@@ -378,7 +378,7 @@ def let_in(host: Host, cluster: Cluster, secrets: Secrets) -> Iterator[None]:
 
 def install_packages(
     fleet: Fleet,
-    seen: Mapping[str, Seen],
+    seen: Mapping[str, HostSurvey],
     services: Mapping[str, object],
     stored: Mapping[str, str],
     say: Callable[[str], None],

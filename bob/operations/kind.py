@@ -26,7 +26,7 @@ DATA_LOSS = "data-loss"
 
 
 @dataclass(frozen=True)
-class Guard:
+class SafetyCheck:
     """Something that would be at risk; the operator passes it by naming it.
 
     `may_pass`: it may be over by itself within seconds, so it is worth another look.
@@ -58,7 +58,7 @@ class Kind(ABC):
         """Why there is nothing to do ("n4 is a server already"), or "" when there is."""
         return ""
 
-    def guards(self, request: Request, view: ClusterView) -> Iterable[Guard]:
+    def guards(self, request: Request, view: ClusterView) -> Iterable[SafetyCheck]:
         """What would be at risk."""
         return ()
 
@@ -71,7 +71,7 @@ class Kind(ABC):
         """What is done, in order. The same request gives the same names."""
 
 
-def refuse_guarded(guards: Iterable[Guard], accepted: Collection[str]) -> None:
+def refuse_guarded(guards: Iterable[SafetyCheck], accepted: Collection[str]) -> None:
     """Raise `GuardRefused` with every guard that was not passed by its name."""
     standing = [guard for guard in guards if guard.name not in accepted]
     if standing:

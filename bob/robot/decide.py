@@ -34,7 +34,7 @@ class Mode(enum.Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Seen:
+class ObservedOperation:
     """A record as read: its version, and when this leader first saw that version (seconds)."""
 
     operation: Operation
@@ -57,7 +57,7 @@ class Ended:
 class Look:
     """What the leader knows. `workers` are those at work, by operation."""
 
-    operations: Sequence[Seen]
+    operations: Sequence[ObservedOperation]
     workers: Mapping[str, Mode] = field(default_factory=dict)
     ended: Mapping[str, Ended] = field(default_factory=dict)
     paused: bool = False
@@ -77,7 +77,7 @@ class Plan:
 
 
 def decide(look: Look, now: float) -> Plan:
-    """Judge all operations; `now` is on the clock of `Seen.since` and `Ended.at`."""
+    """Judge all operations; `now` is on the clock of `ObservedOperation.since` and `Ended.at`."""
     if look.paused:
         return Plan(interrupt=tuple(look.workers))
     urgent: list[tuple[str, Mode]] = []
@@ -111,7 +111,7 @@ def outdated(ended: Mapping[str, Ended], index: int, present: Iterable[str]) -> 
     return tuple(n for n, end in ended.items() if n not in known and index >= end.version)
 
 
-def _turn(seen: Seen) -> tuple[bool, str]:
+def _turn(seen: ObservedOperation) -> tuple[bool, str]:
     """What heals the cluster does not wait for what people want of it; then the oldest."""
     return seen.operation.requested_by != ROBOT, seen.operation.id
 
@@ -128,7 +128,7 @@ def _mode(operation: Operation) -> Mode | None:
     return None  # it waits for a person
 
 
-def _due(seen: Seen, ended: Ended | None) -> float:
+def _due(seen: ObservedOperation, ended: Ended | None) -> float:
     if seen.operation.state is State.FAILED:
         return seen.since + retry_delay(seen.operation.failures)
     if ended and seen.version == ended.version:
@@ -151,7 +151,7 @@ class StatusLine:
     epoch: int = 0
     trouble: str = ""
     pause: Pause | None = None
-    records: Sequence[Seen] = ()
+    records: Sequence[ObservedOperation] = ()
     working: Sequence[tuple[Operation, str]] = ()
     remarks: dict[str, tuple[str, ...]] = field(default_factory=dict)
 

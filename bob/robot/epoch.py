@@ -21,14 +21,14 @@ from bob.errors import BobError, Conflict, LockLost
 from bob.keys import OPERATIONS
 from bob.operations.record import Operation
 from bob.provision.install import Binary
-from bob.robot.decide import Seen
+from bob.robot.decide import ObservedOperation
 from bob.state.cluster_records import sense
 from bob.state.view import ClusterView
 from bob.waiting import Clock
 from inventory import NetworkName
 
 T = TypeVar("T")
-Records = tuple[Seen, ...]
+Records = tuple[ObservedOperation, ...]
 SLICE_SECONDS = 0.2  # so soon does a wait notice that it is over
 SHARED_SECONDS = 2.0  # how old a view may be that several use
 PAUSE_SECONDS = 0.1  # between two reads: a burst of writes becomes one look
@@ -270,7 +270,7 @@ class Reader:
     def __init__(self, consul: Consul, clock: Clock) -> None:
         self._consul = consul
         self._clock = clock
-        self._known: dict[str, Seen | None] = {}
+        self._known: dict[str, ObservedOperation | None] = {}
         self._versions: dict[str, int] = {}
 
     def read(self, index: int) -> Indexed[Records]:
@@ -282,7 +282,7 @@ class Reader:
         self._versions = {entry.key: entry.modify_index for entry in found.value}
         return Indexed(tuple(seen for seen in known.values() if seen), found.index)
 
-    def _seen(self, entry: KvEntry, now: float) -> Seen | None:
+    def _seen(self, entry: KvEntry, now: float) -> ObservedOperation | None:
         if self._versions.get(entry.key) == entry.modify_index:
             return self._known[entry.key]
         try:
@@ -293,4 +293,4 @@ class Reader:
         if entry.key != OPERATIONS + operation.id:
             logs.get().error("not an operation", key=entry.key, error=f"it is {operation.id}")
             return None
-        return Seen(operation, entry.modify_index, now)
+        return ObservedOperation(operation, entry.modify_index, now)

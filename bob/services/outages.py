@@ -31,7 +31,7 @@ NO_SERVICE = "There is no such service"  # what the entry says of a path that le
 
 
 @dataclass(frozen=True, slots=True)
-class Door:
+class ServiceEndpoint:
     """Where a service is asked: `addresses` are host and port; `path` is None unless it is HTTP."""
 
     service: str
@@ -88,18 +88,22 @@ def judge(samples: Sequence[Sample], back: float) -> Outage:
     )
 
 
-def doors(consul: Consul, catalogue: Catalogue, deployed: Iterable[str]) -> tuple[Door, ...]:
+def doors(
+    consul: Consul, catalogue: Catalogue, deployed: Iterable[str]
+) -> tuple[ServiceEndpoint, ...]:
     """Where each of these services is asked now; none for one without a port."""
     entry = _entry(consul)
     found = []
     for name in sorted(deployed):
         service = catalogue.service(name) if name in catalogue.names() else None
         if service and service.routed_by == HAPROXY and entry:
-            found.append(Door(name, entry, f"/{name}/"))
+            found.append(ServiceEndpoint(name, entry, f"/{name}/"))
         elif service and service.expose and entry:
-            found.append(Door(name, tuple((host, service.expose.port) for host, _ in entry)))
+            found.append(
+                ServiceEndpoint(name, tuple((host, service.expose.port) for host, _ in entry))
+            )
         elif places := _places(consul.catalog.service(name, stale=True)):
-            found.append(Door(name, places))
+            found.append(ServiceEndpoint(name, places))
     return tuple(found)
 
 
@@ -118,10 +122,10 @@ def _places(instances: Iterable[ServiceInstance]) -> tuple[tuple[str, int], ...]
 class Meter:
     """Asks all services again and again, each in a thread of its own, until `stop`."""
 
-    def __init__(self, look: Callable[[], Sequence[Door]]) -> None:
+    def __init__(self, look: Callable[[], Sequence[ServiceEndpoint]]) -> None:
         """`look` tells the doors as they are now. Later it may raise `BobError`."""
         self._look = look
-        self.doors: Mapping[str, Door] = {door.service: door for door in look()}
+        self.doors: Mapping[str, ServiceEndpoint] = {door.service: door for door in look()}
         """Where services were asked at first, by name."""
         self._doors = dict(self.doors)
         self.samples: dict[str, list[Sample]] = {name: [] for name in self._doors}
@@ -168,7 +172,7 @@ class Meter:
                     self._doors[door.service] = door
 
 
-def answers(door: Door) -> bool:
+def answers(door: ServiceEndpoint) -> bool:
     """One of the addresses answers within `ANSWER_SECONDS`; the others are not waited for."""
     ask, path = (_connect, "") if door.path is None else (_get, door.path)
     if len(door.addresses) == 1:

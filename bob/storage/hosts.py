@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from bob.clients.ceph import Ask
 from bob.errors import Temporary
 from bob.keys import CEPH_KEYS
-from bob.operations.kind import Guard
+from bob.operations.kind import SafetyCheck
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.state.view import ClusterView
 from bob.storage import osds, record, report
@@ -26,10 +26,10 @@ LOOK_SECONDS = 2.0
 NOOUT = "noout"
 
 
-def rests(view: ClusterView, node: str) -> Iterator[Guard]:
+def rests(view: ClusterView, node: str) -> Iterator[SafetyCheck]:
     """Whether the others can do without the disks of a host for a while."""
     if view.alive(node) and node in view.storage.get("report", {}).get("needed", ()):
-        yield Guard(
+        yield SafetyCheck(
             STORAGE,
             f"without {node} some data of the storage could be neither read nor written",
             cure="Wait until the copies that are missing are there again: bob storage status.",
@@ -37,14 +37,14 @@ def rests(view: ClusterView, node: str) -> Iterator[Guard]:
         )
 
 
-def leaves(view: ClusterView, node: str) -> Iterator[Guard]:
+def leaves(view: ClusterView, node: str) -> Iterator[SafetyCheck]:
     """Whether the others can hold all copies."""
     known = record.of_view(view)
     if known is None or not known.disks_of(node):
         return
     others = {osd.node for osd in known.osds.values()} - {node}
     if len(others) < COPIES:
-        yield Guard(
+        yield SafetyCheck(
             STORAGE,
             f"{len(others)} hosts with disks would be left for {COPIES} copies of all data: when "
             "one more fails, nothing can be written",
@@ -53,13 +53,13 @@ def leaves(view: ClusterView, node: str) -> Iterator[Guard]:
     yield from overfills(view, known.disks_of(node).values())
 
 
-def overfills(view: ClusterView, leaving: Iterable[Osd]) -> Iterator[Guard]:
+def overfills(view: ClusterView, leaving: Iterable[Osd]) -> Iterator[SafetyCheck]:
     """Whether the other disks have room for the data of these."""
     fill = report.fill_without(
         report.of_view(view), [osd.id for osd in leaving if osd.id is not None]
     )
     if fill is not None and fill >= BACKFILL_FULL:
-        yield Guard(
+        yield SafetyCheck(
             STORAGE,
             f"the other disks would be {fill:.0%} full, and Ceph stops copying at 90%",
             cure="Add disks first (bob deploy ceph), or delete data.",

@@ -19,7 +19,7 @@ from bob import logs
 from bob.errors import BobError, Permanent, Temporary
 from bob.waiting import Deadline, sleep
 from computeha.bmc.session import Account, Session, program
-from computeha.leader.situation import NOT_ASKED, Power, Reading
+from computeha.fencing import NOT_ASKED, Power, Reading
 
 AT_ONCE = 8  # hosts that are only asked; each takes a process of 15 MB
 FRESH_SECONDS = 2.0  # an older request to switch a host is not obeyed: it may be over

@@ -12,8 +12,7 @@ from bob import logs
 from bob.errors import BobError, Permanent, Temporary
 from bob.machine.programs import attempt
 from computeha.ceph import NAMESPACE, USER
-from computeha.leader.decide import Shutout
-from computeha.leader.situation import LASTING_SECONDS, Blocklist
+from computeha.fencing import LASTING_SECONDS, Blocklist, Shutout
 
 CHILD = ("/usr/bin/python3", "-I", str(Path(__file__).with_name("child.py")))
 WAIT_SECONDS = 5  # for each of its answers

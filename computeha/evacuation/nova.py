@@ -53,7 +53,7 @@ ID = re.compile(r"default|[0-9a-f]{32}")  # anything else is the name of a domai
 
 
 class NovaApi:
-    """`evacuation.worker.Nova` for real. `login`: the fields of `Login`.
+    """`leader.evacuator.Nova` for real. `login`: the fields of `Login`.
 
     `shared_disks`: all hosts reach the disks of the VMs of this one. `timeout` (seconds) limits a
     request, with the login that it may need.

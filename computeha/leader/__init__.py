@@ -7,5 +7,6 @@ situation      all that is known of a host: also what proves its VMs dead, and h
 evaluate       everything that was read -> the situation of each host
 decide         one host's situation -> its next record, and what a record wants done
 
+evacuator   carries out the plans of `computeha.evacuation`, on a thread of its own
 store       the KV as the leader uses it: hosts, records, orders, logins to Nova and BMCs
 """

@@ -12,15 +12,8 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from computeha.config import Action, Patience
-from computeha.leader.situation import (
-    RENEW_SECONDS,
-    SHUT,
-    Asked,
-    Blocklist,
-    Power,
-    Reading,
-    Situation,
-)
+from computeha.fencing import Blocklist, Power, Reading, Shutout
+from computeha.leader.situation import RENEW_SECONDS, SHUT, Asked, Situation
 from computeha.model import Command, Isolation, Link, Order, Phase, Record, Stage
 
 HOUR = 3600.0
@@ -286,15 +279,6 @@ def _order(situation: Situation, stage: Stage, reason: str) -> Record:
         record, stage=stage, number=number, boot_id=boot_id, reason=reason, proof="",
         confirmed="", unheard=False,
     )  # fmt: skip
-
-
-@dataclass(frozen=True, slots=True)
-class Shutout:
-    """Which addresses Ceph is to be told to refuse from now on, and which no more. With neither it
-    is only asked."""
-
-    block: tuple[str, ...] = ()
-    free: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
 from computeha.config import Action, Matrix, Rules
+from computeha.fencing import Power, Reading
 from computeha.leader.network_state import (
     LATE_SECONDS,
     LEASE_SECONDS,
@@ -22,8 +23,6 @@ from computeha.leader.situation import (
     SHUT,
     Evidence,
     HostState,
-    Power,
-    Reading,
     Situation,
     Snapshot,
     cannot_write,

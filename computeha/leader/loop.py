@@ -17,11 +17,19 @@ from computeha.config import MGMT, HaConfig, Mode, Rules
 from computeha.evacuation.facts import Progress, Task
 from computeha.evacuation.plan import WORKS
 from computeha.evacuation.vm_evacuation import UNTAKEN_SECONDS
+from computeha.fencing import Blocklist, Power
 from computeha.host_store import Signer
 from computeha.leader.decide import decide, effects, restarts, shutout, stays_closed, waits
 from computeha.leader.evaluate import Entered, Memory, evaluate
-from computeha.leader.network_state import LEASE_SECONDS, POLL_SECONDS, Heard, Seen, hear, see
-from computeha.leader.situation import Blocklist, Power, Site, Situation, Snapshot
+from computeha.leader.network_state import (
+    LEASE_SECONDS,
+    POLL_SECONDS,
+    Heard,
+    ObservedSighting,
+    hear,
+    see,
+)
+from computeha.leader.situation import Site, Situation, Snapshot
 from computeha.leader.store import ConsulLeaderStore, SiteReader
 from computeha.model import Lease, Order, Phase, Record, Stage
 
@@ -64,7 +72,7 @@ class LeaderLoop:
         self._storage = storage
         self._memory = Memory()
         self._heard: Mapping[str, Heard] = {}  # never changed, only replaced: threads read it
-        self._seen: dict[str, Seen] = {}
+        self._seen: dict[str, ObservedSighting] = {}
         self._read: dict[str, float] = {}
         self._turn = 0
         self._given: dict[tuple[str, str], tuple[Order, float]] = {}

@@ -47,7 +47,7 @@ class LinkState:
 
 
 def network_state(
-    network: str, seen: Collection[Seen], observers: Sequence[str], now: float
+    network: str, seen: Collection[ObservedSighting], observers: Sequence[str], now: float
 ) -> NetworkState:
     """What most of all observers say of a network. Only those have a say that are well there."""
     sound = [
@@ -65,7 +65,7 @@ def network_state(
     )
 
 
-def _is_sound(seen: Seen, network: str, observers: Sequence[str]) -> bool:
+def _is_sound(seen: ObservedSighting, network: str, observers: Sequence[str]) -> bool:
     alive = seen.alive.get(network, NOBODY)
     return (
         seen.sighting.own.get(network) is Own.WELL
@@ -122,7 +122,7 @@ class Heard:
 
 
 @dataclass(frozen=True, slots=True)
-class Seen:
+class ObservedSighting:
     """The newest sighting of an observer, and when we saw it first. By network: who is alive, who
     has failed, and of how many it knows."""
 
@@ -148,13 +148,13 @@ def hear(before: Heard | None, found: Iterable[Lease], now: float) -> Heard | No
     return Heard(newest, now, calm=well and newest.phase is Phase.OPEN)
 
 
-def see(before: Seen | None, found: Sighting, now: float) -> Seen:
+def see(before: ObservedSighting | None, found: Sighting, now: float) -> ObservedSighting:
     """What is known of an observer. A restarted one counts from the start again."""
     if before is not None and found.seq == before.sighting.seq:
         return before
     if before is not None and found.members == before.sighting.members:
-        return Seen(found, now, before.alive, before.failed, before.known)
-    return Seen(
+        return ObservedSighting(found, now, before.alive, before.failed, before.known)
+    return ObservedSighting(
         found,
         now,
         alive=_those(found, Member.ALIVE),

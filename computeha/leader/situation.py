@@ -9,58 +9,20 @@ still run where they were.
 
 from __future__ import annotations
 
-import enum
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from itertools import islice
 
 from computeha.config import Action, Limits
-from computeha.leader.network_state import Heard, Seen
+from computeha.fencing import LASTING_SECONDS, Blocklist, Power, Reading
+from computeha.leader.network_state import Heard, ObservedSighting
 from computeha.model import Isolation, Lease, Link, Phase, Record, Stage, Times
 
 SHUT = (Stage.FENCING, Stage.EVACUATING, Stage.FENCED)  # no VM may run on the host
 NAMED = 3  # of thousands, the first ones tell enough
 READ_SECONDS = 2.0  # how old a look at a network's leases may be
-LASTING_SECONDS = 86400.0  # an address stays on Ceph's list for so long
 RENEW_SECONDS = 3600.0  # ... unless it is put there again
 SLACK_SECONDS = 600.0  # the clocks of Ceph's monitors are not ours
-# What is said of a host's BMC: it can be asked, there is none, or nobody has logged into it since
-# this server leads (it may well be sound). Anything else is what is wrong with it.
-OWN, NO_BMC, NOT_ASKED = "own", "none", "it was not asked yet"
-
-
-class Power(enum.StrEnum):
-    """What a BMC says of its host."""
-
-    ON = "on"
-    OFF = "off"
-
-
-@dataclass(frozen=True, slots=True)
-class Reading:
-    """What the BMC answered to a question that was asked at `moment`.
-
-    `own`: the host and the BMC name the same GUID, so it is no other host's.
-    """
-
-    power: Power
-    moment: float
-    own: bool
-
-
-@dataclass(frozen=True, slots=True)
-class Blocklist:
-    """What Ceph answered to a question that was asked at `moment`: which hosts it shuts out.
-
-    `addresses` are on its list as a whole. `refused`: those of them that are refused wherever a VM
-    could write, and when we last told Ceph to. `freed`: those that it has taken off its list since
-    we told it to, and when that was.
-    """
-
-    moment: float = float("-inf")
-    addresses: frozenset[str] = frozenset()
-    refused: Mapping[str, float] = field(default_factory=dict)
-    freed: Mapping[str, float] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -311,7 +273,7 @@ class Snapshot:
     observers: tuple[str, ...]
     records: Mapping[str, Record]
     heard: Mapping[str, Heard]
-    seen: Mapping[str, Seen]
+    seen: Mapping[str, ObservedSighting]
     read: Mapping[str, float]
     readings: Mapping[str, Reading] = field(default_factory=dict)
     evacuated: frozenset[str] = frozenset()

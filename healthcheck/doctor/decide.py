@@ -17,7 +17,7 @@ from healthcheck.doctor.causes import (
     Needs,
     causes,
 )
-from healthcheck.doctor.facts import Seen, Told
+from healthcheck.doctor.facts import Observation, Told
 from healthcheck.doctor.lost import lost
 from healthcheck.findings import Finding, Level, worst
 from healthcheck.records import CLUSTERCHECK, NODECHECK, Record, silent
@@ -78,7 +78,9 @@ class Diagnosis:
         }
 
 
-def decide(seen: Seen, needs: Needs | None = None, advice: Iterable[Finding] = ()) -> Diagnosis:
+def decide(
+    seen: Observation, needs: Needs | None = None, advice: Iterable[Finding] = ()
+) -> Diagnosis:
     """The worst first; what is equally bad in the order: cluster, what is lost, then nodes.
 
     `needs` has the services that each service depends on, directly or not.
@@ -92,7 +94,7 @@ def decide(seen: Seen, needs: Needs | None = None, advice: Iterable[Finding] = (
     return Diagnosis(seen.cluster, tuple(lines), causes(lines, zones, needs or {}))
 
 
-def _cluster(seen: Seen) -> Iterator[Finding]:
+def _cluster(seen: Observation) -> Iterator[Finding]:
     told = seen.told
     if told is None:
         back = "Bring the servers back first; lost for good: bob recover-quorum"
@@ -135,7 +137,7 @@ def _cluster(seen: Seen) -> Iterator[Finding]:
             yield finding
 
 
-def _silent_servers(seen: Seen) -> Iterator[str]:
+def _silent_servers(seen: Observation) -> Iterator[str]:
     """The servers that do not answer us, when the others are no majority."""
     servers = [node.name for node in seen.status.nodes if node.server]
     silent = [name for name in servers if seen.answering is not None and name not in seen.answering]
@@ -143,7 +145,7 @@ def _silent_servers(seen: Seen) -> Iterator[str]:
         yield from silent
 
 
-def _status(seen: Seen) -> Iterator[Finding]:
+def _status(seen: Observation) -> Iterator[Finding]:
     """Each reason begins with the node that it is about, if it is about one."""
     for reason in seen.status.complaints:
         who = reason.partition(": ")[0]
@@ -151,7 +153,7 @@ def _status(seen: Seen) -> Iterator[Finding]:
         yield Finding(Level.WARNING, "status", reason, "bob status", about)
 
 
-def _node(seen: Seen, node: str) -> Iterator[Finding]:
+def _node(seen: Observation, node: str) -> Iterator[Finding]:
     told = seen.told
     answers = seen.answering is None or node in seen.answering
     if told is None:

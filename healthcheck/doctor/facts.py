@@ -29,7 +29,7 @@ class Told:
 
 
 @dataclass(frozen=True)
-class Seen:
+class Observation:
     """`told` is None when Consul could not be asked, `why` says why.
 
     `status` is what the servers say one by one. `answering`: the nodes whose healthcheck answered

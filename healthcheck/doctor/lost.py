@@ -16,7 +16,7 @@ from healthcheck.doctor.causes import (
     ZONE,
     Line,
 )
-from healthcheck.doctor.facts import Seen, Told
+from healthcheck.doctor.facts import Observation, Told
 from healthcheck.findings import Finding, Level
 from inventory import NetworkName
 
@@ -26,7 +26,7 @@ WAIT = "It comes back by itself: bob op watch"
 GONE = "Switch it on (BMC), or connect it. One that is gone for good: bob remove-node"
 
 
-def lost(seen: Seen) -> Iterator[Line]:
+def lost(seen: Observation) -> Iterator[Line]:
     """The widest first."""
     if seen.told is None:
         if seen.answering is not None:

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from math import inf
 
 from bob import logs
+from bob.clients import routes
 from bob.clients.consul import Consul
 from bob.errors import BobError
 from bob.keys import BACKUPS, CLOUD_AUDIT_KEY, HEALTH, SERVICES
@@ -19,7 +20,7 @@ from bob.state.status import decide as status
 from bob.state.status.snapshot import sense as sense_status
 from healthcheck import records
 from healthcheck.config import OwnNetwork
-from healthcheck.doctor.facts import Seen, Told
+from healthcheck.doctor.facts import Observation, Told
 from healthcheck.findings import Finding, Level
 from healthcheck.node import echo
 from inventory import NetworkName
@@ -29,14 +30,14 @@ ANY_ADDRESS = "0.0.0.0"  # noqa: S104 - the operator's machine sends from wherev
 MGMT = NetworkName.MGMT
 
 
-def sense(context: Context) -> Seen:
+def sense(context: Context) -> Observation:
     """Everything at once. Never raises for what the cluster does."""
     with ThreadPoolExecutor(3) as pool:
         told = pool.submit(_told, context)
         answering = pool.submit(_answering, context)
         snapshot = sense_status(context)
         found = told.result()
-        return Seen(
+        return Observation(
             cluster=context.cluster,
             nodes=tuple(node.name for node in context.nodes),
             told=found if isinstance(found, Told) else None,
@@ -98,6 +99,8 @@ def _late_backups(consul: Consul) -> dict[str, str]:
 
 def _answering(context: Context) -> frozenset[str] | None:
     """The hosts that answer us directly on mgmt; None when we cannot even ask."""
+    if routes.proxy():  # SSH does not forward UDP
+        return None
     asked = {(MGMT.value, node.name): str(node.addresses[MGMT]) for node in context.nodes}
     try:
         found = echo.ask(HEALTH_ECHO_PORT, (OwnNetwork(MGMT.value, ANY_ADDRESS, 0),), asked)

@@ -17,7 +17,7 @@ from pathlib import Path
 
 from galera_bootstrap.facts import recovered
 from galera_bootstrap.files import PROGRAM
-from tests.contract.galera.site import PORT, Site, Writer
+from tests.contract.galera_bootstrap.site import PORT, Site, Writer
 from tests.contract.hosts import NAMES
 
 ROUNDS = 3

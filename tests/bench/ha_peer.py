@@ -35,7 +35,7 @@ from computeha import serving
 from computeha.config import Patience, Rules, matrix
 from computeha.leader.decide import decide
 from computeha.leader.evaluate import Memory, evaluate
-from computeha.leader.network_state import POLL_SECONDS, Heard, Seen, hear, see
+from computeha.leader.network_state import POLL_SECONDS, Heard, ObservedSighting, hear, see
 from computeha.leader.situation import Snapshot
 from computeha.model import Isolation, Lease, Member, Own, Phase, Sighting, Stage, Times
 from tests.bench.ha_decision import HOSTS, NETWORKS, OBSERVERS
@@ -126,7 +126,9 @@ def our_cost(hosts: tuple[str, ...], before: Members, after: Members) -> tuple[f
         })  # fmt: skip
         hearing.append(time.process_time() - began)
 
-    def look(number: int, seen: dict[str, Seen], memory: Memory) -> tuple[list[Stage], Memory]:
+    def look(
+        number: int, seen: dict[str, ObservedSighting], memory: Memory
+    ) -> tuple[list[Stage], Memory]:
         now, read = moments[number], dict.fromkeys(NETWORKS, moments[number])
         snapshot = Snapshot(now, 0.0, hosts, OBSERVERS, {}, heard[number + 1], seen, read)
         cases, memory = evaluate(snapshot, rules, memory)

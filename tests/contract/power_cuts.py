@@ -16,9 +16,9 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from bob.waiting import wait_for
-from tests.contract.galera import site as galera
+from tests.contract.galera_bootstrap import site as galera
 from tests.contract.hosts import NAMES
-from tests.contract.rabbitmq import site as rabbitmq
+from tests.contract.sidecars.rabbitmq import site as rabbitmq
 
 WRITES = 20
 SECONDS = 600.0

@@ -13,7 +13,7 @@ from bob.clients.consul import Member, MemberStatus
 from bob.clients.nomad import Allocation, JobState, Node
 from bob.operations.duty import Memory, duties
 from bob.operations.record import Operation, StepRecord
-from bob.robot.decide import Look, Mode, Seen, decide
+from bob.robot.decide import Look, Mode, ObservedOperation, decide
 from bob.state.view import CLIENT, MAINTENANCE, SERVER, ClusterView, NodeSpec
 from inventory import Cluster, NetworkName
 
@@ -49,7 +49,7 @@ def measure_cycles() -> dict[str, float]:
     return {scene: measure(seen, records) for scene, seen in scenes.items()}
 
 
-def measure(seen: ClusterView, records: tuple[Seen, ...]) -> float:
+def measure(seen: ClusterView, records: tuple[ObservedOperation, ...]) -> float:
     """Milliseconds that operations and all duties take together; seconds pass between looks."""
     memories: dict[str, Memory] = {duty.name: {} for duty in duties()}
     took = []
@@ -63,10 +63,10 @@ def measure(seen: ClusterView, records: tuple[Seen, ...]) -> float:
     return statistics.median(took)
 
 
-def operations() -> tuple[Seen, ...]:
+def operations() -> tuple[ObservedOperation, ...]:
     """Unfinished ones: each scales or maintains something else."""
     return tuple(
-        Seen(
+        ObservedOperation(
             Operation(
                 id=f"op{number}", kind="maintain", target=f"n{number + 10}",
                 scopes=(f"node/n{number + 10}",), steps=STEPS,

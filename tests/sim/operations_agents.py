@@ -12,7 +12,7 @@ from bob.keys import OPERATIONS, TASKS
 from bob.operations.engine import Engine
 from bob.operations.record import FINISHED, ConsulStore, Operation, State, StepRecord
 from bob.operations.tasks import Task, Tasks, TaskState
-from bob.robot.decide import Ended, Look, Mode, Seen, decide
+from bob.robot.decide import Ended, Look, Mode, ObservedOperation, decide
 from bob.robot.leading import keep_house
 from bob.waiting import Clock
 from tests.fakes.session_memory import SessionInMemory
@@ -60,7 +60,7 @@ class ServerAgent:
                     elector.leadership()
                     keep_house(consul, elector)
                     seen = [
-                        Seen(parse(entry), entry.modify_index)
+                        ObservedOperation(parse(entry), entry.modify_index)
                         for entry in consul.kv.list(OPERATIONS)
                     ]
                     for name, mode in decide(Look(seen, workers, ended), clock.now()).start:

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from graphlib import CycleError, TopologicalSorter
+from pathlib import Path
 
 import grimp
 import pytest
+
+ROOT = Path(__file__).parents[2]
 
 
 def test_no_file_imports_another_in_a_circle() -> None:
@@ -24,3 +27,20 @@ def test_no_file_imports_another_in_a_circle() -> None:
         TopologicalSorter(files).prepare()
     except CycleError as error:
         pytest.fail(" -> ".join(error.args[1]))
+
+
+def test_test_directories_mirror_the_packages() -> None:
+    """The lab is ordered by scenario instead: its tests run whole clusters."""
+    packages = {
+        file.parent.name for top in (ROOT, ROOT / "bob") for file in top.glob("*/__init__.py")
+    }
+    known = packages | {"election", "packaging", "release"}
+    for suite in ("unit", "contract", "sim"):
+        found = {file.parent.name for file in (ROOT / "tests" / suite).glob("*/*.py")}
+        assert found - known == set(), suite
+
+
+def test_jobs_hold_no_python() -> None:
+    """It would escape mypy and the import layers: it belongs into `sidecars`."""
+    found = [file for file in ROOT.glob("jobs/*/**/*.py") if file.parent.name != "templates"]
+    assert found == []

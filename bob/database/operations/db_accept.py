@@ -8,7 +8,7 @@ from dataclasses import replace
 from bob.database import vms
 from bob.database.state import EXPLAIN, RECORDS, SERVICE, Database, look, refusal
 from bob.errors import PreflightRefused, Temporary, UsageError
-from bob.operations.kind import DATA_LOSS, Guard, Kind
+from bob.operations.kind import DATA_LOSS, Kind, SafetyCheck
 from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.services.catalogue import own_catalogue
@@ -120,9 +120,9 @@ class Accept(Kind):
         if request.target not in view.specs:
             raise UsageError(f"there is no node {request.target}", cure="See them: bob status")
 
-    def guards(self, request: Request, view: ClusterView) -> Iterable[Guard]:
+    def guards(self, request: Request, view: ClusterView) -> Iterable[SafetyCheck]:
         if request.params.get("empty"):
-            yield Guard(
+            yield SafetyCheck(
                 DATA_LOSS,
                 "no node of the database has any data: it would begin empty, without the users, "
                 "networks, images and virtual machines that the cloud knew",
@@ -130,7 +130,7 @@ class Accept(Kind):
                 "restore.",
             )
             return
-        yield Guard(
+        yield SafetyCheck(
             DATA_LOSS,
             f"what other nodes have and {request.target} lacks will not be in the database",
             cure="See what each has: bob db explain. A node that is off may have more: bring it "

@@ -21,7 +21,7 @@ from bob.database.operations.db_backup import (
 from bob.database.state import RECORDS, SERVICE, Database, look
 from bob.database.work import BACKUPS, HOST, PORT, RESTORED, SECONDS, TRY_MEMORY, Part
 from bob.errors import BobError, Conflict, LockLost, Permanent, PreflightRefused, UsageError
-from bob.operations.kind import DATA_LOSS, Guard, Kind
+from bob.operations.kind import DATA_LOSS, Kind, SafetyCheck
 from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.services.jobs import register_as_planned, remember_version
@@ -251,8 +251,8 @@ class Restore(Kind):
         if request.params.get("node") not in view.specs or not request.params.get("backup"):
             raise UsageError("no node keeps this backup", cure="See them: bob db backups")
 
-    def guards(self, request: Request, view: ClusterView) -> Iterable[Guard]:
-        yield Guard(
+    def guards(self, request: Request, view: ClusterView) -> Iterable[SafetyCheck]:
+        yield SafetyCheck(
             DATA_LOSS,
             f"everything that was written since the backup {request.params['backup']} was made "
             "will not be in the database",

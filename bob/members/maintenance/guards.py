@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from bob.clients.api import majority
-from bob.operations.kind import Guard
+from bob.operations.kind import SafetyCheck
 from bob.services.catalogue import Catalogue
 from bob.services.places import instances_elsewhere, instances_on, may_hold
 from bob.state.view import MAINTENANCE, ClusterView
@@ -14,7 +14,7 @@ QUORUM_LOSS = "quorum-loss"
 LAST_INSTANCE = "last-instance"
 
 
-def quorum_loss(view: ClusterView, node: str) -> Iterator[Guard]:
+def quorum_loss(view: ClusterView, node: str) -> Iterator[SafetyCheck]:
     """The other servers must be a majority without this one: it may be switched off."""
     servers = view.servers
     if node not in servers:
@@ -25,7 +25,7 @@ def quorum_loss(view: ClusterView, node: str) -> Iterator[Guard]:
     if good >= majority(len(servers)):
         return
     trouble = "; ".join(bad.values())
-    yield Guard(
+    yield SafetyCheck(
         QUORUM_LOSS,
         f"{node} is one of {len(servers)} servers, and without it only {good} are sound"
         + (f" ({trouble})" if trouble else ""),
@@ -34,12 +34,12 @@ def quorum_loss(view: ClusterView, node: str) -> Iterator[Guard]:
     )
 
 
-def last_instance(view: ClusterView, node: str, catalogue: Catalogue) -> Iterator[Guard]:
+def last_instance(view: ClusterView, node: str, catalogue: Catalogue) -> Iterator[SafetyCheck]:
     """Services that would stop: nobody else runs them, and nobody else could."""
     for name in instances_on(view, node):
         others = _others(view, node, name, catalogue)
         if not others and not instances_elsewhere(view, view.jobs[name], node):
-            yield Guard(
+            yield SafetyCheck(
                 LAST_INSTANCE,
                 f"{name} runs on {node} alone, and no other node can take it over",
                 cure="Add a node, or bring one back to service (bob maintain NODE --off).",

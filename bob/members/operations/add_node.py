@@ -112,7 +112,7 @@ class Look(HostStep):
         refuse_unfit(findings)
         for finding in findings:
             context.say(f"warning: {finding}")
-        own = ports.doors(view.cluster, node, server=False)
+        own = ports.endpoints(view.cluster, node, server=False)
         refuse_unfit(
             ports.try_from_here(self.site.host(context), view.cluster, own, "the leading server")
         )

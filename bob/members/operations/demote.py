@@ -10,7 +10,7 @@ from bob.members.servers.retire import Retire
 from bob.members.servers.role import RecordClient
 from bob.members.servers.settle import Refresh, Settle
 from bob.members.servers.snapshot import Snapshot
-from bob.operations.kind import Guard, Kind
+from bob.operations.kind import Kind, SafetyCheck
 from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
 from bob.state.view import ClusterView
@@ -45,11 +45,11 @@ class Demote(Kind):
         idle = node in view.specs and not judge.should_serve(view, node)
         return f"{node} is a client already" if idle and not judge.acts(view, node) else ""
 
-    def guards(self, request: Request, view: ClusterView) -> Iterable[Guard]:
+    def guards(self, request: Request, view: ClusterView) -> Iterable[SafetyCheck]:
         node = request.target
         counts = judge.wanted_servers(view) > 1 and judge.votes_somewhere(view, node)
         if counts and judge.spare(view, node) == 0:
-            yield Guard(
+            yield SafetyCheck(
                 "quorum-loss",
                 f"without {node} the loss of one more server stops the cluster",
                 cure="Promote another node first.",

@@ -8,7 +8,7 @@ from bob.errors import NotYet, PreflightRefused, UsageError
 from bob.members.maintenance.guards import last_instance, quorum_loss, thinner
 from bob.members.maintenance.steps import Admit, Drain, Mark, Unmark
 from bob.members.maintenance.vms import MoveVms, Reopen
-from bob.operations.kind import Guard, Kind
+from bob.operations.kind import Kind, SafetyCheck
 from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
 from bob.services.catalogue import Catalogue, own_catalogue
@@ -70,7 +70,7 @@ class Maintain(Kind):
         quiet &= bool(request.params.get("leave_vms")) or not _vms(view, name)
         return f"{name} is in maintenance" if quiet else ""
 
-    def guards(self, request: Request, view: ClusterView) -> Iterable[Guard]:
+    def guards(self, request: Request, view: ClusterView) -> Iterable[SafetyCheck]:
         if request.params.get("off"):
             return
         yield from quorum_loss(view, request.target)

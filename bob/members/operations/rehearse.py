@@ -9,7 +9,7 @@ from bob.members.maintenance.guards import last_instance, quorum_loss
 from bob.members.rehearsal.steps import KillAgents, Return, SwitchOff, Without, missing
 from bob.members.removal.judge import DATA
 from bob.members.servers import judge
-from bob.operations.kind import Guard, Kind
+from bob.operations.kind import Kind, SafetyCheck
 from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
 from bob.services.catalogue import Catalogue, own_catalogue
@@ -22,7 +22,7 @@ BMC, AGENTS = "bmc", "agents"
 SECONDS = 30.0
 
 
-def only_copy(view: ClusterView, node: str, catalogue: Catalogue) -> Iterator[Guard]:
+def only_copy(view: ClusterView, node: str, catalogue: Catalogue) -> Iterator[SafetyCheck]:
     """Data that nobody else has: it is away while the host is, and gone if that never returns."""
     known, here = catalogue.extended(view.catalogue), instances_on(view, node)
     for name in sorted(here):
@@ -34,21 +34,21 @@ def only_copy(view: ClusterView, node: str, catalogue: Catalogue) -> Iterator[Gu
         if left >= known.service(name).least(wanted):
             continue
         if not left:
-            yield Guard(
+            yield SafetyCheck(
                 DATA,
                 f"{name} has its data on {node} alone: it stops while {node} is out, and the data "
                 f"is lost if {node} never starts again",
                 cure=f"Take another host, or make a copy first: bob service show {name}.",
             )
         else:
-            yield Guard(
+            yield SafetyCheck(
                 DATA,
                 f"{name} would run on {left} of {wanted} nodes, which are no majority: it stops "
                 f"while {node} is out",
                 cure=f"Wait until all of it runs: bob service show {name}.",
             )
     if volumes := view.volumes.get(node):
-        yield Guard(
+        yield SafetyCheck(
             DATA,
             f"the volumes {', '.join(volumes)} are on {node} alone",
             cure="Take another host, or make a copy first.",
@@ -102,7 +102,7 @@ class Rehearse(Kind):
                 cure="Wait until they run: bob ha status",
             )
 
-    def guards(self, request: Request, view: ClusterView) -> Iterable[Guard]:
+    def guards(self, request: Request, view: ClusterView) -> Iterable[SafetyCheck]:
         yield from only_copy(view, request.target, self.catalogue)
         yield from last_instance(view, request.target, self.catalogue)
 

@@ -8,7 +8,7 @@ from bob.members.maintenance.guards import thinner
 from bob.members.removal import as_server, judge
 from bob.members.removal.steps import Forget, LeaveCloud, MarkLeaving, SeeNoVms, Vacate, Wipe
 from bob.members.servers.judge import substitute
-from bob.operations.kind import Guard, Kind
+from bob.operations.kind import Kind, SafetyCheck
 from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
 from bob.services.catalogue import Catalogue, own_catalogue
@@ -40,7 +40,7 @@ class RemoveNode(Kind):
     def check(self, request: Request, view: ClusterView) -> None:
         judge.refuse(view, request.target)
 
-    def guards(self, request: Request, view: ClusterView) -> Iterable[Guard]:
+    def guards(self, request: Request, view: ClusterView) -> Iterable[SafetyCheck]:
         yield from judge.guards(view, request.target, self.catalogue)
         yield from leaves(view, request.target)
 

@@ -9,7 +9,7 @@ from bob.clients.api import majority
 from bob.errors import GuardRefused, NotYet, PreflightRefused, UsageError
 from bob.members.maintenance.guards import QUORUM_LOSS, last_instance
 from bob.members.servers import judge
-from bob.operations.kind import Guard
+from bob.operations.kind import SafetyCheck
 from bob.services.catalogue import Catalogue
 from bob.services.jobs import parse_spec
 from bob.state.view import ClusterView, ComputeHost
@@ -47,21 +47,21 @@ def refuse(view: ClusterView, node: str) -> None:
         _refuse_server(view, node)
 
 
-def guards(view: ClusterView, node: str, catalogue: Catalogue) -> Iterator[Guard]:
+def guards(view: ClusterView, node: str, catalogue: Catalogue) -> Iterator[SafetyCheck]:
     """What would be at risk."""
     if is_server(view, node):
         yield from _quorum_loss(view, node)
         yield from _zone_spread(view, node)
     yield from last_instance(view, node, catalogue)
     if volumes := view.volumes.get(node):
-        yield Guard(
+        yield SafetyCheck(
             DATA,
             f"the volumes {', '.join(volumes)} are on {node} alone, and go with it",
             cure="Copy what they hold to another node first.",
         )
     alone = [n for n, spec in view.services.items() if parse_spec(spec).nodes == (node,)]
     if alone:
-        yield Guard(
+        yield SafetyCheck(
             DATA,
             f"the data of {', '.join(sorted(alone))} is on {node} alone, and goes with it",
             cure="Copy it to another node first.",
@@ -69,22 +69,22 @@ def guards(view: ClusterView, node: str, catalogue: Catalogue) -> Iterator[Guard
     if (host := view.compute.get(node)) and host.holds_vms:
         yield _virtual_machines(view, node, host)
     if not view.alive(node):
-        yield Guard(
+        yield SafetyCheck(
             NOT_WIPED,
             f"{node} does not answer, so its disks keep the cluster's keys, data and programs",
             cure="Power it on, and it is wiped.",
         )
 
 
-def _virtual_machines(view: ClusterView, node: str, host: ComputeHost) -> Guard:
+def _virtual_machines(view: ClusterView, node: str, host: ComputeHost) -> SafetyCheck:
     """They end with a node that lives, and nobody looks after those of one that died."""
     if view.alive(node) and not host.waits:
-        return Guard(
+        return SafetyCheck(
             VIRTUAL_MACHINES,
             f"virtual machines run on {node} ({host.vms}), and end with its part in the cluster",
             cure=f"Move them to other hosts first: bob maintain {node}",
         )
-    return Guard(
+    return SafetyCheck(
         VIRTUAL_MACHINES,
         f"virtual machines were on {node}, and were not started elsewhere yet",
         cure="Wait until they are: bob ha status.",
@@ -104,10 +104,10 @@ def _refuse_server(view: ClusterView, node: str) -> None:
         )
 
 
-def _quorum_loss(view: ClusterView, node: str) -> Iterator[Guard]:
+def _quorum_loss(view: ClusterView, node: str) -> Iterator[SafetyCheck]:
     coming = judge.substitute(view, node)
     if judge.spare(view, node, coming) < min(judge.spare(view, ""), 1):
-        yield Guard(
+        yield SafetyCheck(
             QUORUM_LOSS,
             f"no other node can be a server instead: without {node} the loss of one more server "
             "stops the cluster",
@@ -115,13 +115,13 @@ def _quorum_loss(view: ClusterView, node: str) -> Iterator[Guard]:
         )
 
 
-def _zone_spread(view: ClusterView, node: str) -> Iterator[Guard]:
+def _zone_spread(view: ClusterView, node: str) -> Iterator[SafetyCheck]:
     """One zone would hold a majority of the servers, and does not now."""
     coming = judge.substitute(view, node)
     after = [name for name in (*view.servers, coming) if name and name != node]
     crowded = _majority_zone(view, after)
     if crowded and not _majority_zone(view, list(view.servers)):
-        yield Guard(
+        yield SafetyCheck(
             ZONE_SPREAD,
             f"zone {crowded} would hold the majority of the {len(after)} servers: without {node} "
             "the loss of that zone stops the cluster",

@@ -16,16 +16,25 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from ipaddress import IPv4Address
 
+from bob.clients import routes
 from bob.clients.ssh import Fleet, Host, quote
 from bob.provision import agents
-from bob.provision.host.doors import HEAP, HERE, REFUSED, SILENT, Door, Guard, judge
 from bob.provision.host.fitness import Finding, unreachable
+from bob.provision.host.port_findings import (
+    BULK,
+    HERE,
+    REFUSED,
+    SILENT,
+    Endpoint,
+    ProbeListener,
+    judge,
+)
 from bob.provision.host_report import KNOCKING, HostReport
 from inventory import Cluster, NetworkName, Node
 
 PATIENCE = 5.0  # two lost packets of a handshake take 3 s
 LISTEN_SECONDS = 90  # should nobody end it
-EVERYBODY = 12  # up to so many hosts, each knocks at all others
+EVERYBODY = 12  # up to so many hosts, each probes all others
 _OPERATOR_PORTS = frozenset(
     {agents.NOMAD_HTTP_PORT, *(agents.consul_agent(net).https_port for net in NetworkName)}
 )
@@ -59,7 +68,7 @@ while (1) {
   }
 }
 """
-_KNOCK = r"""
+_PROBE = r"""
 use strict; use Socket; use Fcntl; use Errno qw(EINPROGRESS ECONNREFUSED);
 use constant SIOCOUTQ => 0x5411;  # how much of what was sent nobody has confirmed
 my ($patience, @places) = @ARGV;
@@ -91,7 +100,7 @@ while (my @some = splice @places, 0, 400) {
       vec($in, $n, 1) or vec($out, $n, 1) or next;
       my $error = unpack("i", getsockopt($socket{$n}, SOL_SOCKET, SO_ERROR));
       $error ||= $! + 0 if vec($in, $n, 1) and !defined recv($socket{$n}, my $word, 64, 0);
-      if (!$error and $at{$n} =~ /^heap/) {
+      if (!$error and $at{$n} =~ /^bulk/) {
         syswrite($socket{$n}, "x" x 20000); $left{$n} = 1; next;
       }
       my $how = $error == ECONNREFUSED ? "refused" : "silent";
@@ -119,18 +128,18 @@ PATH=$PATH:/usr/sbin:/sbin
 """
 
 
-def doors(cluster: Cluster, node: Node, *, server: bool) -> tuple[Door, ...]:
+def endpoints(cluster: Cluster, node: Node, *, server: bool) -> tuple[Endpoint, ...]:
     """Where the agents of other hosts will come in on this node."""
     networks = {str(address): network for network, address in node.addresses.items()}
     return tuple(
-        Door(node.name, networks[one.address].value, one.address, one.protocol, one.port)
+        Endpoint(node.name, networks[one.address].value, one.address, one.protocol, one.port)
         for one in agents.listeners(cluster, node, server=server)
         if one.address in networks
     )
 
 
 def partners(names: Sequence[str], servers: Iterable[str]) -> dict[str, tuple[str, ...]]:
-    """At whose doors each host knocks.
+    """Whose ports each host probes.
 
     All of them in a small cluster. In a large one at those of the servers, and at hosts 1, 2, 4, 8
     … places further: each is tried by several, near and far, and the work grows with n log n.
@@ -151,87 +160,91 @@ def try_ports(
     cluster: Cluster,
     facts: Mapping[str, HostReport],
     servers: Collection[str],
-    members: Iterable[Door] = (),
+    members: Iterable[Endpoint] = (),
 ) -> list[Finding]:
-    """Have these hosts, and this machine, knock at each other's doors. Changes nothing.
+    """Have these hosts, and this machine, probe each other's ports. Changes nothing.
 
-    They also knock at the doors of `members`, other hosts whose agents run. There only silence
+    They also probe the ports of `members`, other hosts whose agents run. There only silence
     counts: Bob's own firewall refuses a host until it joins.
     """
     nodes = [node for node in cluster.nodes if node.name in facts]
     ours = {
         node.name: tuple(
-            door
-            for door in doors(cluster, node, server=node.name in servers)
-            if IPv4Address(door.address) in facts[node.name].nics
+            endpoint
+            for endpoint in endpoints(cluster, node, server=node.name in servers)
+            if IPv4Address(endpoint.address) in facts[node.name].nics
         )
         for node in nodes
     }
     logins = {
-        name: {replace(door, protocol="tcp", port=cluster.ssh.port) for door in own}
+        name: {replace(endpoint, protocol="tcp", port=cluster.ssh.port) for endpoint in own}
         for name, own in ours.items()
     }
-    theirs = [door for door in members if door.protocol == "tcp"]
+    theirs = [endpoint for endpoint in members if endpoint.protocol == "tcp"]
     pairs = partners([node.name for node in nodes], servers)
-    with listening(fleet, ours) as guards:
+    with listening(fleet, ours) as listeners:
         # An agent that runs already takes connections, but answers no datagram of ours.
         able = {
-            name: [door for door in ours[name] if door.protocol == "tcp" or door in guard.mine]
-            for name, guard in guards.items()
+            name: [
+                endpoint
+                for endpoint in ours[name]
+                if endpoint.protocol == "tcp" or endpoint in listener.mine
+            ]
+            for name, listener in listeners.items()
         }
-        heaps = {name: _heaps(guard.mine) for name, guard in guards.items()}
+        bulk = {name: _bulk_probes(listener.mine) for name, listener in listeners.items()}
         tried = {
             who: [
                 *(
-                    door
+                    endpoint
                     for one in others
                     if one in able
-                    for door in (*able[one], *logins[one], *heaps[one])
+                    for endpoint in (*able[one], *logins[one], *bulk[one])
                 ),
                 *theirs,
-                *{replace(door, port=cluster.ssh.port) for door in theirs},
+                *{replace(endpoint, port=cluster.ssh.port) for endpoint in theirs},
             ]
             for who, others in pairs.items()
         }
-        shut, errors = fleet.attempt(lambda host: knock(host, tried[host.name]), tried)
+        shut, errors = fleet.attempt(lambda host: probe(host, tried[host.name]), tried)
         tried[HERE] = [
-            door
+            endpoint
             for name in servers
-            for door in able.get(name, ())
-            if door.port in _OPERATOR_PORTS and door.protocol == "tcp"
+            for endpoint in able.get(name, ())
+            if endpoint.port in _OPERATOR_PORTS and endpoint.protocol == "tcp"
         ]
-        shut[HERE] = knock_from_here(tried[HERE])
+        shut[HERE] = probe_from_here(tried[HERE])
     lost = [unreachable(name, error) for name, error in errors.items()]
-    return [*lost, *judge(cluster, guards, shut, tried)]
+    return [*lost, *judge(cluster, listeners, shut, tried)]
 
 
-def _heaps(mine: Iterable[Door]) -> tuple[Door, ...]:
-    """One door of each network; only we ourselves can take such a heap."""
-    ours = {door.network: door for door in sorted(mine) if door.protocol == "tcp"}
-    return tuple(replace(door, protocol=HEAP) for door in ours.values())
+def _bulk_probes(mine: Iterable[Endpoint]) -> tuple[Endpoint, ...]:
+    """One port on each network for the MTU probe; only our own listener accepts it."""
+    ours = {endpoint.network: endpoint for endpoint in sorted(mine) if endpoint.protocol == "tcp"}
+    return tuple(replace(endpoint, protocol=BULK) for endpoint in ours.values())
 
 
 def try_from_here(
-    host: Host, cluster: Cluster, own: Sequence[Door], here: str = HERE
+    host: Host, cluster: Cluster, own: Sequence[Endpoint], here: str = HERE
 ) -> list[Finding]:
-    """Knock at all doors of one host from this machine, which is called `here`."""
+    """Probe all ports of one host from this machine, which is called `here`."""
     try:
-        guard = listen(host, own)
-        shut = knock_from_here(sorted(guard.mine))
+        listener = listen(host, own)
+        shut = probe_from_here(sorted(listener.mine))
     finally:
         close(host)
-    return list(judge(cluster, {host.name: guard}, {here: shut}, {here: own}))
+    return list(judge(cluster, {host.name: listener}, {here: shut}, {here: own}))
 
 
-def knock_from_here(at: Sequence[Door]) -> dict[Door, str]:
-    """Like `knock`, from this machine."""
+def probe_from_here(at: Sequence[Endpoint]) -> dict[Endpoint, str]:
+    """Like `probe`, from this machine."""
 
-    def try_one(door: Door) -> str:
+    def try_one(endpoint: Endpoint) -> str:
         try:
-            if door.protocol == "udp":
-                _ask(door)
+            if endpoint.protocol == "udp":
+                _ask(endpoint)
             else:
-                socket.create_connection((door.address, door.port), PATIENCE).close()
+                routes.connect(endpoint.address, endpoint.port, PATIENCE).close()
         except ConnectionRefusedError:
             return REFUSED
         except OSError:
@@ -241,13 +254,15 @@ def knock_from_here(at: Sequence[Door]) -> dict[Door, str]:
     if not at:
         return {}
     with ThreadPoolExecutor(min(len(at), 32)) as pool:
-        return {door: how for door, how in zip(at, pool.map(try_one, at), strict=True) if how}
+        return {
+            endpoint: how for endpoint, how in zip(at, pool.map(try_one, at), strict=True) if how
+        }
 
 
-def _ask(door: Door) -> None:
+def _ask(endpoint: Endpoint) -> None:
     """Send a datagram until one comes back. Raises `OSError`."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as way:
-        way.connect((door.address, door.port))
+        way.connect((endpoint.address, endpoint.port))
         way.settimeout(1)
         for _ in range(int(PATIENCE)):
             way.send(b"bob")
@@ -258,22 +273,26 @@ def _ask(door: Door) -> None:
 
 
 @contextmanager
-def listening(fleet: Fleet, all_doors: Mapping[str, Sequence[Door]]) -> Iterator[dict[str, Guard]]:
-    """Have the hosts listen at their doors. A host that cannot be asked guards nothing."""
-    guards, _ = fleet.attempt(lambda host: listen(host, all_doors[host.name]), all_doors)
+def listening(
+    fleet: Fleet, wanted: Mapping[str, Sequence[Endpoint]]
+) -> Iterator[dict[str, ProbeListener]]:
+    """Have the hosts listen at their ports. A host that cannot be asked has no listener."""
+    listeners, _ = fleet.attempt(lambda host: listen(host, wanted[host.name]), wanted)
     try:
-        yield guards
+        yield listeners
     finally:
-        fleet.attempt(close, guards)
+        fleet.attempt(close, listeners)
 
 
-def listen(host: Host, own: Sequence[Door]) -> Guard:
-    """Listen at these doors of the host, but for those where somebody does already."""
+def listen(host: Host, own: Sequence[Endpoint]) -> ProbeListener:
+    """Listen at these ports of the host, but for those where somebody does already."""
     script = f"{_perl(_LISTEN, LISTEN_SECONDS, KNOCKING, *own)}\n{_FIREWALL}:\n"
     rows = [line.partition("\t") for line in host.run(script).stdout.splitlines()]
     mine = {place for word, _, place in rows if word == "mine"}
     walls = [word.removeprefix("firewall ") for word, _, _ in rows if word.startswith("firewall ")]
-    return Guard(frozenset(door for door in own if str(door) in mine), "".join(walls[:1]))
+    return ProbeListener(
+        frozenset(endpoint for endpoint in own if str(endpoint) in mine), "".join(walls[:1])
+    )
 
 
 def close(host: Host) -> None:
@@ -286,13 +305,13 @@ def close(host: Host) -> None:
     )
 
 
-def knock(host: Host, at: Iterable[Door]) -> dict[Door, str]:
-    """The doors that do not open for this host, and how: `SILENT` or `REFUSED`."""
-    places = {str(door): door for door in at}
+def probe(host: Host, at: Iterable[Endpoint]) -> dict[Endpoint, str]:
+    """The ports that do not open for this host, and how: `SILENT` or `REFUSED`."""
+    places = {str(endpoint): endpoint for endpoint in at}
     if not places:
         return {}
     limit = PATIENCE * (len(places) // 400 + 1) + 30
-    answer = host.run(_perl(_KNOCK, int(PATIENCE), *places), timeout=limit).stdout
+    answer = host.run(_perl(_PROBE, int(PATIENCE), *places), timeout=limit).stdout
     rows = (line.partition("\t") for line in answer.splitlines())
     return {places[place]: how for how, _, place in rows if place in places}
 

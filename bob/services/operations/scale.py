@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import cache
 
 from bob.errors import PreflightRefused, UsageError
-from bob.operations.kind import Guard
+from bob.operations.kind import SafetyCheck
 from bob.operations.record import Request
 from bob.operations.step import OperationContext
 from bob.services.catalogue import CountRule, Service, instances
@@ -79,9 +79,9 @@ class Scale(ServiceOperation):
             return f"{name} has {count} instances already"
         return ""
 
-    def guards(self, request: Request, view: ClusterView) -> Iterable[Guard]:
+    def guards(self, request: Request, view: ClusterView) -> Iterable[SafetyCheck]:
         if request.params.get("count") == 0:
-            yield Guard(
+            yield SafetyCheck(
                 LAST_INSTANCE,
                 f"without any instance {request.target} serves nobody",
                 cure=f"To remove the service, use: bob undeploy {request.target}.",

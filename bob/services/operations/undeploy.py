@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 
 from bob.clients.nomad.state import RUNNING
 from bob.errors import UsageError
-from bob.operations.kind import Guard
+from bob.operations.kind import SafetyCheck
 from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.provision.agents import REGISTRY, REGISTRY_SERVICE
@@ -42,7 +42,7 @@ class Undeploy(ServiceOperation):
         known = self.known(view).names()
         return f"{name} is not deployed" if name in known else ""
 
-    def guards(self, request: Request, view: ClusterView) -> Iterable[Guard]:
+    def guards(self, request: Request, view: ClusterView) -> Iterable[SafetyCheck]:
         catalogue = self.known(view)
         known = set(catalogue.names())
         users = sorted(
@@ -52,7 +52,7 @@ class Undeploy(ServiceOperation):
             or (request.target == REGISTRY_SERVICE and _pulls_from_it(desired))
         )
         if users:
-            yield Guard(
+            yield SafetyCheck(
                 DEPENDENTS,
                 f"{', '.join(users)} cannot do without {request.target}",
                 cure=f"Undeploy {', '.join(users)} first.",

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from bob.errors import PreflightRefused, UsageError
-from bob.operations.kind import Guard, Kind
+from bob.operations.kind import Kind, SafetyCheck
 from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.state.view import ClusterView
@@ -63,14 +63,16 @@ class PlacePool(Kind):
                 cure="See the classes: bob storage explain",
             )
 
-    def guards(self, request: Request, view: ClusterView) -> Iterable[Guard]:
+    def guards(self, request: Request, view: ClusterView) -> Iterable[SafetyCheck]:
         known, seen = record.of_view(view), report.of_view(view)
         classes = {**(known.classes if known else {}), request.target: _class(request)}
         beside = [pool for pool in POOLS if classes.get(pool, "") in ("", _class(request))]
         stored = sum(seen.pools.get(pool, 0) for pool in beside)
         room = capacity.usable(capacity.domain_sizes(_disks(request, view)))
         if stored > report.NEAR_FULL * room:
-            yield Guard(STORAGE, "its data would not fit on those disks", cure="Add disks first.")
+            yield SafetyCheck(
+                STORAGE, "its data would not fit on those disks", cure="Add disks first."
+            )
 
     def warnings(self, request: Request, view: ClusterView) -> Iterable[str]:
         yield "Ceph moves the pool's data in the background: bob storage status"

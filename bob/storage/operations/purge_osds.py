@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from bob.errors import Permanent
-from bob.operations.kind import DATA_LOSS, Guard, Kind
+from bob.operations.kind import DATA_LOSS, Kind, SafetyCheck
 from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.state.view import ClusterView
@@ -40,9 +40,9 @@ class PurgeOsds(Kind):
         known = record.of_view(view)
         return "" if known and known.retired else "no OSD is retired"
 
-    def guards(self, request: Request, view: ClusterView) -> Iterable[Guard]:
+    def guards(self, request: Request, view: ClusterView) -> Iterable[SafetyCheck]:
         if not report.of_view(view).purgeable:
-            yield Guard(
+            yield SafetyCheck(
                 DATA_LOSS,
                 "retired OSDs may hold data that has too few copies elsewhere",
                 cure="The robot purges them when the copies are made: bob storage status.",

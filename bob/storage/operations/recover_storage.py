@@ -8,7 +8,7 @@ from typing import Any
 
 from bob.clients.ceph import Silent
 from bob.errors import Permanent, UsageError
-from bob.operations.kind import DATA_LOSS, Guard, Kind
+from bob.operations.kind import DATA_LOSS, Kind, SafetyCheck
 from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.state.view import ClusterView
@@ -109,11 +109,11 @@ class RecoverStorage(Kind):
                 cure="Its keys are in a backup of the cluster: bob restore FILE",
             )
 
-    def guards(self, request: Request, view: ClusterView) -> Iterable[Guard]:
+    def guards(self, request: Request, view: ClusterView) -> Iterable[SafetyCheck]:
         known = record.of_view(view)
         holders = {osd.node for osd in known.osds.values()} if known else set()
         if away := sorted(holders - set(hosts(view))):
-            yield Guard(
+            yield SafetyCheck(
                 DATA_LOSS,
                 f"{', '.join(away)} cannot be reached, and may have the newest data",
                 cure="Bring them back first.",

@@ -8,7 +8,7 @@ from itertools import count
 
 from bob.clients.ceph import Ask
 from bob.errors import UsageError
-from bob.operations.kind import DATA_LOSS, Guard, Kind
+from bob.operations.kind import DATA_LOSS, Kind, SafetyCheck
 from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.state.view import ClusterView
@@ -156,7 +156,7 @@ class ReplaceDisk(Kind):
                 cure=f"Bring it back, or take all of it out: bob remove-node {node}",
             )
 
-    def guards(self, request: Request, view: ClusterView) -> Iterable[Guard]:
+    def guards(self, request: Request, view: ClusterView) -> Iterable[SafetyCheck]:
         known, seen = record.of_view(view), report.of_view(view)
         old = known.osds.get(request.params[OSD]) if known else None
         if old is None or old.id is None:
@@ -164,14 +164,14 @@ class ReplaceDisk(Kind):
         if _works(seen, old.id):
             yield from overfills(view, [old])
             if old.node in seen.needed:
-                yield Guard(
+                yield SafetyCheck(
                     STORAGE,
                     f"without {old.disk} of {old.node} some data could be neither read nor written",
                     cure="Wait until the missing copies are there again: bob storage status.",
                     may_pass=True,
                 )
         if request.params.get(REUSE) and not _drains(seen, old.id):
-            yield Guard(
+            yield SafetyCheck(
                 DATA_LOSS,
                 f"{old.disk} would be erased before other disks have a copy of its data",
                 cure="Use another disk.",

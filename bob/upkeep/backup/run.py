@@ -16,7 +16,7 @@ from bob.errors import DeadlinePassed, ScopeHeld, UsageError
 from bob.members.removal.judge import VIRTUAL_MACHINES
 from bob.members.servers.snapshot import write_whole
 from bob.operations.file_store import alone
-from bob.operations.kind import DATA_LOSS, Guard, refuse_guarded
+from bob.operations.kind import DATA_LOSS, SafetyCheck, refuse_guarded
 from bob.operations.record import ConsulStore
 from bob.paths import write_private
 from bob.state.operator_context import CLUSTER_ID_FILE, Context
@@ -187,16 +187,18 @@ def guards(
     under_way: Mapping[str, str],
     *,
     old_tokens: bool = False,
-) -> Iterator[Guard]:
+) -> Iterator[SafetyCheck]:
     """What a restore puts at risk. Pure.
 
     `former` is the cluster as the backup knows it, `made` when that was.
     `under_way` is what the robot worked on then, by id. `old_tokens`: some agents may still have
     those from before the last rotation.
     """
-    yield Guard(DATA_LOSS, f"everything that {present.name} was told since {made} would be lost")
+    yield SafetyCheck(
+        DATA_LOSS, f"everything that {present.name} was told since {made} would be lost"
+    )
     if under_way:
-        yield Guard(
+        yield SafetyCheck(
             OLD_OPERATIONS,
             f"the backup was made during {', '.join(under_way.values())}: the robot would go on "
             "with that at once",
@@ -204,7 +206,7 @@ def guards(
             f"{', '.join(under_way)}.",
         )
     if old_tokens:
-        yield Guard(
+        yield SafetyCheck(
             OLD_TOKENS,
             "bob rotate tokens was taken back, and nodes that still have the old ones would be "
             "locked out" + (", and kill their VMs" if present.compute_ha else ""),
@@ -213,7 +215,7 @@ def guards(
     known = _compute_hosts(former)
     late = [name for name in _compute_hosts(present) if name not in known]
     if present.compute_ha and late:
-        yield Guard(
+        yield SafetyCheck(
             VIRTUAL_MACHINES,
             f"the backup does not know the compute hosts {', '.join(late)}: they could not renew "
             "their leases any more, and would kill their VMs within seconds",

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 
 from bob.errors import UsageError
 from bob.members.servers.judge import refuse_sick
-from bob.operations.kind import Guard, Kind
+from bob.operations.kind import Kind, SafetyCheck
 from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
 from bob.state.view import ClusterView
@@ -42,9 +42,9 @@ class Rotate(Kind):
         if request.target == TOKENS and view.cluster.compute_ha:
             refuse_to_kill(view)
 
-    def guards(self, request: Request, view: ClusterView) -> Iterable[Guard]:
+    def guards(self, request: Request, view: ClusterView) -> Iterable[SafetyCheck]:
         if request.target != CERTIFICATES and (away := absent(view)):
-            yield Guard(
+            yield SafetyCheck(
                 ABSENT_NODES,
                 f"{', '.join(away)} not there: it would be locked out for good",
                 "Bring it back, or remove it (bob remove-node).",

@@ -14,7 +14,7 @@ from pydantic import ValidationError
 from bob.errors import PreflightRefused, UsageError
 from bob.firewall.publishing import publish
 from bob.members.servers.judge import refuse_sick
-from bob.operations.kind import Guard, Kind
+from bob.operations.kind import Kind, SafetyCheck
 from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.state.view import IN_SERVICE, ClusterView
@@ -159,9 +159,9 @@ class Settings(Kind):
                 f"bob ha unfence {shut[0]}",
             )
 
-    def guards(self, request: Request, view: ClusterView) -> Iterable[Guard]:
+    def guards(self, request: Request, view: ClusterView) -> Iterable[SafetyCheck]:
         if COMPUTE_HA in request.params and (away := absent(view)):
-            yield Guard(
+            yield SafetyCheck(
                 ABSENT_NODES,
                 f"{', '.join(away)} not there: it would not learn how VMs are kept alive now",
                 "Bring it back, or remove it (bob remove-node).",

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from bob.errors import UsageError
 from bob.members.servers.judge import refuse_sick
 from bob.members.servers.snapshot import Snapshot
-from bob.operations.kind import Guard, Kind
+from bob.operations.kind import Kind, SafetyCheck
 from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
 from bob.provision.agents import BOB_UNIT
@@ -42,7 +42,7 @@ class Upgrade(Kind):
         refuse_older(request.params.get("versions", {}), view.cluster.versions)
         refuse_sick(view)
 
-    def guards(self, request: Request, view: ClusterView) -> Iterable[Guard]:
+    def guards(self, request: Request, view: ClusterView) -> Iterable[SafetyCheck]:
         return skews(request.params.get("versions", {}), view.cluster.versions)
 
     def warnings(self, request: Request, view: ClusterView) -> Iterable[str]:
@@ -72,7 +72,7 @@ def refuse_older(wanted: Mapping[str, str], running: Versions) -> None:
             )
 
 
-def skews(wanted: Mapping[str, str], running: Versions) -> Iterator[Guard]:
+def skews(wanted: Mapping[str, str], running: Versions) -> Iterator[SafetyCheck]:
     """What leaves out versions that the makers of the programs would have us go through."""
     for field, version in wanted.items():
         now = getattr(running, field)
@@ -81,7 +81,7 @@ def skews(wanted: Mapping[str, str], running: Versions) -> Iterator[Guard]:
         if major > old_major and LAST_MINORS.get((field, old_major)) == old_minor:
             after = (old_major + 1, 0)
         if (major, minor) > after:
-            yield Guard(
+            yield SafetyCheck(
                 VERSION_SKEW,
                 f"{field} {version} is more than one minor version beyond {now}",
                 f"Upgrade to {field} {after[0]}.{after[1]} first.",

@@ -16,7 +16,7 @@ from bob.waiting import wait_for
 from computeha.bmc import session as session_module
 from computeha.bmc.power import PowerController
 from computeha.bmc.session import Account, Session, program
-from computeha.leader.situation import Power
+from computeha.fencing import Power
 from tests.contract.computeha.simulated_bmc import GUID, PASSWORD, simulated_bmc
 from tests.fakes.fake_bmc import CHILD, FakeBmc
 

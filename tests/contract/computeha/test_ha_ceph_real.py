@@ -17,7 +17,7 @@ from computeha.ceph import NAMESPACE, USER
 from computeha.ceph import child as child_module
 from computeha.ceph.blocklist import CephStorage
 from computeha.ceph.child import names
-from computeha.leader.decide import Shutout
+from computeha.fencing import Shutout
 from tests.contract.clients.namespaces import in_own_network, ip
 from tests.contract.computeha.small_ceph import (
     ADDRESS,

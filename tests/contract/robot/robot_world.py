@@ -6,7 +6,7 @@ import time
 from collections.abc import Iterable
 
 from bob.errors import UsageError
-from bob.operations.kind import Guard, Kind
+from bob.operations.kind import Kind, SafetyCheck
 from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.state.view import ClusterView
@@ -75,9 +75,9 @@ class Build(Kind):
         if request.target not in view.specs:
             raise UsageError(f"{request.target} is no node", cure="Name one.")
 
-    def guards(self, request: Request, view: ClusterView) -> Iterable[Guard]:
+    def guards(self, request: Request, view: ClusterView) -> Iterable[SafetyCheck]:
         if request.target in self.world.guarded:
-            yield Guard("quorum-loss", "two servers are left")
+            yield SafetyCheck("quorum-loss", "two servers are left")
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
         names = ("one", "two", "three")

@@ -16,7 +16,7 @@ from inventory import NetworkName
 from tests.fakes.fake_consul import FakeConsul, Fault
 from tests.fakes.fake_consul_state import ConsulState
 from tests.fakes.sim_clock import SimClock
-from tests.unit.servers.server_views import view
+from tests.unit.members.server_views import view
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable
 from ipaddress import IPv4Address, IPv4Network
 
 from bob.errors import UsageError
-from bob.operations.kind import Guard, Kind
+from bob.operations.kind import Kind, SafetyCheck
 from bob.operations.record import ConsulStore, Operation, Request, State, StepState
 from bob.operations.step import DONE, OperationContext, Probe, Step
 from bob.state.view import ClusterView, NodeSpec
@@ -50,9 +50,9 @@ class Move(Kind):
     def done(self, request: Request, view: ClusterView) -> str:
         return "n2 is there already" if request.target == "n2" else ""
 
-    def guards(self, request: Request, view: ClusterView) -> Iterable[Guard]:
+    def guards(self, request: Request, view: ClusterView) -> Iterable[SafetyCheck]:
         if request.target == "n3":
-            yield Guard("quorum-loss", "two servers would be left", "Bring n1 back first.")
+            yield SafetyCheck("quorum-loss", "two servers would be left", "Bring n1 back first.")
 
     def warnings(self, request: Request, view: ClusterView) -> Iterable[str]:
         yield "it takes a while"

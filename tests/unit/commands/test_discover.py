@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from bob.__main__ import run
-from bob.commands._discover import Wishes, _refuse_own, cluster_of
+from bob.commands._discover import InitOptions, _refuse_own, cluster_of
 from bob.errors import UsageError
 from tests.unit.inventory.files import GOOD
 
@@ -27,7 +27,7 @@ def file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 def test_the_same_hosts_go_on_with_the_file_as_it_was_edited(file: Path) -> None:
     file.write_text(GOOD.replace("zone: a", "zone: cellar"))
-    cluster, _ = cluster_of(HOSTS[::-1], file, Wishes(), yes=False)
+    cluster, _ = cluster_of(HOSTS[::-1], file, InitOptions(), yes=False)
     assert cluster.nodes[0].zone == "cellar"
 
 

@@ -18,7 +18,7 @@ from bob.commands._ha_explain import LISTEN_SECONDS, Voices, draw_chain, listen
 from bob.daemon.codec import dump
 from bob.waiting import Clock
 from computeha.evacuation.facts import Progress, Try
-from computeha.leader.situation import NOT_ASKED
+from computeha.fencing import NOT_ASKED
 from computeha.model import Member, Own, Phase, Record, Sighting, Stage
 from tests.fakes.fake_consul import FakeConsul, Line
 from tests.fakes.fake_consul_state import ConsulState

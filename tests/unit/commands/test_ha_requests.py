@@ -17,8 +17,8 @@ from bob.commands import _ha_requests as _ha_requests
 from bob.daemon.codec import load
 from computeha.config import Patience
 from computeha.evacuation.facts import Progress
-from computeha.evacuation.worker import NO_LOGIN
 from computeha.leader.decide import decide
+from computeha.leader.evacuator import NO_LOGIN
 from computeha.leader.situation import Asked
 from computeha.leader.store import is_done, reason
 from computeha.model import Phase, Record, Stage

@@ -14,7 +14,7 @@ from bob import console, keys
 from bob.__main__ import run
 from bob.commands._ha_status import draw_overview
 from computeha.config import matrix
-from computeha.leader.situation import NOT_ASKED
+from computeha.fencing import NOT_ASKED
 from computeha.model import Isolation, Record, Stage
 from tests.unit.commands.ha_world import CUT, WELL, HaWorld, cluster, record
 

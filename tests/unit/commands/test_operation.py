@@ -25,7 +25,7 @@ from bob.errors import (
     Unfinished,
     UsageError,
 )
-from bob.operations.kind import Guard, submit
+from bob.operations.kind import SafetyCheck, submit
 from bob.operations.record import Request, State
 from bob.state.view import ClusterView
 from tests.unit.commands.operator_world import Move, World, view
@@ -132,7 +132,7 @@ def test_what_may_pass_by_itself_is_looked_at_again(
 def test_a_guard_that_may_pass_is_looked_at_again(
     world: World, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    risk = Guard("quorum-loss", "n2 is not healthy in Nomad", may_pass=True)
+    risk = SafetyCheck("quorum-loss", "n2 is not healthy in Nomad", may_pass=True)
     looks = [[risk], [risk], []]
     monkeypatch.setattr(Move, "guards", lambda *_: looks.pop(0) if looks else [])
     monkeypatch.setattr(_operation, "LOOK_SECONDS", 0.0)

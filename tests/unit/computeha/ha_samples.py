@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from computeha.config import Action
-from computeha.leader.network_state import Heard, Seen, hear, see
+from computeha.leader.network_state import Heard, ObservedSighting, hear, see
 from computeha.leader.situation import HostState, Situation
 from computeha.model import (
     Isolation,
@@ -74,7 +74,7 @@ def sightings(
     failed: Mapping[str, Iterable[str]] | None = None,
     own: Mapping[str, Own] | None = None,
     hosts: Iterable[str] = ("h1", "h2", "h3"),
-) -> list[Seen]:
+) -> list[ObservedSighting]:
     """All observers see the same, but for the hosts that each has lost, and their own networks."""
     names = (*OBSERVERS, *hosts)
     found = []

@@ -13,9 +13,8 @@ from bob.daemon.codec import dump, load
 from bob.election import Elector, Timing
 from bob.waiting import Clock
 from computeha.config import HaConfig, Limits, Mode, OwnNetwork, Patience, matrix
-from computeha.leader.decide import Shutout
+from computeha.fencing import Blocklist, Power, Reading, Shutout
 from computeha.leader.loop import LeaderThread
-from computeha.leader.situation import Blocklist, Power, Reading
 from computeha.model import (
     Command,
     Isolation,

@@ -13,7 +13,7 @@ from computeha.bmc import child, session
 from computeha.bmc import power as desk_module
 from computeha.bmc.power import PowerController
 from computeha.bmc.session import Account
-from computeha.leader.situation import NOT_ASKED, Power, Reading
+from computeha.fencing import NOT_ASKED, Power, Reading
 from tests.fakes.fake_bmc import CHILD, FakeBmc
 
 SOON = 30.0  # seconds; a busy machine starts a process late

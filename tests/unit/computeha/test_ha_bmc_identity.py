@@ -6,7 +6,7 @@ import pytest
 
 from computeha.bmc.power import Found, faults, owners, spellings
 from computeha.bmc.session import Account
-from computeha.leader.situation import NOT_ASKED
+from computeha.fencing import NOT_ASKED
 
 SENT = "00112233445566778899aabbccddeeff"
 SMBIOS = "33221100554477668899aabbccddeeff"

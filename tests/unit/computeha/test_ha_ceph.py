@@ -12,14 +12,9 @@ import pytest
 
 from computeha.ceph.blocklist import Answer, CephStorage, noted
 from computeha.ceph.child import names
-from computeha.leader.decide import Shutout, shutout
-from computeha.leader.situation import (
-    LASTING_SECONDS,
-    RENEW_SECONDS,
-    Blocklist,
-    Evidence,
-    cannot_write,
-)
+from computeha.fencing import LASTING_SECONDS, Blocklist, Shutout
+from computeha.leader.decide import shutout
+from computeha.leader.situation import RENEW_SECONDS, Evidence, cannot_write
 from computeha.model import Phase, Stage
 from tests.unit.computeha.ha_samples import NOW, case, heard, record
 

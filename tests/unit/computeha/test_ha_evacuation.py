@@ -22,7 +22,7 @@ from computeha.evacuation.facts import (
 )
 from computeha.evacuation.plan import REFUSALS, evacuate, leave, plan
 from computeha.evacuation.vm_evacuation import Others, evacuations
-from computeha.evacuation.worker import Evacuator
+from computeha.leader.evacuator import Evacuator
 from computeha.model import UNSEEN, Record, Stage
 from tests.unit.computeha.ha_samples import lease
 

@@ -7,8 +7,9 @@ from dataclasses import replace
 import pytest
 
 from computeha.config import Action, Patience
+from computeha.fencing import Power
 from computeha.leader.decide import SILENT, decide, effects, order, restarts
-from computeha.leader.situation import Asked, Power
+from computeha.leader.situation import Asked
 from computeha.model import Isolation, Link, Phase, Record, Stage
 from tests.unit.computeha.ha_samples import NOW, case, heard, record, verdict
 

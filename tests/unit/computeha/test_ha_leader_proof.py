@@ -6,7 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from computeha.leader.situation import Evidence, Power, Reading, proof
+from computeha.fencing import Power, Reading
+from computeha.leader.situation import Evidence, proof
 from computeha.model import Isolation, Phase, Times
 from tests.unit.computeha.ha_samples import NOW, heard, record
 

@@ -15,7 +15,7 @@ from bob.daemon.codec import dump, load
 from bob.errors import BobError, LockLost
 from computeha.config import Mode
 from computeha.evacuation.facts import Call, HostFacts, Progress, Service, Verb, Vm, VmState
-from computeha.evacuation.worker import NO_LOGIN, Evacuating, Nova
+from computeha.leader.evacuator import NO_LOGIN, Evacuating, Nova
 from computeha.leader.loop import BUSY_SECONDS
 from computeha.leader.network_state import POLL_SECONDS
 from computeha.leader.store import reason

@@ -7,10 +7,11 @@ from dataclasses import replace
 import pytest
 
 from computeha.config import Action, Limits, Rules, combinations, matrix
+from computeha.fencing import Power, Reading
 from computeha.leader.decide import effects
 from computeha.leader.evaluate import Entered, Memory, evaluate
 from computeha.leader.network_state import LATE_SECONDS, POLL_SECONDS
-from computeha.leader.situation import Power, Reading, Snapshot, storm
+from computeha.leader.situation import Snapshot, storm
 from computeha.model import Command, Isolation, Link, Own, Phase, Record, Stage
 from tests.unit.computeha.ha_samples import (
     NETWORKS,

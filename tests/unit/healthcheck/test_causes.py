@@ -14,7 +14,7 @@ from healthcheck.cluster.decide import decide as judge_cluster
 from healthcheck.cluster.facts import Answer
 from healthcheck.doctor.causes import Line, causes
 from healthcheck.doctor.decide import Diagnosis, decide
-from healthcheck.doctor.facts import Seen, Told
+from healthcheck.doctor.facts import Observation, Told
 from healthcheck.doctor.render import merged
 from healthcheck.findings import Finding, Level
 from healthcheck.node.decide import decide as judge_node
@@ -23,7 +23,7 @@ from healthcheck.records import Record
 from inventory import NetworkName
 from tests.unit.healthcheck import health_facts as facts
 from tests.unit.healthcheck.health_facts import CHECKS, NETWORKS, NODES, SERVERS, check
-from tests.unit.status import status_builders as views
+from tests.unit.state import status_builders as views
 
 FAILED = MemberStatus.FAILED
 MGMT, STORAGE = "mgmt", "storage"
@@ -87,7 +87,9 @@ def doctor(
         robot=views.ROBOT,
         now=1000.0,
     )
-    seen = Seen("c1", NODES, told, "", status(views.context(), snapshot), frozenset(answering))
+    seen = Observation(
+        "c1", NODES, told, "", status(views.context(), snapshot), frozenset(answering)
+    )
     return decide(seen, NEEDS)
 
 
@@ -164,7 +166,7 @@ def test_a_host_that_fails_on_purpose_is_nobodys_alarm() -> None:
     going = OperationLine("01", "rehearse", "n2", "running")
     state = status(views.context(), replace(lost, robot=replace(views.ROBOT, operations=(going,))))
     told = Told({}, Record("n1", True, ()), (*CHECKS, check("n1", "clustercheck")))
-    found = decide(Seen("c1", NODES, told, "", state, frozenset()))
+    found = decide(Observation("c1", NODES, told, "", state, frozenset()))
     assert "on purpose" in next(line for line in found.bad if line.place == "n2").finding.what
 
 
@@ -189,7 +191,9 @@ def test_a_silent_consul_has_a_cause_too(
     nobody = dict.fromkeys(SERVERS, Unknown("no answer"))
     snapshot = Snapshot(dict.fromkeys(NetworkName, nobody), nobody, Unknown("no answer"), 1000.0)
     state = status(views.context(), snapshot)
-    assert roots(decide(Seen("c1", NODES, None, why, state, frozenset(answering)))) == expected
+    assert (
+        roots(decide(Observation("c1", NODES, None, why, state, frozenset(answering)))) == expected
+    )
 
 
 def test_all_hosts_of_a_zone_point_to_what_they_share() -> None:

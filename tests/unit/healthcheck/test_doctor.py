@@ -17,13 +17,13 @@ from bob.state.status.decide import decide as status
 from bob.state.status.view import ServiceStatus
 from healthcheck.doctor import sense
 from healthcheck.doctor.decide import decide
-from healthcheck.doctor.facts import Seen, Told
+from healthcheck.doctor.facts import Observation, Told
 from healthcheck.findings import Finding, Level, ok
 from healthcheck.records import Record
 from inventory import Cluster, Network, NetworkName, Node
 from tests.unit.healthcheck.health_facts import CHECKS, NODES, check
-from tests.unit.status.status_builders import context, silent
-from tests.unit.status.status_builders import snapshot as healthy_snapshot
+from tests.unit.state.status_builders import context, silent
+from tests.unit.state.status_builders import snapshot as healthy_snapshot
 
 WELL = ok("memory", "enough is free")
 BAD = Finding(Level.CRITICAL, "storage", "eth1 has no link", "Check the cable.")
@@ -41,12 +41,14 @@ def told(**changes: Any) -> Told:
     return replace(well, **changes)
 
 
-def seen(**changes: Any) -> Seen:
-    well = Seen("c1", NODES, told(), "", status(context(), healthy_snapshot()), frozenset(NODES))
+def seen(**changes: Any) -> Observation:
+    well = Observation(
+        "c1", NODES, told(), "", status(context(), healthy_snapshot()), frozenset(NODES)
+    )
     return replace(well, **changes)
 
 
-def found(facts: Seen) -> list[tuple[str, str, str]]:
+def found(facts: Observation) -> list[tuple[str, str, str]]:
     return [
         (line.place, line.finding.level.word, line.finding.what)
         for line in decide(facts).lines

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from bob.operations.record import Operation, State
-from bob.robot.decide import SENTENCE, Figures, Seen, StatusLine
+from bob.robot.decide import SENTENCE, Figures, ObservedOperation, StatusLine
 from bob.state.pause import Pause
 
 
@@ -16,8 +16,10 @@ def operation(name: str, state: State = State.RUNNING) -> Operation:
     return Operation(id=name, kind="add-node", target=f"n{name}", scopes=(), state=state)
 
 
-def seen(*states: State) -> list[Seen]:
-    return [Seen(operation(str(number), state), 1) for number, state in enumerate(states)]
+def seen(*states: State) -> list[ObservedOperation]:
+    return [
+        ObservedOperation(operation(str(number), state), 1) for number, state in enumerate(states)
+    ]
 
 
 WORK = [(operation("0"), "waiting for n0 to become voter, 12 s of 60 s")]

@@ -17,7 +17,7 @@ from bob.waiting import wait_for
 from inventory import NetworkName
 from tests.fakes.session_memory import SessionInMemory
 from tests.fakes.threaded_consul import ThreadedConsul, ThreadedState
-from tests.unit.servers.server_views import view
+from tests.unit.members.server_views import view
 
 
 @pytest.fixture

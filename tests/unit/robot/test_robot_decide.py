@@ -15,8 +15,8 @@ from bob.robot.decide import (
     Ended,
     Look,
     Mode,
+    ObservedOperation,
     Plan,
-    Seen,
     decide,
     outdated,
     retry_delay,
@@ -29,12 +29,12 @@ RUN, ABORT = Mode.RUN, Mode.ABORT
 def seen(
     name: str = "a", state: State = State.PENDING, version: int = 7, *, by: str = "ann",
     failures: int = 0, final: bool = False, since: float = NOW, taking_back: bool = False,
-) -> Seen:  # fmt: skip
+) -> ObservedOperation:  # fmt: skip
     step = StepRecord(name="one", title="do", final=final, attempts=1, state=StepState.FAILED)
     made = Operation(id=name, kind="k", target="t", scopes=(f"node/{name}",), state=state,
                      requested_by=by, failures=failures, steps=(step,),
                      taking_back=taking_back)  # fmt: skip
-    return Seen(made, version, since)
+    return ObservedOperation(made, version, since)
 
 
 @pytest.mark.parametrize(
@@ -52,7 +52,7 @@ def seen(
         (seen(state=State.DONE), None),
     ],
 )
-def test_each_state_gets_its_worker(one: Seen, expected: Mode | None) -> None:
+def test_each_state_gets_its_worker(one: ObservedOperation, expected: Mode | None) -> None:
     start = ((one.operation.id, expected),) if expected else ()
     assert decide(Look((one,)), NOW) == Plan(start)
 

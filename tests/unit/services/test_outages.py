@@ -10,7 +10,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 import pytest
 
 from bob.services import outages
-from bob.services.outages import Door, Meter, Outage, Sample, answers, judge
+from bob.services.outages import Meter, Outage, Sample, ServiceEndpoint, answers, judge
 from bob.waiting import wait_for
 
 BACK = 40.0
@@ -60,16 +60,16 @@ def port() -> Iterator[int]:
     [("/well/", True), ("/locked/", True), ("/none/", False), ("/dead/", False), (None, True)],
 )
 def test_what_counts_as_an_answer(port: int, path: str | None, well: bool) -> None:
-    assert answers(Door("x", (("127.0.0.1", port),), path)) == well
+    assert answers(ServiceEndpoint("x", (("127.0.0.1", port),), path)) == well
 
 
 def test_one_address_that_answers_is_enough(port: int) -> None:
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))  # and does not listen
         nobody = ("127.0.0.1", closed.getsockname()[1])
-        assert answers(Door("x", (nobody, ("127.0.0.1", port)), "/well/"))
-        assert not answers(Door("x", (nobody,), "/well/"))
-        assert not answers(Door("x", (nobody,)))
+        assert answers(ServiceEndpoint("x", (nobody, ("127.0.0.1", port)), "/well/"))
+        assert not answers(ServiceEndpoint("x", (nobody,), "/well/"))
+        assert not answers(ServiceEndpoint("x", (nobody,)))
 
 
 def test_a_meter_follows_a_service_to_its_new_place(
@@ -79,7 +79,7 @@ def test_a_meter_follows_a_service_to_its_new_place(
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         place = [("127.0.0.1", closed.getsockname()[1])]
-        meter = Meter(lambda: [Door("x", tuple(place), "/well/")])
+        meter = Meter(lambda: [ServiceEndpoint("x", tuple(place), "/well/")])
         meter.start()
         samples = meter.samples["x"]
         assert not samples[0].answered

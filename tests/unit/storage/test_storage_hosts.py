@@ -14,7 +14,7 @@ from bob.storage.hosts import leaves, rests
 from bob.storage.operations.replace_disk import KIND
 from bob.storage.record import Osd, Storage
 from bob.storage.steps import lacking
-from tests.unit.servers.server_views import changed, view
+from tests.unit.members.server_views import changed, view
 
 USED = "/dev/disk/by-id/ata-OLD"
 

@@ -8,7 +8,7 @@ from bob.operations.duty import Submit
 from bob.state.view import LEAVING, ClusterView
 from bob.storage.duties.storage import AGAIN_SECONDS, DUTY
 from bob.storage.record import Storage
-from tests.unit.servers.server_views import SERVERS, ZONES, changed, view
+from tests.unit.members.server_views import SERVERS, ZONES, changed, view
 
 EVERYBODY = {name: {"memory": 1, "joined": True} for name in ZONES}
 

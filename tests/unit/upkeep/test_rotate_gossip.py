@@ -26,7 +26,7 @@ from inventory import NetworkName
 from tests.fakes.fake_consul import FakeConsul
 from tests.fakes.fake_consul_state import ConsulState
 from tests.fakes.sim_clock import SimClock
-from tests.unit.servers.server_views import cluster, view
+from tests.unit.members.server_views import cluster, view
 
 POOLS = ("mgmt", "storage", "nomad")
 ZONES = {"n1": "a", "n2": "b", "n3": "c"}

@@ -17,7 +17,7 @@ from bob.upkeep.operations.rotate import KIND, WHAT
 from bob.upkeep.rotation.absence import ABSENT_NODES
 from inventory import NetworkName
 from inventory.model import ComputeHa
-from tests.unit.servers.server_views import NOW, changed, quorum, view
+from tests.unit.members.server_views import NOW, changed, quorum, view
 
 DAY = 86400.0
 EVERYTHING = sorted(WHAT)

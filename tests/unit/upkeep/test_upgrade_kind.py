@@ -19,7 +19,7 @@ from bob.upkeep.operations.upgrade import KIND, VERSION_SKEW
 from bob.upkeep.upgrade.stage import most_common
 from bob.upkeep.upgrade.steps import places_of, units_of
 from inventory.model import ComputeHa
-from tests.unit.servers.server_views import changed, cluster, view
+from tests.unit.members.server_views import changed, cluster, view
 
 PLACE = {"nomad": "/opt/bob/store/nomad-1/nomad"}
 RUNNING = view(versions={"consul": "1.22.3", "nomad": "1.11.3", "consul_template": "0.42.1"})

@@ -1,0 +1,151 @@
+"""What it means when a port of a host does not open for others, and what to do about it. Pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from bob.provision.host.fitness import Finding, cut_off
+from inventory import Cluster, NetworkName
+
+HERE = "this machine"
+SILENT, REFUSED = "silent", "refused"
+BULK = "bulk"  # the "protocol" of a probe that sends large packets
+
+
+@dataclass(frozen=True, order=True)
+class Endpoint:
+    """A port at which agents of other hosts will come in."""
+
+    host: str
+    network: str
+    address: str
+    protocol: str
+    port: int
+
+    def __str__(self) -> str:
+        return f"{self.protocol}:{self.address}:{self.port}"
+
+
+@dataclass(frozen=True)
+class ProbeListener:
+    """A host that listens. `mine`: the ports where we do, `firewall`: which one runs there."""
+
+    mine: frozenset[Endpoint] = frozenset()
+    firewall: str = ""
+
+
+def judge(
+    cluster: Cluster,
+    listeners: Mapping[str, ProbeListener],
+    shut: Mapping[str, Mapping[Endpoint, str]],
+    tried: Mapping[str, Iterable[Endpoint]],
+) -> Iterator[Finding]:
+    """What has to be opened. `shut` and `tried` are by who probed; both have the SSH ports, too:
+    where that is silent as all others, a host is not there at all on that network. Alone it may be:
+    some sites let only people's machines in there."""
+    barred: dict[tuple[str, str], dict[str, set[Endpoint]]] = defaultdict(lambda: defaultdict(set))
+    for who, found in shut.items():
+        yield from _narrow(who, found)
+        there = {
+            (endpoint.host, endpoint.network)
+            for endpoint in tried.get(who, ())
+            if found.get(endpoint) != SILENT
+        }
+        gone = {
+            (endpoint.host, endpoint.network)
+            for endpoint, how in found.items()
+            if endpoint.port == cluster.ssh.port and how == SILENT
+        } - there
+        for host, network in sorted(gone):
+            wall = listeners.get(host, ProbeListener()).firewall
+            yield cut_off(who, f"{host}/{network}", _cure(cluster, wall, [network]) if wall else "")
+        for endpoint, how in found.items():
+            if endpoint.protocol == BULK:
+                continue
+            counts = how == SILENT or endpoint in listeners.get(endpoint.host, ProbeListener()).mine
+            if (
+                counts
+                and (endpoint.host, endpoint.network) not in gone
+                and endpoint.port != cluster.ssh.port
+            ):
+                barred[endpoint.host, endpoint.network][who].add(endpoint)
+    closed: dict[str, dict[str, set[Endpoint]]] = defaultdict(dict)
+    for (host, network), by in sorted(barred.items()):
+        everybody = {
+            who
+            for who, places in tried.items()
+            if any((d.host, d.network) == (host, network) for d in places)
+        }
+        ports = set[Endpoint]().union(*by.values())
+        if len(everybody) > 1 and everybody <= set(by):
+            closed[host][network] = ports
+            continue
+        problem = f"{', '.join(sorted(by))} cannot get in {_where({network: ports})}"
+        yield Finding(host, problem, _advice(cluster, listeners, host, [network], sorted(by)))
+    for host, places in closed.items():
+        senders = sorted({who for network in places for who in barred[host, network]})
+        advice = _advice(cluster, listeners, host, list(places), senders)
+        yield Finding(host, f"lets nobody in {_where(places)}", advice)
+
+
+def _narrow(who: str, found: Mapping[Endpoint, str]) -> Iterator[Finding]:
+    """Ways that end large packets alone."""
+    lost: dict[str, list[str]] = defaultdict(list)
+    for endpoint in sorted(found):
+        if endpoint.protocol == BULK and replace(endpoint, protocol="tcp") not in found:
+            lost[endpoint.network].append(endpoint.host)
+    for network, hosts in lost.items():
+        yield Finding(
+            who, f"its large packets do not reach {', '.join(hosts)} on the {network} network",
+            "a switch or tunnel between takes smaller ones than the NICs send: set the MTU that it "
+            "allows on all hosts, like ip link set NIC mtu 1400, and keep it for the next boot",
+        )  # fmt: skip
+
+
+def _where(places: Mapping[str, Iterable[Endpoint]]) -> str:
+    return ", ".join(
+        f"on the {net} network at {_ports(endpoints)}" for net, endpoints in places.items()
+    )
+
+
+def _ports(endpoints: Iterable[Endpoint]) -> str:
+    numbers: dict[str, set[int]] = defaultdict(set)
+    for endpoint in endpoints:
+        numbers[endpoint.protocol.upper()].add(endpoint.port)
+    return " and ".join(
+        f"{protocol} {', '.join(map(str, sorted(ports)))}"
+        for protocol, ports in sorted(numbers.items())
+    )
+
+
+def _advice(
+    cluster: Cluster,
+    listeners: Mapping[str, ProbeListener],
+    host: str,
+    networks: Sequence[str],
+    by: Sequence[str],
+) -> str:
+    if by == [HERE]:
+        return f"let this machine through to {host}, or run bob on a machine next to the hosts"
+    if wall := listeners.get(host, ProbeListener()).firewall:
+        return f"as root on {host}: {_cure(cluster, wall, networks)}"
+    if sender := next((who for who in by if listeners.get(who, ProbeListener()).firewall), ""):
+        return f"look at the rules for what goes out on {sender}: nft list ruleset"
+    return f"look for a firewall on {', '.join(by)}, on {host} or between them"
+
+
+def _cure(cluster: Cluster, firewall: str, networks: Iterable[str]) -> str:
+    """The command that lets the hosts of these networks in."""
+    sources = [str(cluster.networks[NetworkName(network)].cidr) for network in networks]
+    kind, _, chain = firewall.partition(" ")
+    some = sources[0] if len(sources) == 1 else f"{{ {', '.join(sources)} }}"
+    return {
+        "ufw": " && ".join(f"ufw allow from {source}" for source in sources),
+        "firewalld": "firewall-cmd --permanent --zone=trusted "
+        f"{' '.join(f'--add-source={source}' for source in sources)} && firewall-cmd --reload",
+        "iptables": f"iptables -I INPUT -s {','.join(sources)} -j ACCEPT, and keep it for the next "
+        "boot",
+        "nft": f"nft insert rule {chain} ip saddr {some} accept, and add it to /etc/nftables.conf",
+    }[kind]

@@ -1,0 +1,303 @@
+"""Carries the plan out: look at Nova, decide, write it down, then ask. Another leader goes on.
+
+It has a thread of its own: however slow Nova is, the leader goes on looking.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Protocol
+
+from bob import logs
+from bob.clients.http import Refused, Unreachable
+from bob.daemon.parts import Beat
+from bob.errors import BobError, LockLost
+from computeha.evacuation.facts import OF_SERVICE, Call, HostFacts, Progress, Task, Try, Verb
+from computeha.evacuation.plan import plan
+from computeha.leader.loop import HeldEpoch, LeaderLoop, LeaderThread
+from computeha.model import Record, Stage, ending
+
+AGAIN_SECONDS = 1.0  # between two looks at Nova for the same host
+NEXT_SECONDS = 0.05  # when something was asked for: the next thing may be due
+IDLE_SECONDS = 0.05
+CALM_SECONDS = 1.0  # while no host needs anything of Nova; ends at once when one does
+TRY_SECONDS = 60.0  # a login that works no more shall be known before a host is lost
+AGAIN_TRYING_SECONDS = 5.0
+NAMED = 5
+LATER_SECONDS = 60.0  # Nova may still find VMs on a host that is done with: some arrived as it died
+PATIENCE = 600.0
+NO_LOGIN = "nothing can be asked of Nova: no login is stored (bob ha nova)"
+STARTS = (Verb.EVACUATE, Verb.RESTART)
+
+TryKey = tuple[str, int, str, int, str, bool]
+"""An order, a VM, and what was known of its last try."""
+
+
+class Nova(Protocol):
+    """Calls raise `bob.clients.http.Unreachable` (nobody knows) or `Refused` (nothing was done)."""
+
+    def hosts(self) -> frozenset[str]:
+        """Those whose nova-compute it knows."""
+
+    def look(self, host: str) -> HostFacts:
+        """What it knows of a host."""
+
+    def do(self, call: Call) -> None:
+        """Ask for something."""
+
+
+class Evacuator:
+    """`save` writes as leader and `confirm` asks whether we lead: both raise `LockLost` when not.
+    `now` is a clock that nobody sets."""
+
+    def __init__(
+        self,
+        nova: Nova,
+        save: Callable[[Progress], None],
+        confirm: Callable[[], None],
+        now: Callable[[], float],
+    ) -> None:
+        self._nova = nova
+        self._save = save
+        self._confirm = confirm
+        self._now = now
+        self._saved: dict[str, Progress] = {}
+        self._first_seen: dict[str, dict[TryKey, float]] = {}
+        self.facts: dict[str, HostFacts] = {}
+        """What Nova said of each host last."""
+
+    def step(self, stored: Progress | None, look: Callable[[], Task | None]) -> bool:
+        """Do what is next for a host. `stored` may lag behind what we wrote ourselves.
+
+        `look` gives what holds right now, and None when we may not act: it is asked again before
+        each call. True when something was asked for: what follows may be due at once.
+        Raises `BobError`; the next step goes on.
+        """
+        task = look()
+        if task is None:
+            return False
+        self.facts[task.record.node] = facts = self._nova.look(task.record.node)
+        task = look()  # what hosts say has to be newer: Nova may take its time to answer
+        return task is not None and self._go_on(task, stored, facts, look)
+
+    def _go_on(
+        self,
+        task: Task,
+        stored: Progress | None,
+        facts: HostFacts,
+        look: Callable[[], Task | None],
+    ) -> bool:
+        record = task.record
+        progress = self._begun(record, stored, facts)
+        chosen = plan(task, progress, facts, self._waited(progress))
+        if chosen.progress != stored:
+            self._keep(chosen.progress)
+        self._saved[record.node] = chosen.progress
+        known: HostFacts | None = facts
+        latest: Task | None = task
+        for call in chosen.calls:
+            latest = look()
+            if latest is None or latest.record != record or latest.proven != task.proven:
+                return False
+            if call.verb is Verb.EVACUATE and not latest.may_start(call.subject):
+                return False
+            if call.verb in STARTS and runs(call.subject, latest):
+                return False
+            self._ask(record.node, call)
+            known = known.after(call) if known else None
+        if (
+            chosen.calls and known is not None and latest is not None
+        ):  # another look would cost a third of a second
+            self._go_on(latest, chosen.progress, known, look)
+        return bool(chosen.calls)
+
+    def _begun(self, record: Record, stored: Progress | None, facts: HostFacts) -> Progress:
+        """What was asked for this order. A new one begins with the VMs that had to start before,
+        and with what is known of their moves."""
+        known = [each for each in (self._saved.get(record.node), stored) if each]
+        if found := next((each for each in known if each.is_for(record)), None):
+            return found
+        if not known:
+            return Progress(record.node, record.number, boot_id=record.boot_id)
+        before, here = known[0], {vm.id for vm in facts.vms}
+        tries = {vm: replace(old, count=0) for vm, old in before.tries.items() if vm in here}
+        return Progress(
+            record.node, record.number, tries, restart=before.restart, boot_id=record.boot_id
+        )
+
+    def _keep(self, progress: Progress) -> None:
+        self._save(progress)
+        self._saved[progress.node] = progress
+        self._waited(progress)
+
+    def _ask(self, node: str, call: Call) -> None:
+        self._note(node, call, call.tried)
+        self._confirm()  # the last thing before what nobody can take back
+        logs.get().info(
+            "asking Nova", host=node, verb=call.verb, subject=call.detail or call.subject
+        )
+        try:
+            self._nova.do(call)
+        except Refused as error:
+            if call.verb in OF_SERVICE:
+                raise
+            # One VM that cannot move holds no other up.
+            logs.get().warning("Nova refuses", host=node, verb=call.verb, reason=str(error))
+            self._fail(node, call)
+        except Unreachable as error:
+            if not error.sent:
+                self._fail(node, call)
+            raise
+
+    def _fail(self, node: str, call: Call) -> None:
+        """Nothing was done: it need not be waited for."""
+        if call.tried is not None:
+            self._note(node, call, replace(call.tried, failed=True))
+
+    def _note(self, node: str, call: Call, tried: Try | None) -> None:
+        if tried is not None:
+            progress = self._saved[node]
+            self._keep(replace(progress, tries={**progress.tries, call.subject: tried}))
+
+    def _waited(self, progress: Progress) -> Mapping[str, float]:
+        """Seconds since we saw the last try of each VM first, that a host took it, or its end."""
+        now, before = self._now(), self._first_seen.get(progress.node, {})
+        keys = {
+            vm: (progress.boot_id, progress.number, vm, tried.count, tried.target, tried.failed)
+            for vm, tried in progress.tries.items()
+        }
+        seen = {key: before.get(key, now) for key in keys.values()}
+        self._first_seen[progress.node] = seen
+        return {vm: now - seen[key] for vm, key in keys.items()}
+
+
+def runs(vm: str, task: Task) -> bool:
+    """Whether a host says that it runs a VM."""
+    return any(ending(vm) in lease.vms for lease in task.leases.values())
+
+
+@dataclass(frozen=True, slots=True)
+class Turn:
+    """When a host is due again, unless it is in another stage by then."""
+
+    stage: Stage
+    moment: float
+
+
+NEVER = Turn(Stage.IN_SERVICE, float("-inf"))
+
+
+class Evacuating:
+    """`nova` gives None while no login is stored: then hosts are opened, and no VM is moved. It
+    raises `BobError` when that is not known yet.
+
+    `step` belongs to one thread, `facts` and `trouble` may be read by any.
+    """
+
+    def __init__(
+        self, leading: LeaderThread, nova: Callable[[], Nova | None], now: Callable[[], float]
+    ) -> None:
+        self._leading = leading
+        self._login = nova
+        self._now = now
+        self._served: tuple[HeldEpoch, Nova] | None = None
+        self._evacuator: Evacuator | None = None
+        self._turns: dict[str, Turn] = {}
+        self._tried = float("-inf")
+        self._faults: dict[str, logs.Fault] = {}
+        self.facts: Mapping[str, HostFacts] = {}
+        """What Nova said of each host last."""
+        self.trouble = ""
+        """Why no VM could be moved if a host was lost now, "" when they could."""
+
+    def run(self, stop: threading.Event, beat: Beat) -> None:
+        """Do what is due until `stop` is set."""
+        while not stop.is_set():
+            beat(PATIENCE)
+            if not self.step():
+                self._leading.nova_is_due.wait(CALM_SECONDS)
+                stop.wait(IDLE_SECONDS)
+
+    def step(self) -> bool:
+        """Do what is next for the host whose turn it is. False when none is due."""
+        held = self._leading.held_epoch
+        if held is None:
+            return False
+        try:
+            nova = self._login()
+        except BobError:
+            return False
+        host = self._next(held.loop)
+        if host is None:
+            self._try(nova)
+            return False
+        began, stage = self._now(), held.loop.situations[host].record.stage
+        again = LATER_SECONDS if stage is Stage.FENCED else AGAIN_SECONDS
+        self._turns[host] = Turn(stage, began + again)
+        fault = self._faults.setdefault(host, logs.Fault(f"Nova for {host}"))
+        try:
+            if self._serve(held, nova, host):
+                self._turns[host] = Turn(stage, began + NEXT_SECONDS)
+        except LockLost:
+            return False
+        except BobError as error:
+            fault.failed(error)
+        else:
+            fault.passed()
+        return True
+
+    def _serve(self, held: HeldEpoch, nova: Nova | None, host: str) -> bool:
+        """Whether more may be due for the host at once."""
+        look = partial(held.loop.task, host)
+        if nova is not None:
+            return self._prepared(held, nova).step(held.loop.progress.get(host), look)
+        if task := look():
+            # A login may be stored while the VMs of a dead host are still down.
+            ends = {Stage.UNFENCING: task.is_open, Stage.EVACUATING: task.is_back}
+            done = ends.get(task.record.stage, True)
+            order = task.record
+            found = Progress(
+                host, order.number, listed=True, done=done, said=NO_LOGIN, boot_id=order.boot_id
+            )
+            held.store.save_progress(found)
+        return False
+
+    def _prepared(self, held: HeldEpoch, nova: Nova) -> Evacuator:
+        """What it remembers ends with the epoch, and with the login."""
+        if self._evacuator is None or self._served != (held, nova):
+            store = held.store
+            self._evacuator = Evacuator(nova, store.save_progress, store.confirm, self._now)
+            self._served, self.facts = (held, nova), self._evacuator.facts
+        return self._evacuator
+
+    def _try(self, nova: Nova | None) -> None:
+        """Ask which hosts it knows, now and then; sooner while something is wrong."""
+        again = AGAIN_TRYING_SECONDS if self.trouble else TRY_SECONDS
+        if nova is None:  # which is no trouble before there is a cloud
+            held = self._leading.held_epoch
+            leases = [held.store.lease(host) for host in self._leading.hosts] if held else []
+            runs = any(lease and lease.running for lease in leases)
+            self.trouble, self._tried = NO_LOGIN if runs else "", float("-inf")
+        elif self._leading.hosts and self._now() - self._tried >= again:
+            self._tried = self._now()
+            try:
+                known = nova.hosts()
+            except BobError as error:
+                self.trouble = f"Nova cannot be asked: {error}"
+            else:
+                unknown = [host for host in self._leading.hosts if host not in known]
+                names = ", ".join(unknown[:NAMED]) + (", …" if len(unknown) > NAMED else "")
+                self.trouble = f"Nova knows no compute host {names}" if unknown else ""
+
+    def _next(self, loop: LeaderLoop) -> str | None:
+        """VMs that are down go first; of equals who has waited longest."""
+        now, due = self._now(), list[tuple[bool, float, str]]()
+        for host, situation in list(loop.situations.items()):
+            stage = situation.record.stage
+            turn = self._turns.get(host, NEVER)
+            if (now >= turn.moment or stage is not turn.stage) and loop.task(host):
+                due.append((stage is not Stage.EVACUATING, turn.moment, host))
+        return min(due)[2] if due else None

@@ -1,0 +1,201 @@
+"""The load balancer of the job, rendered from a real catalog, in front of real instances."""
+
+from __future__ import annotations
+
+import http.client
+import json
+import os
+import ssl
+import subprocess
+import threading
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+import pytest
+
+from bob.clients.consul import Consul
+from bob.services.catalogue import Catalogue
+from bob.waiting import wait_for
+from tests.contract import certificates
+from tests.contract.clients.loopback_agents import free_ports
+from tests.contract.sidecars.haproxy.rendering import SECONDS, deregister_all, register, render
+
+PARAMETERS = "config/haproxy/params/"
+ROUTED, TLS = "routed-by-haproxy", "haproxy-tls"
+
+
+class Echo(BaseHTTPRequestHandler):
+    def do_GET(self) -> None:
+        seen = {"path": self.path, "proto": self.headers["X-Forwarded-Proto"]}
+        body = json.dumps(seen | {"tls": isinstance(self.connection, ssl.SSLSocket)}).encode()
+        self.send_response(200)
+        self.send_header("Set-Cookie", "session=1; HttpOnly")
+        self.send_header("Set-Cookie", "other=2; Secure")
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+    def log_message(self, *_: object) -> None:
+        pass
+
+
+@contextmanager
+def instance(directory: Path, authority: str = "", name: str = "") -> Iterator[int]:
+    server = ThreadingHTTPServer(("127.0.0.1", 0), Echo)
+    server.handle_error = lambda *_: None
+    if authority:
+        file = directory / f"{authority}-{name}.instance"
+        file.write_text(certificates.bundle(authority, f"{name}.service.consul"))
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(file)
+        server.socket = context.wrap_socket(server.socket, True, do_handshake_on_connect=False)
+    threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
+    try:
+        yield server.server_port
+    finally:
+        server.shutdown()
+        server.server_close()
+
+
+class Balancer:
+    def __init__(self, consul: Consul, directory: Path) -> None:
+        self.consul, self.directory = consul, directory
+        self.plain, self.https, internal = free_ports(3)
+        certificates.for_load_balancer(directory)
+        consul.kv.put(f"{PARAMETERS}https_port", str(self.https))
+        self.environment = {
+            "PATH": os.environ["PATH"],
+            "NOMAD_IP_http": "127.0.0.1",
+            "NOMAD_ADDR_http": f"127.0.0.1:{self.plain}",
+            "NOMAD_ADDR_internal": f"127.0.0.1:{internal}",
+            "NOMAD_TASK_DIR": str(directory),
+            "NOMAD_SECRETS_DIR": str(directory),
+            "HEALTH_PATH": "/health",
+            "ADMIN_SOCKET": str(directory / "admin.sock"),
+            "RELOAD": Catalogue().text("haproxy", "reload.sh"),
+        }
+        self.trust = ssl.create_default_context(
+            cadata=certificates.ca("public").certificate.decode()
+        )
+
+    @contextmanager
+    def running(self) -> Iterator[None]:
+        text = Catalogue().text("haproxy", "templates/haproxy.cfg")
+        render(self.consul, text, self.directory, self.environment).rename(
+            self.directory / "haproxy.cfg"
+        )
+        argv = ["/bin/sh", "-c", Catalogue().text("haproxy", "start.sh")]
+        process = subprocess.Popen(argv, env=self.environment)
+        try:
+            wait_for((self.directory / "admin.sock").exists, what="it runs", deadline=SECONDS)
+            yield
+        finally:
+            process.terminate()
+            process.wait()
+
+    def connect(self, *, tls: bool) -> http.client.HTTPConnection:
+        how = {"timeout": SECONDS, "source_address": ("127.0.0.2", 0)}
+        if tls:
+            return http.client.HTTPSConnection("localhost", self.https, context=self.trust, **how)
+        return http.client.HTTPConnection("127.0.0.1", self.plain, **how)
+
+    def get(self, path: str, *, tls: bool, **headers: str) -> tuple[int, bytes, list[str]]:
+        with closing(self.connect(tls=tls)) as connection:
+            connection.request("GET", path, headers=headers)
+            answer = connection.getresponse()
+            return answer.status, answer.read(), answer.headers.get_all("Set-Cookie", [])
+
+    def certificate(self) -> bytes:
+        with closing(self.connect(tls=True)) as connection:
+            connection.connect()
+            return connection.sock.getpeercert(True)
+
+
+@pytest.fixture
+def balancer(brisk_consul: Consul, tmp_path: Path) -> Iterator[Balancer]:
+    yield Balancer(brisk_consul, tmp_path)
+    deregister_all(brisk_consul)
+    for name in ("https_port", "plain_http"):
+        brisk_consul.kv.delete(PARAMETERS + name)
+
+
+def test_an_instance_hears_how_its_user_came_and_cookies_follow(balancer: Balancer) -> None:
+    with instance(balancer.directory, "internal", "api") as port:
+        register(balancer.consul, "api", "127.0.0.1", port, ROUTED, TLS)
+        with balancer.running():
+            _, body, cookies = balancer.get("/api/v3", tls=True, **{"X-Forwarded-Proto": "http"})
+            assert json.loads(body) == {"path": "/v3", "proto": "https", "tls": True}
+            assert cookies == ["session=1; HttpOnly; Secure", "other=2; Secure"]
+            _, body, cookies = balancer.get("/api/v3", tls=False)
+            assert json.loads(body) == {"path": "/v3", "proto": "http", "tls": True}
+            assert cookies[0] == "session=1; HttpOnly"
+
+
+@pytest.mark.parametrize(("authority", "name"), [("public", "api"), ("internal", "other")])
+def test_an_instance_with_a_wrong_certificate_gets_no_request(
+    balancer: Balancer, authority: str, name: str
+) -> None:
+    with instance(balancer.directory, authority, name) as port:
+        register(balancer.consul, "api", "127.0.0.1", port, ROUTED, TLS)
+        with balancer.running():
+            assert balancer.get("/api/", tls=True)[0] == 503
+
+
+def test_during_an_upgrade_instances_with_and_without_tls_serve(balancer: Balancer) -> None:
+    with (
+        instance(balancer.directory, "internal", "api") as new,
+        instance(balancer.directory) as old,
+    ):
+        register(balancer.consul, "api", "127.0.0.1", new, ROUTED, TLS)
+        register(balancer.consul, "api", "127.0.1", old, ROUTED)  # the same address, another id
+        with balancer.running():
+            seen = {json.loads(balancer.get("/api/", tls=True)[1])["tls"] for _ in range(4)}
+            assert seen == {True, False}
+
+
+def test_with_plain_http_off_only_the_health_check_answers_there(balancer: Balancer) -> None:
+    balancer.consul.kv.put(f"{PARAMETERS}plain_http", "false")
+    with instance(balancer.directory) as port:
+        register(balancer.consul, "web", "127.0.0.1", port, ROUTED, "haproxy-port=5000")
+        with balancer.running():
+            status, body, _ = balancer.get("/web/", tls=False, **{"X-Forwarded-Proto": "https"})
+            assert (status, b"Use HTTPS" in body) == (403, True)
+            assert balancer.get("/health", tls=False)[0] == 200
+            assert balancer.get("/web/", tls=True)[0] == 200
+    assert ":5000" not in (balancer.directory / "haproxy.cfg").read_text()
+
+
+def test_new_certificates_are_served_and_no_request_is_dropped(balancer: Balancer) -> None:
+    answers: list[object] = []
+    over = threading.Event()
+
+    def ask() -> None:
+        while not over.is_set():
+            try:
+                answers.append(balancer.get("/web/", tls=True)[0])
+            except (OSError, http.client.HTTPException) as error:
+                answers.append(error)
+
+    with instance(balancer.directory) as port:
+        register(balancer.consul, "web", "127.0.0.1", port, ROUTED)
+        with balancer.running():
+            asker = threading.Thread(target=ask)
+            asker.start()
+            try:
+                for _ in range(3):
+                    before = balancer.certificate()
+                    new = balancer.directory / "new"
+                    new.write_text(certificates.bundle("public", "localhost"))
+                    new.rename(balancer.directory / "public.pem")
+                    argv = ["/bin/sh", "-c", balancer.environment["RELOAD"]]
+                    subprocess.run(argv, env=balancer.environment, check=True, timeout=SECONDS)
+                    wait_for(
+                        lambda old=before: balancer.certificate() != old,
+                        what="the new certificate", deadline=SECONDS,
+                    )  # fmt: skip
+            finally:
+                over.set()
+                asker.join()
+    assert set(answers) == {200}

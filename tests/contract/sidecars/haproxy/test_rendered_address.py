@@ -1,0 +1,132 @@
+"""The shared address: what consul-template makes of a real catalog, and keepalived takes."""
+
+from __future__ import annotations
+
+import re
+import socket
+import subprocess
+import threading
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from bob.clients.consul import Consul
+from bob.services.catalogue import Catalogue
+from tests.contract.sidecars.haproxy.rendering import (
+    SECONDS,
+    SHARED,
+    deregister_all,
+    register,
+    render,
+)
+
+HOSTS = ("10.0.0.7", "10.0.0.8", "10.0.0.9")
+GOAL = 1.0  # second without an answer when the host that has the address loses power
+NIC = "ip link add nic0 type veth peer name nic1 && ip addr add 10.0.0.7/24 dev nic0"
+ROOM = 0.2  # of it for what keepalived does then, and for the client
+
+
+@pytest.fixture
+def consul(brisk_consul: Consul) -> Iterator[Consul]:
+    for address in HOSTS:
+        register(brisk_consul, "keepalived", address)
+    yield brisk_consul
+    deregister_all(brisk_consul)
+
+
+def conf(consul: Consul, folder: Path, host: str) -> Path:
+    """The configuration of one host."""
+    text = Catalogue().text("keepalived", "templates/keepalived.conf")
+    text = text.replace('[[ value("router_id") ]]', "51")
+    return render(
+        consul, text, folder, {"HOST_ADDRESS": f"{host}:4646", "NOMAD_TASK_DIR": str(folder)}
+    )
+
+
+def number(text: str, name: str) -> float:
+    found = re.search(rf"^ *{name} ([0-9.]+)$", text, re.MULTILINE)
+    assert found is not None, text
+    return float(found.group(1))
+
+
+def test_the_address_moves_in_time_and_never_to_two_hosts_at_once(
+    consul: Consul, tmp_path: Path
+) -> None:
+    consul.kv.put(SHARED, "10.0.0.200")
+    priorities = set()
+    for host in HOSTS:
+        text = conf(consul, tmp_path, host).read_text()
+        interval, priority = number(text, "advert_int"), number(text, "priority")
+        # RFC 5798, 6.1: Master_Down_Interval and Skew_Time.
+        silence = 3 * interval + (256 - priority) * interval / 256
+        assert silence <= GOAL - ROOM
+        priorities.add(priority)
+        peers = re.search(r"unicast_peer \{([^}]*)\}", text)
+        assert peers is not None
+        assert set(peers.group(1).split()) == {*HOSTS} - {host}
+    assert len(priorities) == len(HOSTS)
+
+
+def test_haproxy_is_asked_where_it_is(consul: Consul, tmp_path: Path) -> None:
+    """Services of older clusters may have another address of their host than its own."""
+    assert f".sh {HOSTS[0]} 8080" in conf(consul, tmp_path, HOSTS[0]).read_text()
+    there = {"Service": "haproxy", "Address": "10.0.0.77", "Port": 8080}
+    body = {"Node": "there", "Address": HOSTS[0], "Service": there}
+    consul.http.request("PUT", "/v1/catalog/register", body=body)
+    try:
+        assert ".sh 10.0.0.77 8080" in conf(consul, tmp_path, HOSTS[0]).read_text()
+    finally:
+        consul.http.request("PUT", "/v1/catalog/deregister", body={"Node": "there"})
+
+
+def test_who_registers_a_service_writes_no_line_of_it(consul: Consul, tmp_path: Path) -> None:
+    consul.kv.put(SHARED, "10.0.0.200")
+    register(consul, "keepalived", "10.0.0.6\n  }\n  notify /bin/theirs\n")
+    made = conf(consul, tmp_path, HOSTS[0]).read_text()
+    assert "unicast_peer {\n    10.0.0.8\n    10.0.0.9\n  }" in made
+    assert "notify" not in made
+
+
+def test_keepalived_takes_the_configuration(consul: Consul, tmp_path: Path) -> None:
+    consul.kv.put(SHARED, "10.0.0.200")
+    file = conf(consul, tmp_path, HOSTS[0])
+    file.write_text(file.read_text().replace("INTERFACE", "nic0"))
+    command = ["unshare", "--net", "sh", "-c", f"{NIC} && keepalived --config-test -f {file}"]
+    checked = subprocess.run(command, capture_output=True, text=True, timeout=SECONDS)
+    assert checked.returncode == 0, checked.stderr
+
+
+@pytest.fixture
+def look(consul: Consul, tmp_path: Path) -> Callable[[int], bool]:
+    """What keepalived runs to ask the haproxy of its host, for one at another port."""
+    text = conf(consul, tmp_path, "127.0.0.1").read_text()
+    found = re.search(r'^  script "(.*)"$', text, re.MULTILINE)
+    assert found is not None
+    command = found.group(1)
+    script = "haproxy-answers.sh"
+    (tmp_path / script).write_text(Catalogue().text("keepalived", script))
+    return lambda port: not subprocess.call(command.replace("8080", str(port)).split())
+
+
+def test_an_entry_that_is_late_once_keeps_the_address(look: Callable[[int], bool]) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as entry:
+        port = entry.getsockname()[1]
+
+        def answer() -> None:
+            late, _ = entry.accept()  # for longer than the question takes
+            again, _ = entry.accept()
+            again.recv(1000)
+            again.sendall(b"HTTP/1.0 200 OK\r\n\r\n")
+            again.close()
+            late.close()
+
+        thread = threading.Thread(target=answer)
+        thread.start()
+        assert look(port)
+        thread.join(SECONDS)
+    assert not look(port)  # nobody has the port any more
+
+
+def test_without_a_shared_address_there_is_nothing_to_move(consul: Consul, tmp_path: Path) -> None:
+    assert "vrrp_instance" not in conf(consul, tmp_path, HOSTS[0]).read_text()
