@@ -1,5 +1,4 @@
-# Everything starts here. Whichever target is called first installs what it needs; what can be
-# fetched or built again is kept in ~/.cache/bob, outside of this folder.
+# Each target installs what it needs. Downloads and builds are cached in ~/.cache/bob.
 .DEFAULT_GOAL := help
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
@@ -18,42 +17,45 @@ SEEDS ?= 1000000
 FIRST ?= 0
 N ?= 200
 
-# Lab tests run thousands of commands: none has to compile Bob anew.
+# Lab tests run thousands of commands: none should have to compile Bob again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help demo demo-ha test test-full rings check contract sim lab bench campaign deb clean apt apt-test setup
+.PHONY: help demo demo-ha test test-full suites check docs contract sim lab bench campaign deb clean apt apt-test setup
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-10s %s\n", $$1, $$2 }' Makefile
 
-demo: setup ## Three hosts in the sandbox become a cloud, up to the answer of a virtual machine (CPUS=1: on one core)
+demo: setup ## Build a cloud on three emulated hosts and boot a VM (CPUS=1: on one core)
 	@scripts/demo.sh
 
-demo-ha: setup ## Virtual machines of a real Nova on five hosts, to lose one of them
+demo-ha: setup ## Five emulated hosts with Nova and VMs, to try fencing and evacuation
 	@$(BIN)/python scripts/demo_ha.py
 
-test: ## All rings: check, contract, sim and lab (root, less than an hour on two cores)
+test: ## All suites: check, contract, sim and lab (needs root)
 	@times=$$(mktemp -d) began=$$(date +%s) failed=0; \
-	  BOB_TEST_TIMES=$$times $(MAKE) --no-print-directory rings || failed=$$?; \
+	  BOB_TEST_TIMES=$$times $(MAKE) --no-print-directory suites || failed=$$?; \
 	  $(BIN)/python tests/times.py $$times $$began $(BUDGET); \
 	  rm -r $$times; exit $$failed
 
-test-full: ## Also the long tests (two hours), or those of one capability: ONLY=nodes
+test-full: ## Also the long tests, or those of one capability: ONLY=nodes
 	@BOB_TESTS=full $(MAKE) --no-print-directory test
 
-rings: apt-test
+suites: apt-test
 	@$(MAKE) --jobs=2 $(if $(ONLY),,check) setup
 	@$(MAKE) --jobs=2 contract sim
 	@$(MAKE) lab
 
-check: $(BIN)/.ready ## The fast part: lint, types, import floors, unit tests
+check: $(BIN)/.ready ## Lint, types, import layers and unit tests
 	@$(BIN)/ruff check .
 	@$(BIN)/ruff format --check .
 	@$(BIN)/mypy
 	@$(BIN)/lint-imports --no-cache
 	@$(BIN)/python -m pytest --numprocesses=auto tests/unit
 
-# They wait most of the time: more of them than processors.
+docs: $(BIN)/.ready ## Regenerate docs/reference and the inventory's schema
+	@$(BIN)/python scripts/references.py
+
+# These tests mostly wait, so there are more workers than CPUs.
 contract: apt-test
 	@$(PYTEST) --durations=15 --numprocesses=4 --dist=loadfile tests/contract
 
@@ -77,7 +79,7 @@ else
 	@$(BIN)/python tests/sim/computeha/ha_campaign.py $(SEEDS) $(FIRST)
 endif
 
-bench: setup ## Measure: commands, init and demo against their floors, healing, services, cost of operations
+bench: setup ## Measure commands, init, failover, services and operations
 	@$(BIN)/python tests/bench/init.py
 	@$(BIN)/python tests/bench/healing.py
 	@$(BIN)/python tests/bench/operations.py
@@ -116,6 +118,6 @@ $(BIN)/.ready: requirements.lock pyproject.toml
 	@$(BIN)/python -m pip install --quiet --no-deps --no-build-isolation --editable .
 	@touch $@
 
-clean: ## Stop every sandbox and remove what was built in this folder
+clean: ## Stop every sandbox and remove what was built in this directory
 	@[ ! -x $(BIN)/bob ] || $(BIN)/bob sandbox down --all
 	@rm -rf .venv .mypy_cache .ruff_cache .pytest_cache .hypothesis dist

@@ -30,12 +30,12 @@ UNWRITABLE = (
     errno.EACCES, errno.EPERM, errno.EROFS, errno.ENOSPC, errno.EDQUOT, errno.ENOTDIR,
 )  # fmt: skip
 
-HELP = f"""Build and run a self-healing private-cloud control plane. (bob {__version__})
-
-Exit codes: 0 done or nothing to do, 1 failure, 2 usage or invalid inventory, 3 preflight refused,
-4 changes pending, 5 another operation holds the scope, 6 guard refused, 7 deadline passed,
-8 recorded but unfinished, 9 degraded, 130 interrupted.
-"""
+HELP = f"Build and run a self-healing private cloud. (bob {__version__})"
+EXIT_CODES = (
+    "Exit codes: 0 success, 1 failure, 2 usage error or invalid inventory, 3 preflight failed, "
+    "4 changes pending, 5 blocked by another operation, 6 refused by a safety check, 7 timeout, "
+    "8 recorded but unfinished, 9 degraded, 130 interrupted."
+)
 
 
 def build_app(arguments: Sequence[str] = ()) -> typer.Typer:
@@ -50,10 +50,11 @@ def build_app(arguments: Sequence[str] = ()) -> typer.Typer:
     import typer
 
     import bob.commands
+    from bob.commands._help import BySubject
 
     app = typer.Typer(
-        name="bob", help=HELP, no_args_is_help=True, pretty_exceptions_enable=False,
-        context_settings={"help_option_names": ["-h", "--help"]},
+        name="bob", cls=BySubject, help=HELP, epilog=EXIT_CODES, no_args_is_help=True,
+        pretty_exceptions_enable=False, context_settings={"help_option_names": ["-h", "--help"]},
     )  # fmt: skip
 
     def show_version(wanted: bool) -> None:
@@ -193,13 +194,13 @@ def _unwritable(error: OSError) -> tuple[str, str]:
 
     place = error.filename2 or error.filename
     full = error.errno in (errno.ENOSPC, errno.EDQUOT)
-    other = "name another folder: BOB_STATE for what Bob keeps, BOB_CACHE for programs"
-    cure = f"Make room there, or {other}."
+    other = "choose another directory: BOB_STATE for Bob's state, BOB_CACHE for downloads"
+    cure = f"Free some disk space, or {other}."
     if not full:
         cure = f"{other[0].upper()}{other[1:]}."
         whole = [base for base in paths.own_folders() if str(place).startswith(str(base))]
         if os.getuid() and whole:
-            cure += f" If sudo bob made it: sudo chown -R {os.getuid()} {whole[0]}"
+            cure += f" If sudo bob created it: sudo chown -R {os.getuid()} {whole[0]}"
     return f"cannot use {place or 'the disk'}: {error.strerror}", cure
 
 
@@ -210,7 +211,7 @@ def _say(message: str, cure: str) -> None:
 
     console.err.print(f"[bold red]error:[/] {escape(message)}")
     if cure:
-        console.err.print(f"  [bold]do now:[/] {escape(cure)}")
+        console.err.print(f"  [bold]hint:[/] {escape(cure)}")
     if file := logs.file():
         console.err.print(f"  [dim]log:[/] {file}")
 

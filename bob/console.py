@@ -54,8 +54,10 @@ def __getattr__(name: str) -> Any:
 def _options() -> dict[str, Any]:
     import typer
 
-    shown = typer.Option("--output", "-o", help="How to print the result.", show_default=True)
-    yes = typer.Option("--yes", "-y", help="Answer the question with yes. Never passes a guard.")
+    shown = typer.Option("--output", "-o", help="The output format.", show_default=True)
+    yes = typer.Option(
+        "--yes", "-y", help="Do not ask for confirmation. Never overrides a safety check."
+    )
     return {"OutputOption": Annotated[Format, shown], "YesOption": Annotated[bool, yes]}
 
 
@@ -135,8 +137,8 @@ def confirm(question: str, *, yes: bool) -> None:
     if yes:
         return
     if not sys.stdin.isatty():
-        raise UsageError(f"{question} There is no terminal to ask on.", cure="Add --yes.")
+        raise UsageError(f"{question} Cannot prompt: there is no terminal.", cure="Add --yes.")
     import typer
 
     if not typer.confirm(question, err=True):
-        raise UsageError("Stopped by the operator; nothing was changed.")
+        raise UsageError("Cancelled; nothing was changed.")

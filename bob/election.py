@@ -169,7 +169,7 @@ class Timing:
         if self.margin < DRIFT * self.ttl:
             raise UsageError(
                 f"election: margin {self.margin:g} s is below {DRIFT:.0%} of ttl {self.ttl:g} s",
-                cure="Raise margin: clocks differ, and a busy host is late.",
+                cure="Raise margin: clocks drift, and a busy host is late.",
             )
         if self.slowest_renewal > self.validity:
             raise UsageError(
@@ -256,7 +256,10 @@ class Elector:
         """Our leadership now. Raises `LockLost` when we do not lead or cannot be sure."""
         found = leadership(self._view, self._clock.now(), self._timing)
         if found is None:
-            raise LockLost("this agent does not lead", cure="The leader goes on; read again.")
+            raise LockLost(
+                "this agent is not the leader",
+                cure="The new leader continues; read the state again.",
+            )
         return found
 
     @property
@@ -281,7 +284,7 @@ class Elector:
             self._reread()
             raise LockLost(
                 f"epoch {held.epoch} is over, nothing was written: {'; '.join(result.errors)}",
-                cure="The leader goes on; read again.",
+                cure="The new leader continues; read the state again.",
             )
         return result
 
@@ -373,8 +376,8 @@ class SessionFile:
             exclusive(
                 path.with_name(f"{path.name}.lock"),
                 seconds=0,
-                holder=f"{path} is in use: another agent runs on this node",
-                cure="End the other one first: systemctl stop bob-agent",
+                holder=f"{path} is in use: another agent is running on this node",
+                cure="Stop it first: systemctl stop bob-agent",
                 error=Permanent,
             )
         )
@@ -394,7 +397,7 @@ class SessionFile:
         except OSError as error:
             raise Permanent(
                 f"cannot write {self._path}: {error.strerror}",
-                cure=f"Make room there: df -h {self._path.parent}",
+                cure=f"Free some disk space: df -h {self._path.parent}",
             ) from None
 
     def close(self) -> None:

@@ -61,8 +61,8 @@ def _place(variable: str, xdg: str, default: str) -> Path:
         return Path.home() / default / "bob"
     except RuntimeError:  # a container, mostly: neither HOME nor a name for the user
         raise UsageError(
-            f"user {os.getuid()} has no home folder to keep files in",
-            cure=f"Name a folder that you may write: export {variable}=/path",
+            f"user {os.getuid()} has no home directory",
+            cure=f"Choose a writable directory: export {variable}=/path",
         ) from None
 
 
@@ -137,7 +137,7 @@ def locked(folder: Path) -> Iterator[None]:
         private_folder(folder) / ".lock",
         seconds=LOCK_SECONDS,
         holder=f"another process has held {folder} for {LOCK_SECONDS:.0f} s",
-        cure="End the other bob process that works on this cluster, then try again.",
+        cure="Stop the other bob process that is working on this cluster, then try again.",
         error=DeadlinePassed,
     ):
         yield
@@ -150,7 +150,7 @@ def read_private(path: Path) -> bytes | None:
             mode = stat.S_IMODE(os.fstat(handle.fileno()).st_mode)
             if mode & 0o077:
                 raise Exposed(
-                    f"{path} holds secrets, but others may read it (mode {mode:04o})",
+                    f"{path} holds secrets but is readable by others (mode {mode:04o})",
                     cure=f"find out who could read it, then: chmod 600 {path}",
                 )
             return handle.read()

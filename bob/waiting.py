@@ -90,7 +90,7 @@ def wait_for(
         if value:
             return value
         if last:
-            raise late(f"not reached within {limit.seconds:.0f} s: {what}", cure=cure)
+            raise late(f"timed out after {limit.seconds:.0f} s waiting for: {what}", cure=cure)
         if meanwhile is not None:
             meanwhile()
         pause = max(interval, min((limit.clock.now() - began) * GROWTH, longest))

@@ -18,10 +18,12 @@ DATA_DIR = Path("/var/lib/bob/computeha")
 
 def main(argv: list[str] | None = None) -> int:
     """Run until a signal ends it."""
-    parser = argparse.ArgumentParser(prog="computeha", description="Keeps virtual machines alive.")
-    parser.add_argument("--config", type=Path, default=CONFIG, help="its configuration")
-    parser.add_argument("--run-dir", type=Path, default=RUN_DIR, help="lost at a reboot")
-    parser.add_argument("--data-dir", type=Path, default=DATA_DIR, help="kept over a reboot")
+    parser = argparse.ArgumentParser(
+        prog="computeha", description="Fences failed hosts and evacuates their VMs."
+    )
+    parser.add_argument("--config", type=Path, default=CONFIG, help="configuration file")
+    parser.add_argument("--run-dir", type=Path, default=RUN_DIR, help="runtime directory")
+    parser.add_argument("--data-dir", type=Path, default=DATA_DIR, help="state directory")
     options = parser.parse_args(argv)
     logs.start_daemon()
     try:

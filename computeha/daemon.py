@@ -80,7 +80,7 @@ class Daemon:
             for name in ("report", "election") if leads else ("report",):
                 if name in parts:
                     parts[name].join(LAST_SECONDS)
-        logs.get().info("stopped", because=ended.name if ended else "asked to")
+        logs.get().info("stopped", because=ended.name if ended else "requested")
         return UNASKED_END if ended else 0
 
     def _parts(self) -> dict[str, Part]:
@@ -141,4 +141,4 @@ def hold_memory() -> None:
     A host that does not allow it is less safe, and works.
     """
     if ctypes.CDLL(None, use_errno=True).mlockall(MCL_CURRENT | MCL_FUTURE | MCL_ONFAULT):
-        logs.get().warning("memory not held", error=os.strerror(ctypes.get_errno()))
+        logs.get().warning("memory not locked", error=os.strerror(ctypes.get_errno()))

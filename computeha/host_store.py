@@ -236,7 +236,7 @@ class ConsulHostStore:
         except Refused as error:
             raise _refused(network, error.message) from None
         if STALE in " ".join(result.errors):
-            raise Temporary(f"{network}: an older renewal of ours has arrived only now")
+            raise Temporary(f"{network}: an earlier renewal arrived late")
         if written := next((entry for entry in result.entries if entry.key == own), None):
             self._written[network] = written.modify_index
         standing = [entry for entry in result.entries if entry.key == key]
@@ -260,8 +260,8 @@ class ConsulHostStore:
 
 def _refused(network: str, why: str) -> Permanent:
     return Permanent(
-        f"{network}: Consul refuses our lease or our order: {why}",
-        cure="The token in computeha.json lacks rights: run bob init again.",
+        f"{network}: Consul refused the lease or the order: {why}",
+        cure="The token in computeha.json lacks permissions: run bob init again.",
     )
 
 

@@ -19,8 +19,8 @@ from computeha.model import Isolation, Lease, Link, Record, Stage
 
 LIMIT = 4000  # bytes; Consul cuts an output off at 4 KiB (check_output_max_size)
 MORE = "... and {count} more: bob ha status"
-ALL_WELL = "all compute hosts are well"
-HEAD = ("HOST", "STAGE", "NETWORKS", "WHAT IS")
+ALL_WELL = "all compute hosts are healthy"
+HEAD = ("HOST", "STAGE", "NETWORKS", "STATUS")
 MOVING = (Stage.EVACUATING, Stage.MIGRATING)
 
 
@@ -144,7 +144,7 @@ def unprovable(host: str, situation: Situation, known: Known) -> str:
         return ""
     watchdog = "isolation: keep" if lease.armed else "no watchdog is armed"
     what = "no BMC" if bmc == NO_BMC else f"BMC: {bmc}"
-    return f"when it is silent nothing shows that its VMs are dead ({watchdog}, {what})"
+    return f"if it goes silent, nothing can prove that its VMs are dead ({watchdog}, {what})"
 
 
 def _progress(host: str, situation: Situation, known: Known) -> Progress | None:

@@ -46,7 +46,7 @@ if TYPE_CHECKING:
 READ_SECONDS = 2.0  # the leases of a large cluster are one long answer
 TELL_SECONDS = 1.0
 PATIENCE = 60.0  # a blocking read takes 27 s at most
-OBSERVES = "nothing is done, since `mode` is observe"
+OBSERVES = "no action is taken, because `mode` is observe"
 SPEAK_SECONDS = 2.0  # `leader.judge` takes an observer for silent after three times this
 CALM_SECONDS = 1.0  # between two looks while every host is alive
 BUSY_SECONDS = 0.5
@@ -112,10 +112,10 @@ class Serving:
         if held := self._leading.held_epoch:
             return said(self._known(held))
         if self._candidate.unfit:
-            return Said(PASSING, f"observes and does not lead: {self._candidate.unfit}")
+            return Said(PASSING, f"observer, not eligible to lead: {self._candidate.unfit}")
         lock = self._elector.lock
         leader = json.loads(lock.value)["node"] if lock and lock.session else "nobody"
-        return Said(PASSING, f"observes; {leader} leads")
+        return Said(PASSING, f"observer; {leader} is the leader")
 
     def samples(self) -> Iterator[Sample]:
         """Numbers of the leader; of the others only that they do not lead."""
@@ -322,7 +322,7 @@ class Candidate:
             self._elector.step()
             return True
         if self.unfit != before:
-            logs.get().warning("not fit to lead", reason=self.unfit)
+            logs.get().warning("not eligible to lead", reason=self.unfit)
         if self._elector.leads:
             self._elector.resign()
         return False
@@ -355,7 +355,7 @@ def unfit(
     for network in networks:
         well = {each for each, sees in fresh.items() if is_well(sees, network, observers)}
         if name not in well and most(len(well), len(observers)):
-            return f"most servers are well on {network}, and this one is not"
+            return f"most servers are healthy on {network}, but this one is not"
     return ""
 
 

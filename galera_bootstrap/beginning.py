@@ -29,27 +29,27 @@ def _first(me: str, now: Situation) -> Decision:
     holders = now.holders()
     if now.accepted in holders:
         if now.accepted == me:
-            return Decision(Do.SEED, "a person decided that the data of this node is right")
-        return Decision(Do.WAIT, f"{now.accepted} begins: a person decided that its data is right")
+            return Decision(Do.SEED, "an operator chose this node's data")
+        return Decision(Do.WAIT, f"{now.accepted} bootstraps: an operator chose its data")
     if set(holders) == {first} and holders[first].data is Data.SINGLE:
         # It was the only node of a service that grows: the others come when it serves.
         if first == me:
             return Decision(Do.SEED, "this node has the only database")
-        return Decision(Do.WAIT, f"{first} brings its database")
+        return Decision(Do.WAIT, f"{first} bootstraps from its standalone database")
     if silent := now.silent():
-        return Decision(Do.WAIT, f"{listed(silent)} may have data and says nothing yet")
+        return Decision(Do.WAIT, f"{listed(silent)} may have data and has not reported yet")
     if not holders:
         first = next((name for name in now.members if name in now.nodes), me)
         if first == me:
             return Decision(Do.FOUND, "no node has data")
-        return Decision(Do.WAIT, f"{first} makes the database")
+        return Decision(Do.WAIT, f"{first} creates the database")
     epoch = max(each.epoch for each in holders.values())
     if epoch == 0 and len(holders) == 1:
         name, only = next(iter(holders.items()))
         if only.data is Data.SINGLE or (only.data is Data.WHOLE and _placed(only)):
             if name == me:
                 return Decision(Do.SEED, "this node has the only database")
-            return Decision(Do.WAIT, f"{name} brings its database")
+            return Decision(Do.WAIT, f"{name} bootstraps from its standalone database")
     clusters = {
         each.position.cluster
         for each in holders.values()
@@ -58,7 +58,7 @@ def _first(me: str, now: Situation) -> Decision:
     if epoch and len(clusters) == 1:  # what lies beside the data tells as much
         known = History(epoch, clusters.pop(), starts=(-1,), seed="", opened=epoch)
         return _recover(me, now, known)
-    return Decision(Do.ASK, f"nothing says which data is right: {_table(now)}", SETTLE)
+    return Decision(Do.ASK, f"cannot determine which data is the newest: {_table(now)}", SETTLE)
 
 
 def _again(me: str, now: Situation, history: History) -> Decision:
@@ -66,7 +66,7 @@ def _again(me: str, now: Situation, history: History) -> Decision:
     first = next((name for name in (history.seed, *now.members) if name in now.nodes), me)
     if first == me:
         return Decision(Do.FOUND, "no node has data", 0.0 if me == history.seed else HEAL)
-    return Decision(Do.WAIT, f"{first} makes the database")
+    return Decision(Do.WAIT, f"{first} creates the database")
 
 
 def _placed(node: NodeFacts) -> bool:
@@ -94,22 +94,22 @@ def _recover(me: str, now: Situation, history: History) -> Decision:
     top = max(_number(each) for each in fit.values())
     alive = now.those(Server.CUT_OFF)
     if alive and not _together(alive):
-        return Decision(Do.WAIT, f"{listed(alive)} run, and do not reach each other")
+        return Decision(Do.WAIT, f"{listed(alive)} are running but cannot reach each other")
     seed = _first_of([name for name, each in fit.items() if _number(each) == top], now, history)
     if seed != me:
         if me in alive and seed not in alive:
-            return Decision(Do.STOP, f"{seed} has newer data, and begins", HEAL)
-        return Decision(Do.WAIT, missing or f"{seed} begins: nobody has more")
+            return Decision(Do.STOP, f"{seed} has newer data and bootstraps", HEAL)
+        return Decision(Do.WAIT, missing or f"{seed} bootstraps: no node has newer data")
     if me in alive:
         everybody = len(alive) == len(now.members)
-        why = f"its group is too small, and nobody has more than this node: {top}"
+        why = f"its component has no quorum, and no node has newer data: {top}"
         return Decision(Do.SEED_ALIVE, why, STUCK if everybody else HEAL)
     if alive:
-        return Decision(Do.WAIT, f"{listed(alive)} has older data, and has to stop first")
+        return Decision(Do.WAIT, f"{listed(alive)} has older data and must stop first")
     if missing:
-        why = f"{missing}; after {patience / 60:g} minutes this node begins without that"
+        why = f"{missing}; after {patience / 60:g} minutes this node bootstraps without it"
         return Decision(Do.SEED, why, patience)
-    return Decision(Do.SEED, f"nobody has more than this node: {top}")
+    return Decision(Do.SEED, f"no node has newer data than this one: {top}")
 
 
 def _together(alive: Mapping[str, NodeFacts]) -> bool:
@@ -148,10 +148,10 @@ def _contradiction(
     top = max(_number(each) for each in fit.values())
     alone = [name for name, each in fit.items() if each.alone]
     if len(alone) > 1:
-        why = f"{listed(sorted(alone))} each went on alone: which one is right?"
+        why = f"split brain: {listed(sorted(alone))} each continued alone"
         return Decision(Do.ASK, why, SETTLE)
     if alone and _number(fit[alone[0]]) < top:
-        return Decision(Do.ASK, f"{alone[0]} went on alone, and has less than others", SETTLE)
+        return Decision(Do.ASK, f"{alone[0]} continued alone but has less data than others", SETTLE)
     ahead = [
         name
         for name, each in now.nodes.items()
@@ -161,9 +161,7 @@ def _contradiction(
         and each.position.number > top
     ]
     if ahead:
-        return Decision(
-            Do.ASK, f"{listed(sorted(ahead))} has newer data, and it is damaged", SETTLE
-        )
+        return Decision(Do.ASK, f"{listed(sorted(ahead))} has newer data, which is damaged", SETTLE)
     return None
 
 
@@ -177,9 +175,9 @@ def _missing(now: Situation, history: History, fit: Mapping[str, NodeFacts]) -> 
     if any(told == len(view.members) for view, told in _last_groups(fit.values())):
         return ""
     if silent := now.silent():
-        return f"{listed(silent)} may have newer data and says nothing"
+        return f"{listed(silent)} may have newer data and is not reporting"
     if emptied := now.emptied():
-        return f"{listed(emptied)} is empty, and may have had newer data: {_table(now)}"
+        return f"{listed(emptied)} is empty and may have had newer data: {_table(now)}"
     return ""
 
 
@@ -223,5 +221,5 @@ def _table(now: Situation) -> str:
         node = now.nodes.get(name)
         place = f" up to {node.position.number}" if node and node.position else ""
         epoch = f" of epoch {node.epoch}" if node and node.epoch else ""
-        said.append(f"{name} {node.data}{place}{epoch}" if node else f"{name} silent")
+        said.append(f"{name} {node.data}{place}{epoch}" if node else f"{name} not reporting")
     return "; ".join(said)

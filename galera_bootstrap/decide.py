@@ -21,21 +21,21 @@ def decide(me: str, now: Situation) -> Decision:
     """What the node `me` has to do."""
     own = now.nodes[me]
     if own.server is Server.BROKEN:
-        return Decision(Do.STOP, f"the server can never serve again as it is: {own.note}")
+        return Decision(Do.STOP, f"the server cannot recover without a restart: {own.note}")
     if own.server is Server.STARTING:
         if own.joins and now.history and own.joins < now.history.epoch:
-            return Decision(Do.STOP, f"epoch {now.history.epoch} began while it was to join")
-        return Decision(Do.RUN, "the server starts")
+            return Decision(Do.STOP, f"epoch {now.history.epoch} started while it was joining")
+        return Decision(Do.RUN, "the server is starting")
     part_of = max(own.epoch, own.joins)
     if own.server is Server.CUT_OFF and now.history and part_of < now.history.epoch:
-        return Decision(Do.STOP, f"epoch {now.history.epoch} began without this server")
+        return Decision(Do.STOP, f"epoch {now.history.epoch} started without this server")
     running = now.those(Server.PRIMARY)
     if own.server is Server.PRIMARY:
         return _running(me, now, running)
     if running:
         return _beside(own, now, running)
     if starting := now.those(Server.STARTING):
-        return Decision(Do.WAIT, f"{listed(starting)} starts")
+        return Decision(Do.WAIT, f"{listed(starting)} is starting")
     return begin(me, now)
 
 
@@ -51,8 +51,8 @@ def without_consul(own: NodeFacts, seconds: float, opened: int) -> Decision:
         or (own.server is Server.PRIMARY and own.epoch > opened)
     )
     if may_meet and seconds >= FENCE:
-        return Decision(Do.STOP, "it is cut off from everything, and others may begin without it")
-    return Decision(Do.WAIT, "Consul does not answer")
+        return Decision(Do.STOP, "it is fully isolated, and the others may bootstrap without it")
+    return Decision(Do.WAIT, "Consul is not responding")
 
 
 def all_well(now: Situation) -> bool:
@@ -111,11 +111,11 @@ def _running(me: str, now: Situation, running: Mapping[str, NodeFacts]) -> Decis
     if history is None or (not history.cluster and history.seed == me):
         first = next(iter(running)) if history is None else me
         if first == me:
-            return Decision(Do.ADOPT, "the history of this cluster is not written down")
-        return Decision(Do.RUN, "the cluster runs")
+            return Decision(Do.ADOPT, "the history of this cluster is not recorded")
+        return Decision(Do.RUN, "the cluster is running")
     if history.cluster and cluster != history.cluster:
         return Decision(
-            Do.ASK, "this server runs with another database than the one that Bob knows of", SETTLE
+            Do.ASK, "this server runs a different database than the recorded one", SETTLE
         )
     others = [each for each in running.values() if each.epoch == history.epoch]
     mine = [each for each in others if set(each.group) & set(own.group)]
@@ -130,25 +130,29 @@ def _running(me: str, now: Situation, running: Mapping[str, NodeFacts]) -> Decis
         ]
         if apart:
             return _apart(own, now, history, apart)
-        return Decision(Do.RUN, "the cluster runs")
+        return Decision(Do.RUN, "the cluster is running")
     if mine:
-        return Decision(Do.CATCH_UP, f"this node has what epoch {history.epoch} began with")
+        return Decision(
+            Do.CATCH_UP, f"this node has the data that epoch {history.epoch} started with"
+        )
     if others:
         return Decision(
-            Do.STOP, "another group takes writes, and this one began without being told to", SETTLE
+            Do.STOP,
+            "another component accepts writes, and this one was bootstrapped outside Bob",
+            SETTLE,
         )
-    return Decision(Do.ASK, "this server takes writes with data of an older epoch", SETTLE)
+    return Decision(Do.ASK, "this server accepts writes with the data of an older epoch", SETTLE)
 
 
 def _apart(own: NodeFacts, now: Situation, history: History, apart: list[str]) -> Decision:
     """Two groups take writes. That of the writer goes on."""
     writer = now.nodes.get(history.writers[0]) if history.writers else None
     if writer is None or writer.server is not Server.PRIMARY:
-        why = f"two groups take writes, this one and that of {', '.join(apart)}"
+        why = f"split brain: this component and that of {', '.join(apart)} both accept writes"
         return Decision(Do.ASK, why, SETTLE)
     if set(writer.group) & set(own.group):
-        return Decision(Do.RUN, "the cluster runs")
-    return Decision(Do.STOP, f"a second group beside that of {history.writers[0]}", SETTLE)
+        return Decision(Do.RUN, "the cluster is running")
+    return Decision(Do.STOP, f"a second component besides that of {history.writers[0]}", SETTLE)
 
 
 def _beside(own: NodeFacts, now: Situation, running: Mapping[str, NodeFacts]) -> Decision:
@@ -161,12 +165,14 @@ def _beside(own: NodeFacts, now: Situation, running: Mapping[str, NodeFacts]) ->
             if each.position and each.position.cluster == history.cluster
         }
         if not right:
-            return Decision(Do.ASK, "what runs is another database than the one that Bob knows of")
+            return Decision(
+                Do.ASK, "the running cluster is a different database than the recorded one"
+            )
         running = right
     others = listed(running)
     beyond = _beyond(own, history, running)
     if own.server is Server.CUT_OFF:
-        return Decision(Do.WAIT, f"it joins {others} by itself when its network is back")
+        return Decision(Do.WAIT, f"it rejoins {others} automatically when its network is back")
     if refused := _unfit(own, running):
         return Decision(Do.WAIT, refused)
     if own.data is Data.SINGLE:
@@ -174,11 +180,15 @@ def _beside(own: NodeFacts, now: Situation, running: Mapping[str, NodeFacts]) ->
     if not beyond and own.data is Data.WHOLE and own.cannot_start:
         beyond = f"its server failed to start {own.failed_starts} times with this data"
     if beyond and own.free < max(each.size for each in running.values()) * ROOM:
-        return Decision(Do.ASK, f"{beyond}; its disk has no room for a copy beside that", SETTLE)
+        return Decision(Do.ASK, f"{beyond}; its disk has no space for a second copy", SETTLE)
     if beyond:
         return Decision(Do.SET_ASIDE, beyond, SETTLE)
-    what = "with what it lacks" if own.data is Data.WHOLE else "with a copy of the data"
-    return Decision(Do.JOIN, f"{others} runs: this node joins {what}")
+    what = (
+        "by incremental state transfer (IST)"
+        if own.data is Data.WHOLE
+        else "by full state transfer (SST)"
+    )
+    return Decision(Do.JOIN, f"{others} is running: this node joins {what}")
 
 
 def _beyond(own: NodeFacts, history: History | None, running: Mapping[str, NodeFacts]) -> str:
@@ -196,12 +206,12 @@ def _beyond(own: NodeFacts, history: History | None, running: Mapping[str, NodeF
         end = history.end_of(epoch)
         if place.number > end:
             return (
-                f"it has transactions up to {place.number}, and epoch {epoch + 1} began"
-                f" without it at {end}"
+                f"it has transactions up to {place.number}, but epoch {epoch + 1} started without "
+                f"it at {end}"
             )
     newest = max(each.number for each in theirs)
     if place.number > newest:
-        return f"it has transactions up to {place.number}, and the cluster is at {newest}"
+        return f"it has transactions up to {place.number}, but the cluster is at {newest}"
     return ""
 
 
@@ -216,5 +226,5 @@ def _unfit(own: NodeFacts, running: Mapping[str, NodeFacts]) -> str:
     newest = max(release(each.version) for each in running.values())
     if own.version and release(own.version) < newest:
         wanted = ".".join(map(str, newest))
-        return f"its server is version {own.version}, and the cluster runs {wanted}"
+        return f"its server is version {own.version}, but the cluster runs {wanted}"
     return ""

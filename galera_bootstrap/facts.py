@@ -211,7 +211,9 @@ def _body(content: bytes) -> Mapping[str, Any]:
     except (KeyError, TypeError, ValueError) as error:
         raise Unreadable(f"the record is damaged: {error!r}") from None
     if newer:
-        raise Unreadable(f"the record is of a newer version of Bob ({schema}): upgrade this node")
+        raise Unreadable(
+            f"the record was written by a newer version of Bob ({schema}): upgrade this node"
+        )
     return body
 
 

@@ -82,13 +82,13 @@ class Files:
     def _torn(self, saved: SavedState | None) -> str:
         """Why the data is no source for others, or ""."""
         if (self._folder / "sst_in_progress").exists():
-            return "a copy of the data was not finished"
+            return "a state transfer was interrupted"
         if saved is None:
-            return f"{GRASTATE} is missing or cut short"
+            return f"{GRASTATE} is missing or truncated"
         if saved.cluster == facts.NOBODY:
-            return "the others voted this node out, or its copy was not finished"
+            return "the others voted this node out, or its state transfer was interrupted"
         if self.position is None:
-            return f"the server cannot say up to which transaction the data goes{self._silent}"
+            return f"the server cannot recover its last transaction number{self._silent}"
         if self.position.cluster != saved.cluster:
             return f"{GRASTATE} belongs to another cluster than the data"
         return ""
@@ -173,7 +173,7 @@ class Files:
         done = subprocess.run(command, capture_output=True, timeout=INSTALL_SECONDS, check=False)
         if done.returncode:
             said = (done.stderr or done.stdout).decode(errors="replace")[-500:]
-            raise Failed(f"mariadb-install-db ended with {done.returncode}: {said}")
+            raise Failed(f"mariadb-install-db exited with status {done.returncode}: {said}")
         os.sync()
         (folder / UNFINISHED).unlink()
         self.forget()

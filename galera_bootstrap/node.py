@@ -166,7 +166,7 @@ class Supervisor(Daemon):
 
     def _act_alone(self, reason: str) -> None:
         """Consul does not answer: nothing is begun, and what runs goes on."""
-        self._log(f"Consul does not answer: {reason}")
+        self._log(f"Consul is not responding: {reason}")
         self.own = self._observe()
         silence = time.monotonic() - self._session.heard
         if silence >= SETTLE:  # who comes back together with Consul has to be heard first
@@ -193,7 +193,7 @@ class Supervisor(Daemon):
         if not self._consul.take(key, value, session):
             self._consul.delete(key)  # it belongs to the session of a former start
             if not self._consul.take(key, value, session):
-                raise Unreachable("the record of this node belongs to somebody else")
+                raise Unreachable("another session holds the record of this node")
         self._told = session, own, time.monotonic()
 
     def _look(self) -> tuple[Situation, dict[str, Entry]]:

@@ -71,7 +71,7 @@ class Database:
                 self._files.start_succeeded()
             return self._files.with_sizes(found)
         if self._process is not None:
-            self.note = f"the server ended with {self._process.returncode}"
+            self.note = f"the server exited with status {self._process.returncode}"
             self.kill()  # what it started may hold its ports
             if not self._synced:
                 LOG.warning("%s before it was synced; deleting its gcache", self.note)

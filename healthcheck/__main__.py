@@ -17,9 +17,11 @@ RUN_DIR = Path("/run/bob/healthcheck")
 
 def main(argv: list[str] | None = None) -> int:
     """Run until a signal ends it."""
-    parser = argparse.ArgumentParser(prog="healthcheck", description="Watches node and cluster.")
-    parser.add_argument("--config", type=Path, default=CONFIG, help="its configuration")
-    parser.add_argument("--run-dir", type=Path, default=RUN_DIR, help="lost at a reboot")
+    parser = argparse.ArgumentParser(
+        prog="healthcheck", description="Monitors the health of the node and the cluster."
+    )
+    parser.add_argument("--config", type=Path, default=CONFIG, help="configuration file")
+    parser.add_argument("--run-dir", type=Path, default=RUN_DIR, help="runtime directory")
     options = parser.parse_args(argv)
     logs.start_daemon()
     try:

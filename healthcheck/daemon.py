@@ -69,7 +69,7 @@ class Daemon:
         for part in parts:
             if part.name in last:
                 part.join(STOP_SECONDS)
-        logs.get().info("stopped", because=ended.name if ended else "asked to")
+        logs.get().info("stopped", because=ended.name if ended else "requested")
         return UNASKED_END if ended else 0
 
     def _parts(self) -> list[Part]:

@@ -103,7 +103,7 @@ class Prober:
             self._faults[probe.name].failed(error)
         except Exception as error:
             state.outcome = replace(state.outcome, error=f"bug: {type(error).__name__}: {error}")
-            logs.get().exception("probe broke", probe=probe.name)
+            logs.get().exception("probe crashed", probe=probe.name)
         else:
             self._faults[probe.name].passed()
 
@@ -113,7 +113,7 @@ def missing(outcomes: Mapping[str, Outcome]) -> Mapping[str, str]:
     told = {}
     for name, outcome in outcomes.items():
         if outcome.hung:
-            told[name] = "does not come back"
+            told[name] = "hangs"
         elif outcome.error:
             told[name] = outcome.error
     return told

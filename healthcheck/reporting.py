@@ -20,9 +20,12 @@ from healthcheck.table import LIMIT, summary, table
 
 BETWEEN_SECONDS = 5.0  # at least, between two writes of the record, however much changes
 AGAIN_SECONDS = 600.0  # without a change: a restored Consul has the record of another time
-FIRST = Said("passing", "looking around for the first time")
+FIRST = Said("passing", "running the first checks")
 SILENT_SECONDS = 600.0  # of the host's uptime
-SETTLING = "The host has just started; findings count once all is well, or 10 minutes after a boot."
+SETTLING = (
+    "The host has just started; findings count once everything is healthy, or 10 minutes after "
+    "boot."
+)
 
 
 class Report:
@@ -113,7 +116,7 @@ def grace(before: Grace, uptime: float, complete: bool, findings: Sequence[Findi
 def said(now: Grace, complete: bool, findings: Sequence[Finding]) -> Said:
     """What the check says: passing while it is silent, then the worst that was found."""
     if not complete and not findings:
-        return Said("passing", "looking around for the first time")
+        return Said("passing", "running the first checks")
     if not now.speaks:
         head = f"silent: {SETTLING}\n"
         return Said("passing", head + table(findings, LIMIT - len(head)))

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from healthcheck.findings import Finding, Level, by_weight
 
 LIMIT = 4000  # bytes; Consul cuts an output off at 4 KiB (check_output_max_size)
-HEAD = ("LEVEL", "WHERE", "WHAT IS", "WHAT TO DO")
+HEAD = ("LEVEL", "WHERE", "STATUS", "WHAT TO DO")
 GAP = "  "
 MORE = "... and {count} more: bob doctor"
 
@@ -32,7 +32,7 @@ def summary(findings: Sequence[Finding]) -> str:
         for level in (Level.CRITICAL, Level.WARNING, Level.NOTE)
     }
     said = [f"{count} {level.word}" for level, count in counts.items() if count]
-    return ", ".join(said) or "all is well"
+    return ", ".join(said) or "all checks pass"
 
 
 def _cells(finding: Finding) -> tuple[str, str, str, str]:

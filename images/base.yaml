@@ -1,4 +1,4 @@
-title: Debian with Python and the programs of the Kolla contract
+title: Debian with Python and Kolla's start-up scripts
 debian: bookworm
 packages: [python3, curl, dumb-init, sudo, perl] # perl: most images need it
 version_of: base-files

@@ -1,4 +1,4 @@
-title: "OpenStack Block Storage: API, scheduler, and what makes volumes in Ceph"
+title: "OpenStack Block Storage: API, scheduler and volume service"
 base: osbase
 packages: [cinder-common, qemu-utils, python3-rbd, python3-rados, ceph-common]
 users: {cinder: 42407}

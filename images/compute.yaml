@@ -1,4 +1,4 @@
-title: "What runs virtual machines on hosts: nova-compute, and the agents of Neutron"
+title: "nova-compute and Neutron's agents"
 base: nova
 packages:
   - nova-compute

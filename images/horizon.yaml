@@ -1,4 +1,4 @@
-title: OpenStack Dashboard, the web page of the cloud
+title: OpenStack Dashboard
 base: osbase
 packages: [openstack-dashboard]
 users: {horizon: 42420}

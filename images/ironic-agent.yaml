@@ -1,4 +1,4 @@
-title: What a bare machine runs while Ironic looks after it
+title: Ironic's deploy ramdisk
 base: base
 packages:
   - linux-image-amd64

@@ -1,4 +1,4 @@
-title: "OpenStack Bare Metal: API, conductor, and what machines begin with"
+title: "OpenStack Bare Metal: API, conductor and boot files"
 base: compute # Nova sees machines by a nova-compute of their own
 packages: [ironic-common, dnsmasq-base, ipxe, busybox]
 version_of: python3-ironic

@@ -1,4 +1,4 @@
-title: "OpenStack Networking without its hosts: API, and what their agents ask"
+title: "OpenStack Networking: API and RPC server"
 base: osbase
 packages: [neutron-common]
 users: {neutron: 42435}

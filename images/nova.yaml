@@ -1,4 +1,4 @@
-title: "OpenStack Compute without its hosts: APIs, scheduler, conductor, consoles"
+title: "OpenStack Compute: APIs, scheduler, conductor, consoles"
 base: osbase
 packages: [nova-common, nova-scheduler, nova-conductor, nova-consoleproxy]
 users: {nova: 42436}

@@ -1,4 +1,4 @@
-title: "What the OpenStack services share: uwsgi, database driver, oslo libraries"
+title: "Base of the OpenStack images: uwsgi, database driver, oslo libraries"
 base: base
 packages:
   - uwsgi-core

@@ -29,6 +29,13 @@ MOST_VALUES = 200_000  # a few lines of aliases of aliases can mean billions
 MERGE = "tag:yaml.org,2002:merge"
 LARGEST = 2_000_000  # bytes; an inventory of a thousand nodes has a quarter of a million
 STDIN = Path("-")
+# PyYAML's words for a bracket or quote that was left open, and for a line at a wrong depth.
+UNCLOSED = {
+    "while parsing a flow mapping": "a { is not closed, or a comma is missing",
+    "while parsing a flow sequence": "a [ is not closed, or a comma is missing",
+    "while scanning a quoted scalar": "a quote is not closed",
+}
+MISPLACED = ("expected <block end>", "mapping values are not allowed")
 
 # The mark of UTF-32 begins like that of UTF-16.
 _MARKS = (
@@ -70,7 +77,7 @@ def read_secret(file: Path) -> str:
     except NotText as error:
         if isinstance(error.__cause__, OSError):
             raise
-        raise NotText("it is no UTF-8 text") from None
+        raise NotText("it is not UTF-8 text") from None
 
 
 def folder_of(file: Path) -> Path:
@@ -93,8 +100,8 @@ def decode(data: bytes) -> str:
         wrong = data[error.start : error.start + 1]
         meant = wrong.decode("cp1252", errors="replace")
         raise NotText(
-            f"not UTF-8 text: the byte 0x{wrong.hex().upper()}, which is {meant!r} in the encoding "
-            "of old Windows programs; save the file as UTF-8",
+            f"not UTF-8 text: the byte 0x{wrong.hex().upper()}, which is {meant!r} in "
+            "Windows-1252; save the file as UTF-8",
             line,
         ) from None
     return text.replace("\r\n", "\n").replace("\r", "\n")
@@ -214,9 +221,9 @@ class _Builder:
         self.lines.setdefault(place, self._line(node))
         self._count += 1
         if self._count > MOST_VALUES:
-            raise _refusal(self.file, self._line(node), "its aliases multiply to too many values")
+            raise _refusal(self.file, self._line(node), "its aliases expand to too many values")
         if node in self._open:
-            self._complain(node, place, "an alias of itself")
+            self._complain(node, place, "an alias refers to itself")
             return None
         if node in self._built and self._alias_line is None:
             self._alias_line = self.lines[place]
@@ -287,7 +294,9 @@ class _Builder:
         word = node.value
         if place[-1:] != ("password",) and "/" not in word and (what := odd(word)):
             self.odd.append(
-                Violation(self.file, self._line(node), key(place), f"{what} is in it; type it anew")
+                Violation(
+                    self.file, self._line(node), key(place), f"contains {what}; type it again"
+                )
             )
 
     def _forget(self, place: Place) -> None:
@@ -311,10 +320,14 @@ def _explain(error: yaml.MarkedYAMLError, lines: list[str]) -> tuple[int, str]:
     last = max(marks, default=0)
     for number, line in enumerate(lines[: last + 1]):  # the cause may stand far above
         if what := odd(line.partition("#")[0]):
-            return number + 1, f"{what} is in this line; type it anew"
+            return number + 1, f"this line contains {what}; type it again"
     for number in range(min(marks, default=0), min(last + 1, len(lines))):
         if "\t" in lines[number][: len(lines[number]) - len(lines[number].lstrip())]:
-            return number + 1, "a tab is in front of the line; indent it with spaces"
+            return number + 1, "the line is indented with a tab; use spaces"
+    if error.context_mark and error.context in UNCLOSED:
+        return error.context_mark.line + 1, f"{UNCLOSED[error.context]}: {error.problem}"
+    if error.problem and error.problem.startswith(MISPLACED):
+        return last + 1, f"check the indentation of this line: {error.problem}"
     return last + 1, _reason(error)
 
 

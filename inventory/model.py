@@ -70,53 +70,53 @@ Action = Literal["none", "alert", "migrate", "fence"]
 
 
 class Times(Part):
-    """How long a compute node may be silent, and what follows. Seconds."""
+    """The self-fencing timeline of a compute node, in seconds."""
 
     lease: Seconds = 8.0
-    """A node that no server has answered for so long kills its VMs."""
+    """A node that no server has answered for this long kills its VMs."""
     kill: Seconds = 5.0
-    """It has so long to do that and to show it."""
+    """Its time to kill them and confirm it."""
     watchdog: Seconds = 10.0
-    """After that its watchdog resets it, so many seconds later."""
+    """After that, its watchdog resets it this much later."""
     margin: Seconds = 5.0
-    """The others wait so much longer before they take the VMs for dead."""
+    """The leader waits this much longer before it presumes the VMs dead."""
 
 
 class ComputeHa(Part):
-    """All of it may be left out: `compute_ha: {}`."""
+    """Fencing and evacuation. `compute_ha: {}` takes all defaults."""
 
     mode: Literal["act", "observe"] = "act"
-    """`observe` judges and tells, and does nothing."""
+    """`observe` only logs what it would do."""
     times: Times = Times()
+    """Their sum is how long a silent host with a watchdog delays evacuation."""
     isolation: Literal["fence", "keep"] = "fence"
-    """A node that no server hears kills its VMs, or keeps them: then only a BMC can help."""
+    """A node that loses all servers kills its VMs (`fence`) or keeps them running (`keep`)."""
     confirm: Seconds = 3.0
-    """How long a network has to be lost before anything is done; 1 s when the loss is certain."""
+    """Seconds for which a network must be down; 1 s without a link or without power."""
     hold: Seconds = 10.0
-    """How long a node has to be well before it serves again."""
+    """Seconds for which a node must be healthy before it returns to service."""
     migrate: Seconds = 600.0
-    """How long VMs may take to move away alive."""
+    """Seconds allowed for live migration before the node is fenced."""
     fences: Count = 3
-    """A node that was fenced so often within an hour waits for a person."""
+    """A node that was fenced this often within an hour waits for an operator."""
     max_hosts: Count = 1
-    """More nodes lost at once than this have a common cause: nothing is done."""
+    """If more nodes fail at once, fencing is suspended."""
     max_percent: Percent = 50
-    """The same as a part of all compute nodes."""
+    """The same limit, in percent of all compute nodes."""
     window: Seconds = 180.0
-    """How long a fenced node counts as one that is lost."""
+    """Seconds for which a fenced node counts towards these limits."""
     shared_disks: bool = False
-    """The disks of all VMs are on shared storage, also those that Nova takes for local."""
+    """All VM disks are on shared storage, even those that Nova considers local."""
     watchdog: Watchdog = "/dev/watchdog"
-    """The device, `ipmi` for the one in the BMC, or `none`."""
+    """A device, `ipmi` for the BMC's watchdog, or `none`."""
     compute_unit: UnitName = "nova-compute"
-    """The systemd unit of nova-compute on compute nodes."""
+    """The systemd unit of nova-compute."""
     ceph_config: HostFile = "/etc/ceph/ceph.conf"
-    """Where Ceph's monitors are, on every node."""
+    """The file with Ceph's monitors, on every node."""
     ceph_keyring: HostFile = "/etc/ceph/ceph.client.computeha.keyring"
-    """The key for shutting out lost nodes, on servers. Without the file, and with `none`, Ceph
-    shuts out nobody."""
+    """The key for blocklisting failed nodes, on servers. `none` turns that off."""
     matrix: FrozenMap[str, Action] = Field(default_factory=dict, validate_default=True)
-    """What follows for a node, like `up down up: fence`, in the order mgmt, storage, tenant."""
+    """Actions by the state of mgmt, storage and tenant, like `up down up: fence`."""
 
     @model_serializer(mode="wrap")
     def _without_what_is_left_out(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
@@ -126,28 +126,32 @@ class ComputeHa(Part):
 
 
 class Firewall(Part):
-    """Who reaches the internal ports of Bob's services, besides the nodes."""
+    """Who may reach the internal ports of Bob's services, besides the nodes."""
 
     trusted: Annotated[tuple[Source, ...], Field(max_length=1000)] = ()
-    """Addresses or ranges that reach all of them."""
+    """Addresses or subnets that may reach all of them."""
     clients: Literal["anyone", "trusted"] | None = None
-    """Who reaches the logins of MariaDB, RabbitMQ, Redis and Ceph. Without it: `trusted`, but
-    `anyone` for those that the cluster had before it had a firewall."""
+    """Who may reach MariaDB, RabbitMQ, Redis and Ceph. Default: `trusted`, but `anyone` for those
+    that the cluster had before it had a firewall."""
     enabled: bool = True
+    """`false` removes Bob's rules."""
 
 
 class VmNetwork(Part):
-    """A VLAN for virtual machines."""
+    """A VLAN for VMs."""
 
     name: Label = "vms"
+    """The network's name in Neutron."""
     vlan: Vlan
+    """The VLAN id."""
     subnet: Cidr
+    """Like 192.168.20.0/24."""
     range: Addresses | None = None
-    """The addresses that Bob gives out. Without it the site's DHCP server does that."""
+    """The addresses that Bob assigns. Default: your DHCP server assigns them."""
     gateway: Address | Literal["none"] | None = None
-    """The router; without it the first address of the subnet."""
+    """Default: the subnet's first address."""
     dns: Annotated[tuple[Address, ...], Field(max_length=5)] = ()
-    """Name servers; without them those of the hosts."""
+    """DNS servers. Default: those of the hosts."""
 
     @property
     def router(self) -> IPv4Address | None:
@@ -171,26 +175,27 @@ class Network(Part):
     """One network of the cluster."""
 
     cidr: Cidr
-    """Range of the network, like 10.101.0.0/24."""
+    """The subnet, like 10.101.0.0/24."""
 
 
 JUMP_HOSTS = r"^[^\s,-][^\s,]*(,[^\s,-][^\s,]*)*$"
 
 
 class Ssh(Part):
-    """How a bare host is reached."""
+    """How the workstation logs in to hosts."""
 
     user: Annotated[str, Field(min_length=1)] = "root"
-    """Login; it must be root or be able to become root."""
+    """root, or a user with passwordless sudo or doas."""
     port: Port = 22
+    """The port of sshd."""
     key: FilePath | None = None
-    """Private key; without it the agent and the default keys of the user are tried."""
+    """The private key. Default: your agent and your own keys."""
     known_hosts: FilePath | None = None
-    """File with the pinned host keys; without it each key is pinned at the first contact."""
+    """A file with the host keys. Default: each key is pinned at first contact."""
     proxy_jump: Annotated[str, Field(pattern=JUMP_HOSTS)] | None = Field(None, exclude=True)
-    """Bastions, as `[user@]host[:port]` with commas; default: `ProxyJump` in ~/.ssh/config."""
+    """Bastions: `[user@]host[:port]`, comma-separated. Default: from ~/.ssh/config."""
     proxy_command: Annotated[str, Field(min_length=1)] | None = Field(None, exclude=True)
-    """A command that connects to `%h` and `%p`; default: `ProxyCommand` in ~/.ssh/config."""
+    """A command that connects to `%h` and `%p`. Default: from ~/.ssh/config."""
 
     @model_validator(mode="after")
     def _one_proxy(self) -> Ssh:
@@ -205,17 +210,20 @@ class Ssh(Part):
 
 
 class Bmc(Part):
-    """The management controller of a node (IPMI over LAN), with exactly one kind of password."""
+    """A node's BMC (IPMI over LAN). Set exactly one of the password keys."""
 
     address: Address
+    """Several BMCs may share an address, each with its own port."""
     port: Port = BMC_PORT
+    """Its UDP port."""
     user: Annotated[str, Field(min_length=1)]
+    """A user that may switch the power."""
     password_file: FilePath | None = None
-    """File that holds nothing but the password."""
+    """A file that contains only the password."""
     password_env: Annotated[str, Field(pattern=r"^[A-Za-z_][A-Za-z0-9_]*$")] | None = None
-    """Environment variable that holds the password."""
+    """An environment variable with the password."""
     password: SecretStr | None = None
-    """The password itself: accepted with a warning, prefer password_file or password_env."""
+    """The password itself; accepted with a warning."""
 
     def read_password(self) -> str:
         """The password, read now. Raises `PasswordUnavailable` with the reason."""
@@ -249,18 +257,18 @@ class Node(Part):
     """One host."""
 
     name: Label
+    """A DNS label. A node cannot be renamed."""
     zone: Label = DEFAULT_ZONE
-    """Failure domain: rack, room or power supply. Servers are spread over zones."""
+    """The failure domain, like a rack. Servers and replicas are spread across zones."""
     addresses: FrozenMap[NetworkName, Address]
-    """One address on every network of the cluster."""
+    """Its address on each network of the cluster."""
     roles: tuple[Label, ...] = ()
-    """What the node is for besides the control plane, like compute."""
+    """`compute` puts the node under compute HA."""
     bmc: Bmc | None = None
     disks: tuple[Disk, ...] = ()
-    """Disks that the storage of the cluster may take whole: paths, `empty` for all empty ones, or
-    `empty>=1TB`; `file:20GB` is a file, to try it out."""
+    """Disks for Ceph: paths, `empty`, `empty>=1TB`, or `file:20GB` for trials."""
     vm_nic: Nic | None = None
-    """NIC without an address of its own, through which virtual machines reach the outside."""
+    """A NIC without an address, dedicated to VMs."""
 
     @model_serializer(mode="wrap")
     def _without_what_is_not_there(
@@ -283,19 +291,22 @@ class Versions(Part):
     """The versions to install."""
 
     consul: Version = "1.22.3"
+    """Consul's version."""
     nomad: Version = "1.11.3"
+    """Nomad's version."""
     consul_template: Version = "0.42.1"
+    """consul-template's version."""
 
 
 class Toolchain(Part):
-    """Where the programs come from, when not from their vendor."""
+    """Other sources of the binaries than the vendor's site."""
 
     mirror: Url | None = None
-    """Base address that holds <tool>/<version>/<archive>, like the vendor's release site."""
+    """A base URL with the layout of the vendor's release site."""
     sha256: FrozenMap[ToolName, Sha256] = Field(default_factory=dict, validate_default=True)
     """Pinned checksums of the release archives."""
     path: FilePath | None = None
-    """Folder with ready programs; nothing is fetched for a program found there."""
+    """A directory with your own binaries, which take precedence."""
 
 
 def _not_left_open(value: object, info: ValidationInfo) -> object:
@@ -311,30 +322,29 @@ class Cluster(Part):
     model_config = ConfigDict(populate_by_name=True)
 
     name: Annotated[ClusterLabel, Field(alias="cluster")]
-    """Name of the cluster, `cluster` in the file. Consul datacenters are `<cluster>-<network>`."""
+    """The cluster's name. Consul datacenters are named `<cluster>-<network>`."""
     networks: FrozenMap[NetworkName, Network]
-    """mgmt is required, storage and tenant are optional."""
+    """mgmt is required; storage and tenant are optional. Fixed after `bob init`."""
     ssh: Ssh = Ssh()
     servers: Servers | None = None
-    """Size of the quorum; without it 3, and 5 in a large cluster."""
+    """The number of Consul and Nomad servers. Default: 3, or 5 in a large cluster."""
     five_servers_from: Annotated[int, Field(strict=True, ge=5)] = FIVE_SERVERS_FROM
-    """Number of nodes from which a cluster without `servers` gets five of them."""
+    """The number of nodes from which the default is 5 servers."""
     server_grace: Annotated[int, Field(strict=True, ge=10)] = SERVER_GRACE
-    """Seconds after which another node takes the place of a server that is lost."""
+    """Seconds after which the robot replaces a failed server."""
     single_server: Literal["accept-no-redundancy"] | None = None
     """Allows one server: with `servers: 1`, or without `servers` until there are three nodes."""
     registry: Registry | None = None
-    """Where hosts pull container images from, unless a deployment names another one."""
+    """The registry that hosts pull images from. Default: the cluster's own."""
     free_addresses: Addresses | None = None
-    """Addresses of mgmt that nobody else uses: for virtual machines, and for the one address where
-    users reach the services."""
+    """An unused range on mgmt for the VIP and VMs, like 10.0.0.200-10.0.0.249."""
     vm_network: VmNetwork | None = None
-    """Where `bob launch` puts virtual machines; without it they are on mgmt."""
+    """The default network of `bob launch`. Default: mgmt."""
     firewall: Firewall | None = None
     compute_ha: Annotated[ComputeHa | None, BeforeValidator(_not_left_open)] = None
-    """How the virtual machines of compute nodes are kept alive; without it they are not."""
+    """Enables fencing and evacuation."""
     storage: Literal["ceph"] | None = None
-    """The robot makes the `disks` of the nodes one storage, as `bob deploy ceph` does."""
+    """`ceph` makes the robot deploy Ceph on the nodes' `disks`."""
     versions: Versions = Versions()
     toolchain: Toolchain = Toolchain()
     nodes: Annotated[

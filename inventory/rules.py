@@ -81,12 +81,20 @@ def addresses_are_unique(facts: Facts) -> Iterator[Finding]:
 
 def addresses_lie_in_their_network(facts: Facts) -> Iterator[Finding]:
     """A node reaches its peers without a router, so its address is a host address of the range."""
-    for node in facts.nodes:
-        for name, address in node.addresses.items():
-            cidr = facts.ranges.get(name)
-            place = (*node.place, "addresses", name)
-            if cidr is not None and address not in cidr:
-                yield Finding(place, f"{address} is not in {cidr} of the network {name}")
+    for name, cidr in facts.ranges.items():
+        found = [
+            (node.place, node.addresses[name]) for node in facts.nodes if name in node.addresses
+        ]
+        outside = [(place, address) for place, address in found if address not in cidr]
+        if (
+            len(found) > 1 and outside == found
+        ):  # then the mistake is in the one line of the network
+            message = f"{cidr} contains none of the nodes' addresses, like {found[0][1]}"
+            yield Finding(("networks", name, "cidr"), message)
+            continue
+        for place, address in outside:
+            message = f"{address} is not in {cidr} of the network {name}"
+            yield Finding((*place, "addresses", name), message)
     for place, address in _all_addresses(facts):
         for cidr in facts.ranges.values():
             if address == cidr.network_address:
@@ -113,8 +121,8 @@ def one_server_needs_the_word(facts: Facts) -> Iterator[Finding]:
     if facts.servers == 1 and not facts.single_server:
         yield Finding(
             ("servers",),
-            "one server has no redundancy: the loss of its host stops the cluster and its data are"
-            f" gone; use 3, or accept that with `single_server: {SINGLE_SERVER}`",
+            "one server has no redundancy: the loss of its host stops the cluster and destroys "
+            f"its data; use 3, or accept that with `single_server: {SINGLE_SERVER}`",
         )
 
 
@@ -123,7 +131,9 @@ def nodes_suffice_for_servers(facts: Facts) -> Iterator[Finding]:
     count = facts.wanted_servers()
     if 0 < len(facts.nodes) < count:
         place: Place = ("nodes",) if facts.servers is None else ("servers",)
-        yield Finding(place, f"{count} servers need {count} nodes, there are {len(facts.nodes)}")
+        yield Finding(
+            place, f"{count} servers need {count} nodes, but there are {len(facts.nodes)}"
+        )
 
 
 def servers_are_spread(facts: Facts) -> Iterator[Finding]:
@@ -147,7 +157,7 @@ def bmc_has_one_password(facts: Facts) -> Iterator[Finding]:
             for kind in others:
                 yield Finding(
                     (*node.bmc.place, kind),
-                    f"{first} is given too; keep one of them",
+                    f"{first} is also set; keep only one",
                     (*node.bmc.place, first),
                 )
         else:
@@ -166,16 +176,16 @@ def range_faults(free: AddressRange, mgmt: IPv4Network) -> Iterator[str]:
     if free.first not in mgmt or free.last not in mgmt:
         yield f"{free} is not inside {mgmt} of the network mgmt"
     elif mgmt.network_address in free or mgmt.broadcast_address in free:
-        yield f"{free} holds the first or the last address of {mgmt}, which no host can have"
+        yield f"{free} includes the network or broadcast address of {mgmt}"
     if len(free) < FEWEST_FREE:
-        yield f"{free} is too short: the services need one address, and each VM one"
+        yield f"{free} is too small: the VIP needs one address, and each VM another"
 
 
 def free_addresses_are_free(facts: Facts) -> Iterator[Finding]:
     """A host with the address of a virtual machine would be cut off by it."""
     for place, address in _all_addresses(facts):
         if facts.free and address in facts.free:
-            yield Finding(place, f"{address} is one of free_addresses", ("free_addresses",))
+            yield Finding(place, f"{address} is inside free_addresses", ("free_addresses",))
 
 
 def vm_network_is_apart(facts: Facts) -> Iterator[Finding]:
@@ -214,12 +224,12 @@ def compute_ha_has_somebody_to_help(facts: Facts) -> Iterator[Finding]:
         return
     count = sum(node.computes for node in facts.nodes)
     if not count:
-        yield Finding((SECTION,), "without effect: no node has the role compute")
+        yield Finding((SECTION,), "has no effect: no node has the compute role")
     elif facts.compute_ha.max_percent * count < 100:
         yield Finding(
             (SECTION, "max_percent"),
             f"no node is ever fenced: one of {count} is {100 / count:.0f} % of all, and more than "
-            f"{facts.compute_ha.max_percent} % are taken for a common cause",
+            f"{facts.compute_ha.max_percent} % counts as a common-cause failure",
         )
 
 
@@ -230,14 +240,15 @@ def death_can_be_proved(facts: Facts) -> Iterator[Finding]:
     if facts.compute_ha.watchdog == "none":
         yield Finding(
             (SECTION, "watchdog"),
-            "without a watchdog only a BMC shows that a silent node is dead: when that does not"
-            " answer either, its VMs stay down",
+            "without a watchdog, only the BMC can prove that a silent node is dead: if that does "
+            "not respond either, its VMs stay down",
         )
     for node in facts.nodes:
         if node.computes and node.bmc is None:
             yield Finding(
                 node.place,
-                "a compute node without a bmc: when it is silent, its VMs wait for its watchdog",
+                "a compute node without a bmc: if it goes silent, evacuation waits for its "
+                "watchdog",
             )
 
 
@@ -245,20 +256,20 @@ def _times(times: Times, networks: int) -> Iterator[tuple[str, str]]:
     """The key and the inequality that does not hold."""
     total = times.lease + times.kill + times.watchdog
     renewals = (
-        "a renewal has to be able to fail on every network before the lease is over (1 s until the"
-        f" next one, 1 s for each network of {networks}, 1 s to spare)"
+        "a renewal must have time to fail on every network before the lease expires (1 s until "
+        f"the next one, 1 s for each network of {networks}, 1 s to spare)"
     )
     delays = (
-        f"{LEAST_MARGIN:g} s and {100 * DRIFT:g} % of lease + kill + watchdog ({total:g} s), since"
-        " clocks differ and busy hosts look late"
+        f"{LEAST_MARGIN:g} s and {100 * DRIFT:g} % of lease + kill + watchdog ({total:g} s), "
+        "because clocks drift and busy hosts are late"
     )
     lease = RENEWAL_SECONDS * (networks + 2), renewals
     if networks == 1:
-        lease = ALONE_SECONDS, "there is one network only, and its Consul agent may restart"
+        lease = ALONE_SECONDS, "there is only one network, and its Consul agent may restart"
     least = {
         "lease": lease,
-        "kill": (LEAST_KILL, "no host kills all its VMs and shows it sooner"),
-        "watchdog": (LEAST_WATCHDOG, "a daemon that restarts has to be back in time to feed it"),
+        "kill": (LEAST_KILL, "no host can kill all its VMs and confirm it faster"),
+        "watchdog": (LEAST_WATCHDOG, "a restarting daemon must be back in time to feed it"),
         "margin": (LEAST_MARGIN + DRIFT * total, delays),
     }
     for name, (seconds, why) in least.items():
@@ -316,8 +327,8 @@ def two_zones_cannot_be_spread(facts: Facts) -> Iterator[Finding]:
     if (zone := facts.zone_with_majority()) and len(facts.zones()) == 2:
         yield Finding(
             ("nodes",),
-            f"with two zones one must hold a majority of the servers: the loss of {zone} stops the"
-            " cluster; a node in a third zone would cure that",
+            f"with two zones, one must hold a majority of the servers: the loss of {zone} stops "
+            "the cluster; add a node in a third zone",
         )
 
 
@@ -326,13 +337,16 @@ def zones_are_said_or_not(facts: Facts) -> Iterator[Finding]:
     if any(node.has_zone for node in facts.nodes):
         for node in facts.nodes:
             if not node.has_zone:
-                yield Finding(node.place, "no zone, while other nodes have one: counted as default")
+                yield Finding(
+                    node.place,
+                    "no zone, although other nodes have one: it counts as the zone default",
+                )
 
 
 def the_word_has_a_use(facts: Facts) -> Iterator[Finding]:
     """`single_server` has no effect on a cluster that gets three servers."""
     if facts.single_server and facts.wanted_servers() != 1:
-        yield Finding(("single_server",), "without effect: the cluster has more than one server")
+        yield Finding(("single_server",), "has no effect: the cluster has more than one server")
 
 
 def passwords_are_not_inline(facts: Facts) -> Iterator[Finding]:
@@ -349,14 +363,16 @@ def files_are_there(facts: Facts) -> Iterator[Finding]:
     """Said early; whoever needs the file will insist on it."""
     for file in facts.files:
         if file.mode is None:
-            yield Finding(file.place, f"{file.path} does not exist or cannot be reached")
+            yield Finding(file.place, f"{file.path} does not exist or is not accessible")
 
 
 def secrets_are_private(facts: Facts) -> Iterator[Finding]:
     """A key or password file is for its owner only."""
     for file in facts.files:
         if file.secret and file.mode is not None and file.mode & (stat.S_IRWXG | stat.S_IRWXO):
-            yield Finding(file.place, f"others may use {file.path}: run chmod 600 {file.path}")
+            yield Finding(
+                file.place, f"{file.path} is accessible to other users: run chmod 600 {file.path}"
+            )
 
 
 WARNINGS: tuple[Rule, ...] = (

@@ -38,7 +38,7 @@ def json_schema() -> dict[str, Any]:
         {"required": [kind]} for kind in ("password_file", "password_env", "password")
     ]
     schema["description"] = "What `bob init -f FILE` builds. `bob inventory example` explains it."
-    return {"$schema": DIALECT, **schema, "title": "Inventory of a cluster"}
+    return {"$schema": DIALECT, **schema, "title": "Cluster inventory"}
 
 
 def _explained(part: type[Part]) -> Iterator[tuple[str, str]]:

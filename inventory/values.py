@@ -98,7 +98,7 @@ class AddressRange:
         except ValueError as error:
             raise ValueError(f"{text!r}: {error}") from error
         if first > last:
-            raise ValueError(f"{text!r} ends before it begins")
+            raise ValueError(f"{text!r} ends before it starts")
         if int(last) - int(first) >= MOST_ADDRESSES:
             raise ValueError(f"{text!r} has more than {MOST_ADDRESSES} addresses")
         return cls(first, last)
@@ -151,7 +151,7 @@ def _network(value: object) -> object:
     if not SHORTEST_PREFIX <= network.prefixlen <= LONGEST_PREFIX:
         raise ValueError(f"{value!r}: the prefix must be /{SHORTEST_PREFIX} to /{LONGEST_PREFIX}")
     if network.is_loopback or network.is_multicast or network.is_reserved:
-        raise ValueError(f"{value!r} is not a range that hosts can use (loopback, multicast, ...)")
+        raise ValueError(f"{value!r} is not a unicast range (loopback, multicast, ...)")
     return network
 
 
@@ -208,16 +208,16 @@ def _path(value: object, info: ValidationInfo) -> object:
 
 
 _check_label, _label_schema = _matching(
-    LABEL, "a DNS label: at most 63 of a-z, 0-9 and -, not - at either end"
+    LABEL, "a DNS label: up to 63 characters of a-z, 0-9 and -, with no - at either end"
 )
 _check_cluster, _cluster_schema = _matching(
     CLUSTER_LABEL,
-    f"a DNS label of at most {63 - LONGEST_SUFFIX} of a-z, 0-9 and -, not - at either end"
-    " (<name>-storage must be a label too)",
+    f"a DNS label of up to {63 - LONGEST_SUFFIX} characters of a-z, 0-9 and -, with no - at either "
+    "end (<name>-storage must be a label too)",
 )
-_check_sha256, _sha256_schema = _matching(SHA256, "a SHA-256: 64 of 0-9 and a-f")
+_check_sha256, _sha256_schema = _matching(SHA256, "a SHA-256 checksum: 64 hex digits")
 _check_version, _version_schema = _matching(VERSION, "a version like 1.22.3")
-_check_url, _url_schema = _matching(URL, "an http or https address")
+_check_url, _url_schema = _matching(URL, "an http or https URL")
 _check_registry, _registry_schema = _matching(
     REGISTRY, "a registry: write host:port, or https://host:port for one with TLS"
 )
@@ -226,7 +226,7 @@ _check_watchdog, _watchdog_schema = _matching(
 )
 _check_unit, _unit_schema = _matching(UNIT, "the name of a systemd unit, without .service")
 _check_host_file, _host_file_schema = _matching(
-    HOST_FILE, "a file on the nodes: write its whole path, or none"
+    HOST_FILE, "a file on the nodes: write an absolute path, or none"
 )
 
 _check_disk, _disk_schema = _matching(

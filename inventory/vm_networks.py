@@ -22,10 +22,10 @@ def faults(
         if pool.first not in subnet or pool.last not in subnet:
             yield "range", f"{pool} is not inside {subnet}"
         elif any(end in pool for end in ends):
-            yield "range", f"{pool} holds the network or broadcast address of {subnet}"
-        for address, owner in (*([(router, "the router")] if router else ()), *hosts.items()):
+            yield "range", f"{pool} includes the network or broadcast address of {subnet}"
+        for address, owner in (*([(router, "the gateway")] if router else ()), *hosts.items()):
             if address in pool:
-                yield "range", f"{pool} holds {address}, the address of {owner}"
+                yield "range", f"{pool} contains {address}, the address of {owner}"
     for name, used in {**subnets, "the overlay": OVERLAY}.items():
         if subnet.overlaps(used):
             yield "subnet", f"{subnet} overlaps {used} of {name}"

@@ -42,6 +42,6 @@ cat <<END
 
 Look around: .venv/bin/bob --help. As OpenStack's admin: eval "\$(.venv/bin/bob shellenv --openstack)"
 Horizon: https://$shared/horizon/ (its CA: .venv/bin/bob certificate ca)
-Let a host fail, and see what comes through (about a minute): .venv/bin/bob rehearse n2
-End it: .venv/bin/bob sandbox down --name $name
+Fail a host and measure the downtime: .venv/bin/bob rehearse n2
+Remove it: .venv/bin/bob sandbox down --name $name
 END

@@ -46,7 +46,7 @@ def main() -> None:
     password.write_text(cloud.auth["password"])
     call("ha", "nova", "--auth-url", cloud.auth["auth_url"], "--password-file", str(password))
     cloud.boot(2, HOST)
-    wait_for(is_well, what="compute HA is well", deadline=60.0, interval=1.0)
+    wait_for(is_well, what="compute HA healthy", deadline=60.0, interval=1.0)
     call("ha", "status")
     say(NEXT)
 

@@ -8,8 +8,8 @@ cloud = openstack.connect()
 token = cloud.authorize()
 project = cloud.current_project.name
 sys.stdout.write(
-    f"A token of {len(token)} letters for {cloud.config.auth['username']} in the project {project},"
-    f" from {cloud.config.auth['auth_url']}\n"
+    f"A token of {len(token)} characters for {cloud.config.auth['username']} in the project "
+    f"{project}, from {cloud.config.auth['auth_url']}\n"
 )
 for entry in cloud.service_catalog:
     public = [each["url"] for each in entry["endpoints"] if each["interface"] == "public"]

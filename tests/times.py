@@ -1,4 +1,4 @@
-"""How long each ring took: `times.py FOLDER BEGAN MINUTES` adds up what pytest wrote there."""
+"""How long each suite took: `times.py FOLDER BEGAN MINUTES` adds up what pytest wrote there."""
 
 from __future__ import annotations
 
@@ -17,15 +17,15 @@ def clock(seconds: float) -> str:
 
 
 def main(folder: str, began: str, minutes: str) -> None:
-    """A line for each run of pytest, with its ring, and for each file that took long."""
+    """A line for each run of pytest, with its suite, and for each file that took long."""
     runs = [json.loads(file.read_text()) for file in Path(folder).glob("*.json")]
     files: Counter[str] = Counter()
-    print(f"\n{'ring':<12}{'began':>8}{'took':>8}{'tests':>8}{'failed':>8}")
+    print(f"\n{'suite':<12}{'start':>8}{'took':>8}{'tests':>8}{'failed':>8}")
     for run in sorted(runs, key=lambda run: run["began"]):
         files.update(run["seconds"])
-        rings = "+".join(sorted({Path(file).parts[1] for file in run["seconds"]}))
+        suites = "+".join(sorted({Path(file).parts[1] for file in run["seconds"]}))
         since, took = clock(run["began"] - float(began)), clock(run["ended"] - run["began"])
-        print(f"{rings:<12}{since:>8}{took:>8}{run['tests']:>8}{run['failed']:>8}")
+        print(f"{suites:<12}{since:>8}{took:>8}{run['tests']:>8}{run['failed']:>8}")
     print("\nseconds of the tests of each file; several run at once")
     for file, seconds in files.most_common(FILES):
         print(f"{seconds:8.0f}  {file}")

@@ -105,10 +105,10 @@ def invite(
     A cluster that has joined keeps its key until a new one comes; `again`: this is meant.
     """
     if not NAME.fullmatch(name):
-        raise Refused(f"{name!r} is no name: use a-z, 0-9 and -, at most 40 characters")
+        raise Refused(f"{name!r} is not a valid name: use up to 40 characters of a-z, 0-9 and -")
     public, before = settings.public(name, host), known.get(name)
     if before and before.key and not again:
-        raise Refused(f"{name} has joined already")
+        raise Refused(f"{name} has already joined")
     if any(other.host == Cluster(0, public).host for n, other in known.items() if n != name):
         raise Refused(f"another cluster has the address {public}")
     taken = {cluster.port for cluster in known.values()}
@@ -127,15 +127,15 @@ def accept(cluster: Cluster | None, key: str, now: float) -> Cluster:
     An answer may be lost, so the same key may come again.
     """
     if cluster is None or not cluster.invitation:
-        raise Refused("the manager has taken this invitation back")
+        raise Refused("the manager has revoked this invitation")
     if not LINE.fullmatch(key):
-        raise Refused("this is no key of a cluster")
+        raise Refused("this is not a cluster's key")
     if cluster.used:
         if cluster.key == key:
             return cluster
-        raise Refused("this invitation was used already")
+        raise Refused("this invitation has already been used")
     if now >= cluster.until:
-        raise Refused("this invitation has ended: it was valid for an hour")
+        raise Refused("this invitation has expired: it was valid for an hour")
     return replace(cluster, key=key, used=now)
 
 
@@ -143,7 +143,9 @@ def state(cluster: Cluster, now: float) -> str:
     """How far a cluster has come, for people. Pure."""
     if cluster.invitation and not cluster.used:
         left = (cluster.until - now) / 60
-        invited = f"invited for {left:.0f} more minutes" if left > 0 else "its invitation has ended"
+        invited = (
+            f"invited for {left:.0f} more minutes" if left > 0 else "its invitation has expired"
+        )
         return f"has joined; {invited}" if cluster.key else invited
     return "has joined" if cluster.key else "has no invitation"
 

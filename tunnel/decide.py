@@ -67,13 +67,13 @@ def decide(now: Situation) -> Decision:
     if not now.mine:
         return _without_lock(now, runs)
     if now.blind >= BLIND_SECONDS:
-        return Decision(Do.LEAVE, "haproxy of this node does not answer")
+        return Decision(Do.LEAVE, "this node's HAProxy is not responding")
     if runs:
         return _connected(now)
     if now.tries >= TRIES:
-        return Decision(Do.LEAVE, "another node may have a way to the manager")
+        return Decision(Do.LEAVE, "another node may be able to reach the manager")
     if now.pause > 0:
-        return Decision(Do.WAIT, "tries again in a moment")
+        return Decision(Do.WAIT, "retrying shortly")
     return Decision(Do.CONNECT, "connects")
 
 
@@ -83,28 +83,28 @@ def _without_consul(now: Situation, runs: bool) -> Decision:
     if runs:
         return _connected(now)
     if now.mine and now.pause <= 0:
-        return Decision(Do.CONNECT, "connects without Consul, which does not answer")
-    return Decision(Do.WAIT, "Consul does not answer")
+        return Decision(Do.CONNECT, "connecting without Consul, which is not responding")
+    return Decision(Do.WAIT, "Consul is not responding")
 
 
 def _without_lock(now: Situation, runs: bool) -> Decision:
     if runs:
-        return Decision(Do.END, "another node has the tunnel")
+        return Decision(Do.END, "another node holds the tunnel")
     if now.holder:
-        return Decision(Do.WAIT, f"{now.holder} has the tunnel")
+        return Decision(Do.WAIT, f"{now.holder} holds the tunnel")
     if now.blind:
-        return Decision(Do.WAIT, "haproxy of this node does not answer")
+        return Decision(Do.WAIT, "this node's HAProxy is not responding")
     if now.rest > 0:
-        return Decision(Do.WAIT, "lets other nodes try")
-    return Decision(Do.TAKE, "nobody has the tunnel")
+        return Decision(Do.WAIT, "letting other nodes try")
+    return Decision(Do.TAKE, "no node holds the tunnel")
 
 
 def _connected(now: Situation) -> Decision:
     if not now.stands and (now.connected or 0.0) >= READY_SECONDS:
-        return Decision(Do.END, "the manager's end does not get ready")
+        return Decision(Do.END, "the manager did not become ready")
     if now.stands and now.silent >= SILENT_SECONDS:
-        return Decision(Do.END, "the manager's end has become silent")
-    return Decision(Do.WAIT, "has the tunnel")
+        return Decision(Do.END, "the manager stopped responding")
+    return Decision(Do.WAIT, "holds the tunnel")
 
 
 def pause(failures: int, chance: float, *, denied: bool = False) -> float:
@@ -133,53 +133,53 @@ class Broken(NamedTuple):
 
 
 ASK_AGAIN = "On the manager's host: bob tunnel invite NAME. Here: bob tunnel join TEXT."
-ENDED = Broken("port", "the connection to the manager ended", "It is made again by itself.")
+ENDED = Broken("port", "the connection to the manager was closed", "It reconnects automatically.")
 SAYINGS = (
     (
         r"Could not resolve hostname",
-        Broken("name", "no node can look up the manager's name", "Check DNS of the nodes."),
+        Broken("name", "no node can resolve the manager's name", "Check DNS on the nodes."),
     ),
     (
         r"IDENTIFICATION HAS CHANGED|Host key verification failed|no matching host key type",
         Broken(
             "host key",
-            "the manager's end has another host key than the invitation said",
-            f"If it was installed anew: {ASK_AGAIN} Else somebody is between.",
+            "the manager's host key differs from the one in the invitation",
+            f"If it was reinstalled: {ASK_AGAIN} Otherwise the connection is being intercepted.",
         ),
     ),
     (
         r"Permission denied|Too many authentication failures",
-        Broken("login", "the manager does not know this cluster (any more)", ASK_AGAIN),
+        Broken("login", "the manager does not know this cluster, or has revoked it", ASK_AGAIN),
     ),
     (
         r"Connection refused",
         Broken(
             "port",
-            "nothing listens at the manager's port",
-            "On the manager's host: bob tunnel status. It is tried again by itself.",
+            "nothing listens on the manager's port",
+            "On the manager's host: bob tunnel status. It retries automatically.",
         ),
     ),
     (
         r"timed out|No route to host|unreachable",
         Broken(
             "port",
-            "the manager does not answer",
-            "Is its host on? May the nodes connect to its port? It is tried again by itself.",
+            "the manager is not responding",
+            "Is its host on? May the nodes connect to its port? It retries automatically.",
         ),
     ),
     (
         r"refused forwarding request|remote port forwarding failed",
         Broken(
             "forwarding",
-            "the manager's end refuses the port of this cluster",
-            f"Its invitation may be an old one. {ASK_AGAIN}",
+            "the manager refuses to forward this cluster's port",
+            f"Its invitation may be outdated. {ASK_AGAIN}",
         ),
     ),
     (
         r"kex_exchange|banner|closed by|reset by|Broken pipe",
         Broken(
             "port",
-            "something at the manager's port ends each connection",
+            "something on the manager's port closes every connection",
             "Is it the port that `bob tunnel status` shows on the manager's host?",
         ),
     ),

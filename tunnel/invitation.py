@@ -52,9 +52,9 @@ class Invitation:
             (self.public, PUBLIC, "public address"),
         ):
             if not rule.fullmatch(value):
-                raise Unreadable(f"{value!r} is no {what}")
+                raise Unreadable(f"{value!r} is not a valid {what}")
         if not (0 < self.port < 65536 and 0 < self.forward < 65536):
-            raise Unreadable("it names a port that does not exist")
+            raise Unreadable("it has an invalid port")
 
     def __str__(self) -> str:
         """The text."""
@@ -71,15 +71,15 @@ def read(text: str) -> Invitation:
     """What a text stands for; a mail may have broken its line. Raises `Unreadable`."""
     found = "".join(text.split())
     if not found.startswith(WORD):
-        raise Unreadable(f"an invitation begins with {WORD}")
+        raise Unreadable(f"an invitation starts with {WORD}")
     coded = found.removeprefix(WORD)
     try:
         whole = base64.b64decode(coded + "=" * (-len(coded) % 4), altchars=b"-_", validate=True)
     except (binascii.Error, ValueError):
-        raise Unreadable("it has characters that no invitation has") from None
+        raise Unreadable("it contains invalid characters") from None
     body, digest = whole[:-DIGEST_BYTES], whole[-DIGEST_BYTES:]
     if len(body) < 2 * KEY_BYTES + 2 or _digest(body) != digest:
-        raise Unreadable("a part of it is missing, or was changed")
+        raise Unreadable("it is incomplete or was altered")
     host_key, login = body[:KEY_BYTES], body[KEY_BYTES : 2 * KEY_BYTES]
     (forward,) = struct.unpack_from(">H", body, 2 * KEY_BYTES)
     try:
@@ -88,7 +88,7 @@ def read(text: str) -> Invitation:
     except Unreadable:
         raise
     except ValueError:
-        raise Unreadable("it is of another version of Bob") from None
+        raise Unreadable("it is from another version of Bob") from None
 
 
 def public_line(key: bytes) -> str:

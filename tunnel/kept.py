@@ -79,14 +79,14 @@ def _tell(settings: Settings, text: str, index: int) -> None:
     """Let the other hosts know, if Consul answered and nobody was faster. Raises `Refused`."""
     try:
         if index < 0:
-            raise Unreachable("no answer")
+            raise Unreachable("timed out")
         if _agent(settings).change(SHARED, text.encode(), index):
             return
     except Unreachable as error:
         raise Refused(
-            f"Consul of the manager's hosts does not answer, so nothing can be changed: {error}"
+            f"the manager's Consul is not responding, so nothing can be changed: {error}"
         ) from None
-    raise Refused("another host of this end changed its clusters at this moment: try again")
+    raise Refused("another host of this manager changed the clusters concurrently: try again")
 
 
 def follow(folder: Path) -> None:

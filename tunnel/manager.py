@@ -51,7 +51,7 @@ def ask(folder: Path, host: str) -> str:
         connection.sock.connect(str(folder / CHECK_SOCKET))
     except OSError:
         connection.close()
-        return "haproxy at the manager's end does not run"
+        return "the manager's HAProxy is not running"
     return answer(connection, host)
 
 
@@ -61,12 +61,12 @@ def answer(connection: HTTPConnection, host: str) -> str:
         connection.request("GET", "/health", headers={"Host": host})
         status = connection.getresponse().status
     except (OSError, HTTPException):
-        return "no answer comes back through the tunnel"
+        return "no response through the tunnel"
     finally:
         connection.close()
     if status == 200:
         return ""
-    return f"haproxy of the cluster cannot be reached through the tunnel (status {status})"
+    return f"the cluster's HAProxy is unreachable through the tunnel (status {status})"
 
 
 def say(**what: Any) -> None:
@@ -95,7 +95,7 @@ def watch(folder: Path, name: str) -> None:
     """
     mine, entry = clusters(folder)[name], load_settings(folder).entry
     if os.environ.get("SSH_ORIGINAL_COMMAND") == GENTLY and taken(mine.port):
-        say(refused="another node of the cluster has the tunnel")
+        say(refused="another node of the cluster holds the tunnel")
         return
     free(folder, name, mine.port)
     say(ready=True)
@@ -131,7 +131,7 @@ def free(folder: Path, name: str, port: int) -> None:
     limit = time.monotonic() + FREE_SECONDS
     while taken(port):
         if time.monotonic() > limit:
-            say(refused=f"another program of the manager's host has the port {port} of {name}")
+            say(refused=f"another process on the manager's host uses port {port} of {name}")
             sys.exit(1)
         time.sleep(0.02)
 

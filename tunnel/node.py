@@ -87,7 +87,7 @@ class Tunnel:
             try:
                 self.round()
             except Unreachable as error:
-                self.decision = Decision(Do.WAIT, f"Consul does not answer: {error}")
+                self.decision = Decision(Do.WAIT, f"Consul is not responding: {error}")
             except OSError as error:
                 self.decision = Decision(Do.WAIT, f"failed: {error}")
             self.looked = time.monotonic()
@@ -154,7 +154,7 @@ class Tunnel:
             self._ran = True
         elif do in (Do.END, Do.LEAVE):
             if self._ssh.runs:
-                self._broken = Broken("port", self.decision.why, "It connects again by itself.")
+                self._broken = Broken("port", self.decision.why, "It reconnects automatically.")
             self._ssh.end()
             self._ran = False
             if do is Do.LEAVE:

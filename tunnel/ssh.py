@@ -19,7 +19,7 @@ from tunnel.decide import ENDED, Broken, explain
 from tunnel.invitation import GENTLY, KEY_BYTES, Invitation, key_file, public_line, read
 
 SSH_SECONDS = 15.0  # for one that ends by itself
-PROXY = Broken("haproxy", "", "There: bob tunnel status. In the cluster: bob status.")
+PROXY = Broken("haproxy", "", "On the manager: bob tunnel status. On the cluster: bob status.")
 
 
 @dataclass(frozen=True)
@@ -58,7 +58,7 @@ def load_managers(text: str) -> dict[str, Manager]:
             for one in json.loads(text or "[]")
         ]
     except (KeyError, TypeError, ValueError) as error:
-        raise ValueError(f"the managers cannot be read: {type(error).__name__}") from None
+        raise ValueError(f"cannot read the list of managers: {type(error).__name__}") from None
     return {manager.label: manager for manager in found}
 
 
@@ -153,7 +153,7 @@ class Ssh:
         process.wait()
         if process is self._process:
             if refused:
-                cure = "bob tunnel status on the manager's host tells more."
+                cure = "See bob tunnel status on the manager's host."
                 self.broken = Broken("forwarding", refused, cure)
             elif self.stands:
                 self.broken = ENDED

@@ -30,10 +30,10 @@ def main(argv: list[str] | None = None) -> int:
 
 
 def _run(argv: list[str] | None) -> int:
-    parser = argparse.ArgumentParser(prog="bob-agent", description="Bob's daemon of one node.")
-    parser.add_argument("--config", type=Path, default=Path(CONFIG_FILE), help="its configuration")
-    parser.add_argument("--run-dir", type=Path, default=Path(BOB_RUN_DIR), help="lost at a reboot")
-    parser.add_argument("--data-dir", type=Path, default=Path(BOB_DATA_DIR), help="kept for ever")
+    parser = argparse.ArgumentParser(prog="bob-agent", description="Bob's node agent.")
+    parser.add_argument("--config", type=Path, default=Path(CONFIG_FILE), help="configuration file")
+    parser.add_argument("--run-dir", type=Path, default=Path(BOB_RUN_DIR), help="runtime directory")
+    parser.add_argument("--data-dir", type=Path, default=Path(BOB_DATA_DIR), help="state directory")
     options = parser.parse_args(argv)
     logs.start_daemon()
     # What Bob's own parts keep for later, here without a home folder.

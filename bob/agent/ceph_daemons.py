@@ -62,5 +62,5 @@ def check_run(work: Work, *argv: str) -> str:
     ran = work.machine.run(*argv, timeout=work.deadline.left())
     if ran.code:
         said = " ".join(ran.output.splitlines()[-3:])
-        raise Temporary(f"{' '.join(argv[:6])}: ended with {ran.code}: {said}")
+        raise Temporary(f"{' '.join(argv[:6])}: exit status {ran.code}: {said}")
     return ran.output

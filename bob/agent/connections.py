@@ -109,7 +109,7 @@ class LostHosts:
         for name, addresses in lost_hosts(networks).items():
             if addresses & (silent - self._settled):
                 self._machine.run("ss", "--tcp", "--kill", *_filter(addresses), timeout=SECONDS)
-                logs.get().info("connections ended", host=name)
+                logs.get().info("connections closed", host=name)
                 self._settled |= addresses & silent
 
 

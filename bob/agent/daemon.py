@@ -85,7 +85,7 @@ class Daemon:
         for part in parts:
             if part.name == "check":
                 part.join(STOP_SECONDS)
-        logs.get().info("stopped", because=ended.name if ended else "asked to")
+        logs.get().info("stopped", because=ended.name if ended else "requested")
         return UNASKED_END if ended else 0
 
     def _works(self) -> Works:
@@ -127,11 +127,11 @@ class Daemon:
 
     def _said(self) -> Said:
         if self._leading is None:
-            return Said(PASSING, f"follows; last task: {self._task}")
+            return Said(PASSING, f"follower; last task: {self._task}")
         status = PASSING if self._leading.healthy() else WARNING
         sentence = self._leading.sentence()
         if not self._leading.leads():
-            sentence = f"follows, {sentence}; last task: {self._task}"
+            sentence = f"follower, {sentence}; last task: {self._task}"
         return Said(status, sentence)
 
     def _samples(self) -> Iterable[Sample]:

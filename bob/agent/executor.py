@@ -81,8 +81,8 @@ def choose(tasks: Sequence[Found], seen: int, leader: int) -> Do | Refuse | None
     if first.task.epoch < seen and first.task.epoch != leader:
         return Refuse(
             first,
-            f"it was handed out by the leader of epoch {first.task.epoch}, and that of epoch "
-            f"{seen} has spoken since",
+            f"it was assigned in leader epoch {first.task.epoch}, but epoch {seen} has started "
+            "since",
         )
     return Do(first)
 
@@ -203,7 +203,7 @@ class Executor:
         self._epochs.set(claimed.task.epoch)
         work = self._work(claimed, beat)
         what = f"{claimed.task.kind} for {claimed.task.operation}"
-        self._say(f"does {what}")
+        self._say(f"running {what}")
         outcome = self._carry_out(claimed, work)
         text = f"{what}: {outcome.state.value}"
         self._say(f"{text}: {outcome.error}" if outcome.error else text)
@@ -238,12 +238,12 @@ class Executor:
     def _carry_out(self, found: Found, work: Work) -> Task:
         kind = found.task.kind
         log = logs.get().bind(task=found.key, kind=kind, attempt=found.task.attempt)
-        log.info("task begun")
+        log.info("task started")
         try:
             run = self._known().get(kind)
             if run is None:
                 raise Permanent(
-                    f"the agent of {self._node.name} knows no task {kind!r}: upgrade it"
+                    f"the agent on {self._node.name} does not support the task {kind!r}: upgrade it"
                 )
             result = run(work)
         except BobError as error:

@@ -56,7 +56,7 @@ def _write_beside(place: Path, file: NodeFile, written: dict[Path, Path]) -> Non
     except OSError as error:
         raise Temporary(
             f"cannot write {file.path}: {error.strerror}",
-            cure=f"Make room there: df -h {PurePath(file.path).parent}",
+            cure=f"Free some disk space: df -h {PurePath(file.path).parent}",
         ) from error
 
 
@@ -87,7 +87,8 @@ def _owner(file: NodeFile) -> tuple[int, int]:
         return pwd.getpwnam(file.owner).pw_uid, grp.getgrnam(file.group).gr_gid
     except KeyError as error:
         raise Permanent(
-            f"{file.path}: {error.args[0]}", cure="Run bob init again: it makes users and groups."
+            f"{file.path}: {error.args[0]}",
+            cure="Run bob init again: it creates the users and groups.",
         ) from None
 
 

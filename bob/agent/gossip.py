@@ -156,8 +156,8 @@ class Gossip:
         self._pool = pool
         self._answers = answers
         self._tried: set[str] = set()
-        self._alone = logs.Fault(f"gossip of {pool.name}")
-        self._fault = logs.Fault(f"asking {pool.name}")
+        self._alone = logs.Fault(f"gossip pool {pool.name}")
+        self._fault = logs.Fault(f"querying {pool.name}")
 
     def run(self, stop: threading.Event, beat: Beat) -> None:
         """Look until `stop`. An agent that does not run yet is asked again soon."""
@@ -197,7 +197,7 @@ def works(networks: Iterable[NetworkName], machine: Machine) -> Works:
     """A part of the daemon for each pool: an agent that hangs must not keep the others apart."""
     pools: list[Pool] = [*(ConsulPool(network, machine) for network in networks)]
     pools.append(NomadPool(machine))
-    return {f"gossip of {pool.name}": Gossip(pool, answers).run for pool in pools}
+    return {f"gossip pool {pool.name}": Gossip(pool, answers).run for pool in pools}
 
 
 def answers(address: str, port: int) -> bool:

@@ -109,7 +109,7 @@ def _load(file: Path) -> dict[str, ImageUsage]:
     except FileNotFoundError:
         return {}
     except (OSError, ValueError, TypeError, AttributeError) as error:
-        logs.get().warning("file of images damaged", path=str(file), error=str(error))
+        logs.get().warning("image usage file damaged", path=str(file), error=str(error))
         return {}
 
 

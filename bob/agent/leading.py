@@ -58,7 +58,7 @@ class Forgetting:
                 try:
                     self._look(network, consul)
                 except BobError as error:
-                    logs.get().info("members not looked at", network=network, error=str(error))
+                    logs.get().info("members not checked", network=network, error=str(error))
 
     def _look(self, network: NetworkName, consul: Consul) -> None:
         gone = [member.name for member in consul.agent.members() if member.status in GONE]

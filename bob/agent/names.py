@@ -34,7 +34,7 @@ def works(machine: Machine) -> Works:
 
     def look() -> None:
         if mend(machine):
-            logs.get().info("names go through Consul again")
+            logs.get().info("resolver switched back to Consul")
 
     expected = (BobError, OSError, ValueError)  # healthcheck tells people
     return repeated("names", look, LOOK_SECONDS, expected)

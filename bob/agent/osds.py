@@ -117,8 +117,8 @@ class LocalOsd:
         free = shutil.disk_usage(self.directory).free
         if not self._block.exists() and free < spec.size:
             raise Permanent(
-                f"{spec.disk}: {self.directory} has room for {free // GB} GB only",
-                cure="Make room there, or name a smaller file in the inventory.",
+                f"{spec.disk}: {self.directory} has only {free // GB} GB free",
+                cure="Free some disk space, or set a smaller file size in the inventory.",
             )
         self._format(f"--bluestore-block-size={int(spec.size)}")
         return True

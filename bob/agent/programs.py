@@ -55,8 +55,8 @@ class Programs:
         sha256 = _sum(program)
         if sha256[:STAMP] != stamp:
             raise Permanent(
-                f"{program} is damaged: its sum is {sha256}",
-                cure="Run bob init again: it puts the program back.",
+                f"{program} is damaged: its checksum is {sha256}",
+                cure="Run bob init again: it reinstalls the binary.",
             )
         packed = self._folder / f"{link.name}-{sha256}.deb"
         part = packed.with_suffix(".part")
@@ -68,7 +68,7 @@ class Programs:
             part.unlink(missing_ok=True)
             raise Permanent(
                 f"cannot pack {link.name} into {self._folder}: {error.strerror}",
-                cure=f"Make room there, on the server that leads: df -h {self._folder}",
+                cure=f"Free some disk space on the leader: df -h {self._folder}",
             ) from error
         part.replace(packed)
         return Binary(link.name, sha256, packed)

@@ -118,7 +118,7 @@ class Units:
         while not settled.passed():
             now = self._show(unit)
             if now["ActiveState"] != "active" or now["MainPID"] != first["MainPID"]:
-                raise self._down(unit, "started and ended")
+                raise self._down(unit, "started and exited")
             sleep(LOOK_SECONDS, self._deadline.clock)
 
     def _show(self, unit: str) -> Mapping[str, str]:
@@ -150,6 +150,4 @@ class Units:
         lines = [line for line in SECRET.sub("[redacted]", output).splitlines()
                  if NOISE not in line]  # fmt: skip
         said = " | ".join(lines[-SAID_LINES:])
-        return Temporary(
-            f"{unit} {what}: {said}", cure=f"Look at journalctl -u {unit} on the node."
-        )
+        return Temporary(f"{unit} {what}: {said}", cure=f"See journalctl -u {unit} on the node.")

@@ -39,7 +39,7 @@ class Work:
         """A list of names among the arguments; empty when it is not given."""
         value = self.args.get(argument, [])
         if not isinstance(value, list) or not all(isinstance(one, str) for one in value):
-            raise Permanent(f"{argument} is no list of names: {value!r}", cure="This is a bug.")
+            raise Permanent(f"{argument} is not a list of names: {value!r}", cure="This is a bug.")
         return tuple(value)
 
 

@@ -66,10 +66,10 @@ def refuse_changed(cluster: Cluster, found: Existing) -> None:
     """Raise `GuardRefused` unless the cluster has this inventory."""
     if found.inventory.digest() != cluster.in_order_of(found.inventory).digest():
         raise GuardRefused(
-            f"the cluster {cluster.name} exists and looks after itself: "
-            "what it was last told to be differs from this inventory",
-            cure="bob plan shows the differences, bob apply makes them; "
-            "bob add-node brings in a bare host.",
+            f"the cluster {cluster.name} already exists, and its desired state differs from this "
+            "inventory",
+            cure="bob plan shows the differences and bob apply applies them; bob add-node adds a "
+            "bare host.",
         )
 
 

@@ -30,15 +30,15 @@ class NomadAccess(Step[InitContext]):
     """The first Nomad token is ours, and jobs get their Consul tokens by their identity."""
 
     name = "nomad-access"
-    title = "Set up Nomad's access rules and the workload identity of its jobs"
+    title = "Set up Nomad's ACLs and workload identity"
 
     def probe(self, context: InitContext) -> Probe:
         if context.nomad().acl.self() is None:
             return needed("Nomad does not know the management token")
         if not context.consul(NetworkName.MGMT).acl.has_auth_method(access.AUTH_METHOD):
-            return needed("Consul does not know the identities of jobs")
+            return needed("Consul has no auth method for workload identities")
         if context.consul(NetworkName.MGMT).kv.get(HEALTH_NOMAD_TOKEN_KEY) is None:
-            return needed("the healthcheck may not look at Nomad")
+            return needed("healthcheck has no access to Nomad")
         return DONE
 
     def apply(self, context: InitContext, deadline: Deadline) -> None:
@@ -72,7 +72,7 @@ class NomadClients(Step[InitContext]):
             lambda h: install.differing(h, [nomad_config_file(context, h.name)]), context.servers
         )
         if half := [name for name, paths in staged.items() if paths]:
-            return needed(f"{', '.join(half)} without the client part")
+            return needed(f"no Nomad client on {', '.join(half)}")
         missing = {node.name for node in context.cluster.nodes} - _ready(_nodes(context))
         return needed(f"{', '.join(sorted(missing))} not ready") if missing else DONE
 
@@ -86,7 +86,7 @@ class NomadClients(Step[InitContext]):
                 _restart_server(context, name, deadline)
         context.fleet.each(lambda host: host.run(_start(agents.NOMAD_UNIT)))
         everybody = {node.name for node in context.cluster.nodes}
-        cure = "Look at journalctl -u nomad on the nodes that are missing."
+        cure = "See journalctl -u nomad on the missing nodes."
 
         def known() -> bool:
             return everybody <= {node.name for node in _nodes(context) or ()}
@@ -94,7 +94,7 @@ class NomadClients(Step[InitContext]):
         def ready() -> bool:
             return everybody <= _ready(_nodes(context))
 
-        wait_for(known, what="every node known to Nomad", deadline=deadline, cure=cure)
+        wait_for(known, what="every node registered in Nomad", deadline=deadline, cure=cure)
         # Not before, and on one server after the other: they take a processor for some seconds, and
         # a quorum that misses its heartbeats loses its leader. `agents` finds them ready.
         for name in context.servers:
@@ -132,9 +132,9 @@ def _restart_server(context: InitContext, name: str, deadline: Deadline) -> None
     host.run(f"[ -e {agents.NOMAD_DATA_DIR}/client ] || {kill} || :\n" + _start(agents.NOMAD_UNIT))
     wait_for(
         lambda: ask_early(context.nomad_of(name).leader),
-        what=f"Nomad on {name} among the servers",
+        what=f"Nomad on {name} in the quorum",
         deadline=deadline,
-        cure=f"Look at journalctl -u nomad on {name}.",
+        cure=f"See journalctl -u nomad on {name}.",
     )
 
 

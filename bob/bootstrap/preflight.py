@@ -31,7 +31,7 @@ class Preflight(Step[InitContext]):
     attempts = 1
 
     def probe(self, context: InitContext) -> Probe:
-        return DONE if context.reports else needed("the hosts were not looked at in this run")
+        return DONE if context.reports else needed("the hosts were not checked in this run")
 
     def apply(self, context: InitContext, deadline: Deadline) -> None:
         found, errors = context.fleet.attempt(host_report.gather)

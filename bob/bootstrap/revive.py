@@ -85,7 +85,7 @@ def certify(
     if not late:
         return []
     names = ", ".join(late)
-    say(f"{names}: the certificates have ended; bringing new ones")
+    say(f"{names}: the certificates have expired; renewing them")
     authorities = load_or_create_authorities(folder / "pki", cluster.name, now)
     issued = {
         name: node_certificates(
@@ -97,10 +97,10 @@ def certify(
     with suppress(DeadlinePassed):  # `bob init` finds out what else is wrong
         wait_for(
             lambda: existing.look(cluster.name, 0.0) is not None,
-            what="an answer of Consul", deadline=ANSWER_SECONDS, interval=1.0,
+            what="a response from Consul", deadline=ANSWER_SECONDS, interval=1.0,
         )  # fmt: skip
         _remember(cluster.name, issued)
-    return [f"{names}: the certificates had ended, and are new now"]
+    return [f"{names}: the expired certificates were renewed"]
 
 
 def _bring(host: Host, cluster: Cluster, issued: NodeCertificates) -> None:
@@ -129,4 +129,4 @@ def replace_python(context: InitContext) -> list[str]:
     found, _ = context.fleet.attempt(lambda host: setup.outgrown(host, context.claim))
     names = [name for name, outgrown in found.items() if outgrown]
     context.fleet.each(lambda host: setup.renew(host, Deadline(RENEW_SECONDS)), names)
-    return [f"{name}: has another Python by now, so Bob was installed anew" for name in names]
+    return [f"{name}: its Python version changed, so Bob was reinstalled" for name in names]

@@ -74,8 +74,8 @@ def init(
             )  # fmt: skip
             if untouched:
                 context.warnings.append(
-                    "its robot has changed this cluster since bob init, so the hosts are left as "
-                    "they are; bob plan shows what differs from the inventory"
+                    "the robot has changed this cluster since bob init, so the hosts are left "
+                    "unchanged; bob plan shows the differences from the inventory"
                 )
                 context.mended += revive.replace_python(context)
                 return untouched, context
@@ -116,7 +116,7 @@ def brought(reports: Mapping[str, HostReport], offers: Mapping[str, Offer]) -> I
     for lacks, names in alike.items():
         offer = max((offers[name] for name in names), key=lambda one: one.size)
         yield (
-            f"{', '.join(names)}: Bob will install {', '.join(lacks)} and what they need, "
+            f"{', '.join(names)}: Bob will install {', '.join(lacks)} with dependencies, "
             f"{console.size(offer.size)} from {', '.join(offer.mirrors)}"
         )
 
@@ -151,12 +151,12 @@ def _looked_after(store: FileStore, cluster: Cluster) -> Operation | None:
     reason = existing.reshaped(cluster, found)
     if not reason:
         return None
-    logs.get().info("left alone", reason=reason)
+    logs.get().info("left unchanged", reason=reason)
     if not made:
         raise GuardRefused(
-            f"the cluster {cluster.name} exists and looks after itself: bob init would undo what "
-            f"its robot has changed ({reason})",
-            cure="bob status shows how it is, bob plan what differs from the inventory.",
+            f"the cluster {cluster.name} already exists: bob init would undo the robot's changes "
+            f"({reason})",
+            cure="bob status shows its state, and bob plan the differences from the inventory.",
         )
     return made[-1]
 
@@ -205,8 +205,8 @@ def _of_today(recorded: Sequence[StepRecord]) -> tuple[StepRecord, ...]:
 def _guard_inventory(operation: Operation, cluster: Cluster, accepted: Collection[str]) -> None:
     if operation.inventory != cluster.digest() and INVENTORY_CHANGE not in accepted:
         raise GuardRefused(
-            f"the inventory of {cluster.name} changed since operation {operation.id} "
-            "put the hosts to work",
-            cure="Go on with the inventory of that time, or accept the new one with "
-            f"--accept {INVENTORY_CHANGE}: nodes that it no longer names are left as they are.",
+            f"the inventory of {cluster.name} has changed since operation {operation.id} started "
+            "the cluster",
+            cure=f"Continue with the original inventory, or accept the new one with --accept "
+            f"{INVENTORY_CHANGE}: nodes that it no longer lists are left unchanged.",
         )

@@ -52,7 +52,7 @@ class Servers(Step[InitContext]):
         first, *others = context.servers
         with ThreadPoolExecutor(len(context.servers)) as pool:
             list(pool.map(lambda name: _introduce(context, name, first), others))
-        cure = "Look at journalctl -u 'consul-*' -u nomad on the servers."
+        cure = "See journalctl -u 'consul-*' -u nomad on the servers."
         self.wait_until_done(context, deadline, cure=cure)
 
 
@@ -92,7 +92,7 @@ def consul_lack(context: InitContext, network: NetworkName) -> str:
             return f"Consul has no leader on {network}"
         missing = set(context.servers) - consul.operator.raft().voters
     except Temporary:
-        return f"Consul does not answer on {network}"
+        return f"Consul is not responding on {network}"
     except Refused as refusal:
         if refusal.status != HTTPStatus.FORBIDDEN:
             raise
@@ -107,9 +107,9 @@ def nomad_lack(context: InitContext) -> str:
     try:
         peers = nomad.peers() if nomad.leader() else frozenset()
     except Temporary:
-        return "Nomad does not answer"
+        return "Nomad is not responding"
     wanted = len(context.servers)
-    return f"{len(peers)} of {wanted} Nomad servers in a quorum" if len(peers) < wanted else ""
+    return f"{len(peers)} of {wanted} Nomad servers in the quorum" if len(peers) < wanted else ""
 
 
 def nomad_config_file(context: InitContext, name: str) -> NodeFile:

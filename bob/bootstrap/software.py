@@ -20,12 +20,12 @@ class Packages(Step[InitContext]):
     """What Debian has for all that comes after; what a host has already stays as it is."""
 
     name = "packages"
-    title = "Install the Debian packages that hosts lack"
+    title = "Install missing Debian packages"
     timeout = packages.INSTALL_SECONDS
 
     def probe(self, context: InitContext) -> Probe:
         lacking = [
-            f"{name} has no {', '.join(report.lacks)}"
+            f"{name} lacks {', '.join(report.lacks)}"
             for name, report in context.reports.items()
             if report.lacks
         ]
@@ -44,7 +44,7 @@ class Packages(Step[InitContext]):
                     f"{name}: {', '.join(report.lacks)} was installed, but does not work"
                 )
             if report.docker_off:
-                context.warnings.append(f"{name}: its docker does not run (journalctl -u docker)")
+                context.warnings.append(f"{name}: Docker is not running (journalctl -u docker)")
             context.reports[name] = replace(
                 context.reports[name], python=report.python, commands=report.commands, lacks=()
             )
@@ -57,7 +57,7 @@ class Binaries(Step[InitContext]):
     """
 
     name = "binaries"
-    title = "Copy consul, nomad, consul-template and Bob itself to every host"
+    title = "Copy consul, nomad, consul-template and Bob to every host"
     timeout = 3600  # for each program: many hosts share a slow link
 
     def probe(self, context: InitContext) -> Probe:
@@ -65,7 +65,7 @@ class Binaries(Step[InitContext]):
             lambda h: install.missing_programs(h, _programs(context, h.name))
         )
         lacking = [name for name, binaries in missing.items() if binaries]
-        return needed(f"{', '.join(lacking)} without them") if lacking else DONE
+        return needed(f"missing on {', '.join(lacking)}") if lacking else DONE
 
     def apply(self, context: InitContext, deadline: Deadline) -> None:
         consul = [agent.unit for agent in agents.consul_agents(context.cluster)]
@@ -89,7 +89,7 @@ class Configuration(Step[InitContext]):
     """Configuration, certificates, tokens and units; agents that run already take them up."""
 
     name = "configuration"
-    title = "Write configuration, certificates and units on every host"
+    title = "Write configuration, certificates and units to every host"
 
     def probe(self, context: InitContext) -> Probe:
         found = context.fleet.each(lambda h: setup.unconfigured(h, wanted(context, h.name)))

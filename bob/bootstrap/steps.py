@@ -59,14 +59,14 @@ class Keys(Step[InitContext]):
     """Authorities, gossip keys and tokens. What exists is never made again."""
 
     name = "keys"
-    title = "Make the certificate authorities, gossip keys and tokens"
+    title = "Generate the CAs, gossip keys and tokens"
 
     def probe(self, context: InitContext) -> Probe:
         missing = [path.name for path in context.secret_files() if not path.exists()]
         if missing:
             return needed(f"{', '.join(missing)} missing")
         if not _same(context.folder / CONTEXT_FILE, context.client_context.content()):
-            return needed(f"{CONTEXT_FILE} is not of this inventory")
+            return needed(f"{CONTEXT_FILE} does not match this inventory")
         return DONE
 
     def apply(self, context: InitContext, deadline: Deadline) -> None:
@@ -82,7 +82,7 @@ class Names(Step[InitContext]):
     """What counts is libc's answer, as every program on the host gets it."""
 
     name = "names"
-    title = "Make every host resolve *.consul names"
+    title = "Set up DNS for *.consul on every host"
 
     def probe(self, context: InitContext) -> Probe:
         answers = context.fleet.each(lambda h: setup.resolves(h, _resolver(context, h)))
@@ -135,7 +135,7 @@ class Agents(Step[InitContext]):
 
         context.fleet.each(start)
         units = sorted({unit for host in context.fleet for unit in context.own_units(host.name)})
-        cure = f"Look at journalctl -u {' -u '.join(units)} on the nodes that are missing."
+        cure = f"See journalctl -u {' -u '.join(units)} on the missing nodes."
         self.wait_until_done(context, deadline, cure=cure)
 
 
@@ -188,7 +188,7 @@ class ConsulClients(Step[InitContext]):
     """Every node alive on every network."""
 
     name = "consul-clients"
-    title = "Start the Consul agents of the other nodes"
+    title = "Start the Consul clients"
 
     def probe(self, context: InitContext) -> Probe:
         everybody = {node.name for node in context.cluster.nodes}
@@ -202,7 +202,7 @@ class ConsulClients(Step[InitContext]):
     def apply(self, context: InitContext, deadline: Deadline) -> None:
         script = install.start_script(agent.unit for agent in agents.consul_agents(context.cluster))
         context.fleet.each(lambda host: host.run(script), context.clients)
-        cure = "Look at journalctl -u 'consul-*' on the nodes that are missing."
+        cure = "See journalctl -u 'consul-*' on the missing nodes."
         self.wait_until_done(context, deadline, cure=cure)
 
 
@@ -213,7 +213,7 @@ class Record(Step[InitContext]):
     """
 
     name = "record"
-    title = "Write the cluster, its nodes, secrets and this operation to Consul"
+    title = "Record the cluster, its nodes, secrets and this operation in Consul"
 
     def probe(self, context: InitContext) -> Probe:
         kv = context.consul(NetworkName.MGMT).kv
@@ -226,7 +226,7 @@ class Record(Step[InitContext]):
         if context.cluster.compute_ha:
             known = accounts.known(context.consul(NetworkName.MGMT))
             if accounts.changed(accounts.wanted(context.cluster.nodes, known), known):
-                return needed("Consul does not have these logins of BMCs")
+                return needed("Consul does not have these BMC credentials")
         return DONE
 
     def apply(self, context: InitContext, deadline: Deadline) -> None:

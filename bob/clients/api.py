@@ -15,7 +15,7 @@ from bob.errors import Temporary
 T = TypeVar("T")
 AUTOPILOT = "/v1/operator/autopilot/configuration"
 UNKNOWN = "(unknown)"  # the name of each server that died before the asked one started
-NO_VOTE, NOT_HEALTHY = "has no vote", "is not healthy"
+NO_VOTE, NOT_HEALTHY = "is not a voter", "is not healthy"
 SNAPSHOT_SECONDS = 60.0  # without a byte; a server writes its whole state before the first one
 SNAPSHOT_TRIES = 2
 AT_REST = "cannot take snapshot now"  # the text of both products
@@ -274,7 +274,7 @@ class Operator:
             return
         answer = self._configure_autopilot({**found, "MinQuorum": count})
         if answer.json() is not True:
-            raise Unreachable(f"{answer.where}: it was changed meanwhile", sent=False)
+            raise Unreachable(f"{answer.where}: it was changed concurrently", sent=False)
 
     def remove_peer(self, peer: str) -> None:
         """Take the server with this raft id out of the raft; one that is not in it is no error.
@@ -308,9 +308,10 @@ class Operator:
             if not fault:
                 return
         raise Unreachable(
-            f"{answer.where}: the snapshot is not whole: {fault}",
+            f"{answer.where}: the snapshot is incomplete: {fault}",
             sent=True,
-            cure="Its leader was probably lost meanwhile. Try again when bob status is well.",
+            cure="The leader probably changed. Try again when bob status reports a healthy "
+            "cluster.",
         )
 
     def _snapshot(self, sink: BinaryIO) -> Answer:

@@ -19,7 +19,7 @@ ADMIN = "client.admin"
 CONNECT_SECONDS = 5
 ANSWER_SECONDS = 15.0
 NO_ANSWER = 3  # exit code of the program
-LOST_CURE = "See which of their hosts are down: bob status"
+LOST_CURE = "Check which monitor hosts are down: bob status"
 
 # Answers may be binary.
 _PROGRAM = f"""
@@ -99,7 +99,7 @@ class Ceph:
         code, _, said = answers[-1]
         if code:
             what = commands[len(answers) - 1].prefix
-            raise CephRefused(f"Ceph refuses `{what}`: {said or f'error {-code}'}", -code)
+            raise CephRefused(f"Ceph refused `{what}`: {said or f'error {-code}'}", -code)
         return tuple(out for _, out, _ in answers)
 
     def get(self, prefix: str, **args: Any) -> Any:
@@ -122,8 +122,8 @@ class Ceph:
         try:
             ended = attempt(PYTHON, "-c", _PROGRAM, text=text, seconds=seconds)
         except DeadlinePassed:
-            raise Silent("the storage does not answer", cure=LOST_CURE) from None
+            raise Silent("Ceph is not responding", cure=LOST_CURE) from None
         if ended.code:
             said = (ended.errors.strip().splitlines() or ["no reason given"])[-1]
-            raise Silent(f"the storage does not answer: {said}", cure=LOST_CURE)
+            raise Silent(f"Ceph is not responding: {said}", cure=LOST_CURE)
         return json.loads(ended.output)

@@ -63,7 +63,7 @@ class Connection:
         """Status and headers of the answer, by their names in small letters."""
         version, _, rest = self._line().partition(" ")
         if not version.startswith("HTTP/1."):
-            raise ValueError(f"the answer is not HTTP: {version[:40]!r}")
+            raise ValueError(f"the response is not HTTP: {version[:40]!r}")
         headers = {}
         while line := self._line():
             name, _, value = line.partition(":")
@@ -90,14 +90,16 @@ class Connection:
         while size:
             piece = self._answers.read(min(size, CHUNK))
             if not piece:
-                raise ConnectionError("the answer ended early")
+                raise ConnectionError("the response was truncated")
             size -= len(piece)
             yield piece
 
     def _line(self) -> str:
         line = self._answers.readline(LINE)
         if not line.endswith(b"\n"):
-            raise ConnectionError("the answer ended early" if line else "the connection was closed")
+            raise ConnectionError(
+                "the response was truncated" if line else "the connection was closed"
+            )
         return line.decode("latin-1").rstrip("\r\n")
 
 

@@ -36,8 +36,8 @@ LEADERLESS = (NO_LEADER, "Raft leader not found", "failed to get conn")
 LEADER_SECONDS = 0.5  # between two questions whether there is one
 OUTDATED = "certificate has expired"  # in the words of OpenSSL
 RENEW = (
-    "Compare the clock of this machine with those of the hosts (date). If they agree, the hosts "
-    "were off when their certificates had to be renewed: bob init -f cluster.yaml makes new ones."
+    "Compare the workstation's clock with the hosts' (date). If they agree, the hosts were off "
+    "when their certificates were due for renewal: bob init -f cluster.yaml renews them."
 )
 
 
@@ -62,7 +62,7 @@ class Answer:
             return json.loads(self.body)
         except ValueError as error:
             raise Permanent(
-                f"{self.where}: the answer is not JSON: {self.body[:80]!r}",
+                f"{self.where}: the response is not JSON: {self.body[:80]!r}",
                 cure="Check that the address and port are those of the agent.",
             ) from error
 
@@ -184,7 +184,7 @@ class Http:
         if len(missed) == 1:
             raise missed[0]
         raise Unreachable(
-            "no server answered: " + "; ".join(error.message for error in missed),
+            "no server responded: " + "; ".join(error.message for error in missed),
             sent=any(error.sent for error in missed),
             cure=missed[0].cure,
         )
@@ -224,8 +224,8 @@ class Http:
             raise _untrusted(where, host, error.verify_message, self._ca_file) from error
         except (OSError, ValueError) as error:
             timed_out = isinstance(error, TimeoutError)
-            reason = "no answer in time" if timed_out else str(error) or type(error).__name__
-            cure = f"Check that {host} is up and its agent runs."
+            reason = "timed out" if timed_out else str(error) or type(error).__name__
+            cure = f"Check that {host} is up and its agent is running."
             raise Unreachable(f"{where}: {reason}", sent=sent, cure=cure) from error
         finally:
             if connection is not None and again:
@@ -260,7 +260,7 @@ class Http:
         except OSError as error:
             raise Permanent(
                 f"{where}: cannot use the CA file: {error}",
-                cure=f"Put back {file}; it was written by bob init.",
+                cure=f"Restore {file}; bob init wrote it.",
             ) from error
 
 
@@ -295,8 +295,8 @@ def _untrusted(where: str, host: str, reason: str, ca_file: Path | None) -> BobE
     """The error for a server whose certificate is not of our authority, or not valid today."""
     if "not yet valid" in reason:
         return Permanent(
-            f"{where}: the certificate of {host} is not valid yet, by the clock of this machine",
-            cure="Set the clock of this machine: date",
+            f"{where}: the certificate of {host} is not valid yet, according to the local clock",
+            cure="Correct the local clock: date",
         )
     if OUTDATED in reason:
         return Permanent(f"{where}: {host}: {reason}", cure=RENEW)
@@ -313,8 +313,8 @@ def _keep(sink: BinaryIO, part: bytes, where: str) -> None:
         sink.flush()  # what is held back would fail where nobody tells why
     except OSError as error:
         raise Permanent(
-            f"{where}: cannot write the answer on {socket.gethostname()}: {error.strerror}",
-            cure="Make room there: df -h",
+            f"{where}: cannot save the response on {socket.gethostname()}: {error.strerror}",
+            cure="Free some disk space: df -h",
         ) from error
 
 

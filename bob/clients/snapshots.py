@@ -22,7 +22,7 @@ def snapshot_fault(archive: BinaryIO, digest: str = "") -> str:
     if digest:
         found = base64.b64encode(_sum_of(archive).digest()).decode()
         if digest != f"sha-256={found}":
-            return "its checksum differs from the one that the server told"
+            return "its checksum differs from the one that the server sent"
         archive.seek(0)
     found_sums: dict[str, str] = {}
     told = ""

@@ -81,7 +81,7 @@ class Host:
                 channel.close()
         except (OSError, EOFError) as error:
             self.close()
-            late = f"no answer within {timeout:.0f} s" if deadline.passed() else "connection lost"
+            late = f"timed out after {timeout:.0f} s" if deadline.passed() else "connection lost"
             raise Temporary(
                 f"{self.name}: {late}: {str(error) or type(error).__name__}", cure=CHECK_HOST
             ) from error
@@ -93,7 +93,7 @@ class Host:
             raise Temporary(f"{self.name}: {error}", cure=CHECK_HOST) from error
         if check and result.code != 0:
             said = (result.stderr or result.stdout).strip()[-500:]
-            raise CommandFailed(f"{self.name}: command ended with {result.code}: {said}")
+            raise CommandFailed(f"{self.name}: command exited with status {result.code}: {said}")
         return result
 
     def host_key(self) -> str:
@@ -126,7 +126,8 @@ class Host:
             return self._transport(deadline).open_session(timeout=max(deadline.left(), 1))
         except paramiko.ChannelException as error:
             raise Temporary(
-                f"the host opens no session: {error.text}", cure="See MaxSessions in sshd_config."
+                f"the host refused a new session: {error.text}",
+                cure="See MaxSessions in sshd_config.",
             ) from error
 
     def _transport(self, deadline: Deadline) -> paramiko.Transport:

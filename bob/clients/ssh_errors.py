@@ -36,37 +36,37 @@ def unreachable(login: Login, error: Exception) -> Temporary:
         if any(isinstance(one, ConnectionRefusedError) for one in causes):
             return Temporary(
                 f"{login}: not reachable by SSH: nothing listens on port {login.port}",
-                cure="Check that the host is on and sshd runs there (apt install openssh-server), "
+                cure="Check that the host is on and sshd is running (apt install openssh-server), "
                 "or correct ssh.port.",
             )
     elif isinstance(error, paramiko.ssh_exception.IncompatiblePeer):
         return Temporary(
-            f"{login}: not reachable by SSH: its sshd and Bob have no method in common: {said}",
-            cure="Bring sshd on the host up to date, or remove restrictions from its sshd_config.",
+            f"{login}: not reachable by SSH: no algorithm in common with its sshd: {said}",
+            cure="Update sshd on the host, or remove the restrictions from its sshd_config.",
         )
     elif "Indecipherable" in said:
         return Temporary(
-            f"{login}: not reachable by SSH: what listens on port {login.port} is no sshd",
+            f"{login}: not reachable by SSH: the service on port {login.port} is not sshd",
             cure="Correct ssh.port in the inventory.",
         )
     elif isinstance(error, ConnectionError) or (
         "protocol banner" in said and isinstance(why, EOFError | ConnectionError)
     ):
         return NoGreeting(
-            f"{login}: not reachable by SSH: the host ends the connection before it says a word",
-            cure="It may have banned this machine (fail2ban, PerSourcePenalties of "
-            "sshd, /etc/hosts.deny), or too many log in at once (MaxStartups): wait a minute. "
-            "Or ssh.port is not the port of its sshd.",
+            f"{login}: not reachable by SSH: the host closed the connection before its banner",
+            cure="It may have banned this address (fail2ban, sshd's PerSourcePenalties, "
+            "/etc/hosts.deny), or there are too many logins at once (MaxStartups): wait a minute. "
+            "Also check ssh.port.",
         )
     elif isinstance(error, TimeoutError) or isinstance(why, TimeoutError):
-        said = "no answer"
+        said = "timed out"
     return Temporary(f"{login}: not reachable by SSH: {said}", cure=CHECK_HOST)
 
 
 def no_keys_taken(login: Login, allowed: Sequence[str]) -> KeyRefused:
     """The host has public key authentication turned off."""
     return KeyRefused(
-        f"{login}: the host takes no SSH keys, only: {', '.join(allowed)}",
+        f"{login}: the host accepts no SSH keys, only: {', '.join(allowed)}",
         cure="Set PubkeyAuthentication yes in its /etc/ssh/sshd_config, run systemctl reload ssh, "
         f"then {_copy_id(login, None)}",
     )
@@ -82,7 +82,7 @@ def refusal(
         if not obstacles:
             return KeyRefused(
                 f"{login}: there is no SSH key to log in with",
-                cure=f"Make one: ssh-keygen -t ed25519 && {_copy_id(login, None)}",
+                cure=f"Create one: ssh-keygen -t ed25519 && {_copy_id(login, None)}",
             )
         return KeyRefused(
             f"{login}: {problems.removeprefix('; ')}",
@@ -92,33 +92,31 @@ def refusal(
     labels = labels.removeprefix(" and ")
     if left:
         return KeyRefused(
-            f"{login}: the host ended the login after {len(refused)} SSH keys that it does not "
-            f"know, {left} more were not tried",
-            cure="Name the right one in the inventory: ssh: {key: ~/.ssh/NAME}. If it is in the "
-            "agent alone, the file with its public half will do: ssh-add -L",
+            f"{login}: the host disconnected after {len(refused)} rejected SSH keys; {left} more "
+            "were not tried",
+            cure="Set the right one in the inventory: ssh: {key: ~/.ssh/NAME}. If it is only in "
+            "the agent, name a file with its public key: ssh-add -L",
         )
     wrong = [one for one in refused if taken and not _accepted(one.key.get_name(), taken)]
     if len(wrong) == len(refused):
         kinds = ", ".join(dict.fromkeys(one.key.get_name() for one in wrong))
         return KeyRefused(
-            f"{login}: the host refused the SSH key {labels}: it takes none of the kind {kinds}",
-            cure=f"Make another one: ssh-keygen -t ed25519 && {_copy_id(login, None)}",
+            f"{login}: the host refused the SSH key {labels}: it accepts no keys of type {kinds}",
+            cure=f"Create another one: ssh-keygen -t ed25519 && {_copy_id(login, None)}",
         )
     cures = [one.cure for one in obstacles]
     file = refused[0].file
     if not login.identity:
-        copy = f"put the public key into authorized_keys there: {_copy_id(login, file)}"
+        copy = f"add the public key to its authorized_keys: {_copy_id(login, file)}"
         cures += [copy, "correct ssh.user and ssh.key"]
     if login.user == "root":
-        cures.append(
-            "if root may not log in there (PermitRootLogin), name another user in ssh.user"
-        )
+        cures.append("if root may not log in (PermitRootLogin), set another user in ssh.user")
     if file and refused[0].key.public_blob:
         cures.append(
-            f"see for whom and how long its certificate holds: ssh-keygen -Lf {file}-cert.pub"
+            f"check the principals and validity of its certificate: ssh-keygen -Lf {file}-cert.pub"
         )
     if any(one.key.get_name() != "ssh-ed25519" for one in refused):
-        cures.append("make a key that every sshd takes: ssh-keygen -t ed25519")
+        cures.append("create a key that every sshd accepts: ssh-keygen -t ed25519")
     return KeyRefused(
         f"{login}: the host refused the SSH key{'s' * (len(refused) > 1)} {labels}{problems}",
         cure=_sentences(cures),

@@ -194,7 +194,7 @@ class _Strategy:
                 raise ssh_errors.no_keys_taken(self._login, error.allowed_types) from error
             except paramiko.AuthenticationException as error:
                 if "timeout" in str(error).lower():
-                    silent = f"{self._login}: no answer to the login"
+                    silent = f"{self._login}: authentication timed out"
                     raise Temporary(silent, cure=CHECK_HOST) from error
                 refused.append(offer)
                 if not transport.is_active():
@@ -203,18 +203,20 @@ class _Strategy:
                 if isinstance(error, OSError | EOFError) and not isinstance(error, TimeoutError):
                     raise
                 self._ring.offers.remove(offer)
-                problem = f"the key {offer.label} cannot sign: {str(error) or 'no answer'}"
+                problem = f"the key {offer.label} cannot sign: {str(error) or 'timed out'}"
                 self._ring.obstacles.append(
-                    Obstacle(problem, "see ssh-add -l; it may want a touch or a confirmation")
+                    Obstacle(
+                        problem, "check ssh-add -l; the key may need a touch or a confirmation"
+                    )
                 )
                 raise _CannotSign from error
             else:
                 if more:
                     raise Permanent(
-                        f"{self._login}: the host took the SSH key and wants more: "
+                        f"{self._login}: the host accepted the SSH key but also requires: "
                         f"{' or '.join(more)}",
-                        cure="Bob logs in with a key alone: on the host exempt this user from "
-                        "AuthenticationMethods and from a second factor.",
+                        cure="Bob logs in with a key only: on the host, exempt this user from "
+                        "AuthenticationMethods and from any second factor.",
                     )
                 return
         left = len(self._ring.offers) - len(refused)

@@ -74,12 +74,12 @@ def converse(
     out.begun.wait(max(deadline.left(), 0.1))
     if not out.text_began:
         if not out.ended.is_set():
-            said = f"; its login shell says: {told}" if (told := _told(out, err)) else ""
-            raise Temporary(f"no answer within {deadline.seconds:.0f} s: {name}{said}")
+            said = f"; its login shell printed: {told}" if (told := _told(out, err)) else ""
+            raise Temporary(f"timed out after {deadline.seconds:.0f} s: {name}{said}")
         if not channel.status_event.wait(max(deadline.left(), 0.1)) or (
             channel.recv_exit_status() == -1
         ):
-            raise Temporary("connection lost before a command ran", cure=CHECK_HOST)
+            raise Temporary("connection lost before the command started", cure=CHECK_HOST)
         err.ended.wait(max(deadline.left(), 0.1))
         raise no_shell(user, _told(out, err))
     try:
@@ -93,9 +93,9 @@ def converse(
             raise
     for answer in (out, err):
         if not answer.ended.wait(max(deadline.left(), 0.1)):
-            raise Temporary(f"no answer within {deadline.seconds:.0f} s: {name}")
+            raise Temporary(f"timed out after {deadline.seconds:.0f} s: {name}")
     if out.code is None:
-        raise Temporary("connection lost while a command ran", cure=CHECK_HOST)
+        raise Temporary("connection lost while a command was running", cure=CHECK_HOST)
     return Result(out.code, out.text(), err.text())
 
 
@@ -169,28 +169,28 @@ def no_shell(user: str, said: str) -> Permanent:
     if "you must have a tty" in said:
         setting = f"Defaults:{user} !requiretty"
         return Permanent(
-            f"sudo wants a terminal of {user} (requiretty)",
+            f"sudo requires a terminal for {user} (requiretty)",
             cure=f"As root on the host: echo '{setting}' >> /etc/sudoers.d/bob",
         )
     if "doas:" in said or ("sudo:" in said and "password" in said):
         return Permanent(
-            f"{user} has no root rights without a password: {said}",
+            f"{user} cannot become root without a password: {said}",
             cure=f"On the host, with the password: {line} | sudo tee /etc/sudoers.d/bob"
             if "doas:" not in said
             else f"As root on the host: echo 'permit nopass {user}' >> /etc/doas.conf",
         )
     if user != "root" and ("sudo" in said or "sudoers" in said):
         return Permanent(
-            f"{user} has no root rights: {said}",
+            f"{user} cannot become root: {said}",
             cure=f"Set ssh.user to root, or as root on the host: apt install sudo; {sudoers}",
         )
     if "lease login as" in said:
         return Permanent(
             f"{user} may not run commands there: {said}",
-            cure="Set ssh.user in the inventory to the user whom the host names.",
+            cure="Set ssh.user in the inventory to the user that the host names.",
         )
     return Permanent(
-        f"the host lets {user} in and runs no commands: {said or 'it says nothing'}",
-        cure=f"Try it: ssh {user}@HOST true. See the shell of {user} in /etc/passwd, its start-up "
-        "files, and ForceCommand in sshd_config.",
+        f"{user} can log in but cannot run commands: {said or 'no output'}",
+        cure=f"Try it: ssh {user}@HOST true. Check the shell of {user} in /etc/passwd, its "
+        "start-up files, and ForceCommand in sshd_config.",
     )

@@ -88,7 +88,7 @@ class PinPolicy:
     def missing_host_key(self, _: Any, hostname: str, key: Any) -> None:
         login = self._login
         if login.host_key:
-            raise Permanent(f"{hostname} shows a host key of another kind than the pinned one")
+            raise Permanent(f"{hostname} presented a host key of another type than the pinned one")
         if login.strict:
             port = f"-p {login.port} " if login.port != 22 else ""
             raise Permanent(

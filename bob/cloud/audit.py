@@ -79,15 +79,15 @@ def _capacity(
     for host, room in free.items():
         if room.memory < 0:
             yield (
-                "memory", f"the VMs of {host} have {-room.memory} MiB more than it offers",
-                "They keep running. Move some away, or raise memory_ratio of the service compute.",
+                "memory", f"the VMs of {host} use {-room.memory} MiB more memory than it offers",
+                "They keep running. Migrate some away, or raise compute's memory_ratio.",
             )  # fmt: skip
     offered = max((units.get("DISK_GB", 0) for units in facts.capacities.values()), default=0)
     given = sum(server.disk for server in facts.servers)
     if facts.on_ceph and 0 < offered < given:
         yield (
-            "disk", f"the VMs' disks have {given} GB, and the storage offers {offered} GB",
-            "Add disks, or raise disk_ratio of the service compute.",
+            "disk", f"the VMs' disks total {given} GB, but Ceph offers {offered} GB",
+            "Add disks, or raise disk_ratio of the compute service.",
         )  # fmt: skip
 
 

@@ -102,14 +102,14 @@ def site_of(
     free, network = cluster.free_addresses, cluster.networks[NetworkName.MGMT].cidr
     if free is None:
         raise UsageError(
-            f"nobody said which addresses of {network} virtual machines may have",
+            f"no addresses of {network} are set aside for VMs",
             cure="Add a line like `free_addresses: "
             f"{network[-56]}-{network[-6]}` to cluster.yaml, then: bob apply -f cluster.yaml",
         )
     gateway = IPv4Address(router) if router else None
     if gateway and gateway in free:
         raise UsageError(
-            f"free_addresses: {free} holds {gateway}, the address of the router",
+            f"free_addresses: {free} contains {gateway}, the gateway",
             cure="Change the range in cluster.yaml, then: bob apply -f cluster.yaml",
         )
     return Site(
@@ -238,7 +238,7 @@ def ensure_image(cloud: Cloud, say: Say) -> Any:
 
 def ensure_image_by(cloud: Cloud, host: Host, say: Say) -> Any:
     """The same, made and sent by a host: not every machine of an operator can do that."""
-    say(f"{host.name} makes the first image, which takes some minutes")
+    say(f"building the first image on {host.name}; this takes a few minutes")
     remove_unfinished(cloud, IMAGE)
     image = cloud.image.post("/images", json={
         "name": IMAGE, "disk_format": "qcow2", "container_format": "bare", "visibility": "public",
@@ -277,7 +277,7 @@ def send_image(
 ) -> Any:  # fmt: skip
     """Send a disk."""
     remove_unfinished(cloud, name)
-    say(f"sending the image {name}, {disk.stat().st_size / 1e6:.0f} MB")
+    say(f"uploading the image {name}, {disk.stat().st_size / 1000000.0:.0f} MB")
     with disk.open("rb") as content:
         image = cloud.image.create_image(
             name, data=content, disk_format=disk_format, container_format="bare",
@@ -289,14 +289,14 @@ def send_image(
 
 def await_image(cloud: Cloud, image: Any, say: Say) -> Any:
     """The image, as soon as it can be used: Glance may bring it into another format first."""
-    say(f"Glance takes in the image {image.name}")
+    say(f"Glance is importing the image {image.name}")
 
     def ready() -> Any:
         now = cloud.image.get_image(image.id)
         if now.status == "queued" and (now.properties or {}).get("os_glance_failed_import"):
             cloud.image.delete_image(now)
             raise Permanent(
-                f"Glance cannot take the image {image.name}",
+                f"Glance failed to import the image {image.name}",
                 cure="See why: bob service logs glance",
             )
         return now if now.status == "active" else None

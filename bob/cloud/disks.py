@@ -46,17 +46,21 @@ def format_of(file: Path) -> str:
         with file.open("rb") as content:
             head = content.read(HEAD)
     except OSError as error:
-        raise UsageError(f"cannot read {file}: {error.strerror}", cure="Name a file.") from error
+        raise UsageError(
+            f"cannot read {file}: {error.strerror}", cure="Give the path of a file."
+        ) from error
     for mark, program in _PACKED.items():
         if head.startswith(mark):
-            raise UsageError(f"{file.name} is packed", cure=f"Unpack it first: {program} {file}")
+            raise UsageError(
+                f"{file.name} is compressed", cure=f"Decompress it first: {program} {file}"
+            )
     for place, mark, name in _FORMATS:
         if head[place : place + len(mark)] == mark:
             return name
-    what = "is empty" if not head else "is no disk that a virtual machine can start from"
+    what = "is empty" if not head else "is not a bootable disk image"
     if head.lstrip()[:1] == b"<":
-        what = "is a web page, not a disk"
-    raise UsageError(f"{file.name} {what}", cure="Take an image like those for OpenStack (qcow2).")
+        what = "is a web page, not a disk image"
+    raise UsageError(f"{file.name} {what}", cure="Use a cloud image for OpenStack (qcow2).")
 
 
 def processor_of(file: Path, name: str) -> str:
@@ -80,7 +84,7 @@ def is_address(source: str) -> bool:
     """Whether it has to be fetched. Raises `UsageError` for what we cannot fetch."""
     scheme = re.match(r"([a-z0-9+.-]+)://", source.lower())
     if scheme and scheme[1] not in ("http", "https"):
-        raise UsageError(f"{source} is not fetched from here", cure="Use https, or name a file.")
+        raise UsageError(f"{source} is not a supported URL", cure="Use https, or a local file.")
     return bool(scheme)
 
 
@@ -97,14 +101,14 @@ def fetched(source: str, say: Say) -> Iterator[Path]:
             with requests.get(source, stream=True, timeout=ANSWER_SECONDS) as answer:
                 if answer.status_code >= 400:
                     raise UsageError(
-                        f"{source}: the server says {answer.status_code} {answer.reason}",
-                        cure="Open the address in a browser: files of old releases are moved.",
+                        f"{source}: the server returned {answer.status_code} {answer.reason}",
+                        cure="Open the URL in a browser: images of old releases are often moved.",
                     )
                 _save(answer, target, say)
         except requests.RequestException as error:
             raise Temporary(
-                f"{source} cannot be fetched: {error}",
-                cure="Fetch it where the internet can be reached, and name the file.",
+                f"cannot download {source}: {error}",
+                cure="Download it on a machine with internet access, and pass the file.",
             ) from error
         yield target
 
@@ -120,9 +124,12 @@ def _save(answer: object, target: Path, say: Say) -> None:
             file.write(part)
             done += len(part)
             of = f" of {whole / 1e6:.0f}" if whole else ""
-            say(f"fetching {target.name}: {done / 1e6:.0f}{of} MB")
+            say(f"downloading {target.name}: {done / 1000000.0:.0f}{of} MB")
     if whole and done < whole and not answer.headers.get("Content-Encoding"):
-        raise Temporary(f"{target.name} ended after {done} of {whole} bytes", cure="Try again.")
+        raise Temporary(
+            f"the download of {target.name} stopped after {done} of {whole} bytes",
+            cure="Try again.",
+        )
 
 
 def check_sum(file: Path, wanted: str) -> None:
@@ -130,13 +137,13 @@ def check_sum(file: Path, wanted: str) -> None:
     kind = {64: "sha256", 128: "sha512"}.get(len(wanted))
     if kind is None or not re.fullmatch(r"[0-9a-fA-F]+", wanted):
         raise UsageError(
-            f"--sum {wanted!r} is no checksum",
-            cure="Take the one of the list beside the image: SHA-256 or SHA-512.",
+            f"--sum {wanted!r} is not a checksum",
+            cure="Use the SHA-256 or SHA-512 sum that is published with the image.",
         )
     with file.open("rb") as content:
         found = hashlib.file_digest(content, kind).hexdigest()
     if found != wanted.lower():
         raise Permanent(
-            f"{file.name} is not what its maker published: its {kind} is {found}",
-            cure="Fetch it again; if that does not help, do not use it.",
+            f"{file.name} does not match the checksum: its {kind} is {found}",
+            cure="Download it again; if it still differs, do not use it.",
         )

@@ -65,7 +65,9 @@ def _await_hypervisor(cloud: Cloud, say: Say) -> None:
         return any(each.largest.cores and not each.closed for each in room.look(cloud))
 
     say("waiting for a host to register with Nova")
-    wait_for(registered, what="a host takes VMs", deadline=REGISTER_SECONDS, interval=3.0)
+    wait_for(
+        registered, what="a host registered with Nova", deadline=REGISTER_SECONDS, interval=3.0
+    )
 
 
 @contextmanager
@@ -129,7 +131,7 @@ def ready(context: Context, cloud: Cloud, say: Say) -> bool:
         site = defaults.site_of(cluster, networks.router(hosts), networks.resolvers(hosts), vip)
     default = networks.default(known, cluster)
     if default is None or default.subnet is None:
-        say("making a network for virtual machines")
+        say("creating the network for VMs")
         defaults.ensure(cloud)
         if cluster.vm_network:
             networks.add(cloud, cluster.vm_network, cluster, hosts, vip)

@@ -85,14 +85,13 @@ def check() -> None:
     path = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"
     if missing := [p for name, p in PROGRAMS.items() if not shutil.which(name, path=path)]:
         raise PreflightRefused(
-            f"to make a disk for virtual machines needs packages that are not here: "
-            f"{', '.join(missing)}",
+            f"building the VM image needs these packages: {', '.join(missing)}",
             cure=f"apt-get update && apt-get install --yes {' '.join(missing)}",
         )
 
 
 def _make(folder: Path, _: IO[str], *, layer: Layer, release: str, say: Say) -> None:
-    say(f"{NAME}: making a disk that boots")
+    say(f"{NAME}: building a bootable disk image")
     parts = {name: folder / name.lower() for name in ("ROOT", "UPPER", "WORK")}
     for part in parts.values():
         part.mkdir()
@@ -111,7 +110,7 @@ def _make(folder: Path, _: IO[str], *, layer: Layer, release: str, say: Say) -> 
         convert = ("qemu-img", "convert", "-O", "qcow2", "-c", "-o", "compression_type=zstd")
         children.run([*convert, str(raw), str(folder / DISK)], seconds=SECONDS)
     except ChildFailed as error:
-        raise Permanent(f"the disk {NAME} cannot be made: {error.message}") from error
+        raise Permanent(f"cannot build the disk image {NAME}: {error.message}") from error
     for part in parts.values():
         shutil.rmtree(part)
     raw.unlink()

@@ -44,10 +44,10 @@ SSH = (
     "-o", "StrictHostKeyChecking=accept-new",
 )  # fmt: skip
 _DOING = {
-    "scheduling": "choosing a host",
-    "networking": "connecting it to the network",
+    "scheduling": "scheduling",
+    "networking": "setting up its network",
     "block_device_mapping": "preparing its disk",
-    "spawning": "starting it",
+    "spawning": "booting",
 }
 
 
@@ -88,14 +88,12 @@ def free_names(name: str, count: int, taken: set[str]) -> tuple[str, ...]:
     """
     if name and not NAME.fullmatch(name):
         raise UsageError(
-            f"{name!r} cannot be the name of a virtual machine",
-            cure="Take small letters, digits and hyphens, like web-1.",
+            f"{name!r} is not a valid VM name",
+            cure="Use lowercase letters, digits and hyphens, like web-1.",
         )
     if name and count == 1:
         if name in taken:
-            raise UsageError(
-                f"there is a virtual machine {name} already", cure=f"See: bob vm show {name}"
-            )
+            raise UsageError(f"the VM {name} already exists", cure=f"See: bob vm show {name}")
         return (name,)
     found: list[str] = []
     number = 1
@@ -111,13 +109,13 @@ def check_user_data(content: bytes, name: str) -> None:
     """Raise `UsageError` for what cloud-init would ignore or Nova refuse."""
     if len(content) > MOST_USER_DATA:
         raise UsageError(
-            f"{name} has {len(content)} bytes; a virtual machine takes {MOST_USER_DATA}",
-            cure="Have it fetch the rest itself.",
+            f"{name} has {len(content)} bytes; the limit for user data is {MOST_USER_DATA}",
+            cure="Let the script download the rest.",
         )
     if not content.startswith(USER_DATA):
         raise UsageError(
-            f"{name} is nothing that cloud-init carries out",
-            cure="Its first line has to be #cloud-config, or that of a script, like #!/bin/sh",
+            f"{name} is not cloud-init user data",
+            cure="Its first line must be #cloud-config or a shebang, like #!/bin/sh",
         )
 
 
@@ -148,16 +146,14 @@ def wanted_image(cloud: Cloud, name: str, size: Size, say: Say) -> Any:
         known = sorted({each.name for each in cloud.image.images(status="active")})
         raise UsageError(
             f"there is no image {name!r}",
-            cure=f"There are: {', '.join(known) or 'none'}. Another one: bob images add FILE",
+            cure=f"Available: {', '.join(known) or 'none'}. To add one: bob images add FILE",
         )
     needs = max(image.min_disk or 0, -(-(image.virtual_size or 0) // 2**30))
     if needs > size.disk:
-        raise UsageError(
-            f"{image.name} needs a disk of {needs} GB", cure=f"Ask for it: --disk {needs}"
-        )
+        raise UsageError(f"{image.name} needs a disk of {needs} GB", cure=f"Add --disk {needs}")
     if (image.min_ram or 0) > size.memory:
         least = defaults.memory(image.min_ram)
-        raise UsageError(f"{image.name} needs {least} of memory", cure="Ask for it with --memory.")
+        raise UsageError(f"{image.name} needs {least} of memory", cure="Set it with --memory.")
     return image
 
 
@@ -234,7 +230,7 @@ def _await_place(cloud: Cloud, server: Any) -> None:
         return bool(found.compute_host) or found.status == "ERROR"
 
     with suppress(DeadlinePassed, HttpException):
-        wait_for(placed, what=f"{server.name} has a host", deadline=PLACED_SECONDS,
+        wait_for(placed, what=f"{server.name} scheduled", deadline=PLACED_SECONDS,
                  interval=LOOK_SECONDS)  # fmt: skip
 
 
@@ -255,7 +251,7 @@ def await_running(cloud: Cloud, server: Any, say: Say) -> Machine:
 
     found = wait_for(
         running,
-        what=f"the virtual machine {server.name} runs",
+        what=f"the VM {server.name} running",
         deadline=START_SECONDS,
         interval=LOOK_SECONDS,
         cure=f"See: bob vm show {server.name}. Remove it: bob vm rm {server.name}",
@@ -265,10 +261,10 @@ def await_running(cloud: Cloud, server: Any, say: Say) -> Machine:
 
 def _failed(cloud: Cloud, server: Any) -> BobError:
     fault = getattr(server, "fault", None) or {}
-    said = fault.get("message") or "nothing about the reason"
+    said = fault.get("message") or "no reason given"
     cloud.compute.delete_server(server)
     reason = room.in_words(said)
-    return Permanent(f"{server.name} cannot start: {reason.message}", cure=reason.cure)
+    return Permanent(f"{server.name} failed to start: {reason.message}", cure=reason.cure)
 
 
 def described(cloud: Cloud, server: Any, images: Mapping[str, Any] | None = None) -> Machine:
@@ -325,11 +321,9 @@ def find(cloud: Cloud, name: str) -> Any:
         return found[0]
     if found:
         ids = ", ".join(each.id for each in found)
-        raise UsageError(
-            f"{len(found)} virtual machines are called {name}", cure=f"Take one: {ids}"
-        )
+        raise UsageError(f"{len(found)} VMs are named {name}", cure=f"Use one of the ids: {ids}")
     names = ", ".join(sorted({each.name for each in known})) or "none"
-    raise UsageError(f"there is no virtual machine {name}", cure=f"There are: {names}")
+    raise UsageError(f"there is no VM {name}", cure=f"Available: {names}")
 
 
 def remove(cloud: Cloud, servers: Sequence[Any]) -> None:
@@ -349,7 +343,7 @@ def remove(cloud: Cloud, servers: Sequence[Any]) -> None:
         there = {each.id for each in cloud.compute.servers(all_projects=True, details=False)}
         return not there & {*left}
 
-    what = f"{', '.join(left.values())} gone"
+    what = f"{', '.join(left.values())} deleted"
     wait_for(gone, what=what, deadline=GONE_SECONDS, interval=0.5, cure="See: bob vm ls")
     for port in ports:
         cloud.network.delete_port(port)
@@ -389,18 +383,19 @@ def await_login(machine: Machine, key: Key, say: Say) -> bool:
         try:
             tried = attempt(*SSH, *_proxy_options(), *own, login, "true", seconds=TRY_SECONDS)
         except DeadlinePassed:
-            said = "it answers too slowly"
+            said = "timed out"
         else:
             if tried.code == 0:
                 return True
-            said = (tried.errors.strip().splitlines() or ["no answer"])[-1]
+            said = (tried.errors.strip().splitlines() or ["timed out"])[-1]
         if "Permission denied" in said and (key.locked or not machine.user):
             return False
         if limit.passed():
             raise DeadlinePassed(
-                f"{machine.name} runs, but nobody can log in after {limit.seconds:.0f} s: {said}",
-                cure=f"See what it says: bob vm console {machine.name}. On a VLAN, check that the "
-                "switch carries it to every host and that this machine has a route to it.",
+                f"{machine.name} is running, but SSH login still fails after {limit.seconds:.0f} "
+                f"s: {said}",
+                cure=f"Check its console: bob vm console {machine.name}. On a VLAN, check that the "
+                "switch carries it to every host and that the workstation has a route to it.",
             )
-        say(f"{machine.name}: runs on {machine.host}, its system starts")
+        say(f"{machine.name}: booting on {machine.host}")
         sleep(LOOK_SECONDS)

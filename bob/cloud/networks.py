@@ -81,10 +81,12 @@ def choose(cloud: Cloud, cluster: Cluster, name: str) -> Network:
     named = [each for each in networks if name in (each.name, each.id)]
     if len(named) > 1:
         ids = ", ".join(each.id for each in named)
-        raise UsageError(f"{len(named)} networks are called {name}", cure=f"Take one: {ids}")
+        raise UsageError(
+            f"{len(named)} networks are named {name}", cure=f"Use one of the ids: {ids}"
+        )
     if not named:
         known = ", ".join(each.name for each in networks) or "none"
-        raise UsageError(f"there is no network {name!r}", cure=f"There are: {known}.")
+        raise UsageError(f"there is no network {name!r}", cure=f"Available: {known}.")
     return named[0]
 
 
@@ -95,7 +97,7 @@ def conflicts(
     subnets, addresses = vm_networks.taken(cluster)
     for other in others:
         if other.name == wanted.name:
-            yield f"there is a network {other.name} already"
+            yield f"the network {other.name} already exists"
         if other.vlan == wanted.vlan:
             yield f"VLAN {wanted.vlan} is in use by the network {other.name}"
         if other.subnet and other.subnet not in subnets.values():
@@ -115,7 +117,7 @@ def add(cloud: Cloud, wanted: VmNetwork, cluster: Cluster, hosts: Hosts, vip: st
     members = [host for host in hosts if host["name"] in names]
     if any("trunk" not in host for host in members):
         raise UsageError(
-            "this cloud was deployed before Bob had VLANs", cure="Update it: bob deploy cloud"
+            "this cloud was deployed before Bob supported VLANs", cure="Update it: bob deploy cloud"
         )
     networks = listed(cloud)
     same = next((each for each in networks if _is_begun(each, wanted)), None)
@@ -154,7 +156,7 @@ def refuse_removal(cloud: Cloud, network: Network, cluster: Cluster) -> None:
     if default([network], cluster):
         raise UsageError(
             f"{network.name} is the default network of the inventory",
-            cure="Name another vm_network in cluster.yaml, then: bob apply",
+            cure="Set another vm_network in cluster.yaml, then: bob apply",
         )
     if ports := users(cloud, network):
         servers = {each.id: each.name for each in cloud.compute.servers(all_projects=True)}
@@ -187,11 +189,9 @@ def check_addresses(cloud: Cloud, network: Network, count: int) -> None:
         more = (
             f"extend its range: openstack subnet set {network.name} --allocation-pool …"
             if network.vlan
-            else "make free_addresses longer: bob apply -f cluster.yaml"
+            else "extend free_addresses: bob apply -f cluster.yaml"
         )
-        raise Permanent(
-            f"{what} left for virtual machines", cure=f"Remove one (bob vm ls), or {more}"
-        )
+        raise Permanent(f"{what} left for VMs", cure=f"Remove one (bob vm ls), or {more}")
 
 
 def _order(network: Network) -> int:

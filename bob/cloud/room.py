@@ -12,7 +12,7 @@ from bob.cloud.failover import Load, stranded_after
 from bob.errors import BobError, DeadlinePassed, Permanent, Temporary, UsageError
 
 RESOURCES = ("VCPU", "MEMORY_MB", "DISK_GB")
-PRE_CEPH = "takes no new VMs while it has some from before Ceph"
+PRE_CEPH = "accepts no new VMs while it has some with local disks"
 MORE = "Remove one (bob vm ls, bob vm rm), or add a host (bob add-node)."
 
 
@@ -68,32 +68,32 @@ def _closed(host: Any) -> str:
         return "is down"
     if host.status != "enabled":
         reason = (host.service_details or {}).get("disabled_reason")
-        return f"takes no new virtual machines{f' ({reason})' if reason else ''}"
+        return f"accepts no new VMs{f' ({reason})' if reason else ''}"
     return ""
 
 
 def refuse(size: Size, rooms: Sequence[Room], arch: str = "") -> None:
     """Raise `Permanent` or `UsageError` when no host has room for it, with the reason of each."""
     if not rooms:
-        raise Permanent("no host of the cloud runs virtual machines", cure="See: bob doctor")
+        raise Permanent("the cloud has no compute host", cure="See: bob doctor")
     if arch and not any(room.arch in (arch, "") for room in rooms):
         theirs = ", ".join(sorted({room.arch for room in rooms}))
         raise UsageError(
-            f"the image is for processors of the kind {arch}, those of the hosts are {theirs}",
-            cure=f"Take an image for {theirs}.",
+            f"the image is for {arch}, but the hosts are {theirs}",
+            cure=f"Use an image for {theirs}.",
         )
     for part, option, say in _PARTS:
         most = max(rooms, key=lambda room: part(room.largest))
         if part(size) > part(most.largest):
             raise UsageError(
-                f"no host is so large: {say(part(size))} wanted, {most.host} has most with "
-                f"{say(part(most.largest))}",
-                cure=f"Ask for less with {option}.",
+                f"no host is large enough: {say(part(size))} requested, and the largest, "
+                f"{most.host}, has {say(part(most.largest))}",
+                cure=f"Request less with {option}.",
             )
     reasons = {room.host: _against(size, room) for room in rooms}
     if all(reasons.values()):
         said = "; ".join(f"{host} {reason}" for host, reason in reasons.items())
-        raise Permanent(f"no host has room for {size}: {said}", cure=MORE)
+        raise Permanent(f"no host has capacity for {size}: {said}", cure=MORE)
 
 
 def refuse_shared_disk(disk: int, rooms: Sequence[Room]) -> None:
@@ -105,7 +105,7 @@ def refuse_shared_disk(disk: int, rooms: Sequence[Room]) -> None:
     left = offered - sum(room.disk_used for room in rooms)
     if disk > left:
         raise Permanent(
-            f"the storage has {max(left, 0)} GB left for VMs, and {disk} GB are wanted",
+            f"Ceph has {max(left, 0)} GB left for VMs, and {disk} GB are requested",
             cure="Remove a VM, add disks, or overcommit: bob config set compute disk_ratio=N",
         )
 
@@ -151,37 +151,37 @@ def _against(size: Size, room: Room) -> str:
 _WORDS = (
     (
         r"ServiceUnavailable|ConnectFailure|MessagingTimeout|not have any supported versions",
-        "a part of the cloud does not answer another one at the moment",
-        "Look which: bob status. Then run the command again.",
+        "an OpenStack service cannot reach another one",
+        "Find out which with bob status, then run the command again.",
     ),
     (
         r"Quota exceeded for ([\w, ]+): Requested [\d, ]+, but already used ([\d, ]+) of ([\d, ]+)",
-        "the project may not have more {0}: {1} of {2} are used",
-        "Remove a virtual machine (bob vm rm), or allow more: openstack quota set --help",
+        "the project's quota for {0} is exceeded: {1} of {2} are used",
+        "Remove a VM (bob vm rm), or raise the quota: openstack quota set --help",
     ),
     (
         r"[Qq]uota exceeded",
         "the project has reached a quota: {all}",
-        "Remove what is not needed, or allow more: openstack quota set --help",
+        "Remove what is not needed, or raise the quota: openstack quota set --help",
     ),
     (
         r"No more IP addresses|IpAddressGenerationFailure|no more (?:free )?ip",
-        "all addresses for virtual machines are used",
-        "Remove one (bob vm ls), or make free_addresses longer: bob apply -f cluster.yaml",
+        "all IP addresses for VMs are in use",
+        "Remove a VM (bob vm ls), or extend free_addresses: bob apply -f cluster.yaml",
     ),
     (
         r"[Dd]isk is too small|FlavorDiskSmallerThan",
         "the image does not fit on the disk: {all}",
-        "Ask for more with --disk.",
+        "Request more with --disk.",
     ),
     (
         r"memory is too small|FlavorMemoryTooSmall",
         "the image needs more memory: {all}",
-        "Ask for more with --memory.",
+        "Request more with --memory.",
     ),
     (
         r"No valid host",
-        "no host could take it",
+        "the scheduler found no valid host",
         "See why: bob service logs nova",
     ),
 )  # fmt: skip
@@ -192,7 +192,7 @@ def in_words(said: str) -> BobError:
     for pattern, words, cure in _WORDS:
         if found := re.search(pattern, said):
             return Permanent(words.format(*found.groups(), all=said), cure=cure)
-    return Permanent(f"OpenStack says: {said}", cure="See: bob doctor")
+    return Permanent(f"OpenStack reported: {said}", cure="See: bob doctor")
 
 
 def explain(error: Exception) -> BobError:
@@ -202,21 +202,19 @@ def explain(error: Exception) -> BobError:
 
     if isinstance(error, login.Unauthorized):
         return Permanent(
-            "Keystone does not know the password of admin that this cluster keeps",
-            cure="If somebody has changed it: bob config set keystone admin_password=…",
+            "Keystone rejected the admin password that this cluster has stored",
+            cure="If it was changed in Keystone: bob config set keystone admin_password=…",
         )
     if isinstance(error, login.EndpointNotFound | exceptions.EndpointNotFound):
-        return UsageError("the cloud is not complete yet", cure="Run: bob deploy cloud")
+        return UsageError("the cloud is not fully deployed yet", cure="Run: bob deploy cloud")
     if isinstance(error, login.ConnectFailure | login.RetriableConnectionFailure):
-        return Temporary(f"OpenStack does not answer: {error}", cure="See: bob status")
+        return Temporary(f"OpenStack is not responding: {error}", cure="See: bob status")
     if isinstance(error, login.DiscoveryFailure):  # what it says blames the address
         reason = error.__context__ or error
-        return Temporary(f"Keystone does not answer: {reason}", cure="See: bob status")
+        return Temporary(f"Keystone is not responding: {reason}", cure="See: bob status")
     if isinstance(error, exceptions.ResourceTimeout):
         return DeadlinePassed(str(error), cure="See: bob doctor")
     status = getattr(error, "status_code", None) or getattr(error, "http_status", None)
     if status in (502, 503, 504):
-        return Temporary(
-            "a service of the cloud does not answer at the moment", cure="See: bob status"
-        )
+        return Temporary("an OpenStack service is not responding", cure="See: bob status")
     return in_words(str(getattr(error, "details", None) or error))

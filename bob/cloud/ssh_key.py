@@ -47,11 +47,11 @@ def own_key(given: Path | None, home: Path, say: Say, *, agent: bool = True) -> 
         if not loaded.code and loaded.output.strip():
             return Key(loaded.output.splitlines()[0])
     file = home / ".ssh" / KEYS[0]
-    say(f"making a key for you: {file}")
+    say(f"generating an SSH key: {file}")
     file.parent.mkdir(mode=0o700, exist_ok=True)
     made = attempt("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(file))
     if made.code:
-        raise Permanent(f"cannot make {file}: {made.errors.strip()}", cure="Name one with --key.")
+        raise Permanent(f"cannot create {file}: {made.errors.strip()}", cure="Pass one with --key.")
     return _read_key(file)
 
 
@@ -63,10 +63,12 @@ def _read_key(file: Path) -> Key:
     except (OSError, UnicodeDecodeError) as error:
         raise UsageError(
             f"cannot read the public key {public}: {getattr(error, 'strerror', None) or error}",
-            cure=f"Name a key that has one, or make it: ssh-keygen -y -f {private} > {public}",
+            cure=f"Pass a key that has one, or create it: ssh-keygen -y -f {private} > {public}",
         ) from error
     if not re.match(r"(ssh|ecdsa|sk)-\S+ [A-Za-z0-9+/]+=*( |$)", text) or "\n" in text:
-        raise UsageError(f"{public} holds no public key", cure="It begins like: ssh-ed25519 AAAA…")
+        raise UsageError(
+            f"{public} is not a public key", cure="A public key starts like this: ssh-ed25519 AAAA…"
+        )
     if not private.is_file():
         return Key(text)
     opened = attempt("ssh-keygen", "-y", "-P", "", "-f", str(private), seconds=TRY_SECONDS)

@@ -107,7 +107,7 @@ class AwaitUpload(Step[OperationContext]):
         self._over = not images
 
     def probe(self, context: OperationContext) -> Probe:
-        return DONE if self._over else needed("the workstation sends them")
+        return DONE if self._over else needed("the workstation uploads them")
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         from bob.images.registry import trust_of_host
@@ -179,7 +179,7 @@ class HaLogin(Step[OperationContext]):
     """Without it compute HA fences a failed host, but cannot evacuate its VMs."""
 
     name = "ha-login"
-    title = "Give compute HA its login to Nova"
+    title = "Store the Nova credentials for compute HA"
 
     def __init__(self, catalogue: Catalogue) -> None:
         self._catalogue = catalogue

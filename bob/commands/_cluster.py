@@ -26,10 +26,10 @@ ClusterOption = Annotated[
     str | None,
     typer.Option(
         "--cluster", envvar="BOB_CLUSTER", metavar="NAME",
-        help="The cluster; without it the one initialised last.",
+        help="The cluster. Default: the one initialised last.",
     ),
 ]  # fmt: skip
-ServiceArgument = Annotated[str, typer.Argument(metavar="SERVICE", help="Its name.")]
+ServiceArgument = Annotated[str, typer.Argument(metavar="SERVICE", help="The name of the service.")]
 FileOption = Annotated[
     Path, typer.Option("--file", "-f", help="The inventory file.", show_default=True)
 ]
@@ -119,8 +119,8 @@ def refusal(path: Path, error: InventoryError) -> UsageError:
     lines = "\n".join(f"  {violation}" for violation in error.violations)
     return UsageError(
         f"the inventory {path} cannot be used:\n{lines}",
-        cure=f"Mend these lines, then run `bob inventory check -f {quote(str(path))}`;"
-        " `bob inventory example` prints a file that is right.",
+        cure=f"Fix these lines, then run `bob inventory check -f {quote(str(path))}`. `bob "
+        "inventory example` prints a valid file.",
     )
 
 

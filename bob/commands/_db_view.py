@@ -24,7 +24,7 @@ def status_view(cluster: str, database: Database, known: Backups, now: float) ->
     last = known.find("last")
     complaints = [*database.complaints()]
     if known.late(now):
-        complaints.append("no new backup was made: bob op ls tells why")
+        complaints.append("no new backup was made: see bob op ls")
     return {
         "schema": STATUS_SCHEMA,
         "cluster": cluster,
@@ -41,14 +41,14 @@ def status_view(cluster: str, database: Database, known: Backups, now: float) ->
 
 def draw_status(view: dict[str, Any]) -> None:
     """Verdict, sentence, nodes, and what is wrong."""
-    verdict = "[bold green]healthy[/]" if view["healthy"] else "[bold red]needs attention[/]"
+    verdict = "[bold green]healthy[/]" if view["healthy"] else "[bold red]degraded[/]"
     console.out.print(f"[bold]Database of {escape(view['cluster'])}[/]: {verdict}")
     console.out.print(escape(view["sentence"]))
     known = [each for each in view["nodes"] if each["server"] != SILENT]
     if known:
         table = console.table("NODE", "SERVER", "DATA", "SIZE", "FREE", overflow="fold")
         for each in view["nodes"]:
-            server = each["server"] + (", takes writes" if each["node"] == view["writer"] else "")
+            server = each["server"] + (", writer" if each["node"] == view["writer"] else "")
             sizes = [_size(each[key]) for key in ("size", "free")]
             table.add_row(each["node"], server, each["holds"], *sizes)
         console.out.print(table)
@@ -86,9 +86,9 @@ def draw_explanation(view: dict[str, Any]) -> None:
         return
     console.out.print(escape(_history(view["history"])))
     if view["lost"]:
-        console.out.print(f"Data that will not come back: {', '.join(view['lost'])}")
+        console.out.print(f"Data lost for good: {', '.join(view['lost'])}")
     if view["accepted"]:
-        console.out.print(f"A person decided for the data of {escape(view['accepted'])}")
+        console.out.print(f"An operator chose the data of {escape(view['accepted'])}")
     titles = ("NODE", "SERVER", "DATA", "POSITION", "EPOCH", "GROUP", "ALONE", "VERSION")
     table = console.table(*titles, "SIZE", "FREE", overflow="fold")
     for name, node in view["nodes"].items():
@@ -106,7 +106,7 @@ def draw_explanation(view: dict[str, Any]) -> None:
     for key, why in view["unreadable"].items():
         console.out.print(f"[red]•[/] {escape(f'{key}: {why}')}")
     for name, each in view["decisions"].items():
-        late = f" (when that holds for {each['after']:.0f} s)" if each["after"] else ""
+        late = f" (if that holds for {each['after']:.0f} s)" if each["after"] else ""
         console.out.print(f"{name}: [bold]{each['do']}[/]: {escape(each['why'])}{late}")
         if note := view["nodes"][name]["note"]:
             console.out.print(f"    [dim]{escape(note)}[/]")
@@ -141,7 +141,7 @@ def draw_backups(view: dict[str, Any]) -> None:
         often = f"One every {view['every_hours']:g} hours, {view['kept']} are kept"
         console.out.print(f"{often}: bob config set mariadb backup_hours=… backups_kept=…")
     else:
-        console.out.print("[yellow]The robot makes none by itself.[/]")
+        console.out.print("[yellow]Automatic backups are off.[/]")
 
 
 def _sentence(database: Database) -> str:
@@ -149,8 +149,8 @@ def _sentence(database: Database) -> str:
     if database.plain:
         return _single(database.plain)
     if not database.writer:
-        return "Nobody takes writes."
-    first = f"{database.writer} takes the writes"
+        return "There is no writer."
+    first = f"{database.writer} is the writer"
     if not any(database.losses.values()):
         return f"{first}; any one node may fail."
     return f"{first}. " + " ".join(
@@ -160,8 +160,8 @@ def _sentence(database: Database) -> str:
 
 def _single(nodes: tuple[str, ...] | list[str]) -> str:
     return (
-        f"The only copy is on {', '.join(nodes)}, deployed by an older version of Bob. "
-        f"bob deploy {SERVICE} keeps its data and, from three nodes on, copies it to others."
+        f"The only copy is on {', '.join(nodes)}, deployed by an older version of Bob. bob deploy "
+        f"{SERVICE} keeps its data and, with three or more nodes, replicates it."
     )
 
 
@@ -188,17 +188,17 @@ def _holds(node: NodeFacts, behind: int | None) -> str:
     if behind == 0:
         return "all"
     if node.server is Server.PRIMARY:  # it was asked a moment before the others
-        return "all, within a second"
+        return "in sync"
     return f"{behind} transactions behind"
 
 
 def _history(history: dict[str, Any] | None) -> str:
     if history is None:
         return "No history is recorded: the database never ran, or its records were lost."
-    writers = ", ".join(history["writers"]) or "nobody yet"
+    writers = ", ".join(history["writers"]) or "no node yet"
     return (
-        f"Epoch {history['epoch']}, begun by {history['seed']} at {history['starts'][-1]}; "
-        f"writes went to {writers}"
+        f"Epoch {history['epoch']}, bootstrapped by {history['seed']} at {history['starts'][-1]}; "
+        f"writers: {writers}"
     )
 
 

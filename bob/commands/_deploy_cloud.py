@@ -37,8 +37,8 @@ def wants_ceph(consul: Consul) -> bool:
         return False
     if not can_have_ceph(cluster):
         console.err.print(
-            "[yellow]warning:[/] VMs have their disks on their host, and are lost with it: "
-            f"Ceph needs {COPIES} hosts that name `disks` in the inventory"
+            "[yellow]warning:[/] VM disks are local and are lost with their host: Ceph needs "
+            f"{COPIES} hosts with `disks` in the inventory"
         )
     return can_have_ceph(cluster)
 
@@ -46,7 +46,7 @@ def wants_ceph(consul: Consul) -> bool:
 def ceph_lines(wipe: Mapping[str, Sequence[str]]) -> list[str]:
     """Ceph's lines in the plan."""
     erased = [f"{host}: ERASE {disk}" for host, disks in wipe.items() for disk in disks]
-    return ["ceph: take the empty disks that the inventory names", *erased]
+    return ["ceph: use the empty disks listed in the inventory", *erased]
 
 
 def plan_of(
@@ -138,7 +138,7 @@ def _explained(context: Context, operation: str, error: BobError) -> BobError:
         return error
     give(ConsulStore(context.requests()), operation, Order.ABORT, ())
     return UsageError(
-        "the robot of this cluster is older than this Bob; nothing was changed",
+        "the cluster runs an older version of Bob; nothing was changed",
         cure="Upgrade the nodes first: bob upgrade -f cluster.yaml",
     )
 
@@ -149,7 +149,7 @@ def boot_test_vm(context: Context, say: Callable[[str], None]) -> None:
     from bob.commands.launch import login
 
     seconds = try_one(context, partial(login, context), say)
-    console.err.print(f"A virtual machine was started, reached and removed in {seconds:.0f} s.")
+    console.err.print(f"A test VM was booted, reached by SSH and deleted in {seconds:.0f} s.")
 
 
 def draw(context: Context) -> None:

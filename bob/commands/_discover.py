@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from inventory.model import VmNetwork
     from inventory.values import AddressRange
 
-FREE = "Addresses for VMs and the web page, which nobody else uses"
+FREE = "Unused IP addresses for the VIP and VMs"
 NONE = "none"
 
 
@@ -49,16 +49,20 @@ def cluster_of(
     from bob.discovery import targets
 
     if options.key and not options.key.is_file():
-        raise UsageError(f"there is no SSH key {options.key}", cure="Name the private key.")
+        raise UsageError(
+            f"the SSH key {options.key} does not exist", cure="Give the path of the private key."
+        )
     found = targets.targets(hosts, options.key)
     if file.exists():
         return _known(file, found, options), None
     name = _new_name(options.name)
     ssh = targets.login(found)
     if not yes and not sys.stdin.isatty():
-        raise UsageError("There is no terminal to ask on.", cure="Add --yes to take all defaults.")
+        raise UsageError(
+            "Cannot prompt: there is no terminal.", cure="Add --yes to accept the defaults."
+        )
     if not file.absolute().parent.is_dir():
-        raise UsageError(f"there is no folder {file.absolute().parent} for {file.name}")
+        raise UsageError(f"the directory {file.absolute().parent} for {file.name} does not exist")
     return _discover(name, found, ssh, file, options.network, yes=yes)
 
 
@@ -69,7 +73,7 @@ def _known(file: Path, found: Sequence[Target], options: InitOptions) -> Cluster
     cluster, name = load_cluster(file), options.name
     if options.network and options.network != cluster.vm_network:
         raise UsageError(
-            f"{file} has another vm_network, and is left as it is",
+            f"{file} has a different vm_network; it was not changed",
             cure="Edit it there, and leave out the --vm- options.",
         )
     nodes = {address: name for name, address in cluster.addresses(NetworkName.MGMT).items()}
@@ -78,19 +82,19 @@ def _known(file: Path, found: Sequence[Target], options: InitOptions) -> Cluster
     new = [given for address, given in named.items() if address not in nodes]
     if name and name != cluster.name:
         raise UsageError(
-            f"{file} describes the cluster {cluster.name}, and is left as it is",
-            cure=f"For {name} name another file: -f {name}.yaml",
+            f"{file} describes the cluster {cluster.name}; it was not changed",
+            cure=f"Use another file for {name}: -f {name}.yaml",
         )
     if more or new:
         differs = [f"not in the file: {', '.join(new)}"] if new else []
         differs += [f"only in the file: {', '.join(more)}"] if more else []
         raise UsageError(
-            f"{file} describes a cluster {cluster.name} of other hosts, and is left as it is "
+            f"{file} describes the cluster {cluster.name} with other hosts; it was not changed "
             f"({'; '.join(differs)})",
             cure="To build that cluster: bob init. To add a host to it: bob add-node. For another "
-            "cluster name another file: bob init -f other.yaml HOST...",
+            "cluster, use another file: bob init -f other.yaml HOST...",
         )
-    console.err.print(f"Going on with {escape(str(file))}, which describes these hosts.")
+    console.err.print(f"Using {escape(str(file))}, which describes these hosts.")
     return cluster
 
 
@@ -111,16 +115,16 @@ def _discover(
         for t in found
     )
     console.err.print(
-        f"Looking at {len(found)} host{'s' * (len(found) > 1)}. Nothing is changed yet."
+        f"Inspecting {len(found)} host{'s' * (len(found) > 1)}. Nothing is changed yet."
     )
     try:
-        with console.err.status("asking them what they have"):
+        with console.err.status("reading their hardware and networks"):
             proposal = _propose(fleet, found)
         _draw(proposal)
         subnets = {f"the network {net}": cidr for net, cidr in proposal.networks.items()}
         for field, reason in vm_networks.faults(vms, subnets, {}) if vms else ():
             raise UsageError(f"--vm-{field}: {reason}", cure="Nothing was changed.")
-        with console.err.status("checking whether they are fit, and which addresses are free"):
+        with console.err.status("running preflight checks and looking for free addresses"):
             seen = look(writing.read(writing.render(name, proposal, ssh, None)))
             free = addresses.find(fleet, proposal.mgmt, proposal.taken)
         for line in seen.lines:
@@ -134,8 +138,8 @@ def _discover(
     versions = sandbox_versions() if proposal.sandbox else {}
     cluster = writing.write(file, writing.render(name, proposal, ssh, free, versions, vms))
     disks = any(place.disks for place in proposal.places)
-    kept = "Empty disks are for storage; disks with data are left alone. " if disks else ""
-    console.err.print(escape(f"{kept}All this is in {file} now."))
+    kept = "Empty disks go to Ceph; disks with data are not touched. " if disks else ""
+    console.err.print(escape(f"{kept}The inventory was written to {file}."))
     return cluster, seen
 
 
@@ -167,14 +171,15 @@ def _refuse_own(claims: Mapping[str, str]) -> None:
         members = [given for given, one in claims.items() if one == claim]
         if len(members) < len(claims):
             raise UsageError(
-                f"in the cluster {name} already: {', '.join(members)}",
-                cure=f"To bring the others into {name}: bob add-node. For a new cluster name only "
+                f"already in the cluster {name}: {', '.join(members)}",
+                cure=f"To add the others to {name}: bob add-node. For a new cluster, list only "
                 "bare hosts.",
             )
         raise UsageError(
-            f"these hosts are in the cluster {name} already, which was made from this machine",
-            cure="Go on with its own file: bob init -f FILE. If that is lost, a copy of it is "
-            f"{folder / INVENTORY_FILE}",
+            f"these hosts are already in the cluster {name}, which was created from this "
+            "workstation",
+            cure=f"Continue with its inventory: bob init -f FILE. If that is lost, there is a copy "
+            f"in {folder / INVENTORY_FILE}",
         )
 
 
@@ -197,8 +202,8 @@ def _new_name(wish: str | None) -> str:
         raise UsageError(f"--cluster: {reason}") from None
     if known(wish):
         raise UsageError(
-            f"this machine knows a cluster {wish} already",
-            cure="Go on with its own inventory: bob init -f FILE; or choose another name.",
+            f"this workstation already has a cluster named {wish}",
+            cure="Continue with its inventory: bob init -f FILE. Or choose another name.",
         )
     return wish
 
@@ -207,7 +212,7 @@ def _draw(proposal: Proposal) -> None:
     from rich.table import Table
 
     table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0))
-    for title in ("HOST", "CORES", "MEMORY", "EMPTY DISKS", "NIC FOR VMS", "IF IT DIES"):
+    for title in ("HOST", "CORES", "MEMORY", "EMPTY DISKS", "NIC FOR VMS", "FENCING"):
         table.add_column(title, no_wrap=True)
     for place in proposal.places:
         table.add_row(*map(escape, _row(place)))
@@ -252,13 +257,13 @@ def _ask(fleet: Fleet, proposal: Proposal, free: AddressRange | None) -> Address
             return free
         reasons = [*range_faults(chosen, proposal.mgmt), proposal.refusal(chosen)]
         if len(chosen) > MOST:
-            reasons.append(f"{chosen} has more than {MOST} addresses, too many to try them")
+            reasons.append(f"{chosen} has more than {MOST} addresses, too many to probe")
         reason = next(filter(None, reasons), "")
         if not reason:
-            with console.err.status("trying whether somebody answers there"):
+            with console.err.status("checking that the addresses are unused"):
                 used = sorted(answering(fleet, chosen))
             if not used:
                 return chosen
             more = f" and {len(used) - 1} others" if len(used) > 1 else ""
-            reason = f"{used[0]}{more}: somebody has that address"
-        console.err.print(escape(f"{reason}. Name other addresses, or {NONE}."))
+            reason = f"{used[0]}{more}: address in use"
+        console.err.print(escape(f"{reason}. Enter other addresses, or {NONE}."))

@@ -43,7 +43,8 @@ SCHEMA = "bob/ha-host/1"
 SHOWN_EVENTS = 6
 LISTEN_SECONDS = 3.5  # a host speaks every second, an observer every two
 LOOK_SECONDS = 0.3
-NOT_HEARD = "[dim]not heard[/]"  # "silent" is what a host says of a network without an answer
+BLIND = {Own.CUT: "has no link", Own.SILENT: "sees no peers"}  # why an observer does not count
+NOT_HEARD = "[dim]no heartbeat[/]"  # "silent" is what a host says of a network without an answer
 
 
 @dataclass(frozen=True)
@@ -211,25 +212,25 @@ def _confirm(host: str, state: HaState) -> float:
 def _waits_for(found: dict[str, Any], record: Record, state: HaState) -> str:
     """What has to happen before anything goes on, "" when nothing has to."""
     if not state.leader:
-        return "a server that leads"
+        return "a leader"
     if record.held:
         return record.held
     if record.stage is Stage.IN_SERVICE:
         lost = found["action"] in (Action.FENCE, Action.MIGRATE) and not found["away"]
         if lost and state.settings.mode == "observe":
-            return "nothing is done about it: mode is observe"
-        return f"it has to stay so for {_confirm(record.node, state):g} s" if lost else ""
+            return "no action is taken: mode is observe"
+        return f"the failure must persist for {_confirm(record.node, state):g} s" if lost else ""
     progress = state.progress.get(record.node)
     return progress.said if progress and not progress.done else ""
 
 
 def _proofs(found: dict[str, Any], lease: Lease | None, state: HaState) -> Iterator[str]:
     """What could show that its VMs are dead; one of them is enough."""
-    yield f"{found['host']} says that it has killed them, or is started anew"
+    yield f"{found['host']} confirms that it has killed them, or reboots"
     if found["bmc"] == OWN:
-        yield f"its BMC says that it is off: it is switched off after {Patience().kill:g} s"
+        yield f"its BMC reports power off: it is powered off after {Patience().kill:g} s"
     elif found["bmc"] != NO_BMC:
-        yield f"its BMC says that it is off, but: {found['bmc'] or NOT_ASKED}"
+        yield f"its BMC reports power off, but: {found['bmc'] or NOT_ASKED}"
     if lease and lease.armed and lease.isolation is Isolation.FENCE:
         wanted = Times(**state.settings.times.model_dump())
         silence = max(lease.times.silence, wanted.silence)
@@ -240,25 +241,25 @@ def _you_can(found: dict[str, Any], record: Record, state: HaState) -> Iterator[
     """What a person can do about it."""
     host = record.node
     if not state.leader:
-        yield "see what is wrong with the servers: bob status"
+        yield "check the servers: bob status"
     if state.paused:
         yield f"end the pause ({state.paused}): bob ha resume"
     down = [network for network, link in found["networks"].items() if link == Link.DOWN]
     if down and len(down) == len(found["networks"]):
-        yield f"look at {host} itself: is it on, what does its console say?"
+        yield f"check {host} itself: is it powered on, and what is on its console?"
     elif down:
         nics = " and ".join(down)
-        yield f"check {nics} of {host}: its NIC, the cable, the port of the switch"
+        yield f"check {nics} of {host}: the NIC, the cable, the switch port"
     if record.stage is Stage.FENCING and not record.proof:
-        yield f"switch {host} on again, if you know that it is off: its new start is a proof"
+        yield f"if you know that {host} is off, power it on: a reboot proves that its VMs are dead"
         yield (
-            "if it will never start again, and you have seen that it is off: "
-            f"bob ha fence {host} --dead"
+            "if it will never boot again, and you have verified that it is off: bob ha fence "
+            f"{host} --dead"
         )
     if record.stage is Stage.FENCED and _waits_for_a_person(record, state):
-        yield f"let it serve again: bob ha unfence {host}"
+        yield f"return it to service: bob ha unfence {host}"
     if record.stage is Stage.IN_SERVICE and found["phase"] == Phase.OPEN:
-        yield f"have its VMs killed and started elsewhere: bob ha fence {host}"
+        yield f"fence it and evacuate its VMs: bob ha fence {host}"
 
 
 def _waits_for_a_person(record: Record, state: HaState) -> bool:
@@ -274,13 +275,13 @@ def draw_chain(view: dict[str, Any]) -> None:
     console.out.print(Padding(_seen(view), (0, 0, 0, 2), expand=False))
     console.out.print(f"  {escape(_lease(view))}")
     for network in view["mute"]:
-        console.out.print(f"  Consul on {network} does not answer")
+        console.out.print(f"  Consul on {network} is not responding")
     _head("judged")
     verdict = view["verdict"]
     row = " ".join(verdict["networks"].values())
     console.out.print(f"  {row} -> {verdict['action']}: {escape(verdict['why'])}")
     if verdict["action"] in (Action.FENCE, Action.MIGRATE):
-        stays = f"if it stays so for {verdict['confirm']:g} s"
+        stays = f"if this persists for {verdict['confirm']:g} s"
         storm = f"more than {verdict['max_hosts']} or {verdict['max_percent']} % of all hosts"
         console.out.print(f"  [dim]{stays}, unless {storm} are lost at once[/]")
     if view["order"]:
@@ -298,7 +299,7 @@ def draw_chain(view: dict[str, Any]) -> None:
 def draw_events(events: list[dict[str, Any]]) -> None:
     """A line for each change of a stage."""
     if not events:
-        console.out.print("Nothing was done yet.")
+        console.out.print("No action has been taken yet.")
     for each in events:
         console.out.print(f"{moment(each['at'])}  {escape(each['host'])}: {_event(each)}")
 
@@ -334,7 +335,7 @@ def _seen(view: dict[str, Any]) -> Table:
     """A row for each network, a column for each observer; the host itself is the last one."""
     networks = view["seen"]
     observers = list(next(iter(networks.values()))["observers"])
-    titles = ("NETWORK", *observers, f"{view['host']} ITSELF", "LEADER SAYS")
+    titles = ("NETWORK", *observers, f"{view['host']} ITSELF", "VERDICT")
     table = console.table(*map(escape, titles), overflow="fold")
     for name, seen in networks.items():
         link = Link(view["verdict"]["networks"][name])
@@ -352,20 +353,20 @@ def _sight(sight: dict[str, Any]) -> str:
     if not sight["speaks"]:
         return NOT_HEARD
     if sight["is"] != Own.WELL:
-        return f"[dim]is {sight['is'] or 'deaf'}[/]"
+        return f"[dim]{BLIND.get(sight['is'], 'cannot tell')}[/]"
     return sight["sees"] or "not a member"
 
 
 def _lease(view: dict[str, Any]) -> str:
     lease, host = view["lease"], view["host"]
     if lease is None:
-        return f"{host} was never heard"
+        return f"{host} has never sent a heartbeat"
     watchdog = "watchdog armed" if lease["watchdog"] else "no watchdog"
-    state = f"{lease['phase']}, {lease['vms']} VMs, {watchdog}, has obeyed order {lease['order']}"
+    state = f"{lease['phase']}, {lease['vms']} VMs, {watchdog}, acknowledged order {lease['order']}"
     return (
         f"{host} renews its lease: {state}"
         if lease["renewed"]
-        else f"{host} is not heard. Last: {state}"
+        else f"{host} sends no heartbeat. Last state: {state}"
     )
 
 
@@ -373,10 +374,10 @@ def _done(view: dict[str, Any]) -> None:
     order, vms = view["order"], view["vms"]
     for each in view["events"]:
         console.out.print(f"  {moment(each['at'])}  {_event(each)}")
-    obeyed = "obeyed" if order["obeyed"] else "not obeyed yet"
+    obeyed = "obeyed" if order["obeyed"] else "not acknowledged yet"
     where = ", ".join(order["stands_on"]) or "no network"
     command = f" ({order['wish']})" if order["wish"] else ""
-    console.out.print(f"  order {order['number']}{command} stands on {where}: {obeyed}")
+    console.out.print(f"  order {order['number']}{command} is published on {where}: {obeyed}")
     if view["proof"]:
         console.out.print(f"  proof: {escape(view['proof'])}")
     if vms["said"]:

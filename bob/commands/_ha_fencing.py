@@ -29,19 +29,19 @@ if TYPE_CHECKING:
 LONGEST = 24 * 3600.0  # beyond any evacuation
 LOOK_SECONDS = 1.0  # so soon is seen what Nova does, or that the leader has gone
 RETRY_SECONDS = 0.5
-NOBODY = "nobody leads at the moment; it goes on as soon as a server does"
+NOBODY = "there is no leader; it continues once one is elected"
 STAY_DOWN = "vms-stay-down"
 NOVA = "Nova"  # what the leader misses and names so keeps VMs from starting elsewhere
 BUSY = {
-    Stage.FENCING: "nothing proves yet that its VMs are dead",
-    Stage.EVACUATING: "its VMs are starting elsewhere",
+    Stage.FENCING: "there is no proof yet that its VMs are dead",
+    Stage.EVACUATING: "its VMs are being evacuated",
 }
 
 
 def fence_done(host: str, state: HaState) -> str:
     """Why there is nothing to fence, "" when there is."""
     record = state.record(host)
-    return f"{host} is fenced already" if record.stage is Stage.FENCED and record.manual else ""
+    return f"{host} is already fenced" if record.stage is Stage.FENCED and record.manual else ""
 
 
 def fence_guards(host: str, state: HaState) -> Iterator[SafetyCheck]:
@@ -51,12 +51,12 @@ def fence_guards(host: str, state: HaState) -> Iterator[SafetyCheck]:
     """
     if state.settings.mode == "observe":
         raise PreflightRefused(
-            f"compute HA of {state.cluster} only observes: it fences nobody",
-            cure="Write `mode: act` into the section compute_ha of cluster.yaml, then: bob apply",
+            f"compute HA of {state.cluster} is in observe mode and fences no host",
+            cure="Set `mode: act` under compute_ha in cluster.yaml, then: bob apply",
         )
     if reason := _nowhere(host, state):
         yield SafetyCheck(
-            STAY_DOWN, f"the VMs of {host} would be killed and start nowhere: {reason}"
+            STAY_DOWN, f"the VMs of {host} would be killed and could not be evacuated: {reason}"
         )
 
 
@@ -66,7 +66,7 @@ def unfence_done(host: str, state: HaState) -> str:
     stage = state.record(host).stage
     if stage in BUSY:
         raise GuardRefused(
-            f"{host} cannot be opened now: {BUSY[stage]}",
+            f"{host} cannot be unfenced now: {BUSY[stage]}",
             cure=f"Wait until it is fenced: bob ha explain {host}",
         )
     return "" if stage in (Stage.FENCED, Stage.UNFENCING) else f"{host} is not fenced"
@@ -80,9 +80,9 @@ def outcome(fence: bool, record: Record, was_manual: bool) -> str | None:
     if fence:
         if record.manual:
             return "" if record.stage is Stage.FENCED else None
-        return f"it was opened again: {record.reason}" if was_manual else None
+        return f"it was unfenced again: {record.reason}" if was_manual else None
     if record.stage in BUSY:
-        return f"it is lost again: {record.reason}"
+        return f"it has failed again: {record.reason}"
     return None if record.stage in (Stage.FENCED, Stage.UNFENCING) else ""
 
 
@@ -112,7 +112,7 @@ def follow(consul: Consul, host: str, *, fence: bool, timeout: float | None = No
             try:
                 record, sentence, index = _look(consul, host, index, deadline)
             except Unreachable as error:
-                sentence, index = f"Consul does not answer: {error}", 0
+                sentence, index = f"Consul is not responding: {error}", 0
                 sleep(RETRY_SECONDS, deadline.clock)
             else:
                 end = outcome(fence, record, taken_up)
@@ -126,8 +126,8 @@ def follow(consul: Consul, host: str, *, fence: bool, timeout: float | None = No
                 told = sentence
             if deadline.passed():
                 raise DeadlinePassed(
-                    f"{host} is not there after {deadline.seconds:.0f} s: {sentence}",
-                    cure=f"The leader goes on. Look again with: bob ha explain {host}",
+                    f"{host} has not reached that state after {deadline.seconds:.0f} s: {sentence}",
+                    cure=f"The leader continues. Check again with: bob ha explain {host}",
                 )
     except KeyboardInterrupt:
         raise unfinished(host) from None
@@ -136,8 +136,8 @@ def follow(consul: Consul, host: str, *, fence: bool, timeout: float | None = No
 def unfinished(host: str) -> Unfinished:
     """The end of a command whose request is recorded, and not done yet."""
     return Unfinished(
-        f"what you want of {host} is written down and not done yet; the leader goes on",
-        cure=f"Look again with: bob ha explain {host}",
+        f"the request for {host} is recorded but not finished; the leader continues",
+        cure=f"Check again with: bob ha explain {host}",
     )
 
 

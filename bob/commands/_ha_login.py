@@ -29,28 +29,34 @@ VARIABLE = "OS_PASSWORD"
 
 def nova(
     auth_url: Annotated[
-        str | None, typer.Option(metavar="URL", help="Keystone's, when Bob has not deployed it.")
+        str | None, typer.Option(metavar="URL", help="Keystone's URL, if Bob did not deploy it.")
     ] = None,
-    username: Annotated[str, typer.Option(help="A user with the role admin.")] = "admin",
+    username: Annotated[str, typer.Option(help="A user with the admin role.")] = "admin",
     password_file: Annotated[
         Path | None,
-        typer.Option(dir_okay=False, help=f"Without it {VARIABLE} counts, or you are asked."),
+        typer.Option(dir_okay=False, help=f"Default: {VARIABLE}, or a prompt."),
     ] = None,
     project: Annotated[str, typer.Option(help="The project to log in to.")] = "admin",
-    domain: Annotated[str, typer.Option(help="The domain of both.")] = "default",
-    region: Annotated[str, typer.Option(help="Where Nova is.")] = "RegionOne",
-    interface: Annotated[str, typer.Option(help="Which endpoint of Nova to ask.")] = "internal",
+    domain: Annotated[
+        str, typer.Option(help="The domain of the user and the project.")
+    ] = "default",
+    region: Annotated[str, typer.Option(help="The region of Nova.")] = "RegionOne",
+    interface: Annotated[str, typer.Option(help="Which Nova endpoint to use.")] = "internal",
     ca: Annotated[
-        Path | None, typer.Option(dir_okay=False, help="Authority behind its certificate.")
+        Path | None, typer.Option(dir_okay=False, help="The CA of Keystone's certificate.")
     ] = None,
-    check: Annotated[bool, typer.Option("--check", help="Only try what is stored.")] = False,
-    forget: Annotated[bool, typer.Option("--forget", help="Store none any more.")] = False,
+    check: Annotated[
+        bool, typer.Option("--check", help="Only test the stored credentials.")
+    ] = False,
+    forget: Annotated[
+        bool, typer.Option("--forget", help="Delete the stored credentials.")
+    ] = False,
     cluster: ClusterOption = None,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """Store the login to Nova, which starts the VMs of lost hosts elsewhere; it is tried before.
+    """Test and store the Nova credentials for evacuation and live migration.
 
-    Without --auth-url it is the login to the OpenStack that Bob has deployed.
+    Without --auth-url, it uses the OpenStack that Bob deployed.
     """
     from bob.clients.http import Unreachable
     from bob.keys import HA_NOVA_LOGIN_KEY
@@ -61,14 +67,14 @@ def nova(
     secrets = context.management().kv
     if forget:
         secrets.delete(HA_NOVA_LOGIN_KEY)
-        _say(context, None, "No login to Nova is stored any more", output)
+        _say(context, None, "The Nova credentials were deleted", output)
     elif check:
         entry = secrets.get(HA_NOVA_LOGIN_KEY)
         if entry is None:
-            raise UsageError("no login to Nova is stored", cure="Store one with: bob ha nova")
+            raise UsageError("no Nova credentials are stored", cure="Store them with: bob ha nova")
         login = entry.json()
         _try(context, login)
-        _say(context, login, f"The login of {login['username']} works", output)
+        _say(context, login, f"The credentials of {login['username']} work", output)
     else:
         login = login_of(context.consul(), _environment(context)) if auth_url is None else {
             "auth_url": auth_url, "username": username, "password": _password(password_file),
@@ -79,10 +85,10 @@ def nova(
         try:
             _try(context, login)
         except Unreachable as error:  # servers may reach what this machine does not
-            console.err.print(f"[yellow]warning:[/] not tried: {escape(error.message)}")
+            console.err.print(f"[yellow]warning:[/] not tested: {escape(error.message)}")
         secrets.put(HA_NOVA_LOGIN_KEY, json.dumps(login, indent=2))
-        soon = f"the leader has it in {SECRET_SECONDS:.0f} s"
-        _say(context, login, f"The login of {login['username']} is stored; {soon}", output)
+        soon = f"the leader picks them up within {SECRET_SECONDS:.0f} s"
+        _say(context, login, f"The credentials of {login['username']} are stored; {soon}", output)
 
 
 def _environment(context: Context) -> dict[str, str]:
@@ -91,8 +97,8 @@ def _environment(context: Context) -> dict[str, str]:
         return openstack_environment(context)
     except UsageError as error:
         raise UsageError(
-            f"Bob has deployed no OpenStack here: {error}",
-            cure="Name yours: bob ha nova --auth-url URL --username NAME",
+            f"Bob has not deployed OpenStack on this cluster: {error}",
+            cure="Give your own: bob ha nova --auth-url URL --username NAME",
         ) from error
 
 

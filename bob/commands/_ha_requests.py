@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 REQUEST_SCHEMA = "bob/ha-wish/1"
 PAUSE_SCHEMA = "bob/ha-pause/1"
 
-HostArgument = Annotated[str, typer.Argument(metavar="HOST", help="Name of a compute host.")]
+HostArgument = Annotated[str, typer.Argument(metavar="HOST", help="A compute host.")]
 
 
 def look_at(cluster: str | None) -> tuple[Context, HaState]:
@@ -38,7 +38,7 @@ def look_at(cluster: str | None) -> tuple[Context, HaState]:
 def fence(
     host: HostArgument,
     dead: Annotated[
-        bool, typer.Option("--dead", help="You have made sure yourself that the host is dead.")
+        bool, typer.Option("--dead", help="You have verified that the host is powered off.")
     ] = False,
     accept: AcceptOption = None,
     cluster: ClusterOption = None,
@@ -47,10 +47,10 @@ def fence(
     timeout: TimeoutOption = None,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """Kill the VMs of a host and start them elsewhere; it stays fenced until `bob ha unfence`.
+    """Fence a host and evacuate its VMs, until `bob ha unfence`.
 
-    With --dead nothing else has to prove that its VMs are dead. If they are not, they run twice
-    and destroy their disks: use it for a host that was unplugged before your eyes.
+    --dead skips the proof that its VMs are dead. If they are not, they run twice and corrupt their
+    disks.
     """
     from bob.commands._ha_fencing import fence_done, fence_guards
     from bob.operations.kind import refuse_guarded
@@ -65,14 +65,14 @@ def fence(
     for guard in guards:
         console.err.print(f"[yellow]accepted {guard.name}:[/] {escape(guard.reason)}")
     count = state.said.get(host, {}).get("vms", "all")
-    question = f"Kill the VMs of {host} ({count}) and start them elsewhere?"
+    question = f"Fence {host} and evacuate its VMs ({count})?"
     if dead:
-        question = f"Is {host} dead for certain, and shall its VMs ({count}) start elsewhere?"
+        question = f"Is {host} definitely dead, and should its VMs ({count}) be evacuated?"
     console.confirm(question, yes=yes)
     passed = f" (accepted: {', '.join(guard.name for guard in guards)})" if guards else ""
     request = Asked(fence=True, by=_who() + passed, dead=dead)
     _ask(context, host, request, detach=detach, timeout=timeout)
-    _say(context, host, f"{host} is fenced. To open it again: bob ha unfence {host}", output)
+    _say(context, host, f"{host} is fenced. To return it to service: bob ha unfence {host}", output)
 
 
 def unfence(
@@ -83,7 +83,7 @@ def unfence(
     timeout: TimeoutOption = None,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """Let a fenced host serve again, as soon as all its networks are up."""
+    """Return a fenced host to service, once all its networks are up."""
     from bob.commands._ha_fencing import unfence_done
     from bob.keys import HA_ASKED
     from computeha.leader.situation import Asked
@@ -92,23 +92,23 @@ def unfence(
     done = unfence_done(state.known(host), state)
     if done and host in state.asked:
         context.requests().kv.delete(HA_ASKED + host)
-        _say(context, host, f"{done}, and will not be: that request is taken back", output)
+        _say(context, host, f"{done}; the pending request was withdrawn", output)
     elif done:
         _say(context, host, f"{done}; nothing to do", output, changed=False)
     else:
-        console.confirm(f"Let {host} run VMs again?", yes=yes)
+        console.confirm(f"Unfence {host} and let it run VMs again?", yes=yes)
         _ask(context, host, Asked(fence=False, by=_who()), detach=detach, timeout=timeout)
-        _say(context, host, f"{host} serves again", output)
+        _say(context, host, f"{host} is back in service", output)
 
 
 def pause(
-    why: Annotated[str, typer.Option(help="The reason, for whoever looks.")] = "",
+    why: Annotated[str, typer.Option(help="The reason, shown in bob ha status.")] = "",
     cluster: ClusterOption = None,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """Fence and empty no host until `bob ha resume`, whatever is lost.
+    """Suspend fencing and evacuation until `bob ha resume`.
 
-    A host that no server hears kills its VMs all the same: that does not depend on the servers.
+    A host that loses all servers still fences itself.
     """
     import json
 
@@ -120,12 +120,12 @@ def pause(
     content = json.dumps(made).encode()
     context.requests().kv.put(HA_PAUSE_KEY, content)
     view = {"schema": PAUSE_SCHEMA, "cluster": context.cluster, "pause": made, "changed": True}
-    sentence = f"Compute HA of {context.cluster} is {reason(content)}. To end that: bob ha resume"
+    sentence = f"Compute HA of {context.cluster} is {reason(content)}. To resume: bob ha resume"
     console.emit(view, output, lambda: console.out.print(escape(sentence)))
 
 
 def resume(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) -> None:
-    """End the pause: VMs of lost hosts start elsewhere again."""
+    """Resume fencing and evacuation."""
     from bob.keys import HA_PAUSE_KEY
 
     context, state = look_at(cluster)
@@ -135,7 +135,7 @@ def resume(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) ->
         "schema": PAUSE_SCHEMA, "cluster": context.cluster, "pause": None,
         "changed": bool(state.paused),
     }  # fmt: skip
-    sentence = f"Compute HA goes on; it was {state.paused}."
+    sentence = f"Compute HA resumed; it was {state.paused}."
     if not state.paused:
         sentence = "Compute HA was not paused; nothing to do."
     console.emit(view, output, lambda: console.out.print(escape(sentence)))

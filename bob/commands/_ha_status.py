@@ -46,7 +46,7 @@ if TYPE_CHECKING:
 SCHEMA = "bob/ha/1"
 NEVER_HEARD = "never heard"  # `computeha.report` says so in place of a phase
 BMCS = {
-    OWN: "[green]proven[/]", NO_BMC: "[yellow]none[/]", NOT_ASKED: "[dim]not asked[/]", None: "-"
+    OWN: "[green]proven[/]", NO_BMC: "[yellow]none[/]", NOT_ASKED: "[dim]not queried[/]", None: "-"
 }  # fmt: skip
 COLOURS = {Link.UP: "green", Link.DOWN: "red", Link.UNKNOWN: "yellow"}
 T = TypeVar("T")
@@ -91,9 +91,9 @@ class HaState:
         """The name of a compute host. Raises `UsageError` when there is none like that."""
         if host in self.hosts:
             return host
-        names = ", ".join(self.hosts) or "none; give nodes the role compute"
-        what = f"{host} is no compute host of {self.cluster}"
-        raise UsageError(what, cure=f"Known: {names}.")
+        names = ", ".join(self.hosts) or "none; give some nodes the compute role"
+        what = f"{host} is not a compute host of {self.cluster}"
+        raise UsageError(what, cure=f"Available: {names}.")
 
 
 def look(consul: Consul) -> HaState:
@@ -105,8 +105,8 @@ def look(consul: Consul) -> HaState:
     name = inventory["name"]
     if not inventory.get("compute_ha"):
         raise UsageError(
-            f"cluster {name} has no compute HA: nobody looks after its virtual machines",
-            cure="Write `compute_ha: {}` into cluster.yaml, then: bob apply",
+            f"compute HA is not enabled on cluster {name}: its VMs are not evacuated",
+            cure="Add `compute_ha: {}` to cluster.yaml, then: bob apply",
         )
     specs = {entry.key.removeprefix(NODES): entry.json() for entry in consul.kv.list(NODES)}
     there = site(inventory, specs, paused=False)
@@ -159,8 +159,8 @@ def show(cluster: str | None, output: Format) -> None:
         first = console.first_of(view["complaints"])
         host = next((each["host"] for each in view["hosts"] if each["complaint"]), None)
         raise Degraded(
-            f"compute HA of {context.cluster} needs attention: {first}",
-            cure=f"See why, and what you can do: bob ha explain {host}" if host else "",
+            f"compute HA of {context.cluster} is degraded: {first}",
+            cure=f"For the cause and your options: bob ha explain {host}" if host else "",
         )
 
 
@@ -201,7 +201,7 @@ def host_view(host: str, state: HaState) -> dict[str, Any]:
     }
     notes = list(said.get("left", []))
     if found["bmc"] not in BMCS:
-        notes.append(f"its BMC is no help: {found['bmc']}")
+        notes.append(f"its BMC is unusable: {found['bmc']}")
     complaint = "" if found["away"] else _complaint(found, record, said)
     return found | {"complaint": complaint, "notes": notes}
 
@@ -210,9 +210,9 @@ def draw_overview(view: dict[str, Any]) -> None:
     """Verdict, leader, hosts, and what the whole lacks."""
     from rich.markup import escape
 
-    verdict = "[bold red]needs attention[/]" if view["complaints"] else "[bold green]well[/]"
+    verdict = "[bold red]degraded[/]" if view["complaints"] else "[bold green]healthy[/]"
     console.out.print(f"[bold]Compute HA of {escape(view['cluster'])}[/]: {verdict}")
-    console.out.print(f"Leader: {escape(view['leader'] or '') or '[red]nobody leads[/]'}")
+    console.out.print(f"Leader: {escape(view['leader'] or '') or '[red]none[/]'}")
     if view["hosts"]:
         console.out.print(_table(view["hosts"]))
     for complaint in view["complaints"]:
@@ -226,27 +226,30 @@ def _lacks(state: HaState) -> list[str]:
     """What is wrong with the whole. The leader names a pause, too, but not how it ends."""
     lacks = [one for one in state.missing if one != state.paused]
     if not state.leader:
-        lacks.insert(0, "nobody leads: what is lost now stays lost until a server does")
+        lacks.insert(0, "no leader: failed hosts are not evacuated until one is elected")
     if state.paused:
-        lacks.append(f"{state.paused}. To end that: bob ha resume")
+        lacks.append(f"{state.paused}. To resume: bob ha resume")
     if not state.hosts:
-        lacks.append("no node has the role compute")
+        lacks.append("no node has the compute role")
     return lacks
 
 
 def _complaint(host: dict[str, Any], record: Record, said: Mapping[str, Any]) -> str:
     """Why a host needs attention, "" when it does not."""
     if not said:
-        return "no leader has said anything of it yet"
+        return "no leader has reported on it yet"
     if host["phase"] == NEVER_HEARD:
-        return "its computeha was never heard: is it on? See there: journalctl -u computeha"
+        return (
+            "its computeha has never sent a heartbeat. Is the host on? See journalctl -u computeha "
+            "there"
+        )
     if record.stage is not Stage.IN_SERVICE:
         now = record.held or str(said["nova"])
         return now if record.reason in now else f"{record.reason}; {now}".removesuffix("; ")
     if record.held or any(link != Link.UP for link in host["networks"].values()):
         return record.held or str(said["why"])
     if host["phase"] != Phase.OPEN:
-        return "it keeps itself fenced and waits to be opened"
+        return "it has fenced itself and waits to be unfenced"
     return str(said.get("unprovable", ""))
 
 

@@ -30,10 +30,14 @@ if TYPE_CHECKING:
 
 AcceptOption = Annotated[
     list[str] | None,
-    typer.Option("--accept", metavar="NAME", help="Pass the guard of this name; it is recorded."),
+    typer.Option(
+        "--accept",
+        metavar="NAME",
+        help="Override the safety check of this name. The override is recorded.",
+    ),
 ]
 DetachOption = Annotated[
-    bool, typer.Option("--detach", help="Record the request and leave it to the robot (exit 8).")
+    bool, typer.Option("--detach", help="Record the request and do not wait for it (exits 8).")
 ]
 
 Verb = Callable[..., None]
@@ -158,9 +162,9 @@ def _submit(store: ConsulStore, request: Request, view: ClusterView) -> Submitte
     if not made.attached:
         return made
     if known.state is not State.FAILED or known.taking_back:
-        console.err.print(f"This is under way already, as operation {known.id}.")
+        console.err.print(f"This is already running as operation {known.id}.")
         return made
-    console.err.print(f"This has failed before, as operation {known.id}. It goes on where it was.")
+    console.err.print(f"This failed before as operation {known.id}. Resuming it.")
     return replace(made, operation=give(store, known.id, Order.RETRY, request.accepted)[0])
 
 
@@ -185,7 +189,7 @@ def _once_fit(
             reason = error.message
         if told != reason:
             told = reason
-            console.err.print(f"{escape(told)}: waiting a moment for that")
+            console.err.print(f"{escape(told)}: waiting for that to clear")
         sleep(LOOK_SECONDS)
         view = look()
 
@@ -206,7 +210,7 @@ def _show(kind: Kind, request: Request, view: ClusterView) -> None:
     what = escape(f"{request.kind} {request.target}")
     console.err.print(f"[bold]{what}[/], cluster {escape(view.cluster.name)}")
     for number, step in enumerate(kind.steps(request), start=1):
-        final = " [dim](from here on it cannot be aborted)[/]" if step.final else ""
+        final = " [dim](cannot be aborted from here on)[/]" if step.final else ""
         console.err.print(f"  {number}. {escape(step.title)}{final}")
     for warning in kind.warnings(request, view):
         console.err.print(f"[yellow]warning:[/] {escape(warning)}")

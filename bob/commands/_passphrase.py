@@ -18,7 +18,7 @@ PassphraseOption = Annotated[
     typer.Option(
         "--passphrase-file",
         envvar=VARIABLE,
-        help="File with the passphrase or key; without it you are asked.",
+        help="A file with the passphrase or key. Default: a prompt.",
         dir_okay=False,
     ),
 ]
@@ -39,11 +39,12 @@ def passphrase(file: Path | None, *, twice: bool) -> bytes:
         where = "the passphrase"
     else:
         raise UsageError(
-            "there is nobody to ask for a passphrase", cure="Give it with --passphrase-file FILE."
+            "cannot prompt for a passphrase: there is no terminal",
+            cure="Give it with --passphrase-file FILE.",
         )
     if len(found) < SHORTEST:
         raise UsageError(
             f"{where} is too short: {len(found)} bytes",
-            cure=f"Take {SHORTEST} or more; the backup holds every secret of the cluster.",
+            cure=f"Use {SHORTEST} or more; the backup holds every secret of the cluster.",
         )
     return found

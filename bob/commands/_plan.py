@@ -124,11 +124,11 @@ def _following(wanted: Cluster, view: ClusterView, catalogue: Catalogue) -> Iter
 
 def _by_hand(wanted: Cluster, view: ClusterView) -> Iterator[str]:
     if wanted.networks != view.cluster.networks:
-        yield "networks: they are settled when a cluster is made"
+        yield "networks: they cannot be changed after bob init"
     for new, old in _taken(wanted, view).items():
         yield (
-            f"{new} has an address of {old}: a node cannot be renamed, only removed, which empties "
-            f"its host, and added: bob remove-node {old}, then bob apply"
+            f"{new} has an address of {old}: a node cannot be renamed. Remove it, which wipes its "
+            f"host, and add it again: bob remove-node {old}, then bob apply"
         )
     known = {node.name: node for node in view.cluster.nodes}
     for node in wanted.nodes:

@@ -90,7 +90,7 @@ def send(
     for name in wanted:
         pushing.image(recipes, name)  # what is not built is told before all else
     done = pushing.push(recipes, wanted, own_registry(context), say)
-    say("waiting until every instance of the registry has them")
+    say("waiting until every registry instance has them")
     pinned = [each.pinned for each in done]
     await_copies(context.consul(), trust_of_operator(context), pinned, Deadline(COPY_SECONDS))
     return done
@@ -120,8 +120,9 @@ def own_registry(context: Context) -> Registry:
     found = answering_registry(context)
     if found is None:
         raise UsageError(
-            f"the cluster {context.cluster} has no registry that answers",
-            cure="It comes with the first service that needs it, or: bob deploy registry",
+            f"the cluster {context.cluster} has no reachable registry",
+            cure="It is deployed with the first service that needs it, or with: bob deploy "
+            "registry",
         )
     return found
 

@@ -29,7 +29,7 @@ def reinstall(context: Context) -> bool:
 
     catalogue = catalogue_of(context.consul())
     specs = {n: s for n, s in read_specs(context.consul()).items() if n in catalogue.names()}
-    with console.err.status("looking at the hosts") as status:
+    with console.err.status("checking the hosts") as status:
         bare = _install(context, catalogue, tuple(specs), status.update)
         lost = _send_lost(context, catalogue, specs, status.update)
     if lost:
@@ -43,7 +43,7 @@ def next_steps(context: Context) -> Iterator[str]:
     from bob.database.state import SERVICE
     from bob.services.jobs import read_spec
 
-    yield "The hosts have the services' packages and images again; see bob status."
+    yield "The services' packages and images are back on the hosts; see bob status."
     if has_ceph(context.consul()):
         yield "If all Ceph monitors are gone: bob storage recover."
     if read_spec(context.consul(), SERVICE):
@@ -90,7 +90,7 @@ def _send_lost(
         return {}
     say("waiting for the registry")
     registry = wait_for(
-        lambda: answering_registry(context), what="the registry answers", interval=1.0,
+        lambda: answering_registry(context), what="a response from the registry", interval=1.0,
         deadline=REGISTRY_SECONDS, cure="See bob service show registry; then restore again.",
     )  # fmt: skip
     lost = [catalogue.service(name) for name, image in images.items() if is_lost(registry, image)]

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 SCHEMA = "bob/sandbox-faults/1"
 
-NameOption = Annotated[str, typer.Option("--name", help="Which sandbox.", show_default=True)]
+NameOption = Annotated[str, typer.Option("--name", help="The sandbox.", show_default=True)]
 DEFAULT_NAME = "sandbox"
 
 
@@ -38,13 +38,13 @@ class _LazyGroup(TyperGroup):
 
 
 app = typer.Typer(
-    cls=_LazyGroup, no_args_is_help=True, help="Break parts of a sandbox, and mend them again."
+    cls=_LazyGroup, no_args_is_help=True, help="Inject faults into a sandbox, and clear them."
 )
 
 
 @app.command("ls")
 def list_faults(name: NameOption = DEFAULT_NAME, output: OutputOption = Format.TEXT) -> None:
-    """Show the faults in force."""
+    """List the active faults."""
     from bob.sandbox.faults import actions
 
     rows = [record.model_dump() for record in actions.in_force(_load(name))]
@@ -55,18 +55,18 @@ def list_faults(name: NameOption = DEFAULT_NAME, output: OutputOption = Format.T
 @app.command()
 def clear(
     ids: Annotated[
-        list[str] | None, typer.Argument(metavar="[ID]…", help="Ids as `fault ls` shows them.")
+        list[str] | None, typer.Argument(metavar="[ID]…", help="Ids from `fault ls`.")
     ] = None,
-    every: Annotated[bool, typer.Option("--all", help="Undo every fault.")] = False,
+    every: Annotated[bool, typer.Option("--all", help="Clear every fault.")] = False,
     name: NameOption = DEFAULT_NAME,
 ) -> None:
-    """Undo faults, the newest first."""
+    """Clear faults, newest first."""
     from bob.sandbox.faults import actions
 
     if every == bool(ids):
-        raise UsageError("which faults?", cure="Give ids, or --all for every fault.")
+        raise UsageError("no fault was given", cure="Give ids, or --all for every fault.")
     done = actions.clear(_load(name), ids or None)
-    console.err.print("\n".join(f"cleared {fault}" for fault in done) or "No fault was in force.")
+    console.err.print("\n".join(f"cleared {fault}" for fault in done) or "No fault was active.")
 
 
 def _load(name: str) -> Sandbox:
@@ -95,10 +95,12 @@ def _injector(fault: type[Fault]) -> Any:
 
         record = actions.inject(_load(name), registry.make(fault.kind, arguments))
         if record is None:
-            console.err.print("Done; no fault stays in force.")
+            console.err.print("Done; this fault leaves nothing to clear.")
         else:
             console.out.print(record.id)
-            console.err.print(f"In force. Undo: bob sandbox fault clear {record.id} --name {name}")
+            console.err.print(
+                f"Fault active. To clear it: bob sandbox fault clear {record.id} --name {name}"
+            )
 
     parameters = [
         inspect.Parameter(
@@ -125,7 +127,7 @@ def _typer_words(metadata: list[Any]) -> list[Any]:
 def _draw(rows: list[dict[str, Any]]) -> None:
     """One line per fault, the id first, so that it can be copied."""
     if not rows:
-        console.out.print("No fault is in force.")
+        console.out.print("No fault is active.")
         return
     width = max(len(row["id"]) for row in rows)
     for row in rows:

@@ -81,7 +81,7 @@ def _origin(catalogue: Catalogue, view: ClusterView, name: str) -> str:
 
 def _rule(service: Service | None, spec: ServiceSpec | None) -> str:
     if spec and spec.scaled:
-        return f"{spec.count} (settled by an operator)"
+        return f"{spec.count} (set by an operator)"
     return str(service.count) if service else ""
 
 
@@ -126,10 +126,10 @@ def parameters(
 
 def _secret(parameter: Parameter, is_set: bool, known: bool) -> str:
     if not known:
-        return "(you may not know)"
+        return "(no access)"
     if is_set:
         return "(set)"
-    return "(not set)" if parameter.generate is None else "(made up at the deployment)"
+    return "(not set)" if parameter.generate is None else "(generated at deployment)"
 
 
 def allowed(parameter: Parameter) -> str:
@@ -138,7 +138,7 @@ def allowed(parameter: Parameter) -> str:
     if parameter.choices:
         parts = [f"one of {', '.join(parameter.choices)}"]
     if parameter.pattern:
-        parts.append(f"like {parameter.pattern}")
+        parts.append(f"matching {parameter.pattern}")
     if parameter.minimum is not None:
         parts.append(f"from {parameter.minimum:g}")
     if parameter.maximum is not None:
@@ -146,7 +146,7 @@ def allowed(parameter: Parameter) -> str:
     if parameter.unit:
         parts.append(parameter.unit)
     if parameter.live:
-        parts.append("(taken over without a restart)")
+        parts.append("(applied without a restart)")
     return " ".join(parts)
 
 
@@ -183,13 +183,13 @@ def draw_service(found: dict[str, Any], model: dict[str, Any] | None) -> None:
     running = found["instances"]
     if running:
         nodes = ", ".join(found["nodes"]) or "no node"
-        console.out.print(f"  runs       {running['healthy']} of {running['wanted']} on {nodes}")
+        console.out.print(f"  running    {running['healthy']} of {running['wanted']} on {nodes}")
         if found["generation"] is not None:
             newest = found["newest_generation"]
             console.out.print(f"  config     {found['generation']} (newest: {newest})")
     else:
-        unknown = "not known" if found["deployed"] is None else "not deployed"
-        console.out.print(f"  runs       {unknown}")
+        unknown = "unknown" if found["deployed"] is None else "not deployed"
+        console.out.print(f"  running    {unknown}")
     console.out.print(f"  instances  {escape(str(found['count']))}")
     if found["image"]:
         console.out.print(f"  image      {escape(found['image'])}")
@@ -209,7 +209,7 @@ def draw_plans(plans: tuple[ServicePlan, ...]) -> None:
         if each.error:
             console.out.print(f"[red]{each.service}[/]: {escape(each.error)}")
         elif not (each.changes or each.unplaced):
-            console.out.print(f"{each.service}: as it is deployed")
+            console.out.print(f"{each.service}: up to date")
         for line in each.changes:
             console.out.print(f"  [yellow]~[/] {each.service}: {escape(line)}")
         for line in each.unplaced:
@@ -228,5 +228,5 @@ def draw_parameters(view: dict[str, Any]) -> None:
         about = "; ".join(part for part in (each["title"], each["allowed"]) if part)
         console.out.print(f"  {each['name']:24} {value}{mark}  [dim]{escape(about)}[/]")
     for name, replaced in view["templates"].items():
-        words = "replaced by an operator" if replaced else "of the catalogue"
+        words = "replaced by an operator" if replaced else "from the catalogue"
         console.out.print(f"  {name:24} [dim]template {words}[/]")

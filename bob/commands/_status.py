@@ -29,7 +29,7 @@ def show(cluster: str | None, output: Format) -> None:
         ended = any(OUTDATED in complaint for complaint in found.complaints)
         raise Degraded(
             f"cluster {found.cluster} is degraded: {console.first_of(found.complaints)}",
-            cure=RENEW if ended else "bob doctor tells the causes, and what to do.",
+            cure=RENEW if ended else "bob doctor shows the causes and the fixes.",
         )
 
 
@@ -91,12 +91,12 @@ def _robot(status: ClusterStatus) -> str:
     robot = status.robot
     if robot.epoch is None:
         return "Robot: [yellow]unknown[/]"
-    lines = f"Robot: {escape(robot.leader or '') or '[red]nobody leads[/]'}"
+    lines = f"Robot: {escape(robot.leader or '') or '[red]no leader[/]'}"
     if robot.leader:
         lines += f" (epoch {robot.epoch})"
         lines += f": {escape(robot.sentence)}" if robot.sentence else ""
     if robot.pause:
-        lines += f"\n[yellow]{escape(robot.pause.sentence)}[/]; to end that: bob resume"
+        lines += f"\n[yellow]{escape(robot.pause.sentence)}[/]; to resume: bob resume"
     return lines
 
 

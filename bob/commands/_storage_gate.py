@@ -16,5 +16,5 @@ def check_storage(context: Context) -> bool:
 
     storage, report = latest(context.consul())
     if report and (trouble := full(report)):
-        raise Permanent(f"the storage is full: {trouble.what}", cure=trouble.cure)
+        raise Permanent(f"Ceph is full: {trouble.what}", cure=trouble.cure)
     return storage is not None and storage.ready

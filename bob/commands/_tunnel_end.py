@@ -22,52 +22,56 @@ if TYPE_CHECKING:
 INVITATION_SCHEMA = "bob/tunnel-invitation/1"
 FolderOption = Annotated[
     Path,
-    typer.Option("--folder", envvar="BOB_TUNNEL", metavar="DIR", help="What the manager keeps."),
+    typer.Option(
+        "--folder", envvar="BOB_TUNNEL", metavar="DIR", help="The manager's state directory."
+    ),
 ]
 ManagerOption = Annotated[
     str | None,
     typer.Option(
         "--cluster", envvar="BOB_CLUSTER", metavar="NAME",
-        help="The manager, if that is a cluster; without it this host, or the current cluster.",
+        help="The manager, if it is a cluster. Default: this host, or the current cluster.",
     ),
 ]  # fmt: skip
 FOLDER = Path("/var/lib/bob-tunnel")
 NO_END = (
-    "On the manager's host run this as root. For a manager that is a cluster, run it where you "
-    "manage that. To make one: bob tunnel serve ADDRESS, or bob deploy tunnel-end"
+    "Run this as root on the manager's host or, if the manager is a cluster, on its workstation. "
+    "To set one up: bob tunnel serve ADDRESS, or bob deploy tunnel-end"
 )
 
 
 def serve(
     address: Annotated[
-        str, typer.Argument(metavar="ADDRESS", help="Name or address where clusters reach this.")
+        str,
+        typer.Argument(metavar="ADDRESS", help="The DNS name or address that clusters connect to."),
     ],
     domain: Annotated[
         str | None,
-        typer.Option(metavar="NAME", help="Clusters get names below it; ADDRESS unless said."),
+        typer.Option(
+            metavar="NAME", help="The parent domain of the clusters' names. Default: ADDRESS."
+        ),
     ] = None,
-    port: Annotated[int, typer.Option(min=1, max=65535, help="Where clusters connect.")] = 2222,
+    port: Annotated[int, typer.Option(min=1, max=65535, help="The SSH port for clusters.")] = 2222,
     web_port: Annotated[
         int | None,
-        typer.Option(min=1, max=65535, help="Where users connect; 443, without TLS 80."),
+        typer.Option(min=1, max=65535, help="The port for users. Default: 443, or 80 without TLS."),
     ] = None,
     certificate: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="For TLS: PEM, with its chain.")
+        Path | None, typer.Option(metavar="FILE", help="The TLS certificate with its chain (PEM).")
     ] = None,
     key: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="Its private key, if that is in a file.")
+        Path | None,
+        typer.Option(metavar="FILE", help="Its private key, if that is a separate file."),
     ] = None,
-    listen: Annotated[
-        str, typer.Option(metavar="IP", help="Only at this address of the host.")
-    ] = "",
+    listen: Annotated[str, typer.Option(metavar="IP", help="Listen on this address only.")] = "",
     foreground: Annotated[
-        bool, typer.Option("--foreground", help="Run here, as in a container, not as a unit.")
+        bool, typer.Option("--foreground", help="Run in the foreground, not as a systemd unit.")
     ] = False,
     folder: FolderOption = FOLDER,
 ) -> None:
-    """Make this host a manager's end: clusters dial in, and users reach them here.
+    """Make this host a manager that clusters connect to.
 
-    Again it takes new settings over, like a renewed certificate.
+    Run it again to apply new settings, like a renewed certificate.
     """
     from bob.tunnels import manager_host
     from tunnel.clusters import Settings
@@ -89,8 +93,8 @@ def serve(
         os.execvp(command[0], command)  # noqa: S606 - a list made here
     manager_host.start_unit(settings, folder, manager_host.USER, anew=changed)
     console.out.print(
-        f"Clusters connect to {escape(address)}, port {port}; users find them at {example}.\n"
-        "Next: bob tunnel invite NAME"
+        f"Clusters connect to {escape(address)}, port {port}; users reach them at "
+        f"{example}.\nNext: bob tunnel invite NAME"
     )
 
 
@@ -98,7 +102,7 @@ def _read(file: Path) -> bytes:
     try:
         return file.read_bytes()
     except OSError as error:
-        raise UsageError(f"{file}: {error.strerror}", cure="Name a PEM file.") from None
+        raise UsageError(f"{file}: {error.strerror}", cure="Give the path of a PEM file.") from None
 
 
 def _end(folder: Path, cluster: str | None) -> End:
@@ -111,7 +115,7 @@ def _end(folder: Path, cluster: str | None) -> End:
     if end := around(folder, cluster)[1]:
         return end
     raise UsageError(
-        f"the cluster has no service tunnel-end, and this host no {folder} that you may read",
+        f"the cluster has no tunnel-end service, and this host has no readable {folder}",
         cure=NO_END,
     )
 
@@ -132,18 +136,20 @@ def around(folder: Path, cluster: str | None) -> tuple[Context | None, End | Non
 
 
 def invite(
-    name: Annotated[str, typer.Argument(metavar="NAME", help="How the cluster is called here.")],
+    name: Annotated[
+        str, typer.Argument(metavar="NAME", help="The cluster's name on this manager.")
+    ],
     public: Annotated[
-        str, typer.Option(metavar="HOST", help="Its name for users, instead of NAME.DOMAIN.")
+        str, typer.Option(metavar="HOST", help="Its public host name. Default: NAME.DOMAIN.")
     ] = "",
     again: Annotated[
-        bool, typer.Option("--again", help="For one that has joined: it is to join anew.")
+        bool, typer.Option("--again", help="Invite a cluster that has already joined.")
     ] = False,
     folder: FolderOption = FOLDER,
     cluster: ManagerOption = None,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """Print an invitation for a cluster. It works once, within an hour; send it like a password."""
+    """Print a one-time invitation, valid for an hour. Treat it like a password."""
     from bob.tunnels.manager import invite as make
 
     made = make(_end(folder, cluster), name, public, again)
@@ -157,8 +163,8 @@ def invite(
     def draw() -> None:
         sys.stdout.write(f"{made}\n")
         console.err.print(
-            f"Within an hour, where you manage the cluster {escape(name)}: bob tunnel join\n"
-            f"Users will reach it at {escape(made.public)}"
+            f"Within an hour, run this on the workstation of the cluster {escape(name)}: bob "
+            f"tunnel join\nUsers will reach it at {escape(made.public)}"
         )
 
     console.emit(view, output, draw)
@@ -170,25 +176,25 @@ def remove(
     cluster: ManagerOption = None,
     yes: YesOption = False,
 ) -> None:
-    """Let a cluster connect to this manager no longer."""
+    """Revoke a cluster's access."""
     from bob.tunnels.manager import forget
 
     end = _end(folder, cluster)
-    console.confirm(f"Nobody will reach {name} through this manager. Remove it?", yes=yes)
+    console.confirm(f"Revoke the access of {name} to this manager?", yes=yes)
     forget(end, name)
-    console.out.print(f"{escape(name)} is removed.")
+    console.out.print(f"{escape(name)} removed.")
 
 
 def take_over(
     former: Annotated[
-        Path, typer.Argument(metavar="FOLDER", help="A copy of its /var/lib/bob-tunnel.")
+        Path, typer.Argument(metavar="DIR", help="A copy of its /var/lib/bob-tunnel.")
     ],
     cluster: ClusterOption = None,
     yes: YesOption = False,
 ) -> None:
-    """Make this cluster the manager's end that one host was: no cluster has to join again.
+    """Move a single-host manager to this cluster, keeping its clusters.
 
-    Do so before `bob deploy tunnel-end`.
+    Run it before `bob deploy tunnel-end`.
     """
     from bob.commands._operation import follow
     from bob.operations.record import Request
@@ -196,7 +202,7 @@ def take_over(
 
     context = load_context(cluster)
     hosts = Hosts(context.management(), context.nomad().variables)
-    console.confirm(f"Make {context.cluster} the manager's end of {former}?", yes=yes)
+    console.confirm(f"Make {context.cluster} take over the manager {former}?", yes=yes)
     settings = hosts.take_over(former)
     follow(context, Request("configure", SERVICE, {"values": parameters(settings)}))
     if settings.certificate:
@@ -205,6 +211,6 @@ def take_over(
             f"  bob config set {SERVICE} certificate=/etc/ssl/private/manager.pem"
         )
     console.out.print(
-        f"Next: {DEPLOY}\nThen let {escape(settings.address)} lead to the shared address, and "
-        "switch the former host off."
+        f"Next: {DEPLOY}\nThen point {escape(settings.address)} to the VIP, and shut down the old "
+        "host."
     )

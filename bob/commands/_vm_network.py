@@ -29,14 +29,19 @@ def parse_network(
     from inventory.model import VmNetwork
 
     if vlan is None or subnet is None:
-        raise UsageError(f"{prefix}vlan and {prefix}subnet go together", cure="Give both.")
+        raise UsageError(
+            f"{prefix}vlan and {prefix}subnet must be used together", cure="Give both."
+        )
     if dhcp == (pool is not None):
         raise UsageError(
             f"give either {prefix}range or {prefix}dhcp",
-            cure=f"With {prefix}range Bob gives out the addresses, with {prefix}dhcp your server.",
+            cure=f"With {prefix}range Bob assigns the addresses; with {prefix}dhcp your DHCP "
+            "server does.",
         )
     if dhcp and (gateway or dns):
-        raise UsageError("your DHCP server names gateway and DNS", cure="Leave these options out.")
+        raise UsageError(
+            "gateway and DNS come from your DHCP server", cure="Leave these options out."
+        )
     given = {"name": name, "vlan": vlan, "subnet": subnet, "range": pool, "gateway": gateway}
     try:
         network = VmNetwork.model_validate(given | {"dns": dns})

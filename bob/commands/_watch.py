@@ -26,7 +26,9 @@ WATCH_SECONDS = 24 * 3600.0  # beyond any operation; the robot has deadlines of 
 
 TimeoutOption = Annotated[
     float | None,
-    typer.Option("--timeout", min=0, metavar="SECONDS", help="Look on for so long (exit 7 after)."),
+    typer.Option(
+        "--timeout", min=0, metavar="SECONDS", help="Stop watching after this time (exits 7)."
+    ),
 ]
 SCHEMA = "bob/operation/1"
 MARKS = {"pending": " ", "running": "[cyan]…[/]", "done": "[green]✓[/]",
@@ -84,8 +86,8 @@ def watch(
 def unfinished(operation_id: str) -> Unfinished:
     """The end of a command whose operation goes on without it."""
     return Unfinished(
-        f"operation {operation_id} is recorded and not finished; the robot goes on",
-        cure=f"Look on with: bob op watch {operation_id}",
+        f"operation {operation_id} is recorded but not finished; the robot continues",
+        cure=f"Follow it with: bob op watch {operation_id}",
     )
 
 
@@ -187,7 +189,7 @@ def draw_list(operations: Sequence[Operation], left_out: int) -> None:
         console.out.print("No operations yet.")
         return
     table = Table(box=None, pad_edge=False, header_style="bold")
-    for title in ("ID", "OPERATION", "STATE", "STEPS", "BEGUN (UTC)"):
+    for title in ("ID", "OPERATION", "STATE", "STEPS", "STARTED (UTC)"):
         table.add_column(title, no_wrap=title != "OPERATION", overflow="fold")
     for operation in operations:
         table.add_row(*_cells(operation))

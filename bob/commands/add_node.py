@@ -36,27 +36,29 @@ def add_node(
     ] = None,
     address: Annotated[
         list[str] | None,
-        typer.Option(metavar="NETWORK=IP", help="Without a file: an address, once per network."),
+        typer.Option(
+            metavar="NETWORK=IP", help="Without a file: an address, once for each network."
+        ),
     ] = None,
     zone: Annotated[str | None, typer.Option(help="Without a file: the failure domain.")] = None,
     role: Annotated[
-        list[str] | None, typer.Option(help="Without a file: what it is for, like compute.")
+        list[str] | None, typer.Option(help="Without a file: a role, like compute.")
     ] = None,
     bmc: Annotated[
         str | None, typer.Option(metavar="USER@IP", help="Without a file: its BMC.")
     ] = None,
     bmc_password_file: Annotated[
-        Path | None, typer.Option(help="File that holds nothing but the password of the BMC.")
+        Path | None, typer.Option(help="A file that contains only the BMC password.")
     ] = None,
     cluster: ClusterOption = None,
     yes: YesOption = False,
     detach: DetachOption = False,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """Bring bare hosts into the cluster; several at once join side by side.
+    """Add bare hosts to the cluster, in parallel.
 
-    Your own SSH login is used to look at them and to let the robot's key in. The robot does the
-    rest, and takes its key away again.
+    Your SSH login checks the hosts and installs the robot's key. The robot does the rest, then
+    removes its key.
     """
     from bob.commands._watch import attend, unfinished
     from bob.state.cluster_records import sense
@@ -76,7 +78,7 @@ def add_node(
     _raise_first(begun.values())
     if options.given and begun:
         lines = escape(block(nodes[0]))
-        console.err.print(f"Add this below [bold]nodes[/] of your inventory:\n{lines}", end="")
+        console.err.print(f"Add this under [bold]nodes[/] in your inventory:\n{lines}", end="")
 
 
 def sort_out(
@@ -98,7 +100,7 @@ def sort_out(
         if reason := joining.member_reason(view, node):
             done[node.name] = reason
         elif same := _under_way(context, view, node):
-            console.err.print(f"{node.name} joins already, by operation {same.id}.")
+            console.err.print(f"{node.name} is already joining, in operation {same.id}.")
             begun[node.name] = same
         else:
             joining.refuse_member(view, node, again=True)  # the host will say whether it is so
@@ -145,7 +147,7 @@ def bring_in(
     names = ", ".join(node.name for node in nodes)
     logins = accounts.new(context, nodes) if view.cluster.compute_ha else {}
     try:
-        with console.err.status(f"looking at {names}"):
+        with console.err.status(f"checking {names}"):
             seen, warnings = joining.look(fleet, view, nodes, ssh, claim)
         requests = []
         for node in nodes:
@@ -230,10 +232,10 @@ def new_nodes(
 ) -> tuple[tuple[Node, ...], Ssh]:
     """The nodes, and how their hosts are reached. Raises `UsageError`."""
     if len(set(names)) < len(names):
-        raise UsageError("a node is named twice", cure="Name each node once.")
+        raise UsageError("a node is listed twice", cure="List each node once.")
     if file is not None and options.given:
         raise UsageError(
-            "a node comes from an inventory or from options, not from both",
+            "describe the node in an inventory or with options, not both",
             cure="Leave out --file, or the options that describe the node.",
         )
     if file is not None:
@@ -241,12 +243,12 @@ def new_nodes(
     if len(names) > 1 or not options.address:
         addresses = " ".join(f"--address {network}=IP" for network in context.networks)
         raise UsageError(
-            "where are the new nodes described?",
-            cure="Name an inventory with their blocks: bob add-node n6 -f cluster.yaml; or describe"
-            f" one node: bob add-node n6 {addresses} --zone b",
+            "the new nodes are not described anywhere",
+            cure=f"Pass an inventory that lists them: bob add-node n6 -f cluster.yaml. Or describe "
+            f"one node: bob add-node n6 {addresses} --zone b",
         )
     new = _from_options(names[0], options)
-    return (new,), context.inventory("Name an inventory: -f cluster.yaml").ssh
+    return (new,), context.inventory("Pass an inventory: -f cluster.yaml").ssh
 
 
 def block(node: Node) -> str:
@@ -264,13 +266,13 @@ def _from_file(context: Context, names: Sequence[str], file: Path) -> tuple[tupl
     if cluster.name != context.cluster:
         raise UsageError(
             f"{file} describes the cluster {cluster.name!r}, not {context.cluster!r}",
-            cure=f"Name the cluster: --cluster {cluster.name}, or another file.",
+            cure=f"Add --cluster {cluster.name}, or pass another file.",
         )
     known = {node.name: node for node in cluster.nodes}
     if missing := [name for name in names if name not in known]:
         raise UsageError(
             f"{file} has no node {', '.join(missing)}",
-            cure="Add its block below nodes; `bob inventory example` shows one.",
+            cure="Add it under nodes; `bob inventory example` shows how.",
         )
     return tuple(known[name] for name in names), cluster.ssh
 
@@ -290,8 +292,8 @@ def _from_options(name: str, options: Options) -> Node:
         user, at, address = options.bmc.rpartition("@")
         if not at or options.bmc_password_file is None:
             raise UsageError(
-                "a BMC needs a user and a file with its password",
-                cure="Like this: --bmc admin@10.0.0.116 --bmc-password-file /root/bmc",
+                "a BMC needs a user and a password file",
+                cure="For example: --bmc admin@10.0.0.116 --bmc-password-file /root/bmc",
             )
         content["bmc"] = {
             "address": address, "user": user,
@@ -301,8 +303,8 @@ def _from_options(name: str, options: Options) -> Node:
         return Node.model_validate(content)
     except ValidationError as error:
         raise UsageError(
-            f"the node {name!r} cannot be used: {describe(error)}",
-            cure="bob add-node --help says what the options take.",
+            f"the node {name!r} is invalid: {describe(error)}",
+            cure="See bob add-node --help.",
         ) from None
 
 
@@ -310,6 +312,6 @@ def _pair(text: str) -> tuple[str, str]:
     network, equals, address = text.partition("=")
     if not equals:
         raise UsageError(
-            f"--address {text!r} names no network", cure="Like this: --address mgmt=10.0.0.16"
+            f"--address {text!r} names no network", cure="For example: --address mgmt=10.0.0.16"
         )
     return network, address

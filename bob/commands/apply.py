@@ -40,18 +40,18 @@ def apply_plan(
     yes: YesOption = False,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """Do what `bob plan` shows. Nodes join side by side; the rest is done one after another.
+    """Apply the changes that `bob plan` shows.
 
-    It stops at the first failure and says what is left.
+    Nodes join in parallel; other changes run in sequence and stop at the first failure.
     """
     context, wanted, requests, by_hand = compare(file)
     logins = new_logins(context, wanted)
     if output is Format.TEXT:
         draw_plan(requests, by_hand)
         if logins:
-            console.out.print(f"  [yellow]~[/] bring the BMC logins of {', '.join(logins)}")
+            console.out.print(f"  [yellow]~[/] store the BMC credentials of {', '.join(logins)}")
     if requests or logins:
-        console.confirm(f"Do this to the cluster {context.cluster}?", yes=yes)
+        console.confirm(f"Apply this to the cluster {context.cluster}?", yes=yes)
     _bring(context, logins)
     made: list[Operation] = []
     left = list(requests)
@@ -194,7 +194,7 @@ def _emit(
         for request in left:
             console.out.print(f"[yellow]left:[/] {escape(sentence(request))}")
         if logins:
-            console.out.print(f"Compute HA knows the BMC logins of {', '.join(logins)}.")
+            console.out.print(f"Stored the BMC credentials of {', '.join(logins)}.")
         if not made and not left and not logins:
             console.out.print("Nothing to do.")
 

@@ -26,7 +26,7 @@ def backup(
     passphrase_file: PassphraseOption = None,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """Keep Consul, Nomad and the cluster's secrets in one encrypted file."""
+    """Save Consul, Nomad and the cluster's secrets to one encrypted file."""
     from bob.commands._cluster import load_context
     from bob.commands._passphrase import passphrase
     from bob.errors import UsageError
@@ -34,9 +34,9 @@ def backup(
 
     context = load_context(cluster)
     if file.exists():
-        raise UsageError(f"{file} exists", cure="Choose another name.")
+        raise UsageError(f"{file} already exists", cure="Choose another name.")
     if not file.absolute().parent.is_dir():
-        raise UsageError(f"{file.absolute().parent} is no folder")
+        raise UsageError(f"{file.absolute().parent} is not a directory")
     left_out = _left_out(context)
     key = passphrase(passphrase_file, twice=True)
     with console.err.status("") as status:
@@ -47,9 +47,9 @@ def backup(
     }  # fmt: skip
     text = f"{escape(str(file))}: backup of {context.cluster}, {console.size(size)}, encrypted."
     if left_out:
-        text += f"\nNot in it: the data of {', '.join(left_out)}."
+        text += f"\nNot included: the data of {', '.join(left_out)}."
     if DATABASE in left_out:
-        text += " For the database: bob db backup --to FOLDER"
+        text += " For the database: bob db backup --to DIRECTORY"
     console.emit(view, output, lambda: console.out.print(text))
 
 

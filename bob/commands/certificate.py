@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 SCHEMA = "bob/certificate/1"
 DEPLOY = "Deploy the load balancer first: bob deploy haproxy"
 
-app = typer.Typer(no_args_is_help=True, help="The HTTPS certificate of the load balancer.")
+app = typer.Typer(no_args_is_help=True, help="Manage the HTTPS certificate of the load balancer.")
 
 
 def register(parent: typer.Typer) -> None:

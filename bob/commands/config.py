@@ -20,7 +20,7 @@ GET_SCHEMA = "bob/config/1"
 DIFF_SCHEMA = "bob/config-diff/1"
 HISTORY_SCHEMA = "bob/config-history/1"
 
-app = typer.Typer(no_args_is_help=True, help="See and change how services are configured.")
+app = typer.Typer(no_args_is_help=True, help="Show and change the configuration of services.")
 
 
 def register(parent: typer.Typer) -> None:
@@ -32,12 +32,12 @@ def register(parent: typer.Typer) -> None:
 def get(
     service: ServiceArgument,
     reveal: Annotated[
-        str | None, typer.Option(metavar="NAME", help="Print this secret, and nothing else.")
+        str | None, typer.Option(metavar="NAME", help="Print only the value of this secret.")
     ] = None,
     cluster: ClusterOption = None,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """Show every parameter with its value, and what values it may have; never a secret."""
+    """Show a service's parameters, their values and their ranges."""
     from bob.clients.http import Refused
     from bob.commands._service_view import draw_parameters, parameters
     from bob.services.configuration.store import known_secrets, newest
@@ -74,20 +74,24 @@ def set_values(
         list[str] | None, typer.Argument(metavar="[NAME=VALUE]...", help="New values.")
     ] = None,
     unset: Annotated[
-        list[str] | None, typer.Option(metavar="NAME", help="The default again.")
+        list[str] | None, typer.Option(metavar="NAME", help="Reset this parameter to its default.")
     ] = None,
     secret: Annotated[
         list[str] | None,
-        typer.Option(metavar="NAME", help="Ask for a secret; without a terminal read a line."),
+        typer.Option(
+            metavar="NAME", help="Prompt for a secret; without a terminal, read a line from stdin."
+        ),
     ] = None,
     template: Annotated[
         list[str] | None,
-        typer.Option(metavar="FILE=PATH", help="Use this text; `FILE=` takes the catalogue's."),
+        typer.Option(
+            metavar="FILE=PATH", help="Replace a template; `FILE=` restores the catalogue's."
+        ),
     ] = None,
     *,
     options: Options,
 ) -> None:
-    """Change the configuration; instances are replaced one after another, unless it is pinned."""
+    """Change a service's configuration and roll it out, unless it is pinned."""
     from bob.services.configuration.store import check_secret, known_secrets, newest, set_secret
     from bob.services.operations.configure import (
         Change,
@@ -124,7 +128,7 @@ def set_values(
     options.run(
         "configure",
         service,
-        question=f"Configure {service} so?",
+        question=f"Apply this configuration to {service}?",
         params=params_of(change),
         prepare=partial(store, secrets.keys() & known) if secrets else None,
     )
@@ -134,7 +138,7 @@ def set_values(
 def diff(
     service: ServiceArgument, cluster: ClusterOption = None, output: OutputOption = Format.TEXT
 ) -> None:
-    """Show how what runs differs from the newest configuration; exit code 4 when it does."""
+    """Compare the running configuration with the latest. Exits 4 if they differ."""
     from bob.services.configuration.store import difference, generation, newest
     from bob.services.jobs import read_spec
 
@@ -159,7 +163,7 @@ def diff(
         if lines:
             console.out.print(f"Next: bob service restart {service}")
         else:
-            console.out.print(f"{service} runs with its newest configuration.")
+            console.out.print(f"{service} is running its latest configuration.")
 
     console.emit(view, output, draw)
     if lines:
@@ -170,7 +174,7 @@ def diff(
 def history(
     service: ServiceArgument, cluster: ClusterOption = None, output: OutputOption = Format.TEXT
 ) -> None:
-    """List the configurations that are kept, newest first, and what each changed."""
+    """List the generations of a configuration, newest first."""
     from bob.commands._service_view import changes
     from bob.services.configuration import store
 
@@ -189,7 +193,9 @@ def history(
             for line in each["changes"]:
                 console.out.print(f"    {escape(line)}")
         if not rows:
-            console.out.print(f"Nobody has configured {service}: the catalogue's defaults hold.")
+            console.out.print(
+                f"{service} has never been configured and uses the catalogue's defaults."
+            )
 
     console.emit(view, output, draw)
 
@@ -199,21 +205,25 @@ def history(
 def rollback(
     service: ServiceArgument,
     to: Annotated[
-        int | None, typer.Option(metavar="NUMBER", help="Which one; the one before, unless said.")
+        int | None,
+        typer.Option(metavar="NUMBER", help="The generation. Default: the previous one."),
     ] = None,
     *,
     options: Options,
 ) -> None:
-    """Write an earlier configuration once more. Secrets stay as they are."""
+    """Roll back to an earlier generation. Secrets stay unchanged."""
     from bob.services.configuration.store import generation, newest_number
 
     context, _, _ = find_service(options.cluster, service)
     consul = context.consul()
     number = newest_number(consul, service) - 1 if to is None else to
     if number < 0:
-        raise UsageError(f"{service} has no earlier configuration", cure="Nobody ever changed it.")
+        raise UsageError(
+            f"{service} has no earlier configuration",
+            cure="Its configuration has never been changed.",
+        )
     generation(consul, service, number)
-    question = f"Configure {service} as in number {number}?"
+    question = f"Roll the configuration of {service} back to generation {number}?"
     options.run("configure", service, params={"to": number}, question=question)
 
 

@@ -17,9 +17,11 @@ if TYPE_CHECKING:
     from bob.database.state import Database
     from bob.state.operator_context import Context
 
-NodeArgument = Annotated[str, typer.Argument(metavar="NODE", help="A node of the database.")]
+NodeArgument = Annotated[str, typer.Argument(metavar="NODE", help="A database node.")]
 
-app = typer.Typer(no_args_is_help=True, help="See the database of the cloud services; back it up.")
+app = typer.Typer(
+    no_args_is_help=True, help="Inspect, back up and recover the MariaDB Galera cluster."
+)
 
 
 def register(parent: typer.Typer) -> None:
@@ -29,7 +31,7 @@ def register(parent: typer.Typer) -> None:
 
 @app.command()
 def status(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) -> None:
-    """Show who takes writes, how far each node is, and what may fail; exit code 9 if ill."""
+    """Show the Galera writer, replication state and redundancy. Exits 9 if degraded."""
     import time
 
     from bob.commands._db_view import draw_status, status_view
@@ -44,14 +46,14 @@ def status(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) ->
     if view["complaints"]:
         first = console.first_of(view["complaints"])
         raise Degraded(
-            f"the database of {context.cluster} needs attention: {first}",
-            cure="See what every node says and waits for: bob db explain",
+            f"the database of {context.cluster} is degraded: {first}",
+            cure="For the state of each node: bob db explain",
         )
 
 
 @app.command()
 def explain(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) -> None:
-    """Show everything that is known of each node, what it decides by that, and why."""
+    """Show each node's state, its decision and the reason."""
     from bob.commands._db_view import draw_explanation, explanation
 
     context, database = _look(cluster)
@@ -62,11 +64,10 @@ def explain(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) -
 @app.command()
 @operation()
 def accept(node: NodeArgument, options: Options) -> None:
-    """Let the database begin with the data of this node, whatever only others have.
+    """Bootstrap Galera from this node. Newer writes on other nodes are lost.
 
-    For when no way is safe and the nodes wait: `bob db explain` shows what each of them has. The
-    data of the others is set aside on their disks. When no node has any data left, it begins with
-    an empty database there.
+    Use it when the nodes cannot recover safely; `bob db explain` compares them. The other nodes set
+    their data aside. If no node has data, the database starts empty.
     """
     from bob.database.state import refusal
 
@@ -74,26 +75,24 @@ def accept(node: NodeArgument, options: Options) -> None:
     if refused := refusal(database, node):
         raise refused
     if database.gone:
-        question = (
-            "All data of the database is gone. Begin with an empty one, and lose it for good?"
-        )
+        question = "No node has any data. Bootstrap an empty database and give up the old data?"
         options.run("db-accept", node, params={"empty": True}, question=question)
     else:
-        options.run("db-accept", node, question=f"Begin with the data of {node}?")
+        options.run("db-accept", node, question=f"Bootstrap Galera from {node}?")
 
 
 @app.command()
 @operation()
 def backup(
     to: Annotated[
-        Path | None, typer.Option(metavar="FOLDER", help="Write it to this machine, too.")
+        Path | None, typer.Option(metavar="DIR", help="Also download it into this directory.")
     ] = None,
     *,
     options: Options,
 ) -> None:
-    """Copy the database to another node now, and see that a server runs with the copy.
+    """Back up the database to another node, and verify the backup.
 
-    The robot does the same by itself: `bob config show mariadb` tells how often.
+    The robot also does this on a schedule: see `bob config get mariadb`.
     """
     from bob.database.carrying import fetch, file_of
     from bob.database.operations.db_backup import address, image_of, refuse_plain
@@ -102,27 +101,30 @@ def backup(
     from bob.state import backups
 
     if to and options.detach:
-        raise UsageError("--to has to wait for the backup", cure="Leave --detach out.")
+        raise UsageError("--to cannot be combined with --detach", cure="Leave out --detach.")
     if to and not to.is_dir():
-        raise UsageError(f"{to} is no folder")
+        raise UsageError(f"{to} is not a directory")
     context, database = _look(options.cluster)
     refuse_plain(database.plain)
-    options.run("db-backup", SERVICE, question="Copy the database to another node?")
+    options.run("db-backup", SERVICE, question="Back up the database to another node?")
     if to is None:
         return
     newest = backups.read(context.consul(), SERVICE).find("last")
     if newest is None:
-        raise Temporary("the backup is gone already", cure="bob db backups")
+        raise Temporary("the backup has already been deleted", cure="bob db backups")
     file, image = file_of(to, newest), image_of(context.consul())
     where = address(context.nodes, newest.node)
     with console.err.status("") as progress:
         size = fetch(context.nomad(), image, newest, where, file, progress.update)
-    console.err.print(f"{escape(str(file))}: {console.size(size)}; whoever reads it sees all data.")
+    console.err.print(
+        f"{escape(str(file))}: {console.size(size)}. It is not encrypted: protect it like the "
+        "database."
+    )
 
 
 @app.command("backups")
 def list_backups(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) -> None:
-    """List the backups that the nodes keep, the newest first."""
+    """List the database backups, newest first."""
     from bob.commands._db_view import backups_view, draw_backups
     from bob.database.state import SERVICE
     from bob.state import backups
@@ -136,15 +138,14 @@ def list_backups(cluster: ClusterOption = None, output: OutputOption = Format.TE
 @operation()
 def restore(
     backup: Annotated[
-        str, typer.Argument(metavar="BACKUP", help="Its id or a file; the newest if left out.")
+        str, typer.Argument(metavar="BACKUP", help="A backup id or a file. Default: the newest.")
     ] = "last",
     *,
     options: Options,
 ) -> None:
-    """Make the database what it was when a backup was made; all nodes follow.
+    """Restore the database from a backup, on all nodes.
 
-    The present data is set aside on the disk of each node, and nothing stops before a server has
-    run with the backup.
+    The backup is verified before anything stops, and the current data is set aside.
     """
     from functools import partial
 
@@ -167,10 +168,10 @@ def restore(
     elif found := known.find(backup):
         name, node = found.id, found.node
     else:
-        raise UsageError(f"there is no backup {backup}", cure="See them: bob db backups")
+        raise UsageError(f"there is no backup {backup}", cure="List them: bob db backups")
     options.run(
         "db-restore", SERVICE, params={"backup": name, "node": node}, prepare=prepare,
-        question=f"Put the database back to {told(name)}?",
+        question=f"Restore the database to {told(name)}?",
     )  # fmt: skip
 
 

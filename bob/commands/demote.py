@@ -12,14 +12,15 @@ from bob.commands._operation import Options, operation
 
 @operation(cluster_first=True)
 def demote(
-    node: Annotated[str, typer.Argument(help="The server that is to be one no more.")],
+    node: Annotated[str, typer.Argument(help="The server to demote.")],
     by: Annotated[
-        str, typer.Option(metavar="NODE", help="Who takes its place; without it the best node.")
+        str,
+        typer.Option(metavar="NODE", help="The node that replaces it. Default: the robot chooses."),
     ] = "",
     *,
     options: Options,
 ) -> None:
-    """Make a server a client; another node becomes a server first if there were too few."""
+    """Demote a server to a client, promoting another node first if needed."""
     from bob.members.servers.judge import substitute
     from bob.state.cluster_records import sense
 
@@ -27,5 +28,5 @@ def demote(
     view = sense({net: context.consul(net) for net in context.networks}, context.nomad())
     new = by or substitute(view, node)
     kind, params = ("replace-server", {"by": new}) if new else ("demote", {})
-    instead = f" and {new} a server in its place" if new else ""
-    options.run(kind, node, params=params, question=f"Make {node} a client{instead}?")
+    instead = f" and promote {new} in its place" if new else ""
+    options.run(kind, node, params=params, question=f"Demote {node} to a client{instead}?")

@@ -39,25 +39,28 @@ CLOUD_SERVICES = (KEEPALIVED, "compute", "horizon")  # with all that they depend
 CatalogueOption = Annotated[
     Path | None,
     typer.Option(
-        "--catalogue", envvar="BOB_CATALOGUE", metavar="DIR", help="A folder of your services.",
+        "--catalogue", envvar="BOB_CATALOGUE", metavar="DIR", help="A directory with your own "
+        "services.",
     ),
 ]  # fmt: skip
 RegistryOption = Annotated[
     str | None,
     typer.Option(
-        envvar="BOB_REGISTRY", metavar="HOST:PORT", help="Where hosts pull images from.",
+        envvar="BOB_REGISTRY", metavar="HOST:PORT", help="The registry that hosts pull images "
+        "from.",
     ),
 ]  # fmt: skip
 ImageOption = Annotated[
     list[str] | None,
     typer.Option(
-        "--image", metavar="SERVICE=REFERENCE", help="The image of a service, not Bob's own.",
+        "--image", metavar="SERVICE=REFERENCE", help="Use this image for a service instead of "
+        "Bob's.",
     ),
 ]  # fmt: skip
 WipeOption = Annotated[
     list[str] | None,
     typer.Option(
-        metavar="HOST:DISK", help="For ceph: take this disk, whatever is on it; it is lost.",
+        metavar="HOST:DISK", help="For ceph: erase and use this disk, whatever is on it.",
     ),
 ]  # fmt: skip
 
@@ -67,7 +70,7 @@ def deploy(
         list[str],
         typer.Argument(
             metavar="SERVICE...",
-            help="Of the catalogue, like demo; or cloud: virtual machines; or ceph: storage.",
+            help="Services from the catalogue, like demo; or cloud for OpenStack; or ceph.",
         ),
     ],
     catalogue: CatalogueOption = None,
@@ -78,10 +81,10 @@ def deploy(
     yes: YesOption = False,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """Bring services up and wait until they are healthy; again, it changes only what differs.
+    """Deploy services and wait until they are healthy. Safe to rerun.
 
-    Programs are given to the hosts by SSH; the rest is done by the robot. An image that no registry
-    has comes from this machine, or is built on a host.
+    Packages are installed by SSH, and the robot does the rest. A missing image is uploaded from the
+    workstation or built on a host.
     """
     from bob.clients.ssh import make_fleet
     from bob.commands._cluster import brought_along, catalogue_of
@@ -93,7 +96,7 @@ def deploy(
     from bob.services.tls.switch import other_https_port
 
     if wipe and CEPH not in services:
-        raise UsageError("--wipe is about disks", cure="bob deploy ceph --wipe HOST:DISK")
+        raise UsageError("--wipe applies only to ceph", cure="bob deploy ceph --wipe HOST:DISK")
     began = time.monotonic()
     given = parse_images(image or ())
     try:
@@ -121,14 +124,14 @@ def deploy(
     found = find_images(context, needed, registry or inventory.registry, given)
     fleet = make_fleet(inventory, context.folder)
     try:
-        with console.err.status("looking at the hosts"):
+        with console.err.status("checking the hosts"):
             first = _registry_for(context, found, known, nomad, consul, fleet)
             intent = intend(known, asked, nomad, consul, fleet, planned(found), with_storage=ceph)
         address = _entry_address(consul) if any(s.name == KEEPALIVED for s in needed) else ""
         more = _deploy_cloud.ceph_lines(disks) if cloud and ceph else []
-        more += [f"{KEEPALIVED}: address {address}, a free one"] if address else []
+        more += [f"{KEEPALIVED}: VIP {address}, from the free addresses"] if address else []
         port = other_https_port(consul, known, needed)
-        more += [f"{HAPROXY}: HTTPS on port {port[0]}, because {port[1]} has 443"] if port else []
+        more += [f"{HAPROXY}: HTTPS on port {port[0]}, because {port[1]} uses 443"] if port else []
         _show_plan(first, found, intent, more)
         if more or intent.lines():
             console.confirm(f"Deploy {target} to the cluster {context.cluster}?", yes=yes)
@@ -181,7 +184,7 @@ def _deploy_storage(
     from bob.commands._operation import Options
 
     options = Options(cluster=cluster, yes=yes, output=output)
-    question = "Make the disks of the hosts one storage?"
+    question = "Deploy Ceph on the hosts' disks?"
     options.run(STORAGE, CEPH, params={"wipe": disks} if disks else {}, question=question)
 
 
@@ -221,8 +224,8 @@ def _bring_up_registry(context: Context, intent: Intent) -> None:
         if "there is no service" not in error.message:
             raise
         raise UsageError(
-            "the robot of this cluster is older than this Bob and has no registry",
-            cure="Bring the new version to the nodes: bob upgrade -f cluster.yaml",
+            "the cluster runs an older version of Bob without a registry",
+            cure="Upgrade the nodes first: bob upgrade -f cluster.yaml",
         ) from error
 
 
@@ -262,14 +265,14 @@ def _show_plan(first: Intent | None, found: Found, intent: Intent, more: Sequenc
 
     steps = [
         *(first.lines() if first else ()),
-        *(f"{name}: send its image from this machine" for name in found.here),
-        *(f"{name}: build its image on this machine" for name in found.nearly),
-        *(f"{name}: build its image on a host, some minutes" for name in found.missing),
+        *(f"{name}: upload its image from this workstation" for name in found.here),
+        *(f"{name}: build its image on this workstation" for name in found.nearly),
+        *(f"{name}: build its image on a host (a few minutes)" for name in found.missing),
         *intent.lines(),
         *more,
     ]
     for error in intent.silent.values():
-        console.err.print(f"[yellow]warning:[/] {escape(str(error))}; it is left out for now")
+        console.err.print(f"[yellow]warning:[/] {escape(str(error))}; skipped for now")
     for line in dict.fromkeys(steps):
         console.err.print(f"  [green]+[/] {escape(line)}")
     for name in intent.full_restarts():
@@ -324,5 +327,5 @@ def _draw(view: dict[str, Any]) -> None:
     one = len(view["wished"]) == 1
     done = f"{'is' if one else 'are'} deployed"
     if not view["changes"]:
-        done = f"{'was' if one else 'were'} deployed already; nothing to do"
+        done = f"{'was' if one else 'were'} already deployed; nothing to do"
     console.out.print(f"[bold]{', '.join(view['wished'])}[/] {done} ({view['seconds']:g} s).")

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 SCHEMA = "bob/disks/1"
 
-app = typer.Typer(no_args_is_help=True, help="See the disks of the hosts, and replace one.")
+app = typer.Typer(no_args_is_help=True, help="List the hosts' disks, and replace one.")
 
 
 def register(parent: typer.Typer) -> None:
@@ -30,14 +30,11 @@ def register(parent: typer.Typer) -> None:
 
 @app.command("ls")
 def list_disks(
-    host: Annotated[str | None, typer.Argument(help="Only of this host.")] = None,
+    host: Annotated[str | None, typer.Argument(help="Only this host.")] = None,
     cluster: ClusterOption = None,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """List the disks of the hosts: in use by the storage, empty, or with data of somebody else.
-
-    The hosts are asked by SSH.
-    """
+    """List the hosts' disks, by SSH: used by Ceph, empty, or with other data."""
     context = load_context(cluster)
     rows, errors = _look(context, host)
     view = {"schema": SCHEMA, "cluster": context.cluster, "disks": rows, "silent": sorted(errors)}
@@ -49,16 +46,17 @@ def list_disks(
 @app.command()
 @operation()
 def replace(
-    disk: Annotated[str, typer.Argument(metavar="HOST:DISK", help="The old one, like n2:sdb.")],
+    disk: Annotated[str, typer.Argument(metavar="HOST:DISK", help="The old disk, like n2:sdb.")],
     by: Annotated[
-        str, typer.Option(metavar="DISK", help="The new one; else an empty disk of a similar size.")
+        str,
+        typer.Option(metavar="DISK", help="The new disk. Default: an empty one of similar size."),
     ] = "",
     *,
     options: Options,
 ) -> None:
-    """Replace a disk of the storage; what it holds is copied to others first.
+    """Drain a Ceph disk and replace it.
 
-    Put the new disk in at any time: the robot waits for it.
+    Insert the new disk at any time: the robot waits for it.
     """
     host, name = host_and_disk(disk)
     context = load_context(options.cluster)
@@ -66,12 +64,14 @@ def replace(
     found = [row for row in rows if row["osd"] and name in _names(row)]
     if not found:
         raise UsageError(
-            f"{host} has no disk {name} that the storage uses", cure=f"See them: bob disk ls {host}"
+            f"Ceph uses no disk {name} on {host}", cure=f"List them: bob disk ls {host}"
         )
     key = found[0]["uuid"]
     old = _storage(context)[0].osds[key].model_dump(exclude={"id", "drained"})
     params = {**old, "osd": key, "by": by, "reuse": by in _names(found[0])}
-    options.run("replace-disk", disk, params=params, question=f"Take {name} of {host} out?")
+    options.run(
+        "replace-disk", disk, params=params, question=f"Remove the disk {name} of {host} from Ceph?"
+    )
 
 
 def _names(row: dict[str, Any]) -> tuple[str, ...]:
@@ -91,7 +91,7 @@ def host_and_disk(text: str) -> tuple[str, str]:
     """The parts of HOST:DISK. Raises `UsageError`."""
     host, _, disk = text.partition(":")
     if not (host and disk):
-        raise UsageError(f"{text}: write HOST:DISK, like n2:sdb")
+        raise UsageError(f"{text}: expected HOST:DISK, like n2:sdb")
     return host, disk
 
 
@@ -105,7 +105,7 @@ def _look(context: Context, host: str | None) -> tuple[list[dict[str, Any]], dic
     inventory = context.inventory()
     names = [node.name for node in inventory.nodes if host in (None, node.name)]
     if not names:
-        raise UsageError(f"there is no host {host}", cure="See them: bob status")
+        raise UsageError(f"there is no host {host}", cure="List them: bob status")
     fleet = make_fleet(inventory, context.folder)
     try:
         found, errors = fleet.attempt(hardware.look, names)
@@ -122,7 +122,7 @@ def _draw(rows: list[dict[str, Any]], silent: Collection[str]) -> None:
     for row in rows:
         state = f"{row['state']} ({row['osd']})" if row["osd"] else row["state"]
         if row["works"] is False:
-            state += ", [red]does not work[/]"
+            state += ", [red]failed[/]"
         size = console.size(row["size"])
         table.add_row(row["host"], escape(row["name"]), size, state, escape(row["disk"]))
     console.out.print(table)

@@ -16,10 +16,9 @@ if TYPE_CHECKING:
 
 
 def doctor(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) -> None:
-    """Show what needs attention on every node and in the whole cluster, with cures; then exit 9.
+    """Diagnose the cluster and suggest fixes. Exits 9 if degraded.
 
-    What follows from something else is listed below it. Doctor also works, as far as it can from
-    here, while Consul does not.
+    Symptoms are listed under their cause. Without Consul, it reports what the workstation can see.
     """
     from bob.commands._cluster import load_context
     from healthcheck.doctor.decide import decide
@@ -48,7 +47,7 @@ def _advice(context: Context) -> list[Finding]:
     try:
         found = advice.sense(context.consul(), own_catalogue())
     except BobError as error:
-        logs.get().warning("no advice", error=error.message)
+        logs.get().warning("no hint", error=error.message)
         return []
     return list(advice.decide(found, datetime.now(UTC)))
 

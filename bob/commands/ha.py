@@ -16,7 +16,7 @@ MATRIX_SCHEMA = "bob/ha-matrix/1"
 HISTORY_SCHEMA = "bob/ha-history/1"
 RECENT = 20
 
-app = typer.Typer(no_args_is_help=True, help="See how VMs are kept alive; fence and open hosts.")
+app = typer.Typer(no_args_is_help=True, help="Inspect compute HA; fence and unfence hosts.")
 
 
 def register(parent: typer.Typer) -> None:
@@ -26,7 +26,7 @@ def register(parent: typer.Typer) -> None:
 
 @app.command()
 def status(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) -> None:
-    """Show every compute host; exit code 9 when something needs attention."""
+    """Show the state of every compute host. Exits 9 if degraded."""
     from bob.commands._ha_status import show
 
     show(cluster, output)
@@ -36,13 +36,13 @@ def status(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) ->
 def explain(
     host: HostArgument, cluster: ClusterOption = None, output: OutputOption = Format.TEXT
 ) -> None:
-    """Show what is seen of a host, what follows, what was done, and what is waited for."""
+    """Show what compute HA observes and decides about a host, and what it waits for."""
     from bob.commands._ha_explain import LISTEN_SECONDS, chain, draw_chain, listen
     from bob.commands._ha_status import look
 
     context, state = look_at(cluster)
     state.known(host)
-    with console.err.status("listening to hosts and servers"):
+    with console.err.status("collecting heartbeats"):
         networks = {network.value: context.consul(network) for network in context.networks}
         voices = listen(networks, host, LISTEN_SECONDS)
     view = chain(host, look(context.consul()), voices)
@@ -58,7 +58,7 @@ app.command()(nova)
 
 @app.command("matrix")
 def show_matrix(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) -> None:
-    """Print what follows when a host loses networks, as an inventory takes it."""
+    """Print the action for each combination of failed networks."""
     from computeha.config import matrix
 
     context, state = look_at(cluster)
@@ -79,13 +79,14 @@ def show_matrix(cluster: ClusterOption = None, output: OutputOption = Format.TEX
 @app.command()
 def history(
     host: Annotated[
-        str | None, typer.Argument(metavar="[HOST]", help="Only of this host; also a former one.")
+        str | None,
+        typer.Argument(metavar="[HOST]", help="Only this host, which may have been removed."),
     ] = None,
-    limit: Annotated[int, typer.Option(min=1, help="How many, the latest ones.")] = RECENT,
+    limit: Annotated[int, typer.Option(min=1, help="How many of the latest entries.")] = RECENT,
     cluster: ClusterOption = None,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """List what was done about hosts, the latest last."""
+    """List past fencing and evacuation events, oldest first."""
     from bob.commands._ha_explain import draw_events, event
 
     context, state = look_at(cluster)

@@ -19,13 +19,13 @@ SCHEMA = "bob/images/1"
 SANDBOX = "sandbox"  # the name of one that nobody named
 
 NamesArgument = Annotated[
-    list[str] | None, typer.Argument(metavar="[IMAGE…]", help="Which images; all unless named.")
+    list[str] | None, typer.Argument(metavar="[IMAGE…]", help="The images. Default: all.")
 ]
 RegistryOption = Annotated[
     str | None,
     typer.Option(
         "--registry", metavar="HOST:PORT",
-        help="https://HOST:PORT for one with TLS; unless given, that of the cluster.",
+        help="HOST:PORT, or https://HOST:PORT with TLS. Default: the cluster's registry.",
     ),
 ]  # fmt: skip
 SandboxOption = Annotated[
@@ -35,9 +35,7 @@ SandboxOption = Annotated[
 
 def register(app: typer.Typer) -> None:
     """Add `bob images`."""
-    group = typer.Typer(
-        no_args_is_help=True, help="Images of services, and of virtual machines (add)."
-    )
+    group = typer.Typer(no_args_is_help=True, help="Build service images, and add VM images.")
     for command in (build, push, ls, add):
         group.command()(command)
     app.add_typer(group, name="images")
@@ -46,11 +44,11 @@ def register(app: typer.Typer) -> None:
 def build(
     names: NamesArgument = None,
     fresh: Annotated[
-        bool, typer.Option("--fresh", help="Build again, with the newest packages.")
+        bool, typer.Option("--fresh", help="Rebuild with the latest packages.")
     ] = False,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """Build what is missing of images and of what they are built on (needs root)."""
+    """Build service images and their bases (needs root)."""
     from bob.images import building
     from bob.images.recipes import Recipes
 
@@ -66,7 +64,7 @@ def push(
     cluster: ClusterOption = None,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """Send built images to a registry, and of them only what it lacks."""
+    """Push built images to a registry."""
     from bob.commands._registry import send
     from bob.images import pushing
     from bob.images.recipes import Recipes
@@ -101,7 +99,7 @@ def ls(
     cluster: ClusterOption = None,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """Show the images: which are built, of which version, and which of them the registry has."""
+    """List the service images, their versions, and which are in the registry."""
     from bob.commands._registry import own_registry
     from bob.errors import UsageError
     from bob.images.recipes import Recipes
@@ -119,16 +117,20 @@ def ls(
 
 
 def add(
-    source: Annotated[str, typer.Argument(metavar="FILE|URL", help="A disk: qcow2, raw, vmdk …")],
-    name: Annotated[str, typer.Option(help="Its name; that of the file unless given.")] = "",
-    user: Annotated[str, typer.Option(help="Who may log in; known for most systems.")] = "",
+    source: Annotated[
+        str, typer.Argument(metavar="FILE|URL", help="A disk image: qcow2, raw, vmdk …")
+    ],
+    name: Annotated[str, typer.Option(help="The image name. Default: the file name.")] = "",
+    user: Annotated[
+        str, typer.Option(help="The login user; detected for most distributions.")
+    ] = "",
     checksum: Annotated[
-        str, typer.Option("--sum", metavar="SUM", help="SHA-256 or SHA-512 that it must have.")
+        str, typer.Option("--sum", metavar="SUM", help="The expected SHA-256 or SHA-512 checksum.")
     ] = "",
     cluster: ClusterOption = None,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """Give the cloud an image for virtual machines: bob launch --image NAME."""
+    """Upload a VM image to Glance, for bob launch --image NAME."""
     from contextlib import nullcontext
     from pathlib import Path
 
@@ -147,11 +149,9 @@ def add(
         disks.format_of(Path(source).expanduser())  # what cannot be used is told before all else
     context = load_context(cluster)
     _storage_gate.check_storage(context)
-    with console.err.status("asking the cloud") as status, connected(login(context)) as cloud:
+    with console.err.status("querying the cloud") as status, connected(login(context)) as cloud:
         if find_image(cloud, called):
-            raise UsageError(
-                f"the cloud has an image {called} already", cure="Choose another --name."
-            )
+            raise UsageError(f"the image {called} already exists", cure="Choose another --name.")
         with (
             disks.fetched(source, status.update)
             if remote
@@ -170,7 +170,7 @@ def add(
 
     def draw() -> None:
         for_whom = f", user {known['os_admin_user']}" if known["os_admin_user"] else ""
-        console.out.print(f"The cloud has the image {called} ({kind}{for_whom}).", markup=False)
+        console.out.print(f"Added the image {called} ({kind}{for_whom}).", markup=False)
         console.out.print(f'  bob launch --image "{called}"', markup=False)
 
     console.emit(view, output, draw)
@@ -256,14 +256,14 @@ def _state(row: dict[str, Any]) -> str:
     if not row["built"]:
         return "in the registry"
     same = row["registry"] == row["built"]["digest"]
-    return "in the registry" if same else "another in the registry"
+    return "in the registry" if same else "differs from the registry"
 
 
 def _draw_pushed(view: dict[str, Any]) -> None:
     from rich.filesize import decimal
 
     for row in view["images"]:
-        sent = f"sent {decimal(row['sent'])}" if row["sent"] else "was there"
+        sent = f"pushed {decimal(row['sent'])}" if row["sent"] else "already present"
         console.out.print(f"{row['references'][0]}  {row['version']}  {sent}")
 
 

@@ -11,6 +11,7 @@ from rich.markup import escape
 
 from bob import console
 from bob.commands._cluster import DEFAULT_FILE, FileOption, load_cluster
+from bob.commands._operation import AcceptOption
 from bob.commands._vm_network import parse_network
 from bob.console import Format, OutputOption, YesOption
 from bob.errors import UsageError
@@ -28,7 +29,7 @@ def init(
     hosts: Annotated[
         list[str] | None,
         typer.Argument(
-            help="Bare hosts, as ssh takes them: root@10.0.0.11. Without any, those of the file.",
+            help="Bare hosts, as for ssh: root@10.0.0.11. Default: those in the inventory.",
             metavar="[HOST...]",
             show_default=False,
         ),
@@ -37,37 +38,33 @@ def init(
     key: Annotated[
         Path | None,
         typer.Option(
-            "--key", "-i", help="With HOST: the SSH key for them; else your agent and your keys."
+            "--key", "-i", help="With HOST: the SSH key. Default: your agent and your keys."
         ),
     ] = None,
     cluster_name: Annotated[
         str | None,
-        typer.Option(
-            "--cluster", help="With HOST: the name of the cluster; else c1.", metavar="NAME"
-        ),
+        typer.Option("--cluster", help="With HOST: the cluster name. Default: c1.", metavar="NAME"),
     ] = None,
     vm_vlan: Annotated[
         int | None, typer.Option(metavar="ID", help="With HOST: put VMs on this VLAN, not on mgmt.")
     ] = None,
     vm_subnet: Annotated[
-        str | None, typer.Option(metavar="CIDR", help="Its subnet; the first address routes.")
+        str | None,
+        typer.Option(metavar="CIDR", help="Its subnet; the first address is the gateway."),
     ] = None,
     vm_range: Annotated[
-        str | None, typer.Option(metavar="FIRST-LAST", help="The addresses that Bob gives out.")
+        str | None, typer.Option(metavar="FIRST-LAST", help="The address range that Bob assigns.")
     ] = None,
     vm_dhcp: Annotated[
-        bool, typer.Option("--vm-dhcp", help="Your own DHCP server gives them out.")
+        bool, typer.Option("--vm-dhcp", help="Your own DHCP server assigns the addresses.")
     ] = False,
-    accept: Annotated[
-        list[str] | None, typer.Option(help="Pass the guard of this name; it is recorded.")
-    ] = None,
+    accept: AcceptOption = None,
     yes: YesOption = False,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """Make a cluster of bare hosts, or go on where an earlier run was stopped.
+    """Build a cluster from bare hosts, or resume an interrupted build.
 
-    With HOST the hosts are looked at, and what is found is written to the inventory file. An
-    inventory that is there is never overwritten.
+    With HOST arguments, Bob inspects the hosts and writes the inventory. It never overwrites one.
     """
     from bob.bootstrap.run import begun
     from bob.bootstrap.run import init as run
@@ -86,13 +83,15 @@ def init(
         alone = " on one host, without redundancy" if len(cluster.nodes) == 1 else ""
         console.confirm(f'Build cluster "{cluster.name}"{alone}?', yes=yes or begun(cluster))
     elif key or cluster_name:
-        raise UsageError("--key and --cluster are for hosts that are named; the inventory has both")
+        raise UsageError(
+            "--key and --cluster apply only with HOST arguments; the inventory sets both"
+        )
     elif network:
-        raise UsageError("--vm-vlan is for hosts that are named; the inventory has vm_network")
+        raise UsageError("--vm-vlan applies only with HOST arguments; the inventory has vm_network")
     else:
         cluster = _described(file)
         names = ", ".join(node.name for node in cluster.nodes)
-        console.confirm(f"Make {names} into the cluster {cluster.name}?", yes=yes)
+        console.confirm(f"Build the cluster {cluster.name} on {names}?", yes=yes)
     began = time.monotonic()
     with Display(console.err) as display:
         tools = options_of(cluster).ensure(display)
@@ -120,9 +119,9 @@ def _described(file: Path) -> Cluster:
     """The cluster of a file; a newcomer has none."""
     if file == DEFAULT_FILE and not file.exists():
         raise UsageError(
-            f"there is no {file} here, and no host was named",
-            cure="Name your bare hosts: bob init root@10.0.0.11 root@10.0.0.12 root@10.0.0.13; "
-            "or write the file yourself: bob inventory example > cluster.yaml",
+            f"{file} does not exist, and no host was given",
+            cure="List your bare hosts: bob init root@10.0.0.11 root@10.0.0.12 root@10.0.0.13. Or "
+            "write the file yourself: bob inventory example > cluster.yaml",
         )
     return load_cluster(file)
 
@@ -132,14 +131,18 @@ def _draw(context: InitContext, *, changed: bool, seconds: float) -> None:
     for line in context.mended:
         console.out.print(escape(line))
     if not changed:
-        rest = ": all else was ready." if context.mended else " was ready already; nothing to do."
+        rest = (
+            ": everything else was already set up."
+            if context.mended
+            else " is already set up; nothing to do."
+        )
         console.out.print(f"[bold]{cluster.name}[/]{rest}")
         return
     hosts = f"{len(cluster.nodes)} host{'s' if len(cluster.nodes) > 1 else ''}"
     spare = f", {escape(context.spare)}" if context.spare else ""
     console.out.print(
-        f"[bold]{cluster.name}[/] is healthy: {hosts}{spare}.    {duration(seconds)}\n"
-        "Next: bob deploy cloud (virtual machines), bob service ls (what else there is), bob status"
+        f"[bold]{cluster.name}[/] is healthy: {hosts}{spare}.    {duration(seconds)}\nNext: bob "
+        "deploy cloud (OpenStack), bob service ls (other services), bob status"
     )
 
 
@@ -174,7 +177,7 @@ class StepProgress:
         console.err.print(f"    {escape(line)}")
 
     def retrying(self, step: StepRecord, error: BobError, delay: float) -> None:
-        console.err.print(f"    {escape(str(error))}; again in {delay:g} s")
+        console.err.print(f"    {escape(str(error))}; retrying in {delay:g} s")
 
     def finished(self, step: StepRecord, applied: bool) -> None:
         self._status.stop()

@@ -22,7 +22,9 @@ SCHEMA = "bob/inventory-check/1"
 
 def register(app: typer.Typer) -> None:
     """Add the group `inventory`."""
-    group = typer.Typer(no_args_is_help=True, help="Check the inventory file, or see an example.")
+    group = typer.Typer(
+        no_args_is_help=True, help="Validate the inventory file, or print an example."
+    )
     group.command()(check)
     group.command()(example)
     group.command()(schema)
@@ -30,7 +32,7 @@ def register(app: typer.Typer) -> None:
 
 
 def check(file: FileOption = DEFAULT_FILE, output: OutputOption = Format.TEXT) -> None:
-    """Check an inventory file; exit 2 and list every violation when it cannot be used."""
+    """Validate an inventory. Exits 2 and lists every error if it is invalid."""
     from inventory import InventoryError, load
 
     try:
@@ -45,14 +47,14 @@ def check(file: FileOption = DEFAULT_FILE, output: OutputOption = Format.TEXT) -
 
 
 def example() -> None:
-    """Print an inventory file with comments, to start from."""
+    """Print a commented example inventory."""
     from importlib.resources import files
 
     sys.stdout.write(files("inventory").joinpath("example.yaml").read_text(encoding="utf-8"))
 
 
 def schema() -> None:
-    """Print the JSON Schema of the inventory file, for editors."""
+    """Print the inventory's JSON Schema, for editors."""
     from inventory.schema import text
 
     sys.stdout.write(text())

@@ -27,33 +27,38 @@ _MEMORY = re.compile(r"([0-9]+(?:\.[0-9]+)?) *(?:(G)(?:i?B)?|(M)(?:i?B)?)?", re.
 
 
 def launch(
-    name: Annotated[str, typer.Argument(help="Its name; vm1, vm2 … unless given.")] = "",
-    cores: Annotated[int, typer.Option(min=1, max=512)] = 1,
-    memory: Annotated[str, typer.Option(metavar="SIZE", help="Like 4GB or 512MB.")] = "2GB",
-    disk: Annotated[int, typer.Option(min=1, metavar="GB")] = 10,
+    name: Annotated[str, typer.Argument(help="The VM's name. Default: vm1, vm2 …")] = "",
+    cores: Annotated[int, typer.Option(min=1, max=512, help="The number of vCPUs.")] = 1,
+    memory: Annotated[str, typer.Option(metavar="SIZE", help="Memory, like 4GB or 512MB.")] = "2GB",
+    disk: Annotated[int, typer.Option(min=1, metavar="GB", help="The size of the root disk.")] = 10,
     image: Annotated[
-        str, typer.Option(metavar="NAME", help="Debian unless given; see: bob images add.")
+        str, typer.Option(metavar="NAME", help="The image; see bob images add. Default: Debian.")
     ] = "",
     key: Annotated[
         Path | None,
-        typer.Option(metavar="FILE", help="Your SSH key; that of ~/.ssh, or a new one there."),
+        typer.Option(
+            metavar="FILE", help="Your SSH key. Default: the one in ~/.ssh, created if missing."
+        ),
     ] = None,
     user_data: Annotated[
         Path | None,
-        typer.Option(metavar="FILE", help="A script or #cloud-config for its first start."),
+        typer.Option(metavar="FILE", help="A script or #cloud-config for the first boot."),
     ] = None,
     opened: Annotated[
         list[int] | None,
-        typer.Option("--open", metavar="PORT", help="A TCP port that people may reach, like 80."),
+        typer.Option("--open", metavar="PORT", help="A TCP port to open, like 80."),
     ] = None,
     network: Annotated[
-        str, typer.Option(metavar="NAME", help="One of `bob network ls`; else the default one.")
+        str,
+        typer.Option(
+            metavar="NAME", help="A network from `bob network ls`. Default: the inventory's."
+        ),
     ] = "",
-    count: Annotated[int, typer.Option(min=1, max=MOST, help="How many of them.")] = 1,
+    count: Annotated[int, typer.Option(min=1, max=MOST, help="The number of VMs.")] = 1,
     cluster: ClusterOption = None,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """Start a virtual machine, and wait until you can log in to it."""
+    """Boot a VM and wait until SSH login works."""
     from bob.cloud import launch as work
     from bob.cloud import networks
     from bob.cloud.connection import connected
@@ -65,9 +70,9 @@ def launch(
     size = Size(cores, parse_memory(memory), disk)
     content = _read(user_data)
     if wrong := [port for port in opened or () if not 0 < port < 65536]:
-        raise UsageError(f"--open {wrong[0]} is no port", cure="Ports are 1 to 65535.")
+        raise UsageError(f"--open {wrong[0]} is not a port", cure="Ports are 1 to 65535.")
     began = time.monotonic()
-    with console.err.status("asking the cloud") as status:
+    with console.err.status("querying the cloud") as status:
         context = load_context(cluster)
         on_ceph = _storage_gate.check_storage(context)
         own = own_key(key, Path.home(), _note)
@@ -101,7 +106,7 @@ def parse_memory(text: str) -> int:
     found = _MEMORY.fullmatch(text.strip())
     size = float(found[1]) * (1 if found[3] else 1024) if found else 0
     if size < 64 or size != int(size):
-        raise UsageError(f"--memory {text!r} is no size", cure="Write it like 4GB or 512MB.")
+        raise UsageError(f"--memory {text!r} is not a size", cure="Write it like 4GB or 512MB.")
     return int(size)
 
 
@@ -111,8 +116,8 @@ def login(context: Context) -> dict[str, str]:
         return openstack_environment(context)
     except UsageError as error:
         raise UsageError(
-            f"the cluster {context.cluster} has no cloud that answers: {error.message}",
-            cure="Make one with: bob deploy cloud",
+            f"the cluster {context.cluster} has no reachable cloud: {error.message}",
+            cure="Deploy one: bob deploy cloud",
         ) from error
 
 
@@ -124,7 +129,9 @@ def _read(file: Path | None) -> bytes:
     try:
         content = file.expanduser().read_bytes()
     except OSError as error:
-        raise UsageError(f"cannot read {file}: {error.strerror}", cure="Name a file.") from error
+        raise UsageError(
+            f"cannot read {file}: {error.strerror}", cure="Give the path of a file."
+        ) from error
     check_user_data(content, str(file))
     return content
 
@@ -156,9 +163,9 @@ def _row(
 
 
 def _draw(row: dict[str, Any]) -> None:
-    answers = "answers at" if row["tried"] else "has the address"
-    line = f"{row['name']} runs on {row['host']} and {answers} {row['address']}."
+    answers = "is reachable at" if row["tried"] else "has the address"
+    line = f"{row['name']} is running on {row['host']} and {answers} {row['address']}."
     console.out.print(f"{line:60} {row['answered']:.0f} s", markup=False)
     if not row["tried"]:
-        console.err.print("[dim]Nobody tried to log in: only you can, with your passphrase.[/]")
+        console.err.print("[dim]SSH login was not tested: your key needs its passphrase.[/]")
     console.out.print(f"  {row['ssh']}", markup=False)

@@ -17,24 +17,26 @@ LONGEST_HOURS = 24
 @operation()
 def maintain(
     node: Annotated[str, typer.Argument(help="The node.")],
-    off: Annotated[bool, typer.Option("--off", help="Back to service.")] = False,
+    off: Annotated[
+        bool, typer.Option("--off", help="End maintenance and return the node to service.")
+    ] = False,
     deadline: Annotated[
         str,
-        typer.Option(metavar="TIME", help="Instances left after it are stopped: 90s, 10m, 1h."),
+        typer.Option(
+            metavar="TIME", help="The drain deadline; instances left are stopped: 90s, 10m, 1h."
+        ),
     ] = "10m",
     leave_vms: Annotated[
         bool,
-        typer.Option("--leave-vms", help="Virtual machines stay, and wait there for the host."),
+        typer.Option("--leave-vms", help="Do not live-migrate; the VMs stay on the host."),
     ] = False,
     *,
     options: Options,
 ) -> None:
-    """Move all instances and virtual machines off a node and place nothing there, until --off."""
+    """Drain a node: live-migrate its VMs and move its service instances."""
     seconds = parse_seconds(deadline)
     params = {"off": True} if off else {"deadline": seconds, "leave_vms": leave_vms}
-    question = (
-        f"Put {node} back to service?" if off else f"Move everything off {node} for maintenance?"
-    )
+    question = f"Return {node} to service?" if off else f"Drain {node} for maintenance?"
     options.run("maintain", node, params=params, question=question)
 
 
@@ -44,7 +46,7 @@ def parse_seconds(text: str, option: str = "--deadline") -> int:
     seconds = int(found[1]) * UNITS[found[2]] if found else 0
     if not 0 < seconds <= LONGEST_HOURS * UNITS["h"]:
         raise UsageError(
-            f"{option} {text!r} is no time up to {LONGEST_HOURS}h",
+            f"{option} {text!r} is not a duration of up to {LONGEST_HOURS}h",
             cure="Write it like 90s, 10m or 1h.",
         )
     return seconds

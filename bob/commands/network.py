@@ -17,9 +17,9 @@ if TYPE_CHECKING:
 
 SCHEMA = "bob/network/1"
 
-NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="Its name.")]
+NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="The name of the service.")]
 
-app = typer.Typer(no_args_is_help=True, help="Networks of virtual machines on your own VLANs.")
+app = typer.Typer(no_args_is_help=True, help="Manage VM networks on your own VLANs.")
 
 
 def register(parent: typer.Typer) -> None:
@@ -30,26 +30,26 @@ def register(parent: typer.Typer) -> None:
 @app.command()
 def add(
     name: NameArgument,
-    vlan: Annotated[int, typer.Option(metavar="ID", help="Its VLAN, tagged on the VMs' NIC.")],
-    subnet: Annotated[str, typer.Option(metavar="CIDR", help="Like 192.168.20.0/24.")],
+    vlan: Annotated[int, typer.Option(metavar="ID", help="The VLAN id, tagged on the VMs' NIC.")],
+    subnet: Annotated[str, typer.Option(metavar="CIDR", help="The subnet, like 192.168.20.0/24.")],
     pool: Annotated[
         str | None,
-        typer.Option("--range", metavar="FIRST-LAST", help="The addresses that Bob gives out."),
+        typer.Option("--range", metavar="FIRST-LAST", help="The address range that Bob assigns."),
     ] = None,
     dhcp: Annotated[
-        bool, typer.Option("--dhcp", help="Your own DHCP server gives out the addresses.")
+        bool, typer.Option("--dhcp", help="Your own DHCP server assigns the addresses.")
     ] = False,
     gateway: Annotated[
         str | None,
-        typer.Option(metavar="ADDRESS", help="The router, or none; else the first address."),
+        typer.Option(metavar="ADDRESS", help="The gateway, or none. Default: the first address."),
     ] = None,
     dns: Annotated[
-        list[str] | None, typer.Option(metavar="ADDRESS", help="A name server; else the hosts'.")
+        list[str] | None, typer.Option(metavar="ADDRESS", help="A DNS server. Default: the hosts'.")
     ] = None,
     cluster: ClusterOption = None,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """Add a network. Your switch has to carry its VLAN to every host."""
+    """Add a VLAN network. Your switch must carry the VLAN to every host."""
     from bob.cloud import networks
     from bob.cloud.connection import connected
     from bob.services.tls.endpoint import shared_address
@@ -83,7 +83,7 @@ def ls(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) -> Non
 
 @app.command()
 def rm(name: NameArgument, cluster: ClusterOption = None, yes: YesOption = False) -> None:
-    """Remove a network that no virtual machine uses."""
+    """Remove an unused network."""
     from bob.cloud import networks
     from bob.cloud.connection import connected
     from bob.state.cluster_records import ClusterRecords

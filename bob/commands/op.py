@@ -32,10 +32,10 @@ RECENT = 10
 
 IdArgument = Annotated[
     str,
-    typer.Argument(metavar="ID", help="Id of an operation, its beginning or its end, or `last`."),
+    typer.Argument(metavar="ID", help="An operation id, its prefix or suffix, or `last`."),
 ]
 
-app = typer.Typer(no_args_is_help=True, help="See operations and control them.")
+app = typer.Typer(no_args_is_help=True, help="List, watch, pause, retry and abort operations.")
 
 
 def register(parent: typer.Typer) -> None:
@@ -45,12 +45,14 @@ def register(parent: typer.Typer) -> None:
 
 @app.command("ls")
 def list_operations(
-    limit: Annotated[int, typer.Option(min=0, help="How many finished ones.")] = RECENT,
-    every: Annotated[bool, typer.Option("--all", help="All that are remembered.")] = False,
+    limit: Annotated[
+        int, typer.Option(min=0, help="How many finished operations to show.")
+    ] = RECENT,
+    every: Annotated[bool, typer.Option("--all", help="Show all recorded operations.")] = False,
     cluster: ClusterOption = None,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """List the operations that are not finished and the latest others, newest first."""
+    """List running and recent operations, newest first."""
     from bob.operations.record import FINISHED
 
     context = load_context(cluster)
@@ -88,7 +90,7 @@ def watch_operation(
     cluster: ClusterOption = None,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """Look on until an operation is over, and end with its exit code; Ctrl-C leaves it alone."""
+    """Follow an operation and exit with its exit code. Ctrl-C does not stop it."""
     context, operation = _find(cluster, id)
     made = attend(context, operation.id, timeout)
     finish(made, output, cluster=context.cluster)
@@ -98,7 +100,7 @@ def watch_operation(
 def pause(
     id: IdArgument = "last", cluster: ClusterOption = None, output: OutputOption = Format.TEXT
 ) -> None:
-    """Stop an operation where it is; it keeps what it holds until it goes on or is aborted."""
+    """Pause an operation. It keeps its locks."""
     from bob.operations.orders import Order
 
     _give(cluster, id, Order.PAUSE, output)
@@ -108,7 +110,7 @@ def pause(
 def resume(
     id: IdArgument = "last", cluster: ClusterOption = None, output: OutputOption = Format.TEXT
 ) -> None:
-    """Let a paused operation go on."""
+    """Resume a paused operation."""
     from bob.operations.orders import Order
 
     _give(cluster, id, Order.RESUME, output)
@@ -121,7 +123,7 @@ def retry(
     cluster: ClusterOption = None,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """Let a failed operation go on at the step that failed, and look on."""
+    """Retry a failed operation from the failed step."""
     from bob.operations.orders import Order
 
     context, operation = _give(cluster, id, Order.RETRY, Format.TEXT, quiet=True)
@@ -139,9 +141,9 @@ def abort(
     cluster: ClusterOption = None,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """Take back what an operation did, and look on. Refused after its point of no return.
+    """Roll back an operation, unless it is past its point of no return.
 
-    New services that are up already stay.
+    New services that are already up keep running.
     """
     from bob.members.removal.local import forget_here
     from bob.operations.orders import Order, ordered
@@ -151,7 +153,7 @@ def abort(
     context, operation = _find(cluster, id)
     ordered(operation, Order.ABORT)  # a refusal comes before the question
     name = f"{operation.kind} {operation.target} ({operation.id})"
-    console.confirm(f"Take back {name}?", yes=yes)
+    console.confirm(f"Abort and roll back {name}?", yes=yes)
     _, operation = _give(context.cluster, operation.id, Order.ABORT, Format.TEXT, quiet=True)
     if detach:
         print_operation(operation, output, cluster=context.cluster)
@@ -164,8 +166,8 @@ def abort(
         print_operation(made, output, cluster=context.cluster, stay=stay)
         if stay:
             console.err.print(
-                f"What was up already stays: {', '.join(stay)}. "
-                f"To remove it, too: bob undeploy {stay[0] if len(stay) == 1 else 'SERVICE'}"
+                f"Services that were already up keep running: {', '.join(stay)}. To remove them "
+                f"too: bob undeploy {stay[0] if len(stay) == 1 else 'SERVICE'}"
             )
     else:
         finish(made, output, cluster=context.cluster)
@@ -193,7 +195,7 @@ def _give(
     context, found = _find(cluster, text)
     operation, changed = give(_store(context.requests()), found.id, order)
     if not changed and not quiet:
-        console.err.print(f"It was {operation.state} already.")
+        console.err.print(f"It was already {operation.state}.")
     if not quiet:
         print_operation(operation, output, cluster=context.cluster, changed=changed)
     return context, operation

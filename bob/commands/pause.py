@@ -15,15 +15,15 @@ SCHEMA = "bob/pause/1"
 
 
 def pause(
-    why: Annotated[str, typer.Option(help="The reason, for whoever looks.")] = "",
+    why: Annotated[str, typer.Option(help="The reason, shown in bob ha status.")] = "",
     until: Annotated[
         str | None,
-        typer.Option(help="When it ends by itself: 30m, 2h, 14:30, 2026-01-31T14:30."),
+        typer.Option(help="Resume automatically: 30m, 2h, 14:30, 2026-01-31T14:30."),
     ] = None,
     cluster: ClusterOption = None,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """Stop the robot: it begins no step and replaces nothing until `bob resume`."""
+    """Pause the robot until `bob resume`: no steps, no repairs."""
     import datetime
 
     from bob.keys import PAUSE_KEY

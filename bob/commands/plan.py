@@ -25,7 +25,7 @@ SIGNS = {"add-node": "[green]+[/]", "remove-node": "[red]-[/]"}
 
 
 def plan(file: FileOption = DEFAULT_FILE, output: OutputOption = Format.TEXT) -> None:
-    """Show what differs between the inventory file and the cluster; exit code 4 when anything."""
+    """Compare the inventory with the cluster. Exits 4 if they differ."""
     context, requests, by_hand, follow = _compare_all(file)
     view = {
         "schema": SCHEMA,
@@ -37,7 +37,7 @@ def plan(file: FileOption = DEFAULT_FILE, output: OutputOption = Format.TEXT) ->
 
     def draw() -> None:
         if not requests and not by_hand:
-            console.out.print(f"Cluster {context.cluster} is as {escape(str(file))} says.")
+            console.out.print(f"Cluster {context.cluster} matches {escape(str(file))}.")
         draw_plan(requests, by_hand)
         for line in follow:
             console.out.print(f"  [dim]=[/] {escape(line)}")

@@ -11,8 +11,8 @@ from bob.commands._operation import Options, operation
 
 @operation(cluster_first=True)
 def promote(
-    node: Annotated[str, typer.Argument(help="The node that is to be a server.")],
+    node: Annotated[str, typer.Argument(help="The node to promote.")],
     options: Options,
 ) -> None:
-    """Make a node a server of Consul and Nomad; what runs on it goes on."""
-    options.run("promote", node, question=f"Make {node} a server?")
+    """Promote a node to a Consul and Nomad server."""
+    options.run("promote", node, question=f"Promote {node} to a server?")

@@ -21,10 +21,9 @@ def recover_quorum(
     yes: YesOption = False,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """Make a new quorum of the servers that are left, with their data, by SSH.
+    """Recover from quorum loss with the surviving servers, by SSH.
 
-    Only for servers that will never come back: as long as a majority can be brought back, the
-    cluster heals by itself. Afterwards the robot makes servers of other nodes.
+    Use it only if the lost servers will never return. The robot then promotes other nodes.
     """
     from bob.commands.init import StepProgress
     from bob.state.operator_context import Context
@@ -34,8 +33,8 @@ def recover_quorum(
 
     def ask(survey: Survey) -> None:
         left, gone = ", ".join(survey.survivors), ", ".join(survey.lost)
-        console.err.print(f"left: {left}; lost: {gone}")
-        console.confirm(f"Make {left} the only servers, without {gone} for ever?", yes=yes)
+        console.err.print(f"surviving: {left}; lost: {gone}")
+        console.confirm(f"Make {left} the only servers, and drop {gone} for good?", yes=yes)
 
     with StepProgress() as progress:
         operation = recover(context, progress, accept or (), ask)
@@ -45,5 +44,5 @@ def recover_quorum(
         view["operation"] = operation.model_dump(mode="json")
         servers = ", ".join(operation.params["survivors"])
         leads = "leads" if len(operation.params["survivors"]) == 1 else "lead"
-        text = f"{servers} {leads} again. The robot makes servers of other nodes: bob op ls"
+        text = f"{servers} {leads} again. The robot promotes other nodes to servers: bob op ls"
     console.emit(view, output, lambda: console.out.print(text))

@@ -29,24 +29,24 @@ PATIENCE_SECONDS = 60.0  # after the host is back, for services that ran there a
 
 @operation()
 def rehearse(
-    host: Annotated[str, typer.Argument(metavar="HOST", help="The node that fails.")],
+    host: Annotated[str, typer.Argument(metavar="HOST", help="The node to fail.")],
     lasts: Annotated[
-        str, typer.Option("--for", metavar="TIME", help="How long it is out: 30s, 5m.")
+        str, typer.Option("--for", metavar="TIME", help="The length of the outage: 30s, 5m.")
     ] = "30s",
     by: Annotated[
         Literal["bmc", "agents"] | None,
         typer.Option(
-            help="Switch it off at its BMC, or kill its agents and services. "
-            "[default: bmc if there is a login]"
+            help="Power it off through its BMC, or kill its agents and services. Default: bmc, if "
+            "it has credentials."
         ),
     ] = None,
     *,
     options: Options,
 ) -> None:
-    """Let a host fail on purpose, measure what its loss does to services, and bring it back.
+    """Fail a host on purpose, measure the downtime, and bring it back.
 
-    The robot brings the host back, also when this command ends before. Exit code 9 when a service
-    did not answer until the host was back.
+    The robot brings the host back even if this command is interrupted. Exits 9 if a service stayed
+    down.
     """
     from bob.members.operations.rehearse import AGENTS, BMC
     from bob.operations.record import Request, new_id
@@ -72,8 +72,8 @@ def rehearse(
         if login:
             _hand_over(context, key, login)
 
-    how = "switched off at its BMC" if login else "cut off by killing its agents and services"
-    question = f"Let {host} fail now? It is {how} for {seconds} s."
+    how = "powered off through its BMC" if login else "cut off by killing its agents and services"
+    question = f"Fail {host} now? It will be {how} for {seconds} s."
     try:
         submitted = record(context, request, yes=options.yes, question=question, prepare=prepare)
     except BobError:
@@ -88,7 +88,7 @@ def rehearse(
     (meter,) = meters
     ended = attend(context, submitted.operation.id)
     over = time.monotonic()
-    with console.err.status("waiting until every service answers"):
+    with console.err.status("waiting until every service responds"):
         samples = meter.stop(PATIENCE_SECONDS)
     _report(context, ended, meter.doors, samples, over, options)
 
@@ -102,8 +102,8 @@ def _refuse_paused(context: Context) -> None:
     pause = parse_pause(entry.value) if entry else None
     if pause and pause.in_force(time.time()):
         raise PreflightRefused(
-            f"the robot is {pause.sentence}, and it has to bring the host back",
-            cure="End the pause first: bob resume",
+            f"the robot is {pause.sentence}, but it must bring the host back",
+            cure="Resume it first: bob resume",
         )
 
 
@@ -118,7 +118,7 @@ def _login(context: Context, host: str, *, needed: bool) -> Mapping[str, Any] | 
 
     kept = kept_inventory(context.folder)
     bmc = next((node.bmc for node in kept.nodes if node.name == host), None) if kept else None
-    why = "the inventory names none"
+    why = "the inventory has none"
     if bmc is not None:
         try:
             password = bmc.read_password()
@@ -133,7 +133,8 @@ def _login(context: Context, host: str, *, needed: bool) -> Mapping[str, Any] | 
         return found
     if needed:
         raise UsageError(
-            f"no login to a BMC of {host}: {why}", cure="Add it to the inventory, or: --by agents"
+            f"no BMC credentials for {host}: {why}",
+            cure="Add them to the inventory, or use: --by agents",
         )
     return None
 
@@ -167,7 +168,7 @@ def _meter(context: Context) -> Meter:
     def look() -> Sequence[ServiceEndpoint]:
         return doors(consul, catalogue, deployed)
 
-    with console.err.status("asking every service once"):
+    with console.err.status("probing every service"):
         meter = Meter(look)
         meter.start()
     return meter
@@ -218,15 +219,15 @@ def _report(
     )
     if any(door.path and len(door.addresses) > 1 and door.knows(own) for door in doors.values()):
         console.err.print(
-            f"[yellow]warning:[/] who knows the HTTP entry only by the address of {ended.target} "
-            "got no answer. One address that moves: bob deploy keepalived"
+            "[yellow]warning:[/] clients that use the load balancer at the address of "
+            f"{ended.target} got no response. For a VIP with failover: bob deploy keepalived"
         )
     if error:
         raise error
     if lost:
         raise Degraded(
-            f"{', '.join(lost)} would not have come through the loss of {ended.target}",
-            cure=f"Where it runs, and why not elsewhere: bob service show {lost[0]}",
+            f"{', '.join(lost)} would not have survived the loss of {ended.target}",
+            cure=f"To see where it runs, and why: bob service show {lost[0]}",
         )
 
 
@@ -235,16 +236,16 @@ def _draw(host: str, found: Mapping[str, Outage], doors: Mapping[str, ServiceEnd
     from rich.table import Table
 
     table = Table(box=None, pad_edge=False, header_style="bold")
-    for title in ("SERVICE", "NO ANSWER FOR", "WITHOUT " + host.upper(), "ASKED AT"):
-        table.add_column(title, no_wrap=title != "ASKED AT")
+    for title in ("SERVICE", "DOWNTIME", "WITHOUT " + host.upper(), "PROBED AT"):
+        table.add_column(title, no_wrap=title != "PROBED AT")
     for name, outage in found.items():
-        verdict = "[green]came through[/]" if outage.alone else "[red]did not answer[/]"
+        verdict = "[green]survived[/]" if outage.alone else "[red]did not respond[/]"
         if not outage.before:
-            verdict = "[yellow]did not answer before either[/]"
+            verdict = "[yellow]was already down[/]"
         table.add_row(name, f"{outage.silent:.1f} s", verdict, escape(doors[name].text))
     if found:
         console.out.print(table)
     else:
         console.out.print("No service is deployed, so there was nothing to measure.")
     well = sum(outage.alone for outage in found.values() if outage.before)
-    console.out.print(f"{host} is back. {well} of {len(found)} services answered without it.")
+    console.out.print(f"{host} is back. {well} of {len(found)} services responded without it.")

@@ -16,14 +16,16 @@ def remove_node(
     node: Annotated[str, typer.Argument(help="The node; it may be dead.")],
     deadline: Annotated[
         str,
-        typer.Option(metavar="TIME", help="Instances left after it are stopped: 90s, 10m, 1h."),
+        typer.Option(
+            metavar="TIME", help="The drain deadline; instances left are stopped: 90s, 10m, 1h."
+        ),
     ] = "10m",
     *,
     options: Options,
 ) -> None:
-    """Move everything off a node, make it a bare host, and forget it everywhere.
+    """Drain a node, wipe its host and remove it from the cluster.
 
-    A server is replaced by another node first. A host that is dead is forgotten as it is.
+    A server is replaced first. A dead host is removed without being wiped.
     """
     from bob.commands.maintain import parse_seconds
     from bob.members.removal.local import forget_here
@@ -31,9 +33,9 @@ def remove_node(
 
     known = Context.load(options.cluster)
     params = {"deadline": parse_seconds(deadline)}
-    question = f"Take {node} out of {known.cluster} for good, and delete what is on it?"
+    question = f"Remove {node} from {known.cluster} for good, and wipe its host?"
     replace(options, cluster=known.cluster).run(
         "remove-node", node, params=params, question=question
     )
     forget_here(known, node)
-    console.err.print(f"Take {node} out of your inventory file as well.")
+    console.err.print(f"Also remove {node} from your inventory file.")

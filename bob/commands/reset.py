@@ -27,7 +27,9 @@ def reset(
     name: Annotated[
         str | None,
         typer.Option(
-            "--name", metavar="CLUSTER", help="Its name, instead of typing it when asked."
+            "--name",
+            metavar="CLUSTER",
+            help="The cluster's name, instead of typing it at the prompt.",
         ),
     ] = None,
     file: Annotated[
@@ -35,17 +37,19 @@ def reset(
         typer.Option(
             "--file",
             "-f",
-            help="Its hosts, too: nodes that were removed while dead, or are not known here.",
+            help="Also wipe the hosts of this inventory, like nodes that were removed while down.",
         ),
     ] = None,
     accept: AcceptOption = None,
     cluster: ClusterOption = None,
-    yes: Annotated[bool, typer.Option("--yes", "-y", help="Does not replace the name.")] = False,
+    yes: Annotated[
+        bool, typer.Option("--yes", "-y", help="Has no effect: the name is still required.")
+    ] = False,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """Destroy a cluster: all hosts become bare again, with all data of Consul, Nomad and jobs.
+    """Destroy the cluster and wipe all its hosts.
 
-    It works by SSH, whatever state the cluster is in. Its secrets are put aside on this machine.
+    It works by SSH, in any state of the cluster. The secrets are archived on the workstation.
     """
     from bob.state.operator_context import current_cluster
     from bob.upkeep.reset.run import reset as run
@@ -53,7 +57,7 @@ def reset(
     known = _known(cluster or current_cluster(), file)
     _confirm(known, name)
     began = time.monotonic()
-    with console.err.status(f"making {len(known.nodes)} hosts bare"):
+    with console.err.status(f"wiping {len(known.nodes)} hosts"):
         made = run(known, accept or (), _told)
     view = {
         "schema": SCHEMA,
@@ -69,8 +73,8 @@ def reset(
         view,
         output,
         lambda: console.out.print(
-            f"Cluster [bold]{known.name}[/] is no more ({view['seconds']:g} s). "
-            f"Its secrets and records: {made.kept}"
+            f"Cluster [bold]{known.name}[/] was destroyed ({view['seconds']:g} s). Its secrets and "
+            f"records: {made.kept}"
         ),
     )
 
@@ -82,13 +86,13 @@ def _known(name: str, file: Path | None) -> Cluster:
     given = load_cluster(file) if file else None
     if given and given.name != name:
         raise UsageError(
-            f"{file} describes the cluster {given.name}, not {name}", cure="Name the right file."
+            f"{file} describes the cluster {given.name}, not {name}", cure="Pass the right file."
         )
     if kept is None or given is None:
         if found := kept or given:
             return found
         raise UsageError(
-            f"it is not known here which hosts {name} has", cure="Add: -f cluster.yaml"
+            f"the hosts of {name} are not known on this workstation", cure="Add: -f cluster.yaml"
         )
     names = {node.name for node in kept.nodes}
     others = tuple(node for node in given.nodes if node.name not in names)
@@ -105,7 +109,7 @@ def _confirm(cluster: Cluster, name: str | None) -> None:
     if name is None:
         if not sys.stdin.isatty():
             raise UsageError(
-                "bob reset wants the name of the cluster, and there is no terminal to ask on",
+                "bob reset needs the cluster's name, and there is no terminal to prompt on",
                 cure=f"Add: --name {cluster.name}",
             )
         name = typer.prompt("Type the name of the cluster", err=True)

@@ -18,17 +18,17 @@ SCHEMA = "bob/restore/1"
 
 
 def restore(
-    file: Annotated[Path, typer.Argument(exists=True, dir_okay=False, help="A backup.")],
+    file: Annotated[Path, typer.Argument(exists=True, dir_okay=False, help="The backup file.")],
     cluster: ClusterOption = None,
     passphrase_file: PassphraseOption = None,
     accept: AcceptOption = None,
     yes: YesOption = False,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """Put Consul and Nomad back as they were when the backup was made.
+    """Restore Consul and Nomad from a backup.
 
-    On a machine that does not know the cluster this puts back what it has to know (secrets,
-    authorities, inventory), and nothing else; run it again to put the cluster's data back.
+    On a workstation that does not know the cluster, it restores only the secrets, CAs and
+    inventory. Run it again to restore the cluster's data.
     """
     from bob import paths
     from bob.commands import _reinstall
@@ -45,18 +45,18 @@ def restore(
         name = run.know_again(file, key)
         Context.load(name).save()
         text = (
-            f"This machine knows {name} again. When the cluster still runs: bob status. Bare hosts "
-            "first become the same cluster again: bob init. Then: bob restore once more."
+            f"This workstation knows {name} again. If the cluster is still running: bob status. On "
+            "bare hosts, first run bob init, then bob restore again."
         )
         console.emit(
             {**view, "restored": "machine"}, output, lambda: console.out.print(escape(text))
         )
         return
     context = load_context(cluster)
-    console.confirm(f"Put {context.cluster} back to {label.made}?", yes=yes)
+    console.confirm(f"Restore {context.cluster} to {label.made}?", yes=yes)
     with console.err.status("") as status:
         run.restore(context, file, key, accept or (), status.update)
-    text = f"{context.cluster} is as it was at {label.made}."
+    text = f"{context.cluster} was restored to {label.made}."
     if _reinstall.reinstall(context):
         text = " ".join((text, *_reinstall.next_steps(context)))
     else:

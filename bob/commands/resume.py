@@ -11,7 +11,7 @@ from bob.console import Format, OutputOption
 
 
 def resume(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) -> None:
-    """Let the robot go on with everything."""
+    """Resume the robot."""
     from bob.keys import PAUSE_KEY
     from bob.state.pause import parse_pause
 
@@ -20,7 +20,7 @@ def resume(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) ->
     entry = consul.kv.get(PAUSE_KEY)
     if entry:
         consul.kv.delete(PAUSE_KEY)
-        sentence = f"The robot goes on; it was {parse_pause(entry.value).sentence}."
+        sentence = f"The robot resumed; it was {parse_pause(entry.value).sentence}."
     else:
         sentence = "The robot was not paused; nothing to do."
     view = {"schema": SCHEMA, "cluster": context.cluster, "pause": None, "changed": bool(entry)}

@@ -21,14 +21,14 @@ class What(enum.StrEnum):
 
 @operation(cluster_first=True)
 def rotate(
-    what: Annotated[What, typer.Argument(help="What is to be made anew.")],
+    what: Annotated[What, typer.Argument(help="What to rotate.")],
     options: Options,
 ) -> None:
-    """Replace keys, certificates or tokens while everything runs; agents restart one by one."""
+    """Rotate gossip keys, certificates or tokens without downtime."""
     from bob.state.operator_context import refresh
     from bob.upkeep.rotation.tokens import take_old_away
 
-    question = f"Make new {what.value} for the whole cluster?"
+    question = f"Rotate the {what.value} of the whole cluster?"
     options.run("rotate", what.value, question=question)
     context = refresh(load_context(options.cluster))
     if what is What.TOKENS:

@@ -18,13 +18,15 @@ if TYPE_CHECKING:
 SCHEMA = "bob/sandbox/1"
 LEAST_CPUS = 0.1
 
-NameOption = Annotated[str, typer.Option("--name", help="Which sandbox; several can exist.")]
+NameOption = Annotated[str, typer.Option("--name", help="The sandbox.")]
 NodeArgument = Annotated[str, typer.Argument(metavar="NODE", help="A host: n1, n2, …")]
 
 
 def register(app: typer.Typer) -> None:
     """Add `bob sandbox`."""
-    group = typer.Typer(no_args_is_help=True, help="Emulated hosts on this machine (needs root).")
+    group = typer.Typer(
+        no_args_is_help=True, help="Run emulated hosts on this machine (needs root)."
+    )
     for command in (up, status, reinstall, down):
         group.command()(command)
     group.command(context_settings={"ignore_unknown_options": True})(shell)
@@ -35,37 +37,39 @@ def register(app: typer.Typer) -> None:
 def up(
     nodes: Annotated[
         int | None,
-        typer.Option("--nodes", min=1, max=89, help="Hosts in all (3 if new); more adds hosts."),
+        typer.Option(
+            "--nodes", min=1, max=89, help="The total number of hosts; more adds hosts. Default: 3."
+        ),
     ] = None,
     name: NameOption = "sandbox",
     layer: Annotated[
         list[str] | None,
-        typer.Option(help="Folder to lay over the hosts' image, read-only; the first is on top."),
+        typer.Option(help="A read-only overlay for the hosts' image; the first is on top."),
     ] = None,
     share: Annotated[
         list[str] | None,
-        typer.Option(help="Path that is one folder for all hosts, as on a file server."),
+        typer.Option(help="A directory that all hosts share, as on a file server."),
     ] = None,
     bare: Annotated[
-        bool, typer.Option("--bare", help="Hosts as a hoster delivers them: Debian and SSH.")
+        bool, typer.Option("--bare", help="Minimal hosts: only Debian and SSH.")
     ] = False,
     debian: Annotated[
         str, typer.Option("--debian", metavar="RELEASE", help="bookworm or trixie.")
     ] = "bookworm",
     firewall: Annotated[
-        bool, typer.Option("--firewall", help="Hosts let only SSH and ping in.")
+        bool, typer.Option("--firewall", help="Hosts accept only SSH and ping.")
     ] = False,
     resolved: Annotated[
-        bool, typer.Option("--resolved", help="Hosts use systemd-resolved and a site's DNS.")
+        bool, typer.Option("--resolved", help="Hosts use systemd-resolved and a site DNS server.")
     ] = False,
     sudo: Annotated[
-        bool, typer.Option("--sudo", help="A user admin with sudo instead of root.")
+        bool, typer.Option("--sudo", help="Log in as the user admin with sudo, instead of root.")
     ] = False,
     one_nic: Annotated[
         bool, typer.Option("--one-nic", help="One network instead of three.")
     ] = False,
     compute_ha: Annotated[
-        bool, typer.Option("--compute-ha", help="Have the inventory ask for compute HA.")
+        bool, typer.Option("--compute-ha", help="Enable compute HA in the inventory.")
     ] = False,
     cpus: Annotated[
         float | None,
@@ -74,13 +78,13 @@ def up(
             min=0,
             max=4096,
             metavar="N",
-            help="CPU quota of all hosts together, like 1 or 1.5; 0 lifts it.",
+            help="The CPU quota of all hosts together, like 1 or 1.5; 0 removes it.",
         ),
     ] = None,
 ) -> None:
-    """Bring up a sandbox, or complete it; ready means ssh and docker answer on every host.
+    """Start or extend a sandbox, and wait for SSH and Docker on every host.
 
-    Hosts install packages from this machine's own Debian mirror: `apt-get update` works in them.
+    The hosts install packages through this machine's Debian mirror.
     """
     from bob import sandbox
     from bob.sandbox import cluster_file
@@ -92,7 +96,7 @@ def up(
     equipment = chosen if chosen != Equipment() else None
     if cpus and not cpus >= LEAST_CPUS:
         raise UsageError(
-            f"--cpus {cpus:g}: hosts cannot run on that", cure=f"Give {LEAST_CPUS} or more."
+            f"--cpus {cpus:g} is too little for the hosts", cure=f"Give {LEAST_CPUS} or more."
         )
     made = sandbox.up(name, nodes, say, equipment)
     if cpus is not None:
@@ -105,9 +109,9 @@ def up(
 
 def down(
     name: NameOption = "sandbox",
-    every: Annotated[bool, typer.Option("--all", help="All sandboxes of this machine.")] = False,
+    every: Annotated[bool, typer.Option("--all", help="All sandboxes on this machine.")] = False,
 ) -> None:
-    """Remove a sandbox with all its disks, and what is kept here of a cluster made of it."""
+    """Remove a sandbox, its disks and its cluster's state."""
     from bob import sandbox
     from bob.sandbox import record
     from bob.upkeep.reset.run import forget
@@ -117,11 +121,11 @@ def down(
         if not sandbox.down(one, say):
             console.err.print(f"There is no sandbox {one}: nothing to do.")
         elif one in hosts and forget(one, hosts[one]):
-            say(f"forgot the secrets and records of cluster {one}")
+            say(f"deleted the secrets and records of cluster {one}")
 
 
 def reinstall(node: NodeArgument, name: NameOption = "sandbox") -> None:
-    """Give a host an empty disk and boot it: what it held is lost."""
+    """Boot a host from an empty disk. Its data is lost."""
     from bob.sandbox import lifecycle
     from bob.sandbox.record import Sandbox
 
@@ -132,11 +136,11 @@ def reinstall(node: NodeArgument, name: NameOption = "sandbox") -> None:
 def shell(
     node: NodeArgument,
     command: Annotated[
-        list[str] | None, typer.Argument(metavar="[-- COMMAND…]", help="What to run there.")
+        list[str] | None, typer.Argument(metavar="[-- COMMAND…]", help="The command to run.")
     ] = None,
     name: NameOption = "sandbox",
 ) -> None:
-    """Open a shell in a host as root, or run a command there and return its exit code."""
+    """Open a root shell in a host, or run a command there."""
     from bob.sandbox.record import Sandbox
 
     ssh = Sandbox.load(name).ssh_command(node, command)
@@ -144,7 +148,7 @@ def shell(
 
 
 def status(name: NameOption = "sandbox", output: OutputOption = Format.TEXT) -> None:
-    """Show the hosts, their power and addresses, and the faults in force."""
+    """Show the hosts, their power state and addresses, and the active faults."""
     from bob.sandbox.record import Sandbox
 
     view = describe(Sandbox.load(name))
@@ -185,7 +189,7 @@ def _draw(view: dict[str, Any]) -> None:
     console.out.print(table)
     console.out.print(f"inventory: {view['inventory']}")
     console.out.print(f"registry: {view['registry']}")
-    console.out.print(f"free for keepalived: {view['shared_address']}")
+    console.out.print(f"free for the VIP: {view['shared_address']}")
     for fault in view["faults"]:
         console.out.print("fault: " + "  ".join(f"{key}={value}" for key, value in fault.items()))
     if not view["faults"]:

@@ -12,14 +12,16 @@ from bob.errors import UsageError
 
 @operation()
 def scale(
-    service: Annotated[str, typer.Argument(help="A service that is deployed.")],
+    service: Annotated[str, typer.Argument(help="A deployed service.")],
     count: Annotated[
         str,
-        typer.Argument(metavar="N", help="How many, or `auto`: as the catalogue says."),
+        typer.Argument(
+            metavar="N", help="The number of instances, or `auto` for the catalogue's rule."
+        ),
     ],
     options: Options,
 ) -> None:
-    """Run N instances of a service, each on a node of its own, and wait until all are healthy."""
+    """Set the number of instances of a service, one per node."""
     params = {"count": parse_count(count)}
     options.run("scale", service, params=params, question=f"Run {count} instances of {service}?")
 
@@ -31,5 +33,5 @@ def parse_count(text: str) -> int | str:
     if text == AUTO:
         return AUTO
     if not text.isdecimal():
-        raise UsageError(f"{text!r} is no number of instances", cure="Use 1, 2, 3, … or auto.")
+        raise UsageError(f"{text!r} is not a number of instances", cure="Use 1, 2, 3, … or auto.")
     return int(text)

@@ -30,7 +30,7 @@ SHOW_SCHEMA = "bob/service/1"
 PLAN_SCHEMA = "bob/service-plan/1"
 LOG_BYTES = 4000
 
-app = typer.Typer(no_args_is_help=True, help="See services, plan, deploy, change and undo them.")
+app = typer.Typer(no_args_is_help=True, help="List, inspect, plan, restart and roll back services.")
 app.command()(deploy)
 app.command()(undeploy)
 app.command()(scale)
@@ -43,15 +43,12 @@ def register(parent: typer.Typer) -> None:
 
 @app.command("ls")
 def list_services(
-    deployed: Annotated[bool, typer.Option("--deployed", help="Only those that run.")] = False,
+    deployed: Annotated[bool, typer.Option("--deployed", help="Only deployed services.")] = False,
     catalogue: CatalogueOption = None,
     cluster: ClusterOption = None,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """List the services of the catalogue and how many instances of each run.
-
-    Without a cluster: what one could run.
-    """
+    """List the catalogue's services and their running instances."""
     from bob.commands._service_view import draw_list
 
     found = _listed(cluster, catalogue, needed=deployed)
@@ -69,7 +66,7 @@ def show(
     cluster: ClusterOption = None,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """Show what the catalogue says of a service, and where it runs."""
+    """Show a service's definition and where it runs."""
     from bob.commands._service_view import draw_service
 
     found = _listed(cluster, catalogue)
@@ -90,14 +87,14 @@ def plan(
     services: Annotated[
         list[str] | None,
         typer.Argument(
-            metavar="[SERVICE]...", help="All, unless named; cloud: what a cloud consists of."
+            metavar="[SERVICE]...", help="The services, or cloud for all of a cloud. Default: all."
         ),
     ] = None,
     catalogue: CatalogueOption = None,
     cluster: ClusterOption = None,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """Show what a deployment would change, and the memory for it; exit code 4 when anything."""
+    """Show what a deployment would change, and its memory. Exits 4 if there are changes."""
     from bob.commands._service_view import draw_plans
     from bob.services.plans import plan_services
 
@@ -132,27 +129,31 @@ def plan(
 @app.command()
 @operation()
 def restart(service: ServiceArgument, options: Options) -> None:
-    """Replace every instance, one after another; a pinned service takes its configuration over."""
-    options.run("restart", service, question=f"Replace every instance of {service}?")
+    """Restart the instances in turn. A pinned service gets its new configuration."""
+    options.run("restart", service, question=f"Restart every instance of {service}?")
 
 
 @app.command()
 @operation()
 def rollback(service: ServiceArgument, options: Options) -> None:
-    """Bring the version before back: job, image, configuration and number of instances."""
-    options.run("rollback", service, question=f"Bring the version before of {service} back?")
+    """Roll back to the previous job, image, configuration and instance count."""
+    options.run("rollback", service, question=f"Roll {service} back to its previous version?")
 
 
 @app.command()
 def logs(
     service: ServiceArgument,
-    node: Annotated[str | None, typer.Option(metavar="NODE", help="Only of this node.")] = None,
-    task: Annotated[str | None, typer.Option(metavar="TASK", help="Only of this task.")] = None,
-    stdout: Annotated[bool, typer.Option("--stdout", help="Standard output instead.")] = False,
-    size: Annotated[int, typer.Option("--bytes", min=1, help="How much of each.")] = LOG_BYTES,
+    node: Annotated[str | None, typer.Option(metavar="NODE", help="Only this node.")] = None,
+    task: Annotated[str | None, typer.Option(metavar="TASK", help="Only this task.")] = None,
+    stdout: Annotated[
+        bool, typer.Option("--stdout", help="Show stdout instead of stderr.")
+    ] = False,
+    size: Annotated[
+        int, typer.Option("--bytes", min=1, help="How much of each log to show.")
+    ] = LOG_BYTES,
     cluster: ClusterOption = None,
 ) -> None:
-    """Print the end of what the service wrote on each node to standard error."""
+    """Print the end of a service's log on each node."""
     from bob.clients.nomad.jobs import STDERR, STDOUT
     from bob.services.journal import read_logs
 
@@ -163,7 +164,9 @@ def logs(
         if node in (None, place.node_name) and task in (None, place.task)
     ]
     if not places:
-        raise UsageError(f"no instance of {service} fits", cure="See where it runs: bob service ls")
+        raise UsageError(
+            f"no instance of {service} matches the filter", cure="See where it runs: bob service ls"
+        )
     found = read_logs(nomad, service, places, STDOUT if stdout else STDERR, size)
     for place, text in found.items():
         console.out.print(f"[bold]{escape(place.node_name)} {escape(place.task)}[/]")
@@ -208,7 +211,7 @@ def _listed(cluster: str | None, folder: Path | None, *, needed: bool = False) -
         return _Listed(name, known, tuple(sorted({*known.names(), CEPH})), tell, trouble)
 
     if cluster is None and not needed and not known_clusters():
-        console.err.print("No cluster is known here: this is what one can run.")
+        console.err.print("No cluster is known here; these services are available.")
         return alone(None)
     context = load_context(cluster)
     try:

@@ -25,13 +25,14 @@ CONSUL_TOKEN_FILE = "consul-operator.token"  # noqa: S105  the name of a file
 def shellenv(
     cluster: ClusterOption = None,
     openstack: Annotated[
-        bool, typer.Option("--openstack", help="Of the OpenStack programs too, as the user admin.")
+        bool,
+        typer.Option("--openstack", help="Also export the OpenStack credentials of the admin."),
     ] = False,
     clouds_yaml: Annotated[
         bool, typer.Option("--clouds-yaml", help="Print the admin's clouds.yaml instead.")
     ] = False,
 ) -> None:
-    """Print export lines for the shell. Use: eval "$(bob shellenv)"."""
+    """Print the environment for the stock CLIs: eval "$(bob shellenv)"."""
     context = load_context(cluster)
     if clouds_yaml:
         sys.stdout.write(_clouds_yaml(context))

@@ -8,5 +8,5 @@ from bob.console import Format, OutputOption
 
 
 def status(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) -> None:
-    """Show the cluster on one screen; exit code 9 when something in it needs attention."""
+    """Show the state of the cluster. Exits 9 if degraded."""
     show(cluster, output)

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 STATUS_SCHEMA, EXPLAIN_SCHEMA = "bob/storage/1", "bob/storage-explain/1"
 
-app = typer.Typer(no_args_is_help=True, help="See how the storage is, and what may fail.")
+app = typer.Typer(no_args_is_help=True, help="Inspect and repair Ceph.")
 
 
 def register(parent: typer.Typer) -> None:
@@ -30,21 +30,18 @@ def register(parent: typer.Typer) -> None:
 
 @app.command()
 def status(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) -> None:
-    """Show how the storage is, what may fail now, how full it is, and what is being repaired.
-
-    Exit code 9 when something needs attention.
-    """
+    """Show Ceph's health, redundancy, usage and recovery. Exits 9 if degraded."""
     name, storage, report = _read(cluster)
     view = _status_view(name, storage, report)
     console.emit(view, output, lambda: _draw_status(view))
     if not view["healthy"]:
         first = view["troubles"][0]
-        raise Degraded(f"the storage of {name}: {first['what']}", cure=first["cure"])
+        raise Degraded(f"Ceph on {name}: {first['what']}", cure=first["cure"])
 
 
 @app.command()
 def explain(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) -> None:
-    """Show all that Ceph says: its own words, each disk, each kind of state of the data."""
+    """Show Ceph's own health checks, OSDs and placement group states."""
     name, storage, report = _read(cluster)
     view = {
         "schema": EXPLAIN_SCHEMA,
@@ -58,12 +55,13 @@ def explain(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) -
 @app.command("make-room")
 @operation()
 def make_room(*, options: Options) -> None:
-    """Let a full storage be written to for a little longer, so that something can be deleted.
+    """Raise the full ratio of a full Ceph cluster, so that data can be deleted.
 
-    Virtual machines write again, too: delete something at once. The robot closes the reserve when
-    the disks are less than 90% full.
+    VMs can write again too, so delete at once. The robot restores the ratio below 90% usage.
     """
-    options.run("make-room", "ceph", question="Open the reserve of the storage?")
+    options.run(
+        "make-room", "ceph", question="Raise Ceph's full ratio, so that data can be deleted?"
+    )
 
 
 @app.command()
@@ -82,9 +80,9 @@ def place(
 @app.command()
 @operation()
 def purge(*, options: Options) -> None:
-    """Have Ceph forget the OSDs of replaced disks and removed hosts now.
+    """Purge the OSDs of replaced disks and removed hosts now.
 
-    The robot does so automatically once their data has all its copies. No disk is erased.
+    The robot does this automatically once their data is fully replicated. No disk is erased.
     """
     options.run("purge-osds", "ceph", question="Purge the retired OSDs?")
 
@@ -92,7 +90,7 @@ def purge(*, options: Options) -> None:
 @app.command()
 @operation()
 def recover(*, options: Options) -> None:
-    """Rebuild the monitors from the data disks, after all servers were reinstalled.
+    """Rebuild the Ceph monitors from the OSDs, after all servers were reinstalled.
 
     Run `bob restore` first: the backup has the keys. No disk is erased.
     """
@@ -108,12 +106,12 @@ def _read(cluster: str | None) -> tuple[str, Storage, Report]:
     storage, report = latest(context.consul())
     if storage is None:
         raise UsageError(
-            f"the cluster {context.cluster} has no storage", cure="Deploy it: bob deploy ceph"
+            f"the cluster {context.cluster} has no Ceph", cure="Deploy it: bob deploy ceph"
         )
     if report is None:
         raise NotYet(
-            "the storage is not ready yet, so nobody knows how it is",
-            cure="See how far it is: bob op ls",
+            "Ceph is not ready yet, so its health is unknown",
+            cure="Check the progress: bob op ls",
         )
     return context.cluster, storage, report
 
@@ -153,16 +151,16 @@ def _host(host: str, report: Report) -> dict[str, Any]:
 
 
 def _draw_status(view: dict[str, Any]) -> None:
-    verdict = "[bold green]healthy[/]" if view["healthy"] else "[bold red]needs attention[/]"
-    console.out.print(f"[bold]Storage of {escape(view['cluster'])}[/]: {verdict}")
+    verdict = "[bold green]healthy[/]" if view["healthy"] else "[bold red]degraded[/]"
+    console.out.print(f"[bold]Ceph on {escape(view['cluster'])}[/]: {verdict}")
     if view["size"]:
         console.out.print(f"Hosts: {escape(view['may_fail'])}")
         part = view["used"] / view["size"]
         console.out.print(
-            f"Full: {part:.0%} of {console.size(view['size'])}; "
-            f"there is room for {console.size(view['free'])} more, with all copies"
+            f"Used: {part:.0%} of {console.size(view['size'])}; {console.size(view['free'])} more "
+            "fit, with all replicas"
         )
-        console.out.print(f"Repairs: {escape(view['repairs'] or 'none')}")
+        console.out.print(f"Recovery: {escape(view['repairs'] or 'none')}")
         table = console.table("HOST", "MONITOR", "MANAGER", "DISKS", "USED", "SIZE")
         for each in view["hosts"]:
             monitor = {None: "-", True: "works", False: "[red]down[/]"}[each["monitor"]]
@@ -181,16 +179,16 @@ def _draw_explanation(report: Report) -> None:
     if report.silent:
         console.out.print(escape(report.silent))
         return
-    console.out.print(f"Ceph says {report.health}")
+    console.out.print(f"Ceph reports {report.health}")
     for code, message in report.checks.items():
         console.out.print(f"  {code}: {escape(message)}")
-    console.out.print(f"Monitors: {', '.join(report.mons)}; agree: {', '.join(report.quorum)}")
-    console.out.print(f"Managers: {', '.join(report.managers) or 'none'}; the first one works")
+    console.out.print(f"Monitors: {', '.join(report.mons)}; in quorum: {', '.join(report.quorum)}")
+    console.out.print(f"Managers: {', '.join(report.managers) or 'none'}; the first is active")
     groups = ", ".join(f"{count} {state}" for state, count in report.states.items())
     console.out.print(f"Placement groups: {groups}")
     for pool, stored in report.pools.items():
         console.out.print(f"Pool {pool}: {console.size(stored)}")
-    table = console.table("OSD", "HOST", "DISK", "CLASS", "WORKS", "GETS DATA", "USED", "SIZE")
+    table = console.table("OSD", "HOST", "DISK", "CLASS", "WORKS", "IN", "USED", "SIZE")
     for disk in report.disks:
         works, taken = ("yes" if each else "[red]no[/]" for each in (disk.up, disk.taken))
         sizes = (console.size(disk.used), console.size(disk.size))

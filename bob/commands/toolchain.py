@@ -22,27 +22,31 @@ InventoryOption = Annotated[
     Path | None,
     typer.Option(
         "--file", "-f", metavar="cluster.yaml",
-        help="Inventory with the wanted versions, pinned sums, mirror and path.",
+        help="An inventory with the versions, checksums, mirror and path.",
     ),
 ]  # fmt: skip
 PathOption = Annotated[
-    Path | None, typer.Option("--path", help="Folder with your own binaries; they are used first.")
+    Path | None,
+    typer.Option("--path", help="A directory with your own binaries, which take precedence."),
 ]
 MirrorOption = Annotated[
     str | None,
-    typer.Option("--mirror", metavar="URL", help="Base address of the release archives."),
+    typer.Option("--mirror", metavar="URL", help="The base URL of the release archives."),
 ]
 SandboxOption = Annotated[
     bool,
     typer.Option(
-        "--sandbox", help="For sandboxes and tests: an older Consul if the archive is unreachable."
+        "--sandbox",
+        help="For sandboxes and tests: fall back to an older Consul if the archive is unreachable.",
     ),
 ]
 
 
 def register(app: typer.Typer) -> None:
     """Add `bob toolchain`."""
-    group = typer.Typer(no_args_is_help=True, help="Have consul, nomad, consul-template ready.")
+    group = typer.Typer(
+        no_args_is_help=True, help="Fetch and cache consul, nomad and consul-template."
+    )
     group.command()(ensure)
     group.command()(status)
     app.add_typer(group, name="toolchain")
@@ -55,7 +59,7 @@ def ensure(
     sandbox: SandboxOption = False,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """Find, download or build what is missing: your path, cache, archive, conda-forge, Go build."""
+    """Fetch missing binaries: from your path, the cache, the archive, conda-forge or Go."""
     from bob.toolchain.display import Display
 
     options = _options(file, path, mirror)
@@ -71,7 +75,7 @@ def status(
     path: PathOption = None,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """Show which binaries are ready, without fetching any."""
+    """Show which binaries are cached."""
     options = _options(file, path, None)
     _show(options.status(), options, output)
 

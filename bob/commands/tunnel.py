@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 SCHEMA = "bob/tunnel/1"
 KEYSTONE, ADDRESS = "keystone", "public_address"
 
-app = typer.Typer(no_args_is_help=True, help="Reach a cluster behind NAT from a manager outside.")
+app = typer.Typer(no_args_is_help=True, help="Reach a cluster behind NAT from an outside manager.")
 
 
 def register(parent: typer.Typer) -> None:
@@ -40,16 +40,14 @@ app.command("import")(take_over)
 def join(
     text: Annotated[
         str | None,
-        typer.Argument(
-            metavar="[TEXT]", help="The invitation; without it you are asked, and nobody sees it."
-        ),
+        typer.Argument(metavar="[TEXT]", help="The invitation. Default: a hidden prompt."),
     ] = None,
     cluster: ClusterOption = None,
     yes: YesOption = False,
 ) -> None:
-    """Let a manager reach this cluster, by the invitation that it printed.
+    """Connect this cluster to a manager, with its invitation.
 
-    The cluster dials out: nothing has to be opened on its side.
+    The connection is outbound, so no port needs to be opened.
     """
     from bob.commands.deploy import deploy
     from bob.services.configuration.store import newest
@@ -63,8 +61,8 @@ def join(
     settled = newest(consul, KEYSTONE).values.get(ADDRESS, "")
     public = _settled(invitation.public)
     console.err.print(
-        f"{escape(invitation.address)}, port {invitation.port}, will reach the services of "
-        f"{escape(context.cluster)}, and users will at {escape(invitation.public)}"
+        f"{escape(invitation.address)}, port {invitation.port}, will have access to the services "
+        f"of {escape(context.cluster)}, and users will reach them at {escape(invitation.public)}"
     )
     console.confirm("Join this manager?", yes=yes)
     known = managers.all()
@@ -82,28 +80,30 @@ def join(
         _publish(context, public)
     elif settled != public:
         console.err.print(
-            f"OpenStack goes on to call itself {escape(settled)}. To change that: "
-            f"bob config set {KEYSTONE} {ADDRESS}={escape(public)}"
+            f"OpenStack's public endpoints stay at {escape(settled)}. To change them: bob config "
+            f"set {KEYSTONE} {ADDRESS}={escape(public)}"
         )
-    console.out.print(f"{escape(way.public)} leads to {escape(context.cluster)}, by {way.node}.")
+    console.out.print(
+        f"{escape(way.public)} leads to {escape(context.cluster)}, through {way.node}."
+    )
 
 
 @app.command()
 def leave(
     manager: Annotated[
-        str, typer.Argument(metavar="MANAGER", help="As `bob tunnel status` calls it.")
+        str, typer.Argument(metavar="MANAGER", help="The manager, as in `bob tunnel status`.")
     ],
     cluster: ClusterOption = None,
     yes: YesOption = False,
 ) -> None:
-    """Let a manager reach this cluster no longer."""
+    """Disconnect this cluster from a manager."""
     from bob.services.configuration.store import newest
     from bob.tunnels.cluster import Managers
 
     context = load_context(cluster)
     consul = context.consul()
     managers = Managers(catalogue_of(consul), context.nomad().variables)
-    console.confirm(f"{manager} will not reach {context.cluster} any more. Leave it?", yes=yes)
+    console.confirm(f"{manager} will lose access to {context.cluster}. Leave it?", yes=yes)
     gone = managers.remove(manager)
     if newest(consul, KEYSTONE).values.get(ADDRESS) == _settled(gone.invitation.public):
         _publish(context, None)
@@ -134,7 +134,7 @@ def _publish(context: Context, address: str | None) -> None:
 def status(
     folder: FolderOption = FOLDER, cluster: ClusterOption = None, output: OutputOption = Format.TEXT
 ) -> None:
-    """Show the tunnels of this manager, of this cluster, or of both; exit code 9: one is broken."""
+    """Show the tunnels of this manager or cluster. Exits 9 if one is down."""
     view: dict[str, Any] = {"schema": SCHEMA, "address": None, "clusters": [], "managers": []}
     context, end = around(folder, cluster)
     if end:
@@ -148,7 +148,7 @@ def status(
     if broken:
         raise Degraded(f"{broken[0]['name']}: {broken[0]['broken']}", cure=broken[0]["cure"])
     if warning := view.get("certificate_warning"):
-        raise Degraded(warning, cure="Renew it, and give it to Bob again: docs/tunnel.md")
+        raise Degraded(warning, cure="Renew it and pass it to Bob again: docs/tunnel.md")
 
 
 def _ways(context: Context) -> tuple[Way, ...]:
@@ -175,7 +175,7 @@ def _draw(view: dict[str, Any]) -> None:
     if view["address"] and not view["clusters"]:
         console.out.print("  none yet: bob tunnel invite NAME")
     for row in view["managers"]:
-        state = row["broken"] or f"leads here, by {row['node']}"
+        state = row["broken"] or f"connected through {row['node']}"
         console.out.print(f"{row['name']:24} {row['public']:40} {escape(state)}")
     if not view["address"] and not view["managers"]:
         console.out.print("This cluster has no manager: bob tunnel join")

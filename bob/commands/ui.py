@@ -27,7 +27,7 @@ class Product(enum.StrEnum):
 
 TokenOption = Annotated[
     Product | None,
-    typer.Option("--token", help="Print nothing but the token to log in with. It is a secret."),
+    typer.Option("--token", help="Print only the login token, which is a secret."),
 ]
 
 
@@ -36,7 +36,7 @@ def ui(
     cluster: ClusterOption = None,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """Show the addresses of the web interfaces, the authorities to trust, and how to log in."""
+    """Show the URLs of the Consul and Nomad UIs, their CAs, and how to log in."""
     context = load_context(cluster)
     if token is not None:
         sys.stdout.write(_token(context, token) + "\n")
@@ -76,5 +76,5 @@ def _draw(view: dict[str, Any]) -> None:
         console.out.print(f"[bold]{product.value.capitalize()}[/]")
         for url in part["urls"]:
             console.out.print(f"  {url}", markup=False)
-        console.out.print(f"  trust in the browser:  {part['ca_file']}", markup=False)
-        console.out.print(f"  token to log in with:  {part['token_command']}", markup=False)
+        console.out.print(f"  CA for the browser:    {part['ca_file']}", markup=False)
+        console.out.print(f"  login token:           {part['token_command']}", markup=False)

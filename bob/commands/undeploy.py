@@ -11,8 +11,8 @@ from bob.commands._operation import Options, operation
 
 @operation()
 def undeploy(
-    service: Annotated[str, typer.Argument(help="A service that is deployed.")],
+    service: Annotated[str, typer.Argument(help="A deployed service.")],
     options: Options,
 ) -> None:
-    """Stop every instance of a service; what it depends on stays, and so do its parameters."""
-    options.run("undeploy", service, question=f"Stop {service} for good?")
+    """Stop a service. Its dependencies and parameters stay."""
+    options.run("undeploy", service, question=f"Undeploy {service}?")

@@ -25,20 +25,20 @@ def upgrade(
     *,
     options: Options,
     stage_only: Annotated[
-        bool, typer.Option("--stage-only", help="Only bring the programs to the nodes.")
+        bool, typer.Option("--stage-only", help="Only copy the binaries to the nodes.")
     ] = False,
 ) -> None:
-    """Bring other versions to every node by SSH; the robot puts them to work one by one."""
+    """Copy new versions to all nodes and restart them in turn."""
     wanted = load_cluster(file)
     context = load_context(options.cluster or wanted.name)
     params = staged(context, wanted, options.accept or ())
     if stage_only:
         view = {"schema": "bob/upgrade/1", "cluster": context.cluster, **params}
         console.emit(
-            view, options.output, lambda: console.out.print("The programs are on the nodes.")
+            view, options.output, lambda: console.out.print("The binaries are on the nodes.")
         )
         return
-    question = f"Upgrade {context.cluster}, node by node?"
+    question = f"Upgrade {context.cluster}, one node at a time?"
     replace(options, cluster=context.cluster).run(
         "upgrade", context.cluster, params=params, question=question
     )
@@ -75,7 +75,7 @@ def staged(context: Context, wanted: Cluster, accepted: Collection[str]) -> dict
     # Nodes may have joined that the operator's file lacks.
     fleet = make_fleet(cluster.model_copy(update={"ssh": wanted.ssh}), context.folder)
     try:
-        with console.err.status("looking at the hosts") as status:
+        with console.err.status("checking the hosts") as status:
             places, silent = stage(fleet, binaries, status.update)
     finally:
         fleet.close()
@@ -96,7 +96,7 @@ def _refuse_silent(context: Context, silent: Mapping[str, Exception]) -> None:
     for name, error in silent.items():
         if name in alive:
             raise PreflightRefused(
-                f"{name} is in the cluster, but does not let us in: {error}",
-                cure="Every node needs the programs; put the way to it right (ssh), then again.",
+                f"{name} is in the cluster, but SSH login fails: {error}",
+                cure="Every node needs the new binaries. Fix SSH access, then run this again.",
             )
         console.err.print(f"[yellow]warning:[/] {escape(name)}: {escape(str(error))}")

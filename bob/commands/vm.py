@@ -21,19 +21,19 @@ if TYPE_CHECKING:
 SCHEMA = "bob/vm/1"
 LINES = 40
 
-NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="Its name or id.")]
+NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="The VM's name or id.")]
 
 
 def register(app: typer.Typer) -> None:
     """Add `bob vm`."""
-    group = typer.Typer(no_args_is_help=True, help="Virtual machines; bob launch starts one.")
+    group = typer.Typer(no_args_is_help=True, help="List, inspect and delete VMs.")
     for command in (ls, show, rm, console_):
         group.command("console" if command is console_ else None)(command)
     app.add_typer(group, name="vm")
 
 
 def ls(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) -> None:
-    """List the virtual machines."""
+    """List the VMs."""
     from bob.cloud.launch import machines
 
     with _cloud(cluster) as cloud:
@@ -45,7 +45,7 @@ def ls(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) -> Non
 def show(
     name: NameArgument, cluster: ClusterOption = None, output: OutputOption = Format.TEXT
 ) -> None:
-    """Show one: where it runs, its address, and what went wrong."""
+    """Show a VM's host, address and errors."""
     from bob.cloud.launch import described, find
 
     with _cloud(cluster) as cloud:
@@ -66,30 +66,30 @@ def rm(
     cluster: ClusterOption = None,
     yes: YesOption = False,
 ) -> None:
-    """Remove virtual machines with their disks."""
+    """Delete VMs and their disks."""
     from bob.cloud.launch import find, remove
 
     _storage_gate.check_storage(load_context(cluster))
     with _cloud(cluster) as cloud:
         found = [find(cloud, name) for name in dict.fromkeys(names)]
         said = ", ".join(each.name for each in found)
-        console.confirm(f"Remove {said}, and all that is on the disk?", yes=yes)
-        with console.err.status(f"removing {said}"):
+        console.confirm(f"Delete {said}, with all data on the disk?", yes=yes)
+        with console.err.status(f"deleting {said}"):
             remove(cloud, found)
-    console.out.print(f"{said} removed.", markup=False)
+    console.out.print(f"{said} deleted.", markup=False)
 
 
 def console_(
     name: NameArgument,
     lines: Annotated[
-        int, typer.Option("--lines", "-n", min=1, help="How much of the end is shown.")
+        int, typer.Option("--lines", "-n", min=1, help="How many of the last lines to show.")
     ] = LINES,
     web: Annotated[
-        bool, typer.Option("--web", help="Print the address of its screen and keyboard instead.")
+        bool, typer.Option("--web", help="Print the URL of the graphical console instead.")
     ] = False,
     cluster: ClusterOption = None,
 ) -> None:
-    """Print what a virtual machine said last on its console, also when nobody can log in."""
+    """Print the end of a VM's console log."""
     from bob.cloud.launch import find
 
     with _cloud(cluster) as cloud:
@@ -128,7 +128,7 @@ def _row(machine: Machine) -> dict[str, Any]:
 
 def _draw(found: list[Machine]) -> None:
     if not found:
-        console.out.print("There are no virtual machines. Start one: bob launch")
+        console.out.print("There are no VMs. Start one: bob launch")
         return
     table = console.table("name", "state", "host", "address", "size", "image")
     for each in found:

@@ -28,7 +28,7 @@ T = TypeVar("T")
 Reader = Callable[[Any], Any]
 ADDED = "added"
 SCHEMA = 1  # rises when an older reader would take a new text for something else
-CURE = "Write it again with bob init on the operator's machine."
+CURE = "Write it again with bob init on the workstation."
 
 
 class Wrong(ValueError):
@@ -143,7 +143,7 @@ def load_file(path: Path, kind: type[T], **own: Reader) -> T:
     """
     content = read_private(path)
     if content is None:
-        raise Permanent(f"there is no {path}", cure=CURE)
+        raise Permanent(f"{path} does not exist", cure=CURE)
     try:
         return read_file(kind, json.loads(content), **own)
     except Wrong as wrong:
@@ -193,7 +193,9 @@ def load(kind: type[T], content: bytes) -> T:
         body = json.loads(content)
         schema = body["schema"]
         if schema > SCHEMA:
-            raise Unreadable(f"it is of a newer version ({schema})", cure="Upgrade this node, too.")
+            raise Unreadable(
+                f"it was written by a newer version ({schema})", cure="Upgrade this node, too."
+            )
         return read(kind, body)
     except Wrong as wrong:
         raise Unreadable(f"it is damaged (at {wrong})") from None

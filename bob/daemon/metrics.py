@@ -74,7 +74,7 @@ class MetricsServer:
         except OSError as error:
             raise Permanent(
                 f"metrics: cannot listen on {address}:{port}: {error.strerror}",
-                cure=f"Find out who uses it (ss -lntp | grep {port}) and end that program.",
+                cure=f"Find the process that uses it (ss -lntp | grep {port}) and stop it.",
             ) from None
         self._server.timeout = LOOK_SECONDS
         self.port = self._server.server_address[1]

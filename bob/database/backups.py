@@ -38,9 +38,7 @@ def choose(database: Database, ready: Collection[str], known: Backups) -> tuple[
     now = database.now
     sources = [name for name in now.those(Server.PRIMARY) if name in ready]
     if not sources:
-        raise PreflightRefused(
-            "no server of the database runs in order", cure="See why: bob db status"
-        )
+        raise PreflightRefused("no database server is healthy", cure="See why: bob db status")
     members = [name for name in database.members if name in ready]
     size = max(now.nodes[name].size for name in sources)
     # The copy, and a database that is made of it to see whether it is good.
@@ -52,8 +50,9 @@ def choose(database: Database, ready: Collection[str], known: Backups) -> tuple[
     ]
     if not keepers:
         raise PreflightRefused(
-            f"no node has room for a backup: {need / 1e9:.1f} GB have to be free",
-            cure="Make room there, or add a disk. See the sizes: bob db status",
+            f"no node has enough disk space for a backup: {need / 1000000000.0:.1f} GB must be "
+            "free",
+            cure="Free some disk space, or add a disk. For the sizes: bob db status",
         )
     newest = {each.node: each.made for each in known.backups}
 

@@ -48,7 +48,7 @@ def fetch(nomad: Nomad, image: str, backup: Backup, address: str, file: Path, sa
             try:
                 archive.receive(source, file)
             except archive.Broken as error:
-                raise Temporary(f"the backup did not arrive: {error}") from error
+                raise Temporary(f"the download of the backup failed: {error}") from error
         connection.sendall(b"\n")
     return file.stat().st_size
 
@@ -61,7 +61,7 @@ def look_at(file: Path) -> dict[str, Any]:
             for _ in archive.pieces(source, label.update):
                 pass
         if label["service"] != SERVICE:
-            raise archive.Broken(f"it is of {label['service']}")
+            raise archive.Broken(f"it is a backup of {label['service']}")
         time_of(label["backup"])
     except (archive.Broken, KeyError, TypeError, ValueError) as error:
         raise UsageError(
@@ -82,7 +82,7 @@ def bring(
         with connection.makefile("wb") as sink, file.open("rb") as source:
             archive.send(archive.pieces(source, lambda _: None), sink)
         if not connection.recv(1):
-            raise Temporary(f"{node} did not take the backup")
+            raise Temporary(f"{node} did not accept the backup")
 
 
 @contextmanager
@@ -101,7 +101,7 @@ def _at_work(nomad: Nomad, image: str, part: Part, at: str, say: Say) -> Iterato
             yield connection
         work.follow((part,), deadline, say)
     except OSError as error:
-        raise Temporary(f"the connection to {part.node} broke: {error}") from error
+        raise Temporary(f"the connection to {part.node} was lost: {error}") from error
     finally:
         work.end()
 
@@ -116,6 +116,6 @@ def _connect(work: Work, at: str, trust: SSLContext, node: str) -> SSLSocket:
             work.check()
             if limit.passed():
                 raise Temporary(
-                    f"{node} cannot be reached: {error}",
-                    cure=f"This machine has to reach port {PORT} of the nodes.",
+                    f"{node} is unreachable: {error}",
+                    cure=f"The workstation must reach port {PORT} on the nodes.",
                 ) from error

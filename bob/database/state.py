@@ -22,7 +22,7 @@ SERVICE = "mariadb"
 RECORDS = f"{GALERA}{SERVICE}/"
 BEGINS = (Do.FOUND, Do.SEED, Do.SEED_ALIVE)
 WELL = (Do.RUN, Do.CATCH_UP, Do.ADOPT)  # what a server that takes part may do
-EXPLAIN = "See what every node says: bob db explain"
+EXPLAIN = "For the state of each node: bob db explain"
 
 
 @dataclass(frozen=True)
@@ -102,12 +102,14 @@ class Database:
         """What needs attention, the widest first."""
         if self.plain:
             return ()
-        found = [] if self.writer else ["nobody takes writes"]
+        found = [] if self.writer else ["there is no writer"]
         for name in self.members:
             node = self.now.nodes.get(name)
             if node is None:
                 key = next((key for key in self.unreadable if key.endswith(f"/{name}")), "")
-                why = self.unreadable.get(key) or "says nothing: its host or its instance is down"
+                why = (
+                    self.unreadable.get(key) or "is not reporting: its host or its instance is down"
+                )
                 found.append(f"{name}: {why}" if key else f"{name} {why}")
             elif node.server is not Server.PRIMARY or self.decisions[name].do not in WELL:
                 found.append(f"{name}: {told(node, self.decisions[name])}")
@@ -117,7 +119,7 @@ class Database:
 
 def told(node: NodeFacts, decision: Decision) -> str:
     """What a node does and why, as one sentence for people."""
-    waits = " (it waits for a person)" if decision.do is Do.ASK else ""
+    waits = " (waiting for an operator)" if decision.do is Do.ASK else ""
     note = f"; {node.note}" if node.note and node.note not in decision.why else ""
     return f"{decision.why}{note if node.server is not Server.PRIMARY else ''}{waits}"
 
@@ -145,36 +147,41 @@ def refusal(database: Database, node: str) -> BobError | None:
     """
     now, names = database.now, ", ".join(database.members)
     if node not in database.members:
-        return UsageError(f"{node} has no database", cure=f"Its nodes are: {names}.")
+        return UsageError(
+            f"{node} is not a database node", cure=f"The database nodes are: {names}."
+        )
     if database.plain:
         return PreflightRefused(
-            f"the database on {', '.join(database.plain)} is the only copy: there is no choice"
+            f"the database on {', '.join(database.plain)} is the only copy: there is nothing to "
+            "choose"
         )
     if running := database.running:
         asks = [name for name, each in database.decisions.items() if each.do is Do.ASK]
         if not asks:
-            return PreflightRefused(f"the database runs on {', '.join(running)}: nobody waits")
+            return PreflightRefused(
+                f"the database is running on {', '.join(running)}: no decision is needed"
+            )
         return PreflightRefused(
-            f"the database runs on {', '.join(running)}, and {asks[0]} waits for something else: "
-            f"{database.decisions[asks[0]].why}",
+            f"the database is running on {', '.join(running)}, and {asks[0]} is waiting for "
+            f"something else: {database.decisions[asks[0]].why}",
             cure=EXPLAIN,
         )
     for name, each in database.decisions.items():
         waits = each.do is Do.SEED and each.after  # for data that would not be in it
         if (each.do in BEGINS and not waits) or now.nodes[name].server is Server.STARTING:
             return PreflightRefused(
-                f"{name} begins by itself, and no data is at risk: {each.why}",
+                f"{name} bootstraps automatically, and no data is at risk: {each.why}",
                 cure="Watch it: bob db status",
             )
     if node not in now.nodes:
         others = ", ".join(now.nodes) or "none"
         return PreflightRefused(
-            f"{node} says nothing now, so its data cannot be used",
-            cure=f"Switch its host on, or choose one of those that answer: {others}.",
+            f"{node} is not reporting, so its data cannot be used",
+            cure=f"Power its host on, or choose a node that is up: {others}.",
         )
     if now.nodes[node].data is Data.EMPTY and not database.gone:
         silent = ", ".join(now.silent())
-        more = f", and {silent} may have some and says nothing" if silent else ""
+        more = f", and {silent} may have some but is not reporting" if silent else ""
         return PreflightRefused(f"{node} has no data{more}", cure=EXPLAIN)
     return None
 

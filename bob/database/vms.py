@@ -28,7 +28,7 @@ UNCHECKED = "unchecked-vms"
 def warnings(view: ClusterView) -> Iterator[str]:
     """What the operator should know beforehand."""
     if COMPUTE in view.services:
-        yield "a VM that has moved since is restarted on the host where the database has it"
+        yield "a VM that has moved since then is restarted on the host that the backup names"
         if away := [name for name in view.specs if not view.alive(name)]:
             yield f"make sure that no VM runs on {', '.join(away)}: it cannot be checked"
 
@@ -99,7 +99,8 @@ class ReconcileVms(Step[OperationContext]):
             except BobError as error:
                 if deadline.passed():
                     raise Permanent(
-                        f"Nova cannot say where VMs belong, so nova-compute stays stopped: {error}",
+                        "Nova cannot report where the VMs belong, so nova-compute stays stopped: "
+                        f"{error}",
                         cure=f"If the database has no cloud, repeat this with --accept {UNCHECKED}",
                     ) from error
                 context.say("waiting for Nova")

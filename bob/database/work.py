@@ -123,8 +123,8 @@ class Work:
                 told = said
             if not said and begin.passed():
                 nodes = ", ".join(each.node for each in parts)
-                raise Temporary(f"not done in time: {nodes} did not begin")
-        raise Temporary(f"not done in time: {told}")
+                raise Temporary(f"timed out: {nodes} did not start")
+        raise Temporary(f"timed out: {told}")
 
     def check(self) -> None:
         """Raise `Temporary` with the last words of a part that failed."""
@@ -148,7 +148,7 @@ class Work:
     def _why(self, each: Allocation) -> str:
         if each.status != FAILED:
             return f"{each.node_name} was lost"
-        return self.job.last_words(each) or f"{each.node_name}: it could not start"
+        return self.job.last_words(each) or f"{each.node_name}: the task could not start"
 
     def _result(self, each: Allocation, clock: Clock) -> dict[str, Any]:
         """What a part told at its end; its last line may arrive after that."""
@@ -159,7 +159,7 @@ class Work:
                 found: dict[str, Any] = json.loads(text.strip().splitlines()[-1])
             except (Unreachable, Refused, ValueError, IndexError) as error:
                 if limit.passed():
-                    raise Temporary(f"{each.node_name} does not tell what it did") from error
+                    raise Temporary(f"{each.node_name} reported no result") from error
                 sleep(LOOK_SECONDS, clock)
             else:
                 return {**found, "node": each.node_name}

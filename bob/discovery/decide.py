@@ -70,7 +70,7 @@ class Proposal:
         } | {place.hardware.bmc: f"the BMC of {place.name}" for place in self.places}
         for address in sorted(self.taken):
             if address in free:
-                return f"{address} is {whose.get(address, 'used by somebody')}"
+                return f"{address} is {whose.get(address, 'in use')}"
         return ""
 
 
@@ -137,16 +137,16 @@ def _misplaced(found: Sequence[tuple[Target, Hardware]]) -> Iterator[Finding]:
             has = ", ".join(str(a.ip) for n in hardware.nics for a in n.addresses) or "none"
             yield Finding(
                 target.given,
-                f"the host behind {target.address} does not have that address itself, but {has}",
-                "name an address that the host has, and run Bob where all hosts can be reached "
-                "by theirs",
+                f"the host behind {target.address} does not have that address itself; it has {has}",
+                "use an address that the host has, and run Bob where all hosts are reachable "
+                "without NAT",
             )
             continue
         own = next(a for a in nic.addresses if a.ip == target.address)
         if not 8 <= own.network.prefixlen <= 30:
             yield Finding(
                 target.given,
-                f"its address {own} is in no network with others",
+                f"its address {own} has no subnet",
                 "give it one with the prefix length of your network, like /24",
             )
             continue
@@ -156,8 +156,8 @@ def _misplaced(found: Sequence[tuple[Target, Hardware]]) -> Iterator[Finding]:
         if network != usual[0][0]:
             yield Finding(
                 given,
-                f"is in the network {network}, others in {usual[0][0]}",
-                "name all hosts by their addresses in one network",
+                f"is in the network {network}, but the others are in {usual[0][0]}",
+                "list all hosts by their addresses in one network",
             )
 
 
@@ -167,7 +167,7 @@ def _twins(found: Sequence[tuple[Target, Hardware]]) -> Iterator[Finding]:
         for other, twin in found[:position]:
             same = hardware.nic_of(other.address) and twin.nic_of(target.address)
             if same and hardware.machine == twin.machine:
-                yield Finding(target.given, f"is the same host as {other.given}", "name it once")
+                yield Finding(target.given, f"is the same host as {other.given}", "list it once")
 
 
 def _networks(found: Sequence[tuple[Target, Hardware]]) -> dict[NetworkName, IPv4Network]:
@@ -249,8 +249,9 @@ def _remarks(
     others = _common(found, networks[NetworkName.MGMT])
     if not others:
         yield (
-            f"One network for all, {networks[NetworkName.MGMT]}: enough. With one more for storage "
-            "and one for VMs a failed cable would cost less, and copied data slow nobody down."
+            f"One network, {networks[NetworkName.MGMT]}, carries everything. That works; separate "
+            "storage and tenant networks would limit the impact of a failed link and keep "
+            "replication traffic apart."
         )
     else:
         used = [f"{name.value} {cidr}" for name, cidr in networks.items()]
@@ -261,17 +262,17 @@ def _remarks(
     if leased := [name for name, nic in mains.items() if nic and nic.dynamic]:
         yield (
             f"{', '.join(leased)}: the address comes from DHCP. It must never change: make it "
-            "fixed on the host, or reserve it in the DHCP server, whose pool must not hold the "
-            "addresses for VMs."
+            "static, or reserve it on the DHCP server, whose pool must not include the addresses "
+            "for VMs."
         )
     if unlocked := [place.name for place in places if place.hardware.has_bmc]:
         yield (
-            f"{', '.join(unlocked)}: a BMC is there. With its login in the inventory a dead host "
-            "is known for certain within seconds, and its VMs start elsewhere sooner."
+            f"{', '.join(unlocked)}: has a BMC. With its credentials in the inventory, a dead host "
+            "is fenced within seconds and its VMs are evacuated sooner."
         )
     if unwatched := [place.name for place in places if not place.hardware.watchdog]:
         yield (
-            f"{', '.join(unwatched)}: no watchdog. If such a host dies, only its BMC can tell, and "
-            "without one its VMs wait for a person. Most hosts have one: modprobe ipmi_watchdog, "
-            "or softdog."
+            f"{', '.join(unwatched)}: no watchdog. Such a host can be fenced only through its BMC; "
+            "without one, its VMs wait for an operator. Most hosts have a watchdog: modprobe "
+            "ipmi_watchdog, or softdog."
         )

@@ -147,12 +147,12 @@ def parse(name: str, answer: str) -> Hardware:
         found[key].append(words.split())
     try:
         if not (begin and end):
-            raise ValueError("half of it is missing")
+            raise ValueError("the output is incomplete")
         return _report(found)
     except (ValueError, IndexError) as error:
         raise Permanent(
-            f"{name}: what it says about itself cannot be understood: {error}",
-            cure=f"See what the host prints at each login: ssh {name} true",
+            f"{name}: cannot parse its hardware report: {error}",
+            cure=f"Check what the host prints at login: ssh {name} true",
         ) from error
 
 

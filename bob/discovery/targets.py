@@ -53,8 +53,8 @@ def targets(
     ways = (config or client_config, resolve or _resolve)
     if len(given) != 1 and len(given) < FEWEST:
         raise UsageError(
-            f"{len(given)} hosts: a cluster needs three, so that any one of them may fail",
-            cure="Name three or more. To try Bob, name one; bob add-node adds the others later.",
+            f"{len(given)} hosts: a cluster needs three to survive the loss of one",
+            cure="List three or more. To try Bob, list one; bob add-node adds the others later.",
         )
     found: list[Target] = []
     wrong: list[str] = []
@@ -69,8 +69,8 @@ def targets(
     if wrong:
         lines = "\n  ".join(wrong)
         raise UsageError(
-            f"these hosts cannot be used, nothing was changed:\n  {lines}",
-            cure="Name each host once, by its address on the network that all of them share.",
+            f"these hosts cannot be used; nothing was changed:\n  {lines}",
+            cure="List each host once, by its address on the network that all of them share.",
         )
     return tuple(found)
 
@@ -89,7 +89,7 @@ def login(found: Iterable[Target]) -> Ssh:
                 raise UsageError(
                     f"{first.given} and {other.given} have different SSH {what}s: {one} and {two}",
                     cure="A cluster has one user, port, key and proxy for all hosts: set up the "
-                    "same login on each, then name them all with it.",
+                    "same login on each.",
                 )
     return Ssh(
         user=first.user, port=first.port, key=first.key, proxy_jump=first.proxy.jump or None,
@@ -106,12 +106,12 @@ def _target(
     parts = _TARGET.fullmatch(text.strip())
     if parts is None:
         if unseen := odd(text):
-            raise UsageError(f"{text!r} holds {unseen}; type it anew")
-        raise UsageError(f"{text!r} is no host; write it like root@10.0.0.11")
+            raise UsageError(f"{text!r} contains {unseen}; type it again")
+        raise UsageError(f"{text!r} is not a host; write it like root@10.0.0.11")
     known = config(parts["host"])
     port = int(parts["port"] or known.port)
     if not 0 < port < 65536:
-        raise UsageError(f"{text}: there is no port {port}")
+        raise UsageError(f"{text}: invalid port {port}")
     own_key = key or next((path for path in known.named if path.is_file()), None)
     address = _address(text, known.address, resolve)
     user = parts["user"] or known.user or "root"
@@ -123,18 +123,18 @@ def _address(text: str, host: str, resolve: Callable[[str], list[str]]) -> IPv4A
     try:
         found = sorted({IPv4Address(address) for address in resolve(host)})
     except (OSError, UnicodeError) as error:
-        raise UsageError(f"{text}: this machine knows no host {host}: {error}") from None
+        raise UsageError(f"{text}: cannot resolve {host}: {error}") from None
     if not found:
         raise UsageError(f"{text}: {host} has no IPv4 address")
     usable = [address for address in found if not _useless(address)]
     if not usable:
         raise UsageError(
-            f"{text} leads to {found[0]} from here, where other hosts cannot follow; name its "
-            "address in your network"
+            f"{text} resolves to {found[0]}, which other hosts cannot reach; use its address in "
+            "your network"
         )
     if len(usable) > 1:
         several = ", ".join(map(str, usable))
-        raise UsageError(f"{text}: {host} has several addresses, name one of them: {several}")
+        raise UsageError(f"{text}: {host} has several addresses; use one of them: {several}")
     return usable[0]
 
 

@@ -71,12 +71,12 @@ def write(path: Path, text: str) -> Cluster:
             file.write(text)
     except FileExistsError:
         raise UsageError(
-            f"{path} was written by somebody else just now, and is left as it is",
-            cure="Look at it, then run the same command again.",
+            f"{path} was just created by another process; it was not changed",
+            cure="Review it, then run the same command again.",
         ) from None
     except OSError as error:
         raise UsageError(
-            f"cannot write {path}: {error.strerror}", cure="Name another file with -f."
+            f"cannot write {path}: {error.strerror}", cure="Choose another file with -f."
         ) from error
     return cluster
 

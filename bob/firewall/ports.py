@@ -32,7 +32,7 @@ def _one(owner: str, title: str, access: Access, port: int, protocol: str = TCP)
 
 AGENTS = (
     *(
-        _one(CONSUL, f"HTTPS of {name}", "public", agents.consul_agent(name).https_port)
+        _one(CONSUL, f"HTTPS, {name} datacenter", "public", agents.consul_agent(name).https_port)
         for name in NetworkName
     ),
     _one(CONSUL, "RPC", "cluster", agents.CONSUL_RPC_PORT),

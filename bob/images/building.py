@@ -27,13 +27,13 @@ def check() -> None:
     """Raise `PreflightRefused` unless this machine can build images."""
     if os.geteuid() != 0:
         raise PreflightRefused(
-            "to build an image needs root: packages are installed in a file system of their own",
+            "building an image needs root: packages are installed in a separate root file system",
             cure="Run the same command with sudo.",
         )
     path = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"
     if missing := [name for name in _NEEDED if not shutil.which(name, path=path)]:
         raise PreflightRefused(
-            f"to build an image needs programs that are not here: {', '.join(missing)}",
+            f"building an image needs these tools: {', '.join(missing)}",
             cure="apt-get update && apt-get install --yes apt debootstrap util-linux",
         )
 

@@ -32,7 +32,7 @@ PROGRAM_SECONDS = 3600.0  # a debootstrap takes half a minute, or six where othe
 _NAMESPACES = ("unshare", "--mount", "--pid", "--fork", "--kill-child")
 # Some packages look up the name of the machine, which an image does not know.
 _NAMELESS = "hostname localhost\n"
-ROOM_CURE = "Make room there, or move the cache with BOB_CACHE."
+ROOM_CURE = "Free some disk space, or move the cache with BOB_CACHE."
 _UNKNOWN = re.compile(r"Unable to locate package (\S+)|Package '?([^ ']+)'? has no installation")
 _KILLED = re.compile(r"signal \(Killed\)")
 # What dpkg says of a package that fails, with its reasons below.
@@ -98,7 +98,7 @@ class Layering:
         diff = folder / store.DIFF
         diff.mkdir(mode=0o755)
         if recipe.debian:
-            say(f"Debian {release}, from nothing")
+            say(f"bootstrapping Debian {release}")
             self._debootstrap(recipe, diff)
         for name, text in recipe.files.items():
             (diff / name).parent.mkdir(parents=True, exist_ok=True)
@@ -119,7 +119,7 @@ class Layering:
         folder.mkdir(parents=True, exist_ok=True)
         with exclusive(folder / ".lock", seconds=LISTS_SECONDS):
             if folder not in self._fetched:
-                say("fetching the lists of packages")
+                say("updating the package lists")
                 options = apt.private(folder, self._sources[release])
                 run("apt-get", "--quiet", *options, "update", cure=apt.UNREACHABLE_CURE)
                 self._fetched.add(folder)
@@ -186,9 +186,9 @@ class Layering:
             self._children.run(command, seconds=WHEEL_SECONDS)
         except ChildFailed as error:
             raise Permanent(
-                f"image {recipe.name}: pip cannot fetch {', '.join(recipe.wheels)}: {error}",
-                cure="Let this machine reach PyPI, or build the image where Bob is installed: "
-                f"bob images build {recipe.name}",
+                f"image {recipe.name}: pip cannot download {', '.join(recipe.wheels)}: {error}",
+                cure=f"Allow access to PyPI, or build the image on the workstation: bob images "
+                f"build {recipe.name}",
             ) from error
         wanted.unlink()
 
@@ -219,7 +219,7 @@ def explain(recipe: Recipe, said: str, whole: str = "") -> Permanent:
         return Permanent(f"image {recipe.name}: the disk is full", cure=ROOM_CURE)
     if _KILLED.search(said):
         return Permanent(
-            f"image {recipe.name}: its packages need more memory than a build has here",
-            cure="End what uses the memory of this machine, or build it on another one.",
+            f"image {recipe.name}: the build ran out of memory",
+            cure="Free some memory on this machine, or build it on another one.",
         )
-    return Permanent(f"image {recipe.name} was not built: {said}", cure=apt.UNREACHABLE_CURE)
+    return Permanent(f"building the image {recipe.name} failed: {said}", cure=apt.UNREACHABLE_CURE)

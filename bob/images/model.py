@@ -57,7 +57,7 @@ class Recipe(BaseModel):
     @model_validator(mode="after")
     def _parts_fit(self) -> Recipe:
         if (self.debian is None) == (self.base is None):
-            raise ValueError("exactly one of `debian` and `base` says what the image begins with")
+            raise ValueError("set exactly one of `debian` and `base`")
         if self.base == self.name:
             raise ValueError("an image cannot be its own base")
         return self

@@ -34,23 +34,23 @@ class Recipes:
             return self._read[name]
         if name not in self.names():
             raise UsageError(
-                f"there is no image {name!r}", cure=f"There are: {', '.join(self.names())}."
+                f"there is no image {name!r}", cure=f"Available: {', '.join(self.names())}."
             )
         with resources.as_file(self._root / f"{name}{SUFFIX}") as file:
             try:
                 return self._read.setdefault(name, _recipe(name, read(file)))
             except InventoryError as error:
-                raise Permanent(f"the recipes cannot be used:\n{error}") from error
+                raise Permanent(f"the image recipes are invalid:\n{error}") from error
 
     def chain(self, name: str) -> tuple[Recipe, ...]:
         """An image's recipe after those it is built on. Raises `Permanent` for a ring of them."""
         chain = [self.recipe(name)]
         while (below := chain[0].base) is not None:
             if below in (recipe.name for recipe in chain):
-                raise Permanent(f"images are built on each other: {below} is its own base")
+                raise Permanent(f"the images form a cycle: {below} is its own base")
             if below not in self.names():
                 raise Permanent(
-                    f"image {chain[0].name} has the base {below!r}, which is none",
+                    f"image {chain[0].name} has the unknown base {below!r}",
                     cure=f"Correct `base` in {chain[0].name}{SUFFIX}.",
                 )
             chain.insert(0, self.recipe(below))
@@ -71,7 +71,7 @@ class Recipes:
 def _recipe(name: str, document: Document) -> Recipe:
     """Raises `InventoryError`, the error of a YAML file with its lines."""
     if not isinstance(document.data, dict):
-        raise InventoryError([document.violation((), "must hold keys with values")])
+        raise InventoryError([document.violation((), "must be a mapping of keys to values")])
     violations = list(document.violations)
     try:
         recipe = Recipe.model_validate({"name": name, **document.data})

@@ -103,8 +103,9 @@ class Registry:
         )  # fmt: skip
         if (found := answer.headers.get(_DIGEST, digest)) != digest:
             raise Permanent(
-                f"{self.name}/{repository}:{tag} has digest {found} there, {digest} here",
-                cure="Something between here and the registry changes what is sent.",
+                f"{self.name}/{repository}:{tag} has the digest {found} in the registry, but "
+                f"{digest} locally",
+                cure="Something on the way to the registry alters the upload.",
             )
 
     def digest(self, repository: str, tag: str) -> str | None:
@@ -165,9 +166,9 @@ class Registry:
             )
         except requests.RequestException as error:
             raise Temporary(
-                f"registry {self.name} does not answer: {error}",
-                cure="See that it runs and that its address is right: `bob sandbox status` shows "
-                "that of a sandbox.",
+                f"registry {self.name} is not responding: {error}",
+                cure="Check that it is running and that its address is correct; `bob sandbox "
+                "status` shows a sandbox's.",
             ) from error
         if answer.ok or answer.status_code in accept:
             return answer
@@ -185,9 +186,11 @@ def _refusal(registry: str, what: str, answer: requests.Response) -> Permanent |
     if answer.status_code >= HTTPStatus.INTERNAL_SERVER_ERROR:
         return Temporary(told, cure="Read the registry's log; its disk may be full.")
     if answer.status_code in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
-        return Permanent(told, cure="It asks for a login. Use one that takes images without.")
+        return Permanent(
+            told, cure="It requires a login. Use a registry that accepts pushes without one."
+        )
     if any(each.get("code") == "DIGEST_INVALID" for each in errors):
         return Permanent(
-            told, cure="A layer in the cache is damaged. Build it again: bob images build --fresh"
+            told, cure="A layer in the cache is damaged. Rebuild it: bob images build --fresh"
         )
-    return Permanent(told, cure="See that the address is that of a registry.")
+    return Permanent(told, cure="Check that this address is a registry.")

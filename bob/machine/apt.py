@@ -38,7 +38,7 @@ def mirror(sources: Path = _SOURCES) -> str:
     if not found:
         raise PreflightRefused(
             f"no Debian mirror in {sources}/sources.list or {sources}/sources.list.d",
-            cure=f"Set {MIRROR_VARIABLE} to the address of one.",
+            cure=f"Set {MIRROR_VARIABLE} to the URL of a mirror.",
         )
     return found
 
@@ -156,8 +156,8 @@ def have(programs: Mapping[str, str], say: Callable[[str], None]) -> None:
         run(*get, "install", "--no-install-recommends", *missing)
     except Permanent as error:
         raise Permanent(
-            f"the host gets no packages of Debian: {error.message.rpartition(': ')[2]}",
-            cure="Let it reach the mirror in its /etc/apt/sources.list.",
+            f"the host cannot download Debian packages: {error.message.rpartition(': ')[2]}",
+            cure="Check that it can reach the mirror in its /etc/apt/sources.list.",
         ) from error
 
 

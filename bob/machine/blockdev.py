@@ -101,7 +101,7 @@ class Devices:
                 return
             ours = bool(target.osd) and _label(device) == target.osd
             if not ours and _fingerprint(device) != target.fingerprint:
-                raise Refused(f"{target.path} holds other data than when it was named")
+                raise Refused(f"the content of {target.path} has changed since it was selected")
             size = _size(device)
             spans = [(size - EDGE, size), *((at, at + MIB) for at in SPARE_LABELS), (0, EDGE)]
             for start, end in spans:

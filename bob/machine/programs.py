@@ -46,7 +46,7 @@ def run(
     ended = attempt(*argv, text=text, seconds=seconds, cwd=cwd, keep_open=keep_open)
     if check and ended.code:
         said = (ended.errors or ended.output).strip()
-        raise Permanent(f"`{' '.join(argv)}` failed with code {ended.code}: {said}", cure=cure)
+        raise Permanent(f"`{' '.join(argv)}` exited with status {ended.code}: {said}", cure=cure)
     return ended.output
 
 
@@ -62,7 +62,7 @@ def attempt(
     child = start(argv, cwd=cwd, keep_open=keep_open, one_stream=one_stream)
     ended = end(child, seconds, text)
     if ended is None:
-        raise DeadlinePassed(f"`{' '.join(argv)}` has not ended within {seconds:.0f} s")
+        raise DeadlinePassed(f"`{' '.join(argv)}` timed out after {seconds:.0f} s")
     return ended
 
 
@@ -86,7 +86,7 @@ def start(
         if cwd is not None and not cwd.is_dir():
             raise
         raise NoProgram(
-            f"there is no program {argv[0]}", cure="Install it, or put it on PATH."
+            f"command not found: {argv[0]}", cure="Install it, or put it on PATH."
         ) from None
 
 

@@ -68,8 +68,8 @@ def refuse_invalid(cluster: Cluster, node: Node) -> None:
     if broken:
         lines = "\n  ".join(broken)
         raise UsageError(
-            f"{node.name} does not fit into the cluster {cluster.name}:\n  {lines}",
-            cure="Correct what you give of the node; `bob status` shows the others.",
+            f"{node.name} conflicts with the cluster {cluster.name}:\n  {lines}",
+            cure="Correct the node's description; `bob status` shows the others.",
         )
 
 
@@ -78,7 +78,7 @@ def member_reason(view: ClusterView, node: Node) -> str:
     spec = view.specs.get(node.name)
     if spec is None or spec.state == JOINING or not view.whole(node.name):
         return ""
-    return f"{node.name} is a member already" if _as_known(view, node) else ""
+    return f"{node.name} is already a member" if _as_known(view, node) else ""
 
 
 def refuse_member(view: ClusterView, node: Node, *, again: bool) -> None:
@@ -93,24 +93,24 @@ def refuse_member(view: ClusterView, node: Node, *, again: bool) -> None:
     if not _as_known(view, node):
         raise UsageError(
             f"{name} is a member with other addresses",
-            cure=f"Give the node another name, or take the old one out: bob remove-node {name}",
+            cure=f"Give the node another name, or remove the old one: bob remove-node {name}",
         )
     if view.alive(name):
         raise PreflightRefused(
-            f"{name} is a member already, and alive, but not healthy",
-            cure=f"See bob status; to set it up anew: bob remove-node {name}, then add it.",
+            f"{name} is already a member; it is alive but not healthy",
+            cure=f"See bob status. To set it up again: bob remove-node {name}, then add it.",
         )
     if spec.role == SERVER:
         raise PreflightRefused(
-            f"{name} is still meant to be a server: it cannot be set up anew as long as it is",
-            cure="Wait until the robot has replaced it (bob status), or take it out first: "
-            f"bob remove-node {name}",
+            f"{name} is still recorded as a server, so it cannot be set up again yet",
+            cure=f"Wait until the robot has replaced it (bob status), or remove it first: bob "
+            f"remove-node {name}",
         )
     if not again:
         raise PreflightRefused(
-            f"{name} is a member that is down: its host was not installed anew",
-            cure=f"Look at journalctl -u 'consul-*' on {name}; to set it up anew: "
-            f"bob remove-node {name}, then add it.",
+            f"{name} is a member that is down; its host was not reinstalled",
+            cure=f"See journalctl -u 'consul-*' on {name}. To set it up again: bob remove-node "
+            f"{name}, then add it.",
         )
 
 
@@ -193,10 +193,10 @@ class Wanted(BaseModel):
         except ValidationError as error:
             raise UsageError(
                 f"{request.kind} {request.target}: {describe(error)}",
-                cure="Use bob add-node, which asks the host for the rest.",
+                cure="Use bob add-node, which reads the rest from the host.",
             ) from None
         if wanted.node.name != request.target:
-            raise UsageError(f"the node is called {wanted.node.name}, not {request.target}")
+            raise UsageError(f"the node is named {wanted.node.name}, not {request.target}")
         return wanted
 
     def params(self) -> dict[str, Any]:
@@ -306,8 +306,8 @@ def claim_of(folder: Path, cluster: str) -> str:
     content = read_private(folder / CLUSTER_ID_FILE)
     if not content:
         raise UsageError(
-            f"there is no {folder / CLUSTER_ID_FILE}",
-            cure="Copy it from the machine that ran bob init.",
+            f"{folder / CLUSTER_ID_FILE} does not exist",
+            cure="Copy it from the workstation that ran bob init.",
         )
     return f"{cluster} {content.decode().strip()}"
 
@@ -372,7 +372,7 @@ def let_in(host: Host, cluster: Cluster, secrets: Secrets) -> Iterator[None]:
         try:
             setup.forbid_login(host, cluster.name)
         except BobError as error:
-            logs.get().warning("key not taken away", node=host.name, error=str(error))
+            logs.get().warning("key not removed", node=host.name, error=str(error))
         raise
 
 

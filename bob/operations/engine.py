@@ -148,7 +148,7 @@ class Engine(Generic[C]):
             except (LockLost, Conflict):
                 raise
             except BobError as error:
-                self._log.error("not taken back", step=step.name, error=str(error), exc_info=True)
+                self._log.error("not rolled back", step=step.name, error=str(error), exc_info=True)
                 self._errors[step.name] = error
                 self._fail()
                 raise

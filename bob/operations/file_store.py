@@ -33,7 +33,7 @@ class FileStore:
                 if scope in active:
                     raise ScopeHeld(
                         f"{scope} is held by operation {active[scope]}",
-                        cure="Wait for it or continue it with the command that started it.",
+                        cure="Wait for it, or resume it with the command that started it.",
                     )
             self._put(operation, 1)
             self._put_active({**active, **dict.fromkeys(operation.scopes, operation.id)})
@@ -93,7 +93,8 @@ def alone(folder: Path, cluster: str) -> Iterator[None]:
     with exclusive(
         folder / "init.lock",
         seconds=0,
-        holder=f"another bob init, reset, restore or recover-quorum works on {cluster} from here",
+        holder=f"another bob init, reset, restore or recover-quorum is running for {cluster} on "
+        "this workstation",
         cure="Wait for it; the same command then shows what is left to do.",
     ):
         yield

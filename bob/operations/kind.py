@@ -79,7 +79,7 @@ def refuse_guarded(guards: Iterable[SafetyCheck], accepted: Collection[str]) -> 
         cures = " ".join(guard.cure for guard in standing if guard.cure)
         raise GuardRefused(
             "; ".join(guard.reason for guard in standing),
-            cure=f"{cures} To do it all the same, add: {names}".strip(),
+            cure=f"{cures} To override this, add: {names}".strip(),
         )
 
 
@@ -121,7 +121,8 @@ def kind_of(name: str) -> Kind:
     if name not in kinds():
         raise UsageError(
             f"this version of bob knows no operation {name!r}",
-            cure=f"Known: {', '.join(sorted(kinds()))}. Upgrade bob on every node alike.",
+            cure=f"Available: {', '.join(sorted(kinds()))}. Run the same version of Bob on every "
+            "node.",
         )
     return kinds()[name]
 
@@ -201,7 +202,7 @@ def refuse_held(store: ConsulStore, scopes: tuple[str, ...], target: str | None 
                 continue
             held = (
                 f"{scope} is held by {found.kind} {found.target} ({found.state}, operation "
-                f"{found.id}, requested by {found.requested_by or 'somebody'})"
+                f"{found.id}, requested by {found.requested_by or 'unknown'})"
             )
             if way := _way_on(found):
                 raise Stalled(held, cure=way)
@@ -211,8 +212,8 @@ def refuse_held(store: ConsulStore, scopes: tuple[str, ...], target: str | None 
 def _way_on(operation: Operation) -> str:
     """What a person has to do before the operation goes on; "" when the robot goes on with it."""
     if operation.state is State.PAUSED:
-        back = f"; or take it back: bob op abort {operation.id}" if operation.abortable else ""
-        return f"It goes on with: bob op resume {operation.id}{back}."
+        back = f"; or roll it back: bob op abort {operation.id}" if operation.abortable else ""
+        return f"To continue it: bob op resume {operation.id}{back}."
     if operation.state is State.FAILED and operation.requested_by != ROBOT:
         error = failure(operation)
         return error.cure if error else ""

@@ -59,7 +59,7 @@ def ordered(operation: Operation, order: Order) -> Operation:
         step = next(s for s in operation.steps if s.final and s.state is not StepState.PENDING)
         raise GuardRefused(
             f"{_name(operation)} cannot be aborted: it is past the point of no return "
-            f"(“{step.title}” has begun)",
+            f"(“{step.title}” has started)",
             cure=_forward(operation),
         )
     return operation.with_state(LEADS_TO[order])
@@ -83,7 +83,7 @@ def give(
         except Conflict:  # the leader wrote in between
             continue
         return changed, True
-    raise Conflict(f"operation {operation_id} changes faster than it can be told to {order}")
+    raise Conflict(f"operation {operation_id} is changing too fast to {order} it")
 
 
 def find(operations: Sequence[Operation], text: str) -> Operation:
@@ -100,8 +100,10 @@ def find(operations: Sequence[Operation], text: str) -> Operation:
         return found[0]
     if found:
         ids = ", ".join(f"{o.id} ({o.kind} {o.target})" for o in found[:5])
-        raise UsageError(f"{text} may mean {len(found)} operations: {ids}", cure="Give more of it.")
-    raise UsageError(f"there is no operation {text}", cure="Those that are known: bob op ls --all")
+        raise UsageError(
+            f"{text} matches {len(found)} operations: {ids}", cure="Give more of the id."
+        )
+    raise UsageError(f"there is no operation {text}", cure="List them: bob op ls --all")
 
 
 def _senseless(operation: Operation, order: Order) -> BobError:
@@ -115,12 +117,12 @@ def _forward(operation: Operation) -> str:
     """What can be done with the operation instead."""
     if operation.state is State.FAILED:
         order = Order.ABORT if operation.taking_back else Order.RETRY
-        return f"It goes on with: bob op {order} {operation.id}"
+        return f"To continue it: bob op {order} {operation.id}"
     if operation.state is State.PAUSED:
-        return f"It goes on with: bob op resume {operation.id}"
+        return f"To continue it: bob op resume {operation.id}"
     if operation.state in FINISHED:
         return f"See what it did: bob op show {operation.id}"
-    return f"Look on with: bob op watch {operation.id}"
+    return f"Follow it with: bob op watch {operation.id}"
 
 
 def _name(operation: Operation) -> str:

@@ -326,7 +326,8 @@ class ConsulStore:
                     cure=f"Wait for it (bob op watch {holder}), then try again.",
                 )
         return ScopeHeld(
-            f"{operation.scopes[0]} was held by an operation that has just ended", cure="Try again."
+            f"{operation.scopes[0]} was held by an operation that has just finished",
+            cure="Try again.",
         )
 
     def _finish(self, operation: Operation, value: str, version: int) -> Txn:
@@ -390,5 +391,5 @@ def _parse(entry: KvEntry) -> Operation:
 
 def _checked(name: str) -> str:
     if not KEY.fullmatch(name):
-        raise ValueError(f"{name!r} cannot be a key in Consul: use letters, digits and _ . , - /")
+        raise ValueError(f"{name!r} is not a valid Consul key: use letters, digits and _ . , - /")
     return name

@@ -108,7 +108,7 @@ class Step(ABC, Generic[C]):
         with awaiting(lambda: [found.reason]):
             while found.need is not Need.DONE:
                 if deadline.passed():
-                    passed = f"not done within {deadline.seconds:.0f} s: {found.reason}"
+                    passed = f"timed out after {deadline.seconds:.0f} s: {found.reason}"
                     raise DeadlinePassed(f"{self.title}: {passed}", cure=cure)
                 sleep(interval, deadline.clock)
                 found = self.probe(context)

@@ -131,7 +131,7 @@ class Tasks:
         # A request that arrives late must not hand out what an abort has taken back meanwhile.
         txn.check_index(self._record, self._index())
         if not self._leader.commit(txn).ok:
-            raise Temporary(f"{key} was changed meanwhile", delay=LOOK_SECONDS)
+            raise Temporary(f"{key} was changed concurrently", delay=LOOK_SECONDS)
 
     def wait(self, node: str, step: str, deadline: Deadline) -> dict[str, Any]:
         """Wait until the task is over; its result. Raises like `run`.
@@ -156,7 +156,7 @@ class Tasks:
             if deadline.passed():
                 raise DeadlinePassed(
                     f"{node}: {task.kind} is {task.state} after {deadline.seconds:.0f} s",
-                    cure=f"Look at journalctl -u bob-agent on {node}.",
+                    cure=f"See journalctl -u bob-agent on {node}.",
                 )
             sleep(LOOK_SECONDS, deadline.clock)
 
@@ -166,7 +166,7 @@ class Tasks:
         entry = self._consul.kv.get(key)
         task = self._read(entry) if entry else None
         if entry and task and task.state in (TaskState.PENDING, TaskState.RUNNING):
-            changes = {"state": TaskState.FAILED, "error": "no answer in time", "retry": True}
+            changes = {"state": TaskState.FAILED, "error": "timed out", "retry": True}
             failed = task.model_copy(update=changes).model_dump_json(indent=2)
             self._leader.commit(self._consul.txn().cas(key, failed, entry.modify_index))
 
@@ -215,7 +215,7 @@ class Tasks:
         except ValidationError:
             return Task(
                 kind="", operation=self._operation, epoch=self._epoch, state=TaskState.FAILED,
-                error="its task cannot be read any more", retry=True,
+                error="its task is no longer readable", retry=True,
             )  # fmt: skip
 
     def _get(self, key: str, deadline: Deadline) -> KvEntry | None:
@@ -234,7 +234,7 @@ class Tasks:
         """The place in time of our operation's record. Raises `Conflict` when it is not at work."""
         entry = self._consul.kv.get(self._record)
         if entry is None or Operation.model_validate_json(entry.value).state not in AT_WORK:
-            raise Conflict(f"operation {self._operation} is not at work")
+            raise Conflict(f"operation {self._operation} is not running")
         return entry.modify_index
 
     def _key(self, node: str, step: str) -> str:

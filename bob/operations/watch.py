@@ -26,7 +26,7 @@ LOOK_SECONDS = (
     2.0  # so soon is a change of the leader or a pause seen that the record does not show
 )
 RETRY_SECONDS = 0.5
-NOBODY = "no agent leads at the moment; it goes on as soon as one does"
+NOBODY = "there is no leader; it continues once one is elected"
 REFUSED_SECONDS = 5.0  # a new leader of Consul may not know a token for a moment
 
 
@@ -79,8 +79,8 @@ def follow(consul: Consul, operation_id: str, deadline: Deadline) -> Iterator[Si
         if deadline.passed():
             made = sight.operation
             raise DeadlinePassed(
-                f"{made.kind} {made.target} is not finished after {deadline.seconds:.0f} s",
-                cure=f"The robot goes on. Look on with: bob op watch {made.id}",
+                f"{made.kind} {made.target} has not finished after {deadline.seconds:.0f} s",
+                cure=f"The robot continues. Follow it with: bob op watch {made.id}",
             )
 
 
@@ -89,9 +89,7 @@ def _look(consul: Consul, operation_id: str, index: int, wait: float) -> tuple[S
     read = consul.kv.read(key, index=index, wait=max(wait, 0.01))
     entry = read.value or find(consul, operation_id)
     if entry is None:
-        raise UsageError(
-            f"there is no operation {operation_id}", cure="Those that are known: bob op ls --all"
-        )
+        raise UsageError(f"there is no operation {operation_id}", cure="List them: bob op ls --all")
     operation = Operation.model_validate_json(entry.value)
     if operation.state in AT_REST:
         return Sight(operation), read.index
@@ -110,13 +108,13 @@ def note(sight: Sight, now: float) -> str:
     if sight.over:
         return ""
     if sight.trouble:
-        return f"Consul does not answer: {sight.trouble}"
+        return f"Consul is not responding: {sight.trouble}"
     if not sight.leader:
         return NOBODY
     if sight.pause and sight.pause.in_force(now):
-        return f"the robot is {sight.pause.sentence}. To end that: bob resume"
+        return f"the robot is {sight.pause.sentence}. To resume: bob resume"
     if made.state is State.PAUSED:
-        return f"paused. To go on: bob op resume {made.id}"
+        return f"paused. To continue: bob op resume {made.id}"
     return made.said
 
 
@@ -156,11 +154,11 @@ def failure(operation: Operation) -> BobError | None:
     step = next((s for s in operation.steps if s.state is StepState.FAILED), None)
     reason = f" at “{step.title}”: {step.error}" if step else f": {operation.said}"
     if operation.taking_back:
-        cure = f"Put it right, then: bob op abort {operation.id}."
-        return Permanent(f"taking back {what} failed{reason}", cure=cure)
-    way = f"Put it right, then: bob op retry {operation.id}"
+        cure = f"Fix the cause, then: bob op abort {operation.id}."
+        return Permanent(f"the rollback of {what} failed{reason}", cure=cure)
+    way = f"Fix the cause, then: bob op retry {operation.id}"
     if operation.abortable:
-        way += f"; or take it back: bob op abort {operation.id}"
+        way += f"; or roll it back: bob op abort {operation.id}"
     return Permanent(f"{what} failed{reason}", cure=way + ".")
 
 
@@ -184,12 +182,12 @@ def _step_lines(before: StepRecord | None, step: StepRecord, *, named: bool) -> 
         return []
     if step.state is StepState.RUNNING:
         again = f" (attempt {step.attempts})" if step.attempts > 1 else ""
-        why = [f"    the last attempt: {step.error}"] if step.error else []
+        why = [f"    last attempt: {step.error}"] if step.error else []
         return [*why, f"==> {step.title}{again}"]
     if step.state is StepState.FAILED:
         return [f"    failed: {step.title}: {step.error}"]
     if step.state is StepState.UNDONE:
-        return [f"    taken back: {step.title}"]
+        return [f"    rolled back: {step.title}"]
     if not step.attempts:  # nothing had to be done
         return []
     began = [] if before and before.state is StepState.RUNNING else [f"==> {step.title}"]

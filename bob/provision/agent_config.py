@@ -72,10 +72,10 @@ class AgentConfig(BaseModel):
     @classmethod
     def load(cls, path: Path) -> AgentConfig:
         """Read it on the node. Raises `Permanent`, or `Exposed` when others may read the file."""
-        cure = "Write it again with bob init on the operator's machine."
+        cure = "Write it again with bob init on the workstation."
         content = read_private(path)
         if content is None:
-            raise Permanent(f"there is no {path}", cure=cure)
+            raise Permanent(f"{path} does not exist", cure=cure)
         try:
             return cls.model_validate_json(content)
         except ValidationError as error:  # its text is not shown: it may hold values

@@ -110,8 +110,8 @@ def _authority(folder: Path, cluster: str, name: str, now: datetime) -> KeyPair:
         return existing
     if path.exists():
         raise PkiUnusable(
-            f"{path} and {_key_path(path)} are not the two halves of one authority",
-            cure="put back both from a copy of the operator's state folder",
+            f"{path} and {_key_path(path)} are not the certificate and key of the same CA",
+            cure="restore both from a copy of the workstation's state directory",
         )
     made = create_authority(f"Bob {cluster} {name} authority"[:64], now)
     _write_pair(path, made, durable=True)
@@ -252,19 +252,19 @@ def renewal_reason(
     from cryptography.exceptions import InvalidSignature
 
     if not belong_together(existing):
-        return "unreadable, or its key is another one"
+        return "unreadable, or its key does not match"
     certificate = x509.load_pem_x509_certificate(existing.certificate)
     try:
         certificate.verify_directly_issued_by(x509.load_pem_x509_certificate(authority.certificate))
     except (ValueError, TypeError, InvalidSignature):
-        return "issued by another authority"
+        return "issued by another CA"
     if now >= certificate.not_valid_after_utc - RENEW_BEFORE:
-        return "near its end"
+        return "about to expire"
     if now < certificate.not_valid_before_utc:
         return "not valid yet"
     names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     if names != _alternative_names(request):
-        return "names other hosts"
+        return "issued for other hosts"
     if certificate.extensions.get_extension_for_class(x509.KeyUsage).critical:
         return "refused by libvirt"
     return None
@@ -296,7 +296,7 @@ def _private_key(pair: KeyPair) -> ec.EllipticCurvePrivateKey:
 
     key = serialization.load_pem_private_key(pair.key, password=None)
     if not isinstance(key, ec.EllipticCurvePrivateKey):
-        raise ValueError("the authority's key is not an ECDSA key")
+        raise ValueError("the CA's key is not an ECDSA key")
     return key
 
 

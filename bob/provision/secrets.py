@@ -102,7 +102,7 @@ def load(path: Path, cluster_name: str) -> Secrets:
     content = _content(path)
     if content is None:
         raise SecretsUnusable(
-            f"there is no {path}", cure="put back a copy of it from the machine that ran bob init"
+            f"{path} does not exist", cure="restore a copy from the workstation that ran bob init"
         )
     if "operator" in content and (missing := [n for n in ROBOT_FIELDS if n not in content]):
         raise SecretsUnusable(
@@ -184,7 +184,7 @@ def _document(content: bytes, where: str) -> dict[str, object]:
         raise SecretsUnusable(f"{where} is damaged (not a JSON object)", cure=_copy_of(where))
     if (schema := values.get("schema")) != SCHEMA:
         raise SecretsUnusable(
-            f"{where} has the format {schema!r}, this version of bob reads {SCHEMA!r}",
+            f"{where} has the format {schema!r}, but this version of bob reads {SCHEMA!r}",
             cure="use the version of bob that wrote it",
         )
     return values
@@ -216,7 +216,7 @@ def _of_cluster(found: Secrets, path: Path, cluster_name: str) -> Secrets:
 
 
 def _copy_of(where: str | Path) -> str:
-    return f"put back a copy of {where}; without it the running cluster cannot be managed"
+    return f"restore a copy of {where}; without it the running cluster cannot be managed"
 
 
 def _extended(

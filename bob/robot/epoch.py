@@ -54,7 +54,10 @@ class LeaderEpoch:
         """Our leadership. Raises `LockLost`."""
         found = self._elector.leadership()
         if self._ended or found.epoch != self.epoch:
-            raise LockLost(f"epoch {self.epoch} is over", cure="The leader goes on; read again.")
+            raise LockLost(
+                f"epoch {self.epoch} is over",
+                cure="The new leader continues; read the state again.",
+            )
         return found
 
     def commit(self, txn: Txn) -> TxnResult:

@@ -130,14 +130,14 @@ class RobotLoop:
             self._operations.stop()
             self._pauses.stop()
             self._failed.stop()
-            self._workers.interrupt_all("this agent gives up the lead")
+            self._workers.interrupt_all("this agent is stepping down")
 
     def cycle(self) -> None:
         """Take note of what ended, judge when something is new, start what may begin."""
         self._collect()
         records, paused = self._operations.latest, self._paused()
         trouble = self._operations.trouble or self._pauses.trouble
-        self.status_line.trouble = f"Consul does not answer: {trouble}" if trouble else ""
+        self.status_line.trouble = f"Consul is not responding: {trouble}" if trouble else ""
         if records is None or paused is None:
             return
         now = self._clock.now()
@@ -328,8 +328,8 @@ class Robot:
             return leading.status_line.sentence()
         leader = leader_of(self._elector.lock)
         if leader == self._node:
-            return f"{leader} leads, and does nothing: {self._broken or 'it has just begun'}"
-        return f"{leader} leads" if leader else "nobody leads"
+            return f"{leader} is the leader but idle: {self._broken or 'it has just started'}"
+        return f"{leader} is the leader" if leader else "no leader"
 
     def healthy(self) -> bool:
         """It makes progress, and when it leads Consul has answered lately."""
@@ -351,15 +351,15 @@ class Robot:
         )
         self._leading = leading
         self._broken = ""
-        logs.get().info("term begins", epoch=term.epoch)
+        logs.get().info("term started", epoch=term.epoch)
         try:
             leading.run(stop, alive)
             if stop.is_set() and not self._workers.drain(STOP_SECONDS, self._clock):
-                logs.get().warning("jobs still at work", operations=list(self._workers.modes))
+                logs.get().warning("jobs still running", operations=list(self._workers.modes))
         finally:
             term.end()
             self._leading = None
-            logs.get().info("term ends", epoch=term.epoch)
+            logs.get().info("term ended", epoch=term.epoch)
 
     def _guarded_nomad(self) -> Nomad:
         made = self._make_nomad()

@@ -198,7 +198,7 @@ def outlast(judge: Callable[[], None], say: Callable[[str], None], clock: Clock)
         except (GuardRefused, NotYet) as error:
             if deadline.passed():
                 raise
-            say(f"waits: {error.message}")
+            say(f"waiting: {error.message}")
         sleep(LOOK_SECONDS, clock)
 
 

@@ -33,7 +33,7 @@ class Telling:
     def retrying(self, step: StepRecord, error: BobError, delay: float) -> None:
         waits = "waiting for Consul or Nomad: " if isinstance(error, Unreachable) else ""
         self._writer.enter(step.name)
-        self._writer.say(f"{step.title}: {waits}{error}; again in {delay:.0f} s")
+        self._writer.say(f"{step.title}: {waits}{error}; retrying in {delay:.0f} s")
 
     def finished(self, step: StepRecord, applied: bool) -> None:
         """The engine writes it with the end of the step."""

@@ -42,20 +42,20 @@ class Equipment:
         """Raise `UsageError` for what no host can be."""
         if self.debian not in recipe.RELEASES:
             raise UsageError(
-                f"hosts cannot have Debian {self.debian!r}",
+                f"Debian {self.debian!r} is not available for the hosts",
                 cure=f"Use one of {', '.join(recipe.RELEASES)}.",
             )
         for layer in self.layers:
             if not Path(layer).is_absolute() or not Path(layer).is_dir() or set(layer) & set(":,"):
                 raise UsageError(
                     f"{layer!r} cannot be a layer of the hosts",
-                    cure="Give the absolute path of a folder, without colons and commas.",
+                    cure="Give the absolute path of a directory, without colons or commas.",
                 )
         for path in self.shared:
             if not Path(path).is_absolute() or ".." in Path(path).parts or ":" in path:
                 raise UsageError(
-                    f"{path!r} cannot be a shared folder of the hosts",
-                    cure="Give an absolute path, as the hosts shall see it.",
+                    f"{path!r} cannot be a shared directory of the hosts",
+                    cure="Give an absolute path, as the hosts should see it.",
                 )
 
     @property

@@ -68,7 +68,7 @@ def _debootstrap(wanted: Recipe, root: Path, lock: IO[str], say: Say) -> None:
         process.wait()
     if code != 0:
         raise Permanent(
-            f"debootstrap ended with code {code}. Its last lines:\n{''.join(last)}",
+            f"debootstrap exited with status {code}. Its last lines:\n{''.join(last)}",
             cure=apt.UNREACHABLE_CURE,
         )
 

@@ -180,7 +180,7 @@ def check_name(name: str) -> None:
     """Accept DNS labels up to 24 characters. `x-n1` would collide with host n1 of sandbox x."""
     if not _NAME.fullmatch(name) or _LOOKS_LIKE_NODE.fullmatch(name):
         raise UsageError(
-            f"{name!r} cannot be the name of a sandbox",
-            cure="Use lower-case letters, digits and dashes, starting with a letter, at most "
-            "24 characters, not ending in -n<number>.",
+            f"{name!r} is not a valid sandbox name",
+            cure="Use at most 24 lowercase letters, digits and hyphens, starting with a letter and "
+            "not ending in -n<number>.",
         )

@@ -63,12 +63,12 @@ def up(name: str, nodes: int | None, say: Say, equipment: Equipment | None = Non
                     _keep_last_words(made)
                     error.cure = "Read the log: it has the last lines of each host and its BMC."
                 if made and made != before:
-                    say("removing what was made")
+                    say("cleaning up")
                     teardown.undo(made, before)
             if isinstance(error, OSError):
                 raise Permanent(
-                    f"the sandbox could not be made: {error}",
-                    cure=f"See that {paths.sandbox_dir()} can be written and has room.",
+                    f"cannot create the sandbox: {error}",
+                    cure=f"Check that {paths.sandbox_dir()} is writable and has free space.",
                 ) from error
             raise
     return sandbox
@@ -116,7 +116,7 @@ def _record(
     if before is None:
         if network.namespaces(name):
             raise Permanent(
-                f"parts of a sandbox {name!r} exist that {paths.sandbox_dir()} does not know",
+                f"parts of a sandbox {name!r} exist that are not recorded in {paths.sandbox_dir()}",
                 cure=f"Remove them: bob sandbox down --name {name}",
             )
         with exclusive(paths.sandbox_dir() / ".slots.lock"):
@@ -133,7 +133,7 @@ def _record(
             )
         if equipment not in (None, before.equipment):
             raise UsageError(
-                f"sandbox {name!r} was made with other hosts in mind",
+                f"sandbox {name!r} was created with other options",
                 cure=f"bob sandbox down --name {name}, then bring it up with these.",
             )
         layout = Layout(name, before.layout.slot, nodes or have, before.layout.base)
@@ -148,7 +148,7 @@ def free_slot(taken: Sequence[int], interfaces: Sequence[str]) -> int:
         if slot not in taken and f"bob{slot}" not in interfaces:
             return slot
     raise UsageError(
-        f"{len(SLOTS)} sandboxes exist; there is no room for another",
+        f"{len(SLOTS)} sandboxes exist, which is the limit",
         cure="Remove one: bob sandbox down --name NAME",
     )
 

@@ -70,7 +70,7 @@ def start(layout: Layout, hierarchies: Hierarchies) -> None:
         )
     wait_for(
         partial(_listens, layout),
-        what=f"the package mirror at {layout.mirror_address} answers",
+        what=f"a response from the package mirror at {layout.mirror_address}",
         deadline=READY_SECONDS,
         interval=0.05,
         cure=f"Read {log}.",

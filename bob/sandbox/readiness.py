@@ -33,7 +33,7 @@ def wait_until_ready(nodes: Sequence[NodeLayout], seconds: float, *, docker: boo
     if late := [f"{node.name} ({why})" for node, why in zip(nodes, results, strict=True) if why]:
         raise DeadlinePassed(
             f"not ready within {seconds:.0f} s: {', '.join(late)}",
-            cure=f"Read {nodes[0].dir.parent}/<host>/console.log and bmc/log beside it.",
+            cure=f"Read {nodes[0].dir.parent}/<host>/console.log and bmc/log next to it.",
         )
 
 

@@ -70,7 +70,7 @@ def start(layout: Layout, program: Path, hierarchies: Hierarchies) -> None:
         )
     wait_for(
         partial(answers, layout.registry_address),
-        what=f"the registry at {layout.registry_address} answers",
+        what=f"a response from the registry at {layout.registry_address}",
         deadline=READY_SECONDS,
         interval=0.05,
         cure=f"Read {folder / 'log'}.",

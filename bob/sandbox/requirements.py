@@ -42,7 +42,7 @@ def check_root() -> None:
     """Raise `PreflightRefused` unless we are root: namespaces and mounts need it."""
     if os.geteuid() != 0:
         raise PreflightRefused(
-            "the sandbox makes namespaces, mounts and cgroups: it needs root",
+            "the sandbox needs root to create namespaces, mounts and cgroups",
             cure="Run the same command with sudo.",
         )
 

@@ -62,6 +62,6 @@ def verify(package: Path, expected: str) -> None:
     if found != expected:
         raise Permanent(
             f"{package.name} has SHA-256 {found}, expected {expected}",
-            cure="The mirror serves another file than Debian's. Use another mirror: set "
+            cure=f"The mirror's file differs from Debian's. Use another mirror: set "
             f"{apt.MIRROR_VARIABLE}.",
         )

@@ -36,6 +36,7 @@ UPDATES = {
     "Migrate": "move",
     "Stop": "stop",
 }
+WHOLE = {"Added": "added", "Deleted": "removed"}  # one line, not one for each of its fields
 SHOWN = 60  # characters of a value; a template is longer
 GENERATION, RESTARTS = "bob_generation", "bob_restarts"
 NODE, ZONE = "${node.unique.name}", "${meta.zone}"
@@ -185,8 +186,16 @@ def _differences(part: Mapping[str, Any], place: str) -> Iterator[str]:
             yield f"{place}{field['Name']}: {old} -> {new}"
     for kind, name in (("TaskGroups", "group "), ("Tasks", "task "), ("Objects", "")):
         for inner in part.get(kind) or ():
-            if inner["Type"] != "None":
-                yield from _differences(inner, f"{place}{name}{inner['Name']} ")
+            inside = f"{place}{name}{inner['Name']}"
+            if inner["Type"] in WHOLE and (name or inner["Name"] == "Template"):
+                yield f"{inside}{_destination(inner)}: {WHOLE[inner['Type']]}"
+            elif inner["Type"] != "None":
+                yield from _differences(inner, f"{inside} ")
+
+
+def _destination(template: Mapping[str, Any]) -> str:
+    fields = template.get("Fields") or ()
+    return "".join(f" {f['Old'] or f['New']}" for f in fields if f["Name"] == "DestPath")
 
 
 def _short(value: str) -> str:
@@ -196,7 +205,7 @@ def _short(value: str) -> str:
 
 def _reason(group: str, metrics: Mapping[str, Any]) -> str:
     more = 1 + (metrics.get("CoalescedFailures") or 0)
-    reasons = [f"{metrics.get('NodesEvaluated', 0)} hosts looked at"]
+    reasons = [f"{metrics.get('NodesEvaluated', 0)} hosts evaluated"]
     for key, words in (
         ("ConstraintFiltered", "{count} excluded by {name}"),
         ("ClassFiltered", "{count} of class {name} excluded"),
@@ -412,9 +421,9 @@ def await_place(
             return made
         if limit.passed():
             raise PreflightRefused(
-                f"{name}: the cluster has no place for it; its job was not changed:\n  "
+                f"{name}: the cluster cannot place it; its job was not changed:\n  "
                 + "\n  ".join(reasons),
                 cure="Add nodes, or bring back those that are down or in maintenance (bob status).",
             )
-        say(f"waiting for a place: {reasons[0]}")
+        say(f"waiting for a placement: {reasons[0]}")
         sleep(LOOK_SECONDS, deadline.clock)

@@ -197,8 +197,8 @@ def refuse_without_storage(services: Iterable[Service], places: Callable[[], Pla
     needy = [service.name for service in services if service.needs_storage]
     if needy and not places().storage:
         raise PreflightRefused(
-            f"the data of {', '.join(needy)} is in the cluster's storage, and there is none yet",
-            cure="Make one of the hosts' disks first: bob deploy ceph",
+            f"{', '.join(needy)} stores its data in Ceph, which is not deployed",
+            cure="Deploy it first: bob deploy ceph",
         )
 
 

@@ -69,4 +69,4 @@ class ServiceOperation(Kind):
 
 def deployed(view: ClusterView) -> str:
     """The services that may be named, for an error."""
-    return f"Deployed are: {', '.join(sorted(view.services)) or 'none'}."
+    return f"Deployed: {', '.join(sorted(view.services)) or 'none'}."

@@ -52,7 +52,7 @@ class StoreFiles(Step[OperationContext]):
     """From here on the robot knows the services, also when the operator's folder is gone."""
 
     name = "catalogue"
-    title = "Keep the operator's catalogue in Consul"
+    title = "Store your catalogue in Consul"
 
     def __init__(self, files: FilesOf) -> None:
         self._files = files
@@ -61,7 +61,7 @@ class StoreFiles(Step[OperationContext]):
         known = stored_catalogue(context.consul)
         for name, wanted in self._files(context).items():
             if _of(known, name) != wanted:
-                return needed(f"{name} is not kept like this")
+                return needed(f"the stored files of {name} differ")
         return DONE
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
@@ -69,7 +69,7 @@ class StoreFiles(Step[OperationContext]):
             txn = context.consul.txn()
             replace_files(txn, context.consul, name, wanted)
             if txn.operations and not context.leader.commit(txn).ok:
-                raise Temporary(f"{CATALOGUE}{name} was changed by somebody else meanwhile")
+                raise Temporary(f"{CATALOGUE}{name} was changed concurrently")
 
 
 def replace_files(txn: Txn, consul: Consul, name: str, wanted: Mapping[str, str]) -> None:
@@ -103,7 +103,7 @@ def take_back(context: OperationContext, name: str, spec: RecordedSpec) -> bool:
     job = version_of(context.nomad, name, spec.before_version)
     if job is None:
         return False
-    context.say(f"{name}: bringing the version before back")
+    context.say(f"{name}: rolling back to the previous version")
     before = RecordedSpec(**spec.before.model_dump())
     write_spec(context.records, name, before)
     version = register_as_planned(context.nomad, job)
@@ -123,7 +123,7 @@ def known_version(nomad: Nomad, name: str, version: int) -> Job:
     if job is None:
         raise Permanent(
             f"Nomad no longer has version {version} of the job {name}",
-            cure=f"Deploy what you want: bob deploy {name}",
+            cure=f"Deploy it again: bob deploy {name}",
         )
     return job
 
@@ -136,7 +136,7 @@ class RecordSpecs(Step[OperationContext]):
     """From here on the reconciler holds the services to it."""
 
     name = "wish"
-    title = "Write down what is wanted"
+    title = "Record the desired state"
 
     def __init__(self, catalogue: Catalogue, specs: SpecsOf) -> None:
         self._catalogue = catalogue
@@ -146,7 +146,7 @@ class RecordSpecs(Step[OperationContext]):
         for name, wanted in self._specs(context).items():
             known = read_spec(context.consul, name)
             if known is None or known.spec != wanted:
-                return needed(f"{name} is not recorded like this")
+                return needed(f"the record of {name} differs")
         return DONE
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
@@ -214,7 +214,7 @@ class RunJobs(Step[OperationContext]):
     """
 
     name = "jobs"
-    title = "Have Nomad run the instances"
+    title = "Submit the jobs to Nomad"
     timeout = SERVING_SECONDS
 
     def __init__(self, catalogue: Catalogue, specs: SpecsOf, *, together: bool = False) -> None:
@@ -228,7 +228,7 @@ class RunJobs(Step[OperationContext]):
     def probe(self, context: OperationContext) -> Probe:
         for name, wanted in self._specs(context).items():
             if self._differs(context, name, wanted):
-                return needed(f"the job {name} is not as it should be")
+                return needed(f"the job {name} differs from the desired state")
             if self._served.get(name) == wanted:
                 continue
             verdict = judge(sense(context.nomad, context.consul, name))
@@ -275,9 +275,9 @@ class RunJobs(Step[OperationContext]):
             if known is None or not back or not take_back(context, name, known):
                 raise
             raise Permanent(
-                f"{error}; the version before is back",
-                cure=f"Mend the cause, then: bob op retry {context.operation.id}. "
-                f"Or leave it: bob op abort {context.operation.id}",
+                f"{error}; rolled back to the previous version",
+                cure=f"Fix the cause, then: bob op retry {context.operation.id}. Or cancel: bob op "
+                f"abort {context.operation.id}",
             ) from error
 
     def _remember(self, context: OperationContext, name: str) -> None:
@@ -327,7 +327,7 @@ class Settle(Step[OperationContext]):
     """Nomad's own waiting for new instances, and the end of the old ones."""
 
     name = "settled"
-    title = "Wait until every instance serves and Nomad has finished"
+    title = "Wait until every instance is healthy"
     timeout = SERVING_SECONDS
 
     def __init__(self, specs: SpecsOf) -> None:

@@ -22,7 +22,7 @@ from inventory.names import COMPUTE
 
 Account = Mapping[str, Any]
 Accounts = dict[str, Account]
-CURE = "Put its password where the inventory says, or mend the inventory."
+CURE = "Put its password where the inventory expects it, or correct the inventory."
 
 
 def known(consul: Consul) -> Accounts:
@@ -50,7 +50,7 @@ def wanted(nodes: Iterable[Node], before: Mapping[str, Account]) -> Accounts:
             del reasons[node.name]
     if reasons:
         lines = "\n  ".join(f"{name}: {reason}" for name, reason in reasons.items())
-        raise PreflightRefused(f"compute HA needs the logins of BMCs:\n  {lines}", cure=CURE)
+        raise PreflightRefused(f"compute HA needs the BMC credentials:\n  {lines}", cure=CURE)
     return found
 
 

@@ -67,9 +67,9 @@ T = TypeVar("T")
 def too_much_at_once(operations: int, size: int) -> str:
     """Why the leader could not write so many entries with so many bytes together, or ""."""
     if operations > LEADERS_OPERATIONS:
-        return f"{operations} entries of Consul would change, {LEADERS_OPERATIONS} are possible"
+        return f"{operations} Consul keys would change; the limit is {LEADERS_OPERATIONS}"
     possible = (MAX_BYTES - operations * OPERATION_BYTES) * 3 // 4
-    return f"{size} bytes would be written, {possible} are possible" if size > possible else ""
+    return f"{size} bytes would be written; the limit is {possible}" if size > possible else ""
 
 
 class ClusterRecords:
@@ -151,7 +151,7 @@ class ClusterRecords:
     def delete_tree(self, prefix: str) -> None:
         """Delete everything below `prefix`, which ends with "/"."""
         if not prefix.endswith("/"):
-            raise ValueError(f"{prefix!r} would delete keys beside it")
+            raise ValueError(f"{prefix!r} would also delete neighbouring keys")
         self._commit(self._consul.txn().delete_tree(prefix))
 
     def change(self, key: str, change: Callable[[KvEntry | None], bytes | str | None]) -> None:
@@ -169,13 +169,13 @@ class ClusterRecords:
                 txn.delete_cas(key, entry.modify_index)
             if self._commit(txn).ok:
                 return
-        raise Conflict(f"{key} was changed by somebody else {ATTEMPTS} times")
+        raise Conflict(f"{key} was changed concurrently {ATTEMPTS} times")
 
     def _known(self, key: str) -> KvEntry:
         entry = self._consul.kv.get(key)
         if entry is None:
             raise Permanent(
-                f"Consul has no {key}", cure="Was the cluster made by bob init? Run it again."
+                f"Consul has no {key}", cure="Was the cluster created by bob init? Run it again."
             )
         return entry
 
@@ -383,5 +383,5 @@ def _ask(question: Callable[[], T]) -> T | None:
     try:
         return question()
     except BobError as error:
-        logs.get().warning("not known", error=str(error))
+        logs.get().warning("unknown", error=str(error))
         return None

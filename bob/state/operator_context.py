@@ -44,10 +44,10 @@ SECRETS_FILE = "secrets.json"
 CLUSTER_ID_FILE = "cluster-id"
 CURRENT_FILE = "current"
 TO_KNOW_ONE = (
-    "One that exists: copy ~/.local/state/bob/clusters/NAME from the machine that made it, or "
-    "bob restore BACKUP. A new one: bob init -f cluster.yaml"
+    "For an existing one, copy ~/.local/state/bob/clusters/NAME from the workstation that created "
+    "it, or run bob restore BACKUP. For a new one: bob init -f cluster.yaml"
 )
-TO_NAME_ONE = "Name it: --cluster NAME"
+TO_NAME_ONE = "Choose one: --cluster NAME"
 
 T = TypeVar("T")
 C = TypeVar("C", Consul, Nomad)
@@ -121,14 +121,15 @@ class Context:
             schema = content.pop("schema") if isinstance(content, dict) else None
             if schema != SCHEMA:
                 raise UsageError(
-                    f"{path} has the format {schema!r}, this version reads {SCHEMA!r}", cure=cure
+                    f"{path} has the format {schema!r}, but this version reads {SCHEMA!r}",
+                    cure=cure,
                 )
             context = _parsed(content)
         except FileNotFoundError:
             known = ", ".join(known_clusters())
             raise UsageError(
-                f"cluster {name!r} is not known here (no {path})",
-                cure=f"Known are: {known}. {TO_NAME_ONE}" if known else TO_KNOW_ONE,
+                f"cluster {name!r} is not known on this workstation (no {path})",
+                cure=f"Available: {known}. {TO_NAME_ONE}" if known else TO_KNOW_ONE,
             ) from None
         except (ValueError, KeyError, TypeError, AttributeError) as error:  # no JSON, a bad field
             raise UsageError(f"{path} is damaged: {error}", cure=cure) from error
@@ -315,7 +316,7 @@ def current_cluster() -> str:
     if not known:
         sudoer = os.environ.get("SUDO_USER")
         without = f"Without sudo Bob finds the clusters of {sudoer}. " if sudoer else ""
-        raise UsageError("no cluster is known here", cure=without + TO_KNOW_ONE)
+        raise UsageError("no cluster is known on this workstation", cure=without + TO_KNOW_ONE)
     if len(known) > 1:
         raise UsageError(f"which cluster: {', '.join(known)}?", cure=TO_NAME_ONE)
     return known[0]

@@ -34,7 +34,9 @@ class Pause(BaseModel):
     def sentence(self) -> str:
         """For people: "paused by ann@desk until 2026-01-31 14:30 UTC: work on the switches"."""
         until = f" until {self.until:%Y-%m-%d %H:%M} UTC" if self.until else ""
-        return f"paused by {self.who or 'somebody'}{until}" + (f": {self.why}" if self.why else "")
+        return f"paused by {self.who or 'an operator'}{until}" + (
+            f": {self.why}" if self.why else ""
+        )
 
 
 def parse_pause(value: bytes) -> Pause:
@@ -59,7 +61,7 @@ def parse_until(text: str, now: datetime.datetime) -> datetime.datetime:
     else:
         until = _moment(word, now)
     if until <= now:
-        raise UsageError(f"--until {text}: that is over already", cure=f"Give {WAYS}.")
+        raise UsageError(f"--until {text}: that is in the past", cure=f"Give {WAYS}.")
     return until.astimezone(datetime.UTC)
 
 

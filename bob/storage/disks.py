@@ -151,7 +151,7 @@ def choose(
         elif not is_file(word):
             disk = next((disk for disk in found if disk.called(word)), None)
             if disk is None:
-                refused.append(f"there is no {word}")
+                refused.append(f"{word} does not exist")
             elif disk.wwid in elsewhere and disk.wwid:
                 refused.append(f"{disk.name} is a shared disk that another host uses")
             elif disk in in_use or disk.state in BLANK or any(map(disk.called, wipe)):

@@ -31,8 +31,8 @@ def rests(view: ClusterView, node: str) -> Iterator[SafetyCheck]:
     if view.alive(node) and node in view.storage.get("report", {}).get("needed", ()):
         yield SafetyCheck(
             STORAGE,
-            f"without {node} some data of the storage could be neither read nor written",
-            cure="Wait until the copies that are missing are there again: bob storage status.",
+            f"without {node}, some Ceph data would be unavailable",
+            cure="Wait until recovery has finished: bob storage status.",
             may_pass=True,
         )
 
@@ -46,8 +46,8 @@ def leaves(view: ClusterView, node: str) -> Iterator[SafetyCheck]:
     if len(others) < COPIES:
         yield SafetyCheck(
             STORAGE,
-            f"{len(others)} hosts with disks would be left for {COPIES} copies of all data: when "
-            "one more fails, nothing can be written",
+            f"{len(others)} hosts with disks would be left for {COPIES} replicas: one more failure "
+            "would block all writes",
             cure="Add a host with disks first (bob add-node).",
         )
     yield from overfills(view, known.disks_of(node).values())
@@ -61,7 +61,7 @@ def overfills(view: ClusterView, leaving: Iterable[Osd]) -> Iterator[SafetyCheck
     if fill is not None and fill >= BACKFILL_FULL:
         yield SafetyCheck(
             STORAGE,
-            f"the other disks would be {fill:.0%} full, and Ceph stops copying at 90%",
+            f"the other disks would be {fill:.0%} full, and Ceph stops backfilling at 90%",
             cure="Add disks first (bob deploy ceph), or delete data.",
         )
 
@@ -70,13 +70,13 @@ class Rest(Step[OperationContext]):
     """Nothing is copied elsewhere while the host rests; a failure of another one counts as ever."""
 
     name = "storage"
-    title = "Have the storage do without its disks for a while, if it has any"
+    title = "Set noout on its OSDs, if it has any"
     timeout = REST_SECONDS
 
     def probe(self, context: OperationContext) -> Probe:
         if not _numbers(context):
             return DONE
-        return DONE if _told(context) else needed("it would copy all its data elsewhere")
+        return DONE if _told(context) else needed("Ceph would rebalance all their data")
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         if not (numbers := _numbers(context)):
@@ -84,8 +84,8 @@ class Rest(Step[OperationContext]):
         ceph, accepted = record.ceph(context), STORAGE in context.operation.accepted
         wait_for(
             lambda: accepted or osds.agrees(ceph, osds.OK_TO_STOP, numbers),
-            what=f"the storage can do without {context.target}",
-            meanwhile=lambda: context.say("waiting until the storage can do without its disks"),
+            what=f"the OSDs of {context.target} ok to stop",
+            meanwhile=lambda: context.say("waiting until its OSDs are ok to stop"),
             deadline=deadline, interval=LOOK_SECONDS, late=Temporary,
         )  # fmt: skip
         ceph.ask(Ask("osd set-group", {"flags": NOOUT, "who": [context.target]}))
@@ -99,11 +99,11 @@ class Rest(Step[OperationContext]):
 class Wake(Rest):
     """The way back."""
 
-    title = "Have the storage count on its disks again, if it has any"
+    title = "Unset noout on its OSDs, if it has any"
 
     def probe(self, context: OperationContext) -> Probe:
         told = _numbers(context) and _told(context)
-        return needed("it does without them") if told else DONE
+        return needed("noout is set") if told else DONE
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         self.undo(context, deadline)
@@ -116,7 +116,7 @@ class GiveBack(Step[OperationContext]):
     """
 
     name = "storage"
-    title = "Copy what its disks hold to other hosts, and take it out of the storage, if it is in"
+    title = "Drain its OSDs and remove the host from Ceph, if it has any"
     timeout = COPY_SECONDS
 
     def probe(self, context: OperationContext) -> Probe:
@@ -124,7 +124,7 @@ class GiveBack(Step[OperationContext]):
         if known is None or not known.founded:
             return DONE
         is_in = {*known.hosts, *known.mons, *(osd.node for osd in known.osds.values())}
-        return needed("it is a part of it") if context.target in is_in else DONE
+        return needed("it is part of Ceph") if context.target in is_in else DONE
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         node, known = context.target, record.read(context)
@@ -140,7 +140,7 @@ class GiveBack(Step[OperationContext]):
         osds.retire(context, known.disks_of(node), deadline, drained=drained)
         retired = [key for key, osd in record.read(context).retired.items() if osd.node == node]
         if not osds.purge(context, retired, deadline, erase=True):
-            context.say("its OSDs are retired, and purged when their data has all its copies")
+            context.say("its OSDs are retired, and purged once their data is fully replicated")
         if context.view().alive(node):
             limit = Deadline(REST_SECONDS, deadline.clock)
             context.tasks.run(node, self.name, CEPH, limit, {"remove": ["mon", "mgr"]})

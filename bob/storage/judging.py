@@ -38,12 +38,12 @@ class Judged:
 def judge(report: Report, storage: Storage, now: float) -> Judged:
     """What all of it means. HEALTH_OK alone is not believed."""
     if report.silent:
-        up = "its monitors have no majority: nothing can be written"
+        up = "the monitors have no quorum: all I/O is blocked"
         cure = (
-            f"Bring back the hosts with monitors: {', '.join(storage.mons)}. If all of them were "
+            f"Bring back the monitor hosts: {', '.join(storage.mons)}. If all of them were "
             "reinstalled: bob storage recover"
         )
-        return Judged((Trouble(f"{up} ({report.silent})", cure),), "nothing more may fail", "")
+        return Judged((Trouble(f"{up} ({report.silent})", cure),), "nothing else may fail", "")
     troubles = (*_troubles(report, now), *_unused(report, storage))
     return Judged(troubles, _may_fail(report), _repairs(report))
 
@@ -51,39 +51,39 @@ def judge(report: Report, storage: Storage, now: float) -> Judged:
 def _troubles(report: Report, now: float) -> Iterator[Trouble]:
     if (age := now - report.at) > STALE_SECONDS:
         yield Trouble(
-            f"nobody has looked for {age:.0f} s", "See whether the robot works: bob status"
+            f"the report is {age:.0f} s old", "Check that the robot is running: bob status"
         )
     if report.stopped:
-        part = f"{report.stopped} of {sum(report.states.values())} parts of the data"
+        part = f"{report.stopped} of {sum(report.states.values())} placement groups"
         yield Trouble(
-            f"{part} can be neither read nor written now",
-            "Bring back hosts that are off; one that never returns: bob remove-node.",
+            f"{part} are inactive: their I/O is blocked",
+            "Bring back the hosts that are down. For one that will never return: bob remove-node.",
         )
     down = Counter(disk.node or "an unknown host" for disk in report.disks if not disk.up)
     for host, count in down.items():
         every = sum(disk.node == host for disk in report.disks)
-        which = "no disk" if count == every else f"only {every - count} of {every} disks"
+        which = "no OSD" if count == every else f"only {every - count} of {every} OSDs"
         yield Trouble(
-            f"{host}: {which} of the storage works",
-            "See whether it is on: bob status. If it is: bob disk ls",
+            f"{host}: {which} up",
+            "Check that it is on: bob status. If it is: bob disk ls",
             host,
         )
     hosts = {disk.node for disk in report.disks}
     if len(hosts) < COPIES:
         yield Trouble(
-            f"only {len(hosts)} hosts have disks, and all data should have {COPIES} copies",
+            f"only {len(hosts)} hosts have disks, but {COPIES} replicas are needed",
             "Add hosts with disks: bob add-node",
         )
     gone = hosts - {disk.node for disk in report.disks if disk.up}
     for name in report.mons:
         if name not in report.quorum and name not in gone:
-            yield Trouble(f"the monitor of {name} does not take part", host=name)
+            yield Trouble(f"the monitor on {name} is out of quorum", host=name)
     if not report.managers:
-        yield Trouble("there is no manager: nobody repairs, and figures are old", "bob deploy ceph")
+        yield Trouble("no manager is active: the statistics are stale", "bob deploy ceph")
     yield from _fullness(report)
     for code, message in report.checks.items():
         if code not in TOLD:
-            yield Trouble(f"Ceph says: {message} ({code})", "bob storage explain")
+            yield Trouble(f"Ceph reports: {message} ({code})", "bob storage explain")
 
 
 def _fullness(report: Report) -> Iterator[Trouble]:
@@ -95,14 +95,14 @@ def _fullness(report: Report) -> Iterator[Trouble]:
     largest = max(report.pools, key=lambda name: report.pools[name], default="")
     eats = f"most of it is in the pool {largest}" if largest else ""
     what = f"a disk of {worst.node} is {part:.0%} full"
-    delete = "delete what nobody needs"
+    delete = "delete unused data"
     if part >= (RESERVE if report.reserve_open else FULL):
-        what += ", and nobody can write: what writes waits until there is room"
+        what += ", and writes are blocked until space is freed"
     if report.reserve_open:
-        what += "; the reserve is open"
+        what += "; the full ratio is raised"
         delete = f"{delete} now"
     elif part >= FULL:
-        delete = f"{delete}, which needs first: bob storage make-room"
+        delete = f"{delete}, which first needs: bob storage make-room"
     yield Trouble(what, f"Add disks or hosts, or {delete}; {eats}.")
 
 
@@ -118,7 +118,7 @@ def _no_room_for_a_loss(report: Report) -> Iterator[Trouble]:
         if disk and fill >= capacity.BACKFILL_FULL:
             yield Trouble(
                 f"if a disk of {disk.node} failed, the others would be {fill:.0%} full",
-                "Add disks or hosts, or delete data: at 95% all writes stop.",
+                "Add disks or hosts, or delete data: at 95%, all writes stop.",
             )
 
 
@@ -149,7 +149,7 @@ def _may_fail(report: Report) -> str:
         return "any one host may fail"
     hosts = sorted({disk.node for disk in report.disks if disk.up})
     free = [host for host in hosts if host not in report.needed]
-    bad = f"without {' or '.join(report.needed)} some data could be neither read nor written now"
+    bad = f"without {' or '.join(report.needed)}, some data would be unavailable"
     return f"{bad}; {', '.join(free)} may fail" if free else bad
 
 
@@ -157,15 +157,15 @@ def _repairs(report: Report) -> str:
     """What is mended, and how long that takes."""
     if not report.missing_copies:
         moving = sum(count for state, count in report.states.items() if "remapped" in state)
-        return f"{moving} parts of the data move to other disks" if moving else ""
+        return f"{moving} placement groups are rebalancing" if moving else ""
     part = report.missing_copies / max(report.copies, 1)
-    what = f"{part:.1%} of all copies are missing"
+    what = f"{part:.1%} of all replicas are missing"
     if report.speed:
         size = sum(report.pools.values()) * COPIES * part
-        return f"{what}; they are made anew, for about {_duration(size / report.speed)} more"
+        return f"{what}; recovering, about {_duration(size / report.speed)} left"
     if any("recover" in state or "backfill" in state for state in report.states):
-        return f"{what}; they are made anew"
-    return f"{what}; they wait for their host, or for another one to hold them"
+        return f"{what}; recovering"
+    return f"{what}; waiting for their host to return, or for another host to take them"
 
 
 def _duration(seconds: float) -> str:

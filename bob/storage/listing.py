@@ -56,12 +56,12 @@ def service_row(view: ClusterView | None, *, known: bool = True) -> dict[str, An
     bad = {disk.node for disk in report.disks if not disk.up} if report else set(hosts)
     return {
         "name": NAME,
-        "title": "storage for virtual machines that survives its hosts (bob storage status)",
+        "title": "replicated storage for VMs (bob storage status)",
         "driver": "systemd",
         "from": "bob",
         "deployed": storage is not None if known else None,
         "instances": {"wanted": len(hosts), "healthy": len(set(hosts) - bad)} if storage else None,
-        "count": "every host with disks for it",
+        "count": "every host with disks in the inventory",
         "generation": None,
         "newest_generation": 0,
         "image": None,

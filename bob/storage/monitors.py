@@ -25,7 +25,7 @@ class Monitors(Step[OperationContext]):
     """The first ones are made together. Later each change waits until the others have taken it."""
 
     name = "monitors"
-    title = "Have a monitor on every server, and none elsewhere"
+    title = "Run a Ceph monitor on every server, and nowhere else"
     timeout = 300.0
 
     def probe(self, context: OperationContext) -> Probe:
@@ -47,7 +47,9 @@ class Monitors(Step[OperationContext]):
                 break
             # Before one goes: by this list the others are found, whoever asks next.
             _note(context, [name for name in known if name != change.node])
-            context.say(f"{'new' if isinstance(change, Add) else 'no more'} monitor: {change.node}")
+            context.say(
+                f"{'adding' if isinstance(change, Add) else 'removing'} monitor: {change.node}"
+            )
             if isinstance(change, Add):
                 self._add(context, change.node, known, deadline)
             else:
@@ -67,9 +69,9 @@ class Monitors(Step[OperationContext]):
         if change := placement.next_change(view.servers, known, quorum, up):
             return needed(f"{change.node} {'has none' if isinstance(change, Add) else 'has one'}")
         if set(record.read(context).mons) != set(known):
-            return needed("others are noted")
+            return needed("the recorded monitors differ")
         silent = _silent(view, known, quorum)
-        return needed(f"that of {', '.join(silent)} does not take part") if silent else DONE
+        return needed(f"{', '.join(silent)} out of quorum") if silent else DONE
 
     def _found(self, context: OperationContext, deadline: Deadline) -> None:
         """A majority that answers already is ours: nobody else knows the keys."""
@@ -89,7 +91,7 @@ class Monitors(Step[OperationContext]):
             except Silent:
                 return False
 
-        wait_for(agree, what="a majority of monitors", deadline=deadline, interval=LOOK_SECONDS)
+        wait_for(agree, what="a monitor quorum", deadline=deadline, interval=LOOK_SECONDS)
         record.change(context, lambda now: now.model_copy(update={"founded": True}))
 
     def _add(
@@ -106,7 +108,7 @@ class Monitors(Step[OperationContext]):
         context.tasks.run(node, step, CEPH, deadline, args, json.dumps(payload).encode())
         wait_for(
             lambda: node in monitors(context)[0],
-            what=f"the monitor of {node}", deadline=deadline, interval=LOOK_SECONDS,
+            what=f"the monitor on {node}", deadline=deadline, interval=LOOK_SECONDS,
         )  # fmt: skip
 
 
@@ -136,14 +138,14 @@ def forget_monitor(context: OperationContext, node: str, deadline: Deadline) -> 
         record.ceph(context).ask(Ask("mon remove", {"name": node}))
         return False
 
-    wait_for(gone, what=f"the others forget {node}", deadline=deadline, interval=LOOK_SECONDS)
+    wait_for(gone, what=f"{node} out of the monitor map", deadline=deadline, interval=LOOK_SECONDS)
 
 
 class Managers(Step[OperationContext]):
     """Two are enough; without any the storage works on, and nobody can tell how it is."""
 
     name = "managers"
-    title = "Have two managers"
+    title = "Run two Ceph managers"
 
     def probe(self, context: OperationContext) -> Probe:
         found = record.ceph(context).get("mgr dump")

@@ -34,7 +34,7 @@ class StartOsds(Step[OperationContext]):
     """
 
     name = "osds"
-    title = "Take the disks into use"
+    title = "Create the OSDs"
     timeout = 900.0
 
     def __init__(self, *, stale_map: bool = False) -> None:
@@ -53,11 +53,11 @@ class StartOsds(Step[OperationContext]):
         known = record.read(context).osds.items()
         missing = [osd for key, osd in known if osd.node in up and not settled(key, osd)]
         left = ", ".join(f"{osd.disk} of {osd.node}" for osd in missing[:3])
-        return needed(f"{len(missing)} disks do not work yet: {left}") if missing else DONE
+        return needed(f"{len(missing)} OSDs are not up yet: {left}") if missing else DONE
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         while lost := self._start(context, deadline):
-            context.say(f"{len(lost)} disks have lost their data, and become new OSDs")
+            context.say(f"{len(lost)} disks have lost their data and become new OSDs")
             self._replace(context, lost)
         self.wait_until_done(context, deadline, interval=0.5)
 
@@ -144,10 +144,10 @@ def await_consent(
     def tell() -> None:
         groups = ceph.get("status")["pgmap"]
         part = max(groups.get("misplaced_ratio", 0.0), groups.get("degraded_ratio", 0.0))
-        context.say(f"copying what they hold to other disks, {part:.0%} to go")
+        context.say(f"backfilling to other disks, {part:.0%} to go")
 
     wait_for(
-        lambda: agrees(ceph, question, numbers), what="other disks have what these hold",
+        lambda: agrees(ceph, question, numbers), what="their data backfilled to other disks",
         meanwhile=tell, deadline=deadline, interval=POLL_SECONDS, late=Temporary,
     )  # fmt: skip
 

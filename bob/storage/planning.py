@@ -24,11 +24,15 @@ class PlanDisks(Step[OperationContext]):
     """Nothing is changed on any host before all of them have told what they have."""
 
     name = "disks"
-    title = "Look at the disks of every host, and choose those that are empty"
+    title = "Scan the disks of every host and choose the empty ones"
 
     def probe(self, context: OperationContext) -> Probe:
         found = context.view().storage.get(record.NAME, {})
-        return DONE if found.get("planned") == context.operation.id else needed("nobody has looked")
+        return (
+            DONE
+            if found.get("planned") == context.operation.id
+            else needed("they have not been scanned")
+        )
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         view = context.view()
@@ -51,8 +55,8 @@ class PlanDisks(Step[OperationContext]):
         elif reasons:
             raise Permanent(
                 reasons,
-                cure="Name other disks in the inventory (bob apply). What nobody needs any more is "
-                "overwritten with: bob deploy ceph --wipe HOST:DISK",
+                cure="List other disks in the inventory (bob apply). To erase a disk whose data is "
+                "not needed: bob deploy ceph --wipe HOST:DISK",
             )
         if not known.ready:  # later on, a storage with few hosts needs its monitors moved, too
             _refuse_few({osd.node for osd in osds.values()})
@@ -120,7 +124,7 @@ def _refuse_few(names: set[str]) -> None:
         there = f"only {', '.join(sorted(names))} {'has' if len(names) == 1 else 'have'} one"
         raise Permanent(
             f"{placement.COPIES} hosts need an empty disk, {there if names else 'none has one'}",
-            cure="Name disks in the inventory (disks: [empty]), then: bob apply; bob deploy ceph",
+            cure="List disks in the inventory (disks: [empty]), then: bob apply; bob deploy ceph",
         )
 
 
@@ -128,7 +132,7 @@ class WipeDisks(Step[OperationContext]):
     """The permission ends with this operation, and holds for these very disks alone."""
 
     name = "wipe"
-    title = "Erase the disks that --wipe names"
+    title = "Erase the disks given with --wipe"
 
     def probe(self, context: OperationContext) -> Probe:
         done = context.tasks.done_by(self.name)
@@ -159,12 +163,12 @@ def _named(context: OperationContext, deadline: Deadline) -> dict[str, list[Disk
         for word in words:
             disk = next((disk for disk in found if disk.called(word)), None)
             if disk is None or disks.is_file(disk.path):
-                raise Permanent(f"{node}: there is no {word}", cure=f"bob disk ls {node}")
+                raise Permanent(f"{node}: {word} does not exist", cure=f"bob disk ls {node}")
             if disk.osd in retired:
                 raise Permanent(
-                    f"{node}: {word} holds osd.{retired[disk.osd].id}, whose data has not all been "
-                    "copied yet",
-                    cure="Wait for the copies, or: bob storage purge --accept data-loss",
+                    f"{node}: {word} holds osd.{retired[disk.osd].id}, whose data is not fully "
+                    "replicated yet",
+                    cure="Wait for the recovery, or: bob storage purge --accept data-loss",
                 )
             named.setdefault(node, []).append(disk)
     return named

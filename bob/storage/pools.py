@@ -77,7 +77,7 @@ class Pools(Step[OperationContext]):
     """
 
     name = "pools"
-    title = "Have the pools images, volumes and vms, spread over hosts or zones"
+    title = "Create the pools images, volumes and vms, replicated across hosts or zones"
 
     def __init__(self, leaving: str = "") -> None:
         self._leaving = leaving
@@ -86,15 +86,15 @@ class Pools(Step[OperationContext]):
         pools = _pools(context)
         layouts, _ = self._layouts(context, pools)
         if record.read(context).zones != _zones_in_use(context, layouts):
-            return needed("the zones are not noted")
+            return needed("the zones are not recorded")
         for name, wanted in layouts.items():
             found = pools.get(name)
             if found is None or "rbd" not in found["application_metadata"]:
                 return needed(f"there is no pool {name}")
             if found["rule"] != wanted.rule or found["pg_num_target"] < wanted.groups:
-                return needed(f"{name} is spread as for other disks")
+                return needed(f"{name} has an outdated CRUSH rule")
         tuned = record.ceph(context).get("config dump")
-        return needed("its settings are others") if untuned(tuned) else DONE
+        return needed("its settings differ") if untuned(tuned) else DONE
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         there = _pools(context)

@@ -170,7 +170,7 @@ def read(context: Holder) -> Storage:
     """The same. Raises `UsageError` without storage."""
     found = find(context)
     if found is None:
-        raise UsageError("this cluster has no storage", cure="Deploy it: bob deploy ceph")
+        raise UsageError("this cluster has no Ceph", cure="Deploy it: bob deploy ceph")
     return found
 
 

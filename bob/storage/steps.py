@@ -97,7 +97,7 @@ class Ready(Step[OperationContext]):
     """All data can be read and written. Backfill takes hours, so it is shown, not waited for."""
 
     name = "ready"
-    title = "Wait until all data can be read and written"
+    title = "Wait until all placement groups are active"
     timeout = 600.0
 
     def probe(self, context: OperationContext) -> Probe:
@@ -105,7 +105,7 @@ class Ready(Step[OperationContext]):
             return needed(lack)
         known, up = record.read(context), hosts(context.view())
         joined = all(name in known.hosts and known.hosts[name].joined for name in up)
-        return DONE if known.ready and joined else needed("it has just become so")
+        return DONE if known.ready and joined else needed("they have only just become active")
 
     def _lack(self, context: OperationContext) -> str:
         known, up = record.read(context), hosts(context.view())
@@ -142,13 +142,13 @@ class Clients(Step[OperationContext]):
     """They read it from a variable of their own in Nomad, which nobody else can read."""
 
     name = "clients"
-    title = "Tell images, volumes and virtual machines where their disks are"
+    title = "Configure Glance, Cinder and Nova for Ceph"
 
     def probe(self, context: OperationContext) -> Probe:
         for service, text in self._wanted(context).items():
             known = context.nomad.variables.get(given(service))
             if known is None or known.items.get(files.CLIENT_ITEM) != text:
-                return needed(f"{service} does not know it")
+                return needed(f"{service} is not configured")
         return DONE
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:

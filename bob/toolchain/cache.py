@@ -113,7 +113,7 @@ def locked(name: str, run: Run | None = None, wait: float = LOCK_WAIT) -> Iterat
             folder / "lock",
             seconds=wait,
             holder=f"another run has been installing {name} for more than {wait:.0f} s",
-            cure=f"See who holds it with `fuser -v {folder / 'lock'}`, then try again.",
+            cure=f"Find the lock's holder with `fuser -v {folder / 'lock'}`, then try again.",
             error=DeadlinePassed,
             on_wait=partial(run.progress.stage, name, WAITING) if run else None,
             on_try=run.children.check if run else None,
@@ -124,7 +124,7 @@ def locked(name: str, run: Run | None = None, wait: float = LOCK_WAIT) -> Iterat
     except OSError as error:
         raise Permanent(
             f"cannot install {name} in {folder}: {error.strerror or error}",
-            cure="Make room or give access there, or move the cache with BOB_CACHE.",
+            cure="Free some disk space or fix the permissions, or move the cache with BOB_CACHE.",
         ) from error
 
 

@@ -43,7 +43,7 @@ class Children:
     def check(self) -> None:
         """Raise `Stopped` once `stop` was called; long loops call this."""
         if self._stopped:
-            raise Stopped("stopped before it was finished")
+            raise Stopped("interrupted")
 
     def stop(self) -> None:
         """End all children now and let no new one start."""
@@ -86,7 +86,7 @@ class Children:
             child.wait()
         self.check()
         if late.is_set():
-            raise ChildFailed(f"{arguments[0]} was ended: it took longer than {seconds:.0f} s")
+            raise ChildFailed(f"{arguments[0]} timed out after {seconds:.0f} s")
         if code:
             tail = "\n".join(deque(output.splitlines(), KEPT_LINES))
             failed = ChildFailed(f"{arguments[0]} failed with exit code {code}:\n{tail}")
@@ -98,7 +98,7 @@ class Children:
         self, arguments: list[str], cwd: Path | None, env: Mapping[str, str] | None
     ) -> Popen[str]:
         if not shutil.which(arguments[0]):
-            raise ChildFailed(f"there is no program {arguments[0]}")
+            raise ChildFailed(f"command not found: {arguments[0]}")
         if guard := shutil.which("setpriv"):
             arguments = [guard, "--pdeathsig", "KILL", "--", *arguments]
         with self._lock:

@@ -24,8 +24,8 @@ from bob.toolchain.sources.release import VENDOR, Release
 from bob.toolchain.tools import SANDBOX_CONSUL, TOOLS, spec_of
 
 OWN_SOURCE = (
-    "Name a directory that holds the binary (--path, or toolchain.path in the inventory) or a "
-    "mirror of the vendor's archives (--mirror, or toolchain.mirror)."
+    "Give a directory with the binary (--path, or toolchain.path in the inventory), or a mirror of "
+    "the vendor's archives (--mirror, or toolchain.mirror)."
 )
 
 

@@ -104,13 +104,13 @@ def architecture() -> str:
     """This machine's processor as Go and the vendor name it: amd64 or arm64."""
     if platform.system() != "Linux":
         raise UsageError(
-            f"the programs for the hosts cannot be made or tried on {platform.system()}",
-            cure="Run this command on a Linux machine, such as a virtual one.",
+            f"the hosts' binaries cannot be built or tested on {platform.system()}",
+            cure="Run this command on Linux, for example in a VM.",
         )
     machine = platform.machine().lower()
     if machine not in ARCHITECTURES:
         raise UsageError(
-            f"no binaries are known for processor {machine!r}",
+            f"there are no binaries for the architecture {machine!r}",
             cure="Run Bob on an x86-64 or ARM-64 machine, or give your own binaries with --path.",
         )
     return ARCHITECTURES[machine]

@@ -18,4 +18,4 @@ def version_of(binary: Path, spec: ToolSpec, run: Run) -> str:
     answer = run.children.run([binary, spec.version_argument], seconds=ANSWER_SECONDS)
     if found := VERSION.search(answer):
         return found[1]
-    raise ChildFailed(f"{binary} {spec.version_argument} does not tell a version: {answer[:200]!r}")
+    raise ChildFailed(f"{binary} {spec.version_argument} printed no version: {answer[:200]!r}")

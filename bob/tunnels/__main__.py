@@ -30,7 +30,7 @@ from tunnel.manager import Child, taken
 
 END_SECONDS = 12.0
 PATHS = "/usr/sbin:/usr/bin:/sbin:/bin"
-NO_ADDRESS = "waits for an address: bob config set tunnel-end address=manager.example.net"
+NO_ADDRESS = "waiting for an address: bob config set tunnel-end address=manager.example.net"
 
 
 @dataclass(frozen=True)
@@ -107,7 +107,7 @@ class End(Daemon):
         try:
             kept.follow(self._own.folder)
         except (Unreachable, Refused, ValueError) as error:  # what was known last holds
-            silent = f"the clusters cannot be read from Consul: {error}"
+            silent = f"cannot read the clusters from Consul: {error}"
         self.fault = self._deaf()
         self._log(self.fault or self._wrong or silent or self._where)
 
@@ -145,7 +145,7 @@ class End(Daemon):
         """Which port nobody serves."""
         for program, port in self._ports.items():
             if not taken(port):
-                return f"{program} does not listen at port {port}"
+                return f"{program} is not listening on port {port}"
         return ""
 
     def health(self, path: str) -> tuple[int, str]:

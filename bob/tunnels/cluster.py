@@ -46,8 +46,8 @@ def parse(text: str) -> Invitation:
         return read(text)
     except Unreadable as error:
         raise UsageError(
-            f"this is no invitation: {error}",
-            cure="Copy all that `bob tunnel invite NAME` printed on the manager's host.",
+            f"invalid invitation: {error}",
+            cure="Copy the whole output of `bob tunnel invite NAME` on the manager's host.",
         ) from None
 
 
@@ -65,8 +65,8 @@ class Managers:
         try:
             return load_managers(reveal(self._variables, self._service, SECRET))
         except ValueError as error:
-            raise Permanent(str(error), cure="Remove all: bob config set tunnel --secret managers, "
-                            "and type []") from None  # fmt: skip
+            raise Permanent(str(error), cure="To remove all managers: bob config set tunnel "
+                "--secret managers, and type []") from None  # fmt: skip
 
     def add(self, invitation: Invitation) -> Manager:
         """Accept an invitation; a cluster that joins again keeps its key."""
@@ -84,7 +84,7 @@ class Managers:
         if label not in known:
             raise UsageError(
                 f"this cluster has no manager {label!r}",
-                cure=f"It has: {', '.join(sorted(known)) or 'none'}.",
+                cure=f"Available: {', '.join(sorted(known)) or 'none'}.",
             )
         gone = known.pop(label)
         self._store(known)
@@ -103,7 +103,7 @@ def ways(consul: Consul, managers: dict[str, Manager]) -> tuple[Way, ...]:
     found = []
     for label, manager in sorted(managers.items()):
         check = checks.get(manager.service)
-        node, said = (check.node, check.output) if check else ("", "no node has the tunnel yet")
+        node, said = (check.node, check.output) if check else ("", "no node holds the tunnel yet")
         stands = bool(check and check.passing)
         found.append(Way(label, manager.invitation.public, node, stands, said.strip()))
     return tuple(found)
@@ -119,6 +119,6 @@ def await_way(consul: Consul, manager: Manager, say: Callable[[str], None]) -> W
         what, _, cure = way.said.partition("\n")
         settled = limit.left() < STANDS_SECONDS - SETTLE_SECONDS
         if (way.part in FINAL and settled) or limit.passed():
-            raise Permanent(f"no way from {manager.invitation.address}: {what}", cure=cure)
+            raise Permanent(f"no connection from {manager.invitation.address}: {what}", cure=cure)
         say(what)
         sleep(LOOK_SECONDS)

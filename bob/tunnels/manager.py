@@ -122,7 +122,7 @@ class Hosts:
         said = partial(value, self._service, values=newest(self._consul, SERVICE).values)
         if not said(ADDRESS):
             raise UsageError(
-                "the manager's end has no address yet",
+                "the manager has no address yet",
                 cure=f"bob config set {SERVICE} {ADDRESS}=manager.example.net",
             )
         return Settings.of(
@@ -147,20 +147,20 @@ class Hosts:
         yield known
         index = entry.modify_index if entry else 0
         if not self._consul.kv.put(self._key, clusters.dump(known), cas=index):
-            raise Refused("somebody else changed the clusters at this moment: try again")
+            raise Refused("the clusters were changed concurrently: try again")
 
     def ask(self, cluster: Cluster) -> str:
         """As users do, but by no name: this machine may not be able to look it up."""
         host, port, tls = self._door
         if not host:
-            return "no host of the manager's end works"
+            return "no host of the manager is healthy"
         way = HTTPConnection(host, port, timeout=ANSWER_SECONDS)
         if tls:
             way = HTTPSConnection(host, port, timeout=ANSWER_SECONDS, context=tls)
         try:
             way.connect()
         except OSError as error:
-            return f"this machine cannot connect to {host}, port {port}, as users do: {error}"
+            return f"this machine cannot connect to {host}, port {port}, as users would: {error}"
         return answer(way, cluster.host)
 
     def certificate(self) -> bytes:
@@ -189,22 +189,22 @@ class Hosts:
             settings, theirs = kept.load_settings(folder), kept.clusters(folder)
             key = load_ssh_private_key((folder / HOST_KEY).read_bytes(), None)
             if not isinstance(key, Ed25519PrivateKey):
-                raise ValueError(f"{HOST_KEY} is of another kind")
+                raise ValueError(f"{HOST_KEY} has an unsupported key type")
         except (Refused, OSError, ValueError) as error:
             raise UsageError(
-                f"{folder} is no folder of a manager's end: {error}",
+                f"{folder} is not a manager's state directory: {error}",
                 cure="Copy it from its host, as root: scp -r root@HOST:/var/lib/bob-tunnel .",
             ) from None
         if self.deployed():
             raise UsageError(
-                f"{SERVICE} runs already, with a host key of its own",
-                cure=f"bob undeploy {SERVICE}, then this again, then {DEPLOY}",
+                f"{SERVICE} is already running with its own host key",
+                cure=f"bob undeploy {SERVICE}, then this command again, then {DEPLOY}",
             )
         with self.changing() as known:
             if known and known != theirs:
                 raise UsageError(
-                    f"this manager's end has clusters of its own: {', '.join(sorted(known))}",
-                    cure="Invite those of the other one: bob tunnel invite NAME",
+                    f"this manager already has clusters: {', '.join(sorted(known))}",
+                    cure="Invite the other manager's clusters: bob tunnel invite NAME",
                 )
             known.update(theirs)
             text = base64.urlsafe_b64encode(key.private_bytes_raw()).decode()
@@ -291,6 +291,6 @@ def _telling() -> Iterator[None]:
     try:
         yield
     except PermissionError as error:
-        raise UsageError(f"{error.filename} is for root alone", cure="Run it with sudo.") from None
+        raise UsageError(f"only root can read {error.filename}", cure="Run it with sudo.") from None
     except (Refused, Unreadable, OSError, ValueError) as error:
         raise UsageError(str(error), cure="See: bob tunnel status") from None

@@ -69,7 +69,7 @@ def prepare(settings: Settings, certificate: bytes | None, folder: Path, user: s
     """
     if os.geteuid() != 0:
         raise PreflightRefused(
-            "only root can set up the manager's end",
+            "only root can set up a manager",
             cure="Run it with sudo, on the manager's host.",
         )
     if lacking := [name for program, name in PROGRAMS.items() if shutil.which(program) is None]:
@@ -110,8 +110,8 @@ def _refuse_taken(settings: Settings, before: Settings | None) -> None:
     for port, option in ((settings.port, "--port"), (settings.web_port, "--web-port")):
         if port not in ours and taken(port):
             raise PreflightRefused(
-                f"another program of this host has port {port}",
-                cure=f"Stop it (ss -ltnp tells which), or choose another port: {option}",
+                f"port {port} is in use by another process",
+                cure=f"Stop it (ss -ltnp shows which), or choose another port: {option}",
             )
 
 
@@ -153,8 +153,8 @@ def _refuse_unusable(certificate: bytes) -> None:
     if checked.returncode:
         said = [line for line in checked.stderr.splitlines() if "pem" in line]
         raise PreflightRefused(
-            f"haproxy does not take the certificate: {said[0].strip() if said else ''}",
-            cure="--certificate is a PEM file with its chain, --key its private key.",
+            f"HAProxy rejects the certificate: {said[0].strip() if said else ''}",
+            cure="--certificate is a PEM file with its chain, and --key its private key.",
         )
 
 
@@ -170,7 +170,7 @@ def start_unit(settings: Settings, folder: Path, user: str, *, anew: bool) -> No
     ports = (settings.port, settings.web_port)
     wait_for(
         lambda: all(map(taken, ports)), what=f"ports {ports[0]} and {ports[1]} are open",
-        deadline=START_SECONDS, cure=f"What is wrong: journalctl -u {UNIT.stem}",
+        deadline=START_SECONDS, cure=f"See: journalctl -u {UNIT.stem}",
     )  # fmt: skip
 
 
@@ -212,14 +212,14 @@ def seed(text: str) -> bytes:
 def refuse_wrong_names(address: str, domain: str) -> None:
     """Raise `UsageError` when nobody could reach clusters by these."""
     if not HOST.fullmatch(address):
-        raise UsageError(f"{address!r} is no name or address of a host")
+        raise UsageError(f"{address!r} is not a host name or an IP address")
     try:
         ipaddress.ip_address(domain)
     except ValueError:
         if not re.fullmatch(r"[A-Za-z0-9]([A-Za-z0-9.-]{0,200}[A-Za-z0-9])?", domain):
-            raise UsageError(f"{domain!r} is no name of a domain") from None
+            raise UsageError(f"{domain!r} is not a domain name") from None
         return
     raise UsageError(
-        "each cluster gets a name of its own, and an address can have none below it",
-        cure="Name a domain whose names lead to this host: --domain clusters.example.net",
+        "each cluster gets a subdomain, and an IP address cannot have one",
+        cure="Give a domain whose names resolve to this host: --domain clusters.example.net",
     )

@@ -60,19 +60,19 @@ def decide(found: Security, now: datetime) -> Iterator[Finding]:
         )  # fmt: skip
     elif found.plain_http:
         yield Finding(
-            Level.NOTE, "plain HTTP", "port 8080 takes passwords and tokens unencrypted",
+            Level.NOTE, "plain HTTP", "port 8080 accepts passwords and tokens unencrypted",
             "When your scripts use HTTPS: bob config set haproxy plain_http=false",
         )  # fmt: skip
     if found.policy is None:
         return
     if not found.policy.enabled:
         yield Finding(
-            Level.NOTE, "firewall", "is disabled, so internal ports are open to everybody",
+            Level.NOTE, "firewall", "is disabled, so internal ports are open to everyone",
             "Remove `enabled: false` from cluster.yaml, then: bob apply",
         )  # fmt: skip
     elif stores := found.policy.legacy:
         yield Finding(
-            Level.NOTE, "firewall", f"everybody can try to log in to {', '.join(stores)}",
+            Level.NOTE, "firewall", f"anyone can try to log in to {', '.join(stores)}",
             "List their outside clients in cluster.yaml, like "
             "`firewall: {clients: trusted, trusted: [10.0.0.5]}`, then: bob apply",
         )  # fmt: skip

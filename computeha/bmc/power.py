@@ -293,7 +293,7 @@ def faults(
         others = [name for name in sharing[account.address, account.port] if name != host]
         if others:
             sentences[host] = (
-                f"its BMC has the address of that of {', '.join(others)} ({account.address}): "
+                f"its BMC has the same address as that of {', '.join(others)} ({account.address}): "
                 "correct the inventory"
             )
         elif host in found and found[host].account == account:
@@ -311,10 +311,12 @@ def _fault(host: str, found: Found, reported: Mapping[str, str]) -> str:
     if named == [host]:
         return ""
     if not reported.get(host):
-        return f"the host does not tell the GUID of its BMC, so {where} may be another host's"
+        return (
+            f"the host does not report the GUID of its BMC, so {where} may belong to another host"
+        )
     if host in named:
         others = ", ".join(name for name in named if name != host)
-        return f"{where} has the same GUID as that of {others}: give each one of its own"
+        return f"{where} has the same GUID as that of {others}: give each a unique one"
     if named:
-        return f"{where} is that of {', '.join(named)}: correct the inventory"
-    return f"{where} is not the host's own, by its GUID: correct the inventory"
+        return f"{where} belongs to {', '.join(named)}: correct the inventory"
+    return f"{where} belongs to another host, according to its GUID: correct the inventory"

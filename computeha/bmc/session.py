@@ -84,10 +84,11 @@ class Session:
             return text
         if word == "refused":
             raise Permanent(
-                f"{self._where} refuses: {text}",
-                cure="Compare user, password and rights of Bob's account there with the inventory.",
+                f"{self._where} refused: {text}",
+                cure="Compare the user, password and privileges of Bob's BMC account with the "
+                "inventory.",
             )
-        raise Temporary(f"{self._where} does not answer", cure="Look at its cable and address.")
+        raise Temporary(f"{self._where} is not responding", cure="Check its cable and address.")
 
     def _reply(self, line: bytes, seconds: float) -> str:
         """The child's line; "" when it has none in time, and then it is gone."""

@@ -134,10 +134,10 @@ class CephStorage:
             answer, said = self._answer(wish)
             self._known = noted(self._known, wish, answer, asked)
             if set(wish.block) - answer.told:
-                raise Permanent(said, cure=f"Compare the rights of {USER}: docs/compute-ha.md")
+                raise Permanent(said, cure=f"Check the capabilities of {USER}: docs/compute-ha.md")
         except BobError as error:
             self._fault.failed(error)
-            self.trouble = f"Ceph cannot shut out a lost host: {error}"
+            self.trouble = f"Ceph cannot blocklist a failed host: {error}"
             return
         self._fault.passed()
         self.trouble = ""
@@ -152,7 +152,7 @@ class CephStorage:
         ended = attempt(*self._argv, text=json.dumps(question), seconds=ANSWER_SECONDS)
         said = (ended.errors.strip().splitlines() or ["no reason given"])[-1]
         if ended.code:
-            raise Temporary(said, cure="See whether its monitors have a majority: ceph -s")
+            raise Temporary(said, cure="Check that its monitors have a quorum: ceph -s")
         body = json.loads(ended.output)
         told = frozenset(body["told"])
         return Answer(frozenset(body["addresses"]), told, body["refused"]), said

@@ -84,7 +84,8 @@ class NovaApi:
             moves = [read_move(record) for record in self._migrations(service.host)]
         except KeyError as missing:
             raise Permanent(
-                f"Nova does not tell {missing}", cure="Its user needs the role admin: bob ha nova"
+                f"Nova's response lacks {missing}",
+                cure="Its user needs the admin role: bob ha nova",
             ) from missing
         return HostFacts(service, vms, tuple(move for move in moves if move))
 
@@ -120,7 +121,7 @@ class NovaApi:
         if host not in found:
             return None
         if "id" not in found[host]:
-            raise Unreachable(f"Nova does not reach its database for {host}", sent=False)
+            raise Unreachable(f"Nova cannot reach its database for {host}", sent=False)
         return read_service(found[host])
 
     def _services(self) -> dict[str, Mapping[str, Any]]:
@@ -227,12 +228,12 @@ def unfit(record: Record, *, shared_disks: bool) -> str:
     """Why the VM would not survive an evacuation, or is not to have one."""
     flavor, metadata = record["flavor"], record["metadata"]
     if any(metadata.get(name, "").lower() in NO for name in WANTED):
-        return "its metadata says that it wants none"
+        return "its metadata opts out of HA"
     if any(name.startswith("hw:tpm_") for name in flavor.get("extra_specs") or ()):
-        return "the content of its TPM is on the host"
+        return "its TPM state is on the host"
     # Nova would start it with an empty disk, or with that of its image, and say nothing.
     if not shared_disks and (record["image"] or flavor["ephemeral"]):
-        return "its disk is on the host"
+        return "it has a local disk"
     return ""
 
 
@@ -366,8 +367,8 @@ class Entrance:
             )
         except Refused as error:
             refusal = Refused(
-                f"Keystone does not let {login.username} in: {error}", status=error.status,
-                cure="Store a login that works: bob ha nova",
+                f"Keystone rejected the user {login.username}: {error}", status=error.status,
+                cure="Store working credentials: bob ha nova",
             )  # fmt: skip
             if error.status == HTTPStatus.UNAUTHORIZED:
                 self._refusal, self._refused = refusal, began
@@ -394,6 +395,6 @@ def _endpoint(catalog: list[dict[str, Any]], login: Login, kind: str) -> str:
                 url: str = endpoint["url"]
                 return url.rstrip("/")
     raise Permanent(
-        f"Keystone names no {login.interface} endpoint of the service {kind} in {login.region}",
+        f"Keystone lists no {login.interface} endpoint for the service {kind} in {login.region}",
         cure=f"Compare with: openstack endpoint list --service {kind}",
     )

@@ -37,16 +37,16 @@ MOVABLE = (VmState.ACTIVE, VmState.STOPPED, VmState.ERROR, *RESET_FIRST)
 # Nova sends these also to a dead host, which then starts the VM as soon as it is back, wherever it
 # runs by then: `start_instance` of Nova's manager starts it before it looks at its state.
 QUEUED = ("powering-on", "unrescuing")
-OFF = "it was off, and no other host takes it"
+OFF = "it was shut off, and no other host accepts it"
 AT_ONCE = 4  # VMs of a host; Nova does not limit that by itself
 ALIVE = (VmState.ACTIVE, VmState.PAUSED)
 STARTS_AT_ONCE = 8
 LEFT = (VmState.PAUSED, VmState.RESCUED, VmState.RESIZED)
 OLD = (
-    "the host serves; restart its nova-compute once: Nova has an old evacuation on its books (VMs "
-    "that have come back are down for a moment then)"
+    "the host is in service; restart its nova-compute once to clear a stale evacuation record in "
+    "Nova (VMs that have moved back are briefly down)"
 )
-LOST = "it is down, and its owner has to say how it goes on"
+LOST = "it is down, and its owner must decide how to recover it"
 REFUSALS = 8  # within ten minutes: then a person has to see why it does not start
 
 
@@ -82,7 +82,7 @@ def evacuate(
     if service is None:
         return unknown(progress)
     if first := shut(service, reason):
-        return Next(replace(progress, said="telling Nova that the host is down"), first)
+        return Next(replace(progress, said="marking the host as down in Nova"), first)
     tries, left, restart = dict(progress.tries), dict[str, str](), list(progress.restart)
     waiting, moving, due, locks = 0, 0, list[VmEvacuation](), list[Call]()
     held, placeless = 0, 0
@@ -104,9 +104,9 @@ def evacuate(
             held += 1
         elif not each.rests:
             due.append(each)
-    said = f"{waiting} VMs are still to start elsewhere" if waiting else "every VM has moved"
+    said = f"{waiting} VMs left to evacuate" if waiting else "every VM was evacuated"
     if held:
-        said += f"; {held} wait for a proof that the host is dead: a disk may not be on Ceph"
+        said += f"; {held} wait for proof that the host is dead: they may have local disks"
     new = replace(
         progress, tries=tries, left=left, done=not (waiting or locks),
         unplaced=0 < waiting == placeless, said=said, restart=tuple(dict.fromkeys(restart)),
@@ -124,17 +124,17 @@ def stays(evacuation: VmEvacuation) -> str:
     """Why the VM is left where it is, "" when it is not."""
     vm = evacuation.vm
     if vm.unfit or vm.state not in MOVABLE:
-        return vm.unfit or "Nova cannot evacuate it in its state"
+        return vm.unfit or "Nova cannot evacuate it in its current state"
     if evacuation.waits:
         return ""
     if evacuation.place:
-        return f"it runs on {evacuation.place}; Nova does not know"
+        return f"it is running on {evacuation.place}, but Nova does not know that"
     if evacuation.hangs:
         return evacuation.hangs
     if vm.task in QUEUED:
-        return "it was told to start there, and does so when its host is back"
+        return "it was evacuated to that host and starts when the host is back"
     if evacuation.others.home and evacuation.finds_no_place:
-        return "no other host takes it, so it starts with its own"
+        return "no other host accepts it, so it restarts with its own host"
     return ""
 
 
@@ -182,15 +182,15 @@ def leave(
     if service is None:
         return unknown(progress)
     if service.enabled:
-        said = "telling Nova to put nothing more on the host"
+        said = "disabling the host in Nova"
         return Next(replace(progress, said=said), (Call(Verb.DISABLE, service.id, OURS + reason),))
     alive = [each for each in evacuations if each.vm.state in ALIVE]
     if not alive:
         runs = lease.vms if lease else ()
         left = sum(ending(each.vm.id) in runs for each in evacuations)
-        said = f"{left} VMs cannot move away alive" if left else "no VM runs there any more"
+        said = f"live migration failed for {left} VMs" if left else "no VM is left on the host"
         return Next(replace(progress, done=not left, said=said))
-    said = f"{len(alive)} VMs are still to move away alive"
+    said = f"{len(alive)} VMs left to live-migrate"
     ran = (*progress.restart, *(each.vm.id for each in alive))
     new = replace(progress, done=False, said=said, restart=tuple(dict.fromkeys(ran)))
     if any(_is_moving(each) for each in alive):
@@ -226,14 +226,14 @@ def take_back(
     if not task.is_open:
         return Next(replace(progress, said="the host is about to start nova-compute"))
     if service.beat == progress.beat or not (service.up or service.forced_down):
-        return Next(replace(progress, said="nova-compute has not been heard yet"))
+        return Next(replace(progress, said="nova-compute has not reported yet"))
     if service.forced_down and _cleans_up(facts):
-        return Next(replace(progress, said="nova-compute cleans up what was evacuated"))
+        return Next(replace(progress, said="nova-compute is cleaning up the evacuated VMs"))
     if calls := _serve(service):
-        return Next(replace(progress, said="telling Nova that the host serves again"), calls)
+        return Next(replace(progress, said="enabling the host in Nova"), calls)
     lease = task.leases.get(progress.node)
     if lease is None or UNSEEN in lease.vms:
-        return Next(replace(progress, said="the host does not tell which VMs run"))
+        return Next(replace(progress, said="the host does not report which VMs are running"))
     runs = {each.vm.id for each in evacuations if ending(each.vm.id) in lease.vms}
     due = [
         each for each in evacuations if each.vm.id in progress.restart and each.vm.id not in runs
@@ -263,7 +263,7 @@ def _list(
     restart = tuple(vm.id for vm in (*own, *late) if _ran(vm, progress))
     left = {vm.id: f"{vm.name}: {LOST}" for vm in own if vm.state in LEFT}
     beat = service.beat if service else ""
-    said = f"{len(restart)} VMs start with the host"
+    said = f"{len(restart)} VMs restart with the host"
     left = {**progress.left, **left}
     new = replace(progress, listed=True, restart=restart, left=left, beat=beat, said=said)
     return Next(new)
@@ -284,9 +284,9 @@ def _ran(vm: Vm, progress: Progress) -> bool:
 def _start(progress: Progress, due: Sequence[VmEvacuation]) -> Next:
     """Start these VMs here. Nova may agree and fail later: each is asked for until it runs."""
     hopeless = [each for each in due if each.tried and each.tried.count >= REFUSALS]
-    left = {each.vm.id: f"{each.vm.name}: Nova does not start it" for each in hopeless}
+    left = {each.vm.id: f"{each.vm.name}: Nova failed to start it" for each in hopeless}
     due = [each for each in due if each not in hopeless]
-    said = f"{len(due)} VMs are still to start" if due else "the host serves again"
+    said = f"{len(due)} VMs left to start" if due else "the host is back in service"
     new = replace(
         progress, restart=tuple(each.vm.id for each in due), done=not due, said=said,
         left={**progress.left, **left},

@@ -119,9 +119,9 @@ class VmEvacuation:
     def hangs(self) -> str:
         """Why nothing more can be asked for, "" when it can."""
         if self.unheard:
-            return f"it may run on {self.unheard}, which is not heard"
+            return f"it may be running on {self.unheard}, which sends no heartbeat"
         if self._taken and self.tried is not None and self.tried.count >= REFUSALS:
-            return f"its start on {self._taken.target} does not come to an end"
+            return f"its start on {self._taken.target} is stuck"
         return ""
 
     @property

@@ -18,9 +18,9 @@ from computeha.model import Command, Isolation, Link, Order, Phase, Record, Stag
 
 HOUR = 3600.0
 LOST = (Stage.MIGRATING, Stage.FENCING)
-SHUT_OUT = "Ceph refuses its VMs until the host has been started anew"
+SHUT_OUT = "Ceph blocklists its VMs until the host reboots"
 SILENT_SECONDS = 30.0  # longer than a restart takes
-SILENT = "nothing is heard of its computeha: see there: journalctl -u computeha"
+SILENT = "its computeha sends no heartbeat: see journalctl -u computeha on the host"
 RETURN_SECONDS = 900.0  # a large host takes minutes to boot
 FORGOTTEN_SECONDS = 60.0  # who is silent for so long needs no haste any more
 
@@ -28,7 +28,7 @@ FORGOTTEN_SECONDS = 60.0  # who is silent for so long needs no haste any more
 def decide(situation: Situation, now: float, at: float, epoch: int, patience: Patience) -> Record:
     """The next record; the same one when nothing is to change. `at` is the time for people."""
     if situation.is_outdated:
-        found = _open(situation, "it was opened by a later order: our record is old")
+        found = _open(situation, "a later order has unfenced it: the record is stale")
         return replace(found, at=at, epoch=epoch, held="", blocked=(), cut_off=False)
     if situation.asked is not None and situation.asked.fence and situation.record.stage in SHUT:
         return _by_hand(situation.record, situation.asked)
@@ -94,7 +94,7 @@ def _migrating(situation: Situation, now: float, patience: Patience) -> Record:
     if stays and not situation.hands_off and now - situation.entered >= patience.migrate:
         return _fence(
             situation,
-            f"its VMs could not move away alive, and still: {situation.host_state.why}",
+            f"live migration of its VMs failed, and still: {situation.host_state.why}",
             now,
         )
     return _held(situation.record, "")
@@ -104,7 +104,7 @@ def _fencing(situation: Situation, now: float, patience: Patience) -> Record:
     record = situation.record
     if not situation.proof:
         if situation.is_back:
-            found = _open(situation, "it is heard again, and its VMs never stopped")
+            found = _open(situation, "its heartbeat is back, and its VMs never stopped")
             return replace(found, fences=record.fences[:-1])
         if situation.cut_off and not situation.hands_off:
             return replace(record, stage=Stage.EVACUATING, proof=situation.cut_off, cut_off=True)
@@ -115,7 +115,7 @@ def _fencing(situation: Situation, now: float, patience: Patience) -> Record:
         blocked = _blocked(situation) if due else record.blocked
         return replace(
             record,
-            held="nothing proves yet that its VMs are dead",
+            held="there is no proof yet that its VMs are dead",
             switched_off=record.switched_off or due,
             blocked=blocked,
             unheard=record.unheard and not blocked,  # its VMs have lost their disks anyway
@@ -124,7 +124,7 @@ def _fencing(situation: Situation, now: float, patience: Patience) -> Record:
         return replace(record, stage=Stage.EVACUATING, proof=situation.proof)
     if situation.waits_for_us and situation.host_state.well and not record.blocked:
         # its VMs start where they were
-        return _open(situation, "the host is well again")
+        return _open(situation, "the host is healthy again")
     return _held(record, situation.hands_off)
 
 
@@ -142,11 +142,11 @@ def _fenced(situation: Situation, now: float, patience: Patience) -> Record:
     if why := stays_closed(situation, now, patience):
         return _held(situation.record, why)
     if not situation.evacuated:
-        return _held(situation.record, "one more of its VMs is on its way")
+        return _held(situation.record, "one more of its VMs is still moving")
     asked = situation.asked
     wanted = asked is not None and not asked.fence
     return _open(
-        situation, f"{asked.by} wants it" if asked and wanted else "the host is well again"
+        situation, f"requested by {asked.by}" if asked and wanted else "the host is healthy again"
     )
 
 
@@ -155,15 +155,15 @@ def stays_closed(situation: Situation, now: float, patience: Patience) -> str:
     record = situation.record
     asked = situation.asked is not None and not situation.asked.fence
     if record.manual and not asked:
-        return "a person wanted it fenced, and has to open it"
+        return "an operator fenced it and must unfence it"
     if len(record.fences) >= patience.fences and not asked:
-        return f"lost {len(record.fences)} times within an hour"
+        return f"failed {len(record.fences)} times within an hour"
     if not situation.host_state.well:
-        return f"not well yet: {situation.host_state.why}"
+        return f"not healthy yet: {situation.host_state.why}"
     if not situation.waits_for_us:
-        return "its computeha has not said yet that it is fenced"
+        return "its computeha has not confirmed the fencing yet"
     if now - situation.host_state.since < patience.hold:
-        return f"well again, but not yet for {patience.hold:g} s"
+        return f"healthy again, but for less than {patience.hold:g} s"
     return SHUT_OUT if record.blocked else ""
 
 
@@ -204,22 +204,24 @@ def _fallen(situation: Situation, now: float, patience: Patience) -> Record:
             return _held(situation.record, f"{_still_refused(situation)}; {situation.hands_off}")
         return _fence_blocklisted(situation, now)
     if situation.host_state.well:
-        return _open(situation, "the host is well and waits to be opened")
+        return _open(situation, "the host is healthy and waits to be unfenced")
     if (
         situation.away
         or situation.host_state.blind
         or now - situation.host_state.since < patience.hold
     ):
-        return _held(situation.record, "it keeps itself fenced and is not well yet")
+        return _held(situation.record, "it has fenced itself and is not healthy yet")
     if situation.storm:
         return _held(situation.record, situation.storm)
-    return _fence(situation, f"it keeps itself fenced, and {situation.host_state.why}", now)
+    return _fence(situation, f"it has fenced itself, and {situation.host_state.why}", now)
 
 
 def _lost(situation: Situation, now: float, patience: Patience) -> Record | None:
     """The record of a host that has to be fenced or emptied; None when it has not."""
     if situation.asked is not None and situation.asked.fence:
-        return _by_hand(_fence(situation, f"{situation.asked.by} wants it", now), situation.asked)
+        return _by_hand(
+            _fence(situation, f"requested by {situation.asked.by}", now), situation.asked
+        )
     if situation.away or situation.heard is None:
         return None
     if situation.shut_out and not situation.storm:  # its VMs cannot write, and may run elsewhere
@@ -241,7 +243,7 @@ def _lost(situation: Situation, now: float, patience: Patience) -> Record | None
 
 
 def _still_refused(situation: Situation) -> str:
-    return f"Ceph still refuses {', '.join(situation.shut_out)}"
+    return f"Ceph still blocklists {', '.join(situation.shut_out)}"
 
 
 def _fence_blocklisted(situation: Situation, now: float) -> Record:

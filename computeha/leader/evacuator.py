@@ -29,7 +29,7 @@ AGAIN_TRYING_SECONDS = 5.0
 NAMED = 5
 LATER_SECONDS = 60.0  # Nova may still find VMs on a host that is done with: some arrived as it died
 PATIENCE = 600.0
-NO_LOGIN = "nothing can be asked of Nova: no login is stored (bob ha nova)"
+NO_LOGIN = "cannot call Nova: no credentials are stored (bob ha nova)"
 STARTS = (Verb.EVACUATE, Verb.RESTART)
 
 TryKey = tuple[str, int, str, int, str, bool]
@@ -137,7 +137,7 @@ class Evacuator:
         self._note(node, call, call.tried)
         self._confirm()  # the last thing before what nobody can take back
         logs.get().info(
-            "asking Nova", host=node, verb=call.verb, subject=call.detail or call.subject
+            "querying Nova", host=node, verb=call.verb, subject=call.detail or call.subject
         )
         try:
             self._nova.do(call)
@@ -145,7 +145,7 @@ class Evacuator:
             if call.verb in OF_SERVICE:
                 raise
             # One VM that cannot move holds no other up.
-            logs.get().warning("Nova refuses", host=node, verb=call.verb, reason=str(error))
+            logs.get().warning("Nova refused", host=node, verb=call.verb, reason=str(error))
             self._fail(node, call)
         except Unreachable as error:
             if not error.sent:
@@ -286,7 +286,7 @@ class Evacuating:
             try:
                 known = nova.hosts()
             except BobError as error:
-                self.trouble = f"Nova cannot be asked: {error}"
+                self.trouble = f"cannot call Nova: {error}"
             else:
                 unknown = [host for host in self._leading.hosts if host not in known]
                 names = ", ".join(unknown[:NAMED]) + (", …" if len(unknown) > NAMED else "")

@@ -222,11 +222,11 @@ def links_of(
 def _gone(host: str, heard: Heard, snapshot: Snapshot, networks: Mapping[str, NetworkState]) -> str:
     """Why a host is down on every network, whatever gossip says of it; "" when it need not be."""
     if _found_off(snapshot.readings.get(host), heard):
-        return "its BMC says that it is off"
+        return "its BMC reports power off"
     if _has_fallen_silent(heard, snapshot, networks):
-        return "no lease of it has come for so long that it has killed its VMs"
+        return "its lease has expired, so it has killed its VMs"
     if _is_missing(host, heard, snapshot, networks):
-        return "no server has met it since they started, and nothing is heard of it"
+        return "no server has seen it since they started, and it sends no heartbeat"
     return ""
 
 
@@ -253,7 +253,7 @@ def host_state(
     blind, cut = any(each.blind for each in link_states), uplink == UPLINK_CUT
     found = action, links, blind, cut
     same = before and (before.action, before.links, before.blind, before.uplink_cut) == found
-    reasons = (_why(link_states, matrix), "the NIC of its VMs has no link" if cut else "")
+    reasons = (_why(link_states, matrix), "its VM NIC has no link" if cut else "")
     return HostState(
         action=action,
         why="; ".join(filter(None, reasons)) or "all its networks are up",

@@ -85,21 +85,23 @@ def link_state(
 ) -> LinkState:
     """A host on a network."""
     if not network_state.sound:
-        return LinkState(Link.UNKNOWN, "too few servers are well there", blind=True)
+        return LinkState(Link.UNKNOWN, "too few servers are healthy there", blind=True)
     own = Own.UNSURE
     if heard is not None and now - heard.moment <= LEASE_SECONDS:
         own = heard.lease.links.get(network, Own.UNSURE)
     if own is Own.CUT:
-        return LinkState(Link.DOWN, "the host says that its NIC has no link", certain=True)
+        return LinkState(Link.DOWN, "the host reports that its NIC has no link", certain=True)
     if host in network_state.failed:
         if own is Own.WELL:
-            return LinkState(Link.UNKNOWN, "the host reaches others: only its Consul agent is lost")
-        return LinkState(Link.DOWN, "most servers have lost the host")
+            return LinkState(
+                Link.UNKNOWN, "the host reaches its peers: only its Consul agent is down"
+            )
+        return LinkState(Link.DOWN, "most servers see the host as failed")
     if host not in network_state.alive:
-        return LinkState(Link.UNKNOWN, "servers do not agree about the host, or it has left")
+        return LinkState(Link.UNKNOWN, "the servers disagree about the host, or it has left")
     if own is Own.SILENT:
-        return LinkState(Link.UNKNOWN, "servers see the host, but it hears nobody")
-    return LinkState(Link.UP, "servers see the host")
+        return LinkState(Link.UNKNOWN, "the servers see the host, but it hears no peers")
+    return LinkState(Link.UP, "the servers see the host")
 
 
 def most(count: int, total: int) -> bool:

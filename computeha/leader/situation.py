@@ -54,7 +54,7 @@ def proof(record: Record, evidence: Evidence, times: Times, now: float) -> str:
 
 def is_confirmed(record: Record, evidence: Evidence, times: Times, now: float) -> str:
     """A person has looked: the only way out when no machine is left that could tell."""
-    return f"{record.confirmed} has made sure that the host is dead" if record.confirmed else ""
+    return f"{record.confirmed} has confirmed that the host is dead" if record.confirmed else ""
 
 
 def says_so(record: Record, evidence: Evidence, times: Times, now: float) -> str:
@@ -62,7 +62,7 @@ def says_so(record: Record, evidence: Evidence, times: Times, now: float) -> str
     lease = evidence.lease
     if lease is None or lease.boot_id != record.boot_id or lease.phase is not Phase.FENCED:
         return ""
-    return "the host has killed them and says so" if lease.number >= record.number else ""
+    return "the host has confirmed that it killed them" if lease.number >= record.number else ""
 
 
 def has_rebooted(record: Record, evidence: Evidence, times: Times, now: float) -> str:
@@ -70,7 +70,7 @@ def has_rebooted(record: Record, evidence: Evidence, times: Times, now: float) -
     lease = evidence.lease
     if lease is None or lease.boot_id <= record.boot_id or lease.phase is not Phase.FENCED:
         return ""
-    return "the host has been started anew"
+    return "the host has rebooted"
 
 
 def is_off(record: Record, evidence: Evidence, times: Times, now: float) -> str:
@@ -78,7 +78,7 @@ def is_off(record: Record, evidence: Evidence, times: Times, now: float) -> str:
     reading = evidence.reading
     if reading is None or not reading.own or reading.moment < evidence.ordered:
         return ""
-    return "its BMC says that it is off" if reading.power is Power.OFF else ""
+    return "its BMC reports power off" if reading.power is Power.OFF else ""
 
 
 def was_reset(record: Record, evidence: Evidence, times: Times, now: float) -> str:
@@ -114,7 +114,7 @@ def cannot_write(record: Record, evidence: Evidence, now: float) -> str:
         lasts = told + LASTING_SECONDS - SLACK_SECONDS
         if address not in blocklist.addresses or told < evidence.ordered or now >= lasts:
             return ""
-    return f"Ceph refuses all that they write (from {', '.join(record.blocked)})"
+    return f"Ceph blocklists their writes (from {', '.join(record.blocked)})"
 
 
 @dataclass(frozen=True, slots=True)
@@ -195,7 +195,7 @@ class Situation:
     def hands_off(self) -> str:
         """Why nothing is done that nobody can take back, "" when it may be."""
         rests = self.away and not self.record.manual
-        return self.storm or ("it is in maintenance, or all is paused" if rests else "")
+        return self.storm or ("it is in maintenance, or compute HA is paused" if rests else "")
 
     @property
     def waits_for_us(self) -> bool:
@@ -246,7 +246,7 @@ def storm(host: str, lost: Collection[str], total: int, limits: Limits) -> str:
     named = list(islice((other for other in lost if other != host), NAMED))
     more = [f"{count - 1 - len(named)} more"] if count - 1 > len(named) else []
     others = ", ".join([*sorted(named), *more]) or "no other"
-    return f"{count} of {total} hosts are lost (with {others}): hands off"
+    return f"{count} of {total} hosts are down (with {others}): fencing is suspended"
 
 
 @dataclass(frozen=True)

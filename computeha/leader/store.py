@@ -85,7 +85,10 @@ class ConsulLeaderStore:
         """Our leadership in this epoch. Raises `LockLost`, also when we lead in a later one."""
         held = self._elector.leadership()
         if held.epoch != self.epoch:
-            raise LockLost(f"epoch {self.epoch} is over", cure="The leader goes on; read again.")
+            raise LockLost(
+                f"epoch {self.epoch} is over",
+                cure="The new leader continues; read the state again.",
+            )
         return held
 
     def leases(self, network: str) -> Mapping[str, Lease]:
@@ -175,7 +178,7 @@ class ConsulLeaderStore:
                 if found == order or consul.kv.put(key, dump(order), cas=place):
                     consul.event.fire(HA_EVENT, self._signer.sign(host, order.number))
                     return
-        raise Temporary(f"{network}: {key} was changed by others {ATTEMPTS} times")
+        raise Temporary(f"{network}: {key} was changed concurrently {ATTEMPTS} times")
 
     def _list(self, prefix: str) -> Iterable[KvEntry]:
         """The entries, whose places in time are noted: only what we know is replaced."""
@@ -198,7 +201,9 @@ class ConsulLeaderStore:
         self.leadership()
         result = self._elector.commit(txn)
         if not result.ok:
-            raise Temporary(f"not written, others were faster: {'; '.join(result.errors)}")
+            raise Temporary(
+                f"not written, because of a concurrent change: {'; '.join(result.errors)}"
+            )
         return result
 
 
@@ -244,7 +249,7 @@ class SiteReader:
         except (AttributeError, KeyError, TypeError, ValueError) as error:
             raise Permanent(
                 f"{CLUSTER_KEY} or {NODES} is damaged: {error!r}",
-                cure="Write them again with bob init on the operator's machine.",
+                cure="Write them again with bob init on the workstation.",
             ) from None
         self.paused = reason(pause.value) if pause else ""
         self._read, self._found = self._now(), found
@@ -273,7 +278,7 @@ def reason(pause: bytes) -> str:
         body = json.loads(pause)
         who, why = str(body["who"]), str(body["why"])
     except (ValueError, KeyError, TypeError):
-        return "paused by somebody"
+        return "paused by an operator"
     return f"paused by {who}" + (f": {why}" if why else "")
 
 

@@ -58,7 +58,7 @@ def decide(state: State, found: Found, now: float, wanted: Times, isolation: Iso
     times = state.times.shorter(wanted)
     state = obey(state, found, now)
     if lease_is_over(state, now, times, isolation):
-        reason = f"no server has answered for {now - state.renewed:.1f} s"
+        reason = f"no server has responded for {now - state.renewed:.1f} s"
         state = replace(state, phase=Phase.FENCING, since=now, reason=reason)
     if state.phase is Phase.FENCING and found.dead:
         state = replace(state, phase=Phase.FENCED, since=now, kills=state.kills + 1)

@@ -38,7 +38,7 @@ def ask(netfn: int, command: int, data: bytes = b"") -> bytes:
         return ask_device(DEVICE, netfn, command, data)
     if SOCKET.exists():
         return ask_socket(SOCKET, netfn, command, data)
-    raise Permanent(f"there is no {DEVICE}", cure="modprobe -a ipmi_si ipmi_devintf")
+    raise Permanent(f"{DEVICE} does not exist", cure="modprobe -a ipmi_si ipmi_devintf")
 
 
 def ask_socket(path: Path, netfn: int, command: int, data: bytes) -> bytes:
@@ -52,7 +52,7 @@ def ask_socket(path: Path, netfn: int, command: int, data: bytes) -> bytes:
             with way.makefile("rb") as stream:
                 return bytes.fromhex(stream.readline().decode())
     except (OSError, ValueError) as error:
-        raise Temporary(f"the BMC does not answer: {error}") from None
+        raise Temporary(f"the BMC is not responding: {error}") from None
 
 
 class Address(ctypes.Structure):
@@ -111,7 +111,7 @@ def ask_device(path: Path, netfn: int, command: int, data: bytes) -> bytes:
             os.close(device)
     except OSError as error:
         raise Temporary(f"{path}: {error.strerror}") from None
-    raise Temporary("the BMC does not answer in time")
+    raise Temporary("the BMC timed out")
 
 
 def _send(device: int, number: int, netfn: int, command: int, data: bytes) -> None:
@@ -150,8 +150,8 @@ class BmcTimer:
         """
         if not ours and self._is_fed():
             raise Temporary(
-                "another program feeds the watchdog of the BMC",
-                cure="Stop it: RuntimeWatchdogSec of systemd, or sbd.",
+                "another process feeds the BMC's watchdog",
+                cure="Stop it: systemd's RuntimeWatchdogSec, or sbd.",
             )
         self._set(0x44, 1, self._seconds)  # for the operating system, and go on if it runs; reset
         try:
@@ -184,5 +184,5 @@ class BmcTimer:
 
 def _data(answer: bytes, length: int) -> bytes:
     if not answer or answer[0] or len(answer) <= length:
-        raise BobError(f"the BMC refuses (code {answer[:1].hex() or 'missing'})")
+        raise BobError(f"the BMC refused (code {answer[:1].hex() or 'missing'})")
     return answer[1 : 1 + length]

@@ -58,7 +58,7 @@ class Kept(Generic[T]):
         except OSError as error:
             raise Damaged(f"{self._path}: {error.strerror}") from None
         if len(content) < SIZE:
-            raise Damaged(f"{self._path} is cut short")
+            raise Damaged(f"{self._path} is truncated")
         length, checksum = HEAD.unpack_from(content)
         text = content[HEAD.size : HEAD.size + length]
         if not text or zlib.crc32(text) != checksum:
@@ -92,7 +92,7 @@ class Kept(Generic[T]):
         except OSError as error:
             raise Permanent(
                 f"cannot write {self._path}: {error.strerror}",
-                cure=f"Make room there: df -h {self._path.parent}",
+                cure=f"Free some disk space: df -h {self._path.parent}",
             ) from None
 
     def _make(self, content: bytes) -> None:
@@ -172,7 +172,7 @@ def begin(run_dir: Path, data_dir: Path, kernel: str, unix: float) -> Begun:
     try:
         data.save(boot)
     except BobError as error:
-        logs.get().warning("boot not noted", error=error.message, cure=error.cure)
+        logs.get().warning("boot not recorded", error=error.message, cure=error.cure)
     return Begun(boot, anew=last is not None and last.kernel != kernel)
 
 
@@ -204,7 +204,9 @@ def first_state(
         # Without a watchdog nobody takes silence for death, so its lease may begin anew.
         return state if promised else replace(state, renewed=now)
     if not anew and serves():
-        return replace(fencing, phase=Phase.OPEN, reason="it served before this daemon was there")
+        return replace(
+            fencing, phase=Phase.OPEN, reason="it was in service before this daemon started"
+        )
     return fencing
 
 

@@ -72,7 +72,7 @@ def restart_host() -> None:
     try:
         run("systemctl", "reboot", "--no-block", seconds=START_SECONDS)
     except BobError as error:
-        logs.get().error("cannot restart this host", error=str(error), cure="Restart it by hand.")
+        logs.get().error("cannot reboot this host", error=str(error), cure="Reboot it by hand.")
 
 
 class HostVms:

@@ -159,7 +159,7 @@ class Feeder:
             self._kept.save(wanted)  # before any lease says so
             self._timer.arm(ours=self._promised is not None)
         except BobError as error:
-            lost = "if this host hangs, its VMs stay down until its BMC says that it is off"
+            lost = "if this host hangs, its VMs stay down until its BMC reports power off"
             self._fault.failed(BobError(f"{error}: {lost}", cure=error.cure))
             if self._promised is None:
                 self._kept.clear()
@@ -190,7 +190,7 @@ class Feeder:
         deadline = Deadline(LEAVE_SECONDS)
         while not self._taken_back.wait(min(FEED_SECONDS, deadline.left())):
             if deadline.passed():
-                logs.get().warning("watchdog left running", because="no server has answered")
+                logs.get().warning("watchdog left running", because="no server has responded")
                 return
             if was_armed:
                 self._feed()
@@ -268,7 +268,7 @@ class DeviceTimer:
         if self._is_endless():  # this was a feed, and it stays open for the next one
             raise Permanent(
                 f"{self._path} cannot be stopped: it has nowayout",
-                cure="Load its driver without nowayout, and start the host anew.",
+                cure="Load its driver without nowayout, and reboot the host.",
             )
         self._close()
 
@@ -296,7 +296,8 @@ class DeviceTimer:
             raise Permanent(f"{self._path} {fault}", cure=f"Load another driver: {DRIVERS}.")
         if (least := INTEGER.unpack(answer)[0]) > self._seconds:
             raise Permanent(
-                f"{self._path} waits {least} s at least, {self._seconds:g} s are wanted",
+                f"{self._path} has a minimum timeout of {least} s, but {self._seconds:g} s are "
+                "configured",
                 cure=f"Set compute_ha.times.watchdog to {least} in the inventory.",
             )
 
@@ -342,9 +343,10 @@ class DeviceTimer:
     def _failed(self, error: OSError) -> BobError:
         cures = {
             errno.ENOENT: f"Load its driver: {DRIVERS}.",
-            errno.EBUSY: "Another program has it: RuntimeWatchdogSec of systemd, or sbd.",
-            errno.ENOTTY: f"It is no watchdog. If it is a plain file, remove it; load {DRIVERS}.",
-            errno.EOPNOTSUPP: f"Its time cannot be set. Load another driver: {DRIVERS}.",
+            errno.EBUSY: "Another process has it open: systemd's RuntimeWatchdogSec, or sbd.",
+            errno.ENOTTY: f"It is not a watchdog device. If it is a plain file, remove it; load "
+            f"{DRIVERS}.",
+            errno.EOPNOTSUPP: f"Its timeout cannot be set. Load another driver: {DRIVERS}.",
         }
         cure = cures.get(error.errno or 0, "")
         return Temporary(f"{self._path}: {error.strerror}", cure=cure)

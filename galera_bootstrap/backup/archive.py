@@ -71,7 +71,7 @@ def pieces(source: Source, label: Callable[[dict[str, Any]], None]) -> Iterator[
     digest, count = hashlib.sha256(), 0
     first = _exactly(source, len(FORMAT))
     if first != FORMAT:
-        raise Broken("this is no backup of a database")
+        raise Broken("this is not a database backup")
     second = _line(source)
     label(_json(second))
     head = first + second
@@ -108,7 +108,7 @@ def content(source: Source) -> Iterator[bytes]:
                 raise Broken(f"the backup is damaged: {error}") from error
     yield unpacker.flush()
     if not unpacker.eof:
-        raise Broken("the backup is damaged: its content is cut short")
+        raise Broken("the backup is damaged: its content is truncated")
 
 
 def receive(source: Source, file: Path, room: Callable[[], None] | None = None) -> dict[str, Any]:
@@ -144,7 +144,7 @@ def _exactly(source: Source, size: int) -> bytes:
     while len(found) < size:
         more = source.read(size - len(found))
         if not more:
-            raise Broken("the backup is cut short")
+            raise Broken("the backup is truncated")
         found += more
     return found
 

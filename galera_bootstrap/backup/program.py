@@ -85,7 +85,7 @@ def connect(
             return tls.wrap_socket(plain)
         except OSError as error:
             if time.monotonic() > deadline:
-                raise Failed(f"{to} does not answer: {error}") from error
+                raise Failed(f"{to} is not responding: {error}") from error
             time.sleep(0.5)
 
 
@@ -97,14 +97,14 @@ def accept(at: str, tls: ssl.SSLContext) -> Iterator[ssl.SSLSocket]:
     try:
         listener = socket.create_server((host, int(port)))
     except OSError as error:
-        raise Failed(f"cannot listen at {at}: {error}") from error
+        raise Failed(f"cannot listen on {at}: {error}") from error
     with listener:
         while True:
             listener.settimeout(max(deadline - time.monotonic(), 0.1))
             try:
                 plain, _ = listener.accept()
             except TimeoutError:
-                raise Failed("the other end did not come") from None
+                raise Failed("the peer did not connect") from None
             plain.settimeout(10.0)  # a stranger must not keep the place
             try:
                 connection = tls.wrap_socket(plain, server_side=True)
@@ -130,7 +130,7 @@ class Progress:
         self._size += len(data)
         if time.monotonic() - self._told > PROGRESS_SECONDS:
             self._told = time.monotonic()
-            LOG.info(f"{self._size / 1e6:.0f} MB are sent")
+            LOG.info(f"{self._size / 1000000.0:.0f} MB sent")
 
 
 # Work
@@ -166,9 +166,9 @@ def keep(work: dict[str, Any], tls: Path) -> dict[str, Any]:
         left.unlink()
     file = BACKUPS / f"{work['backup']}{archive.ENDING}"
     untried = file.with_suffix(UNTRIED)
-    LOG.info("waits for the other node")
+    LOG.info("waiting for the other node")
     with accept(work["at"], trust(tls, server=True)) as connection:
-        LOG.info("receives the backup")
+        LOG.info("receiving the backup")
         with connection.makefile("rb") as source:
             label = archive.receive(source, untried, lambda: _room(BACKUPS))
         connection.sendall(b"\n")  # who sent it may go now
@@ -245,7 +245,7 @@ def _kept(backup: str) -> Path:
     """The file of a backup. Raises `Failed` when this node does not have it."""
     file = BACKUPS / f"{backup}{archive.ENDING}"
     if not file.exists():
-        raise Failed(f"the backup {backup} is not on this node any more")
+        raise Failed(f"the backup {backup} is no longer on this node")
     return file
 
 
@@ -254,9 +254,9 @@ def _end(connection: ssl.SSLSocket) -> None:
     try:
         taken = connection.recv(1)
     except OSError as error:
-        raise Failed(f"the other end is gone: {error}") from error
+        raise Failed(f"the peer disconnected: {error}") from error
     if not taken:
-        raise Failed("the other end did not take it; it says why")
+        raise Failed("the peer rejected it; see its error")
 
 
 def _pass_on(file: Path, sink: IO[bytes]) -> None:
@@ -269,7 +269,7 @@ def _back_up(label: dict[str, Any], sink: IO[bytes]) -> None:
         "mariadb-backup", "--backup", "--stream=mbstream", f"--user={OWNER}", f"--socket={SOCKET}",
         f"--datadir={DATA}", "--target-dir=/tmp",
     ]  # fmt: skip
-    LOG.info("copies the database")
+    LOG.info("copying the database")
     with _log() as log, _child(command, stdout=subprocess.PIPE, stderr=log) as process:
 
         def whole() -> None:
@@ -286,7 +286,7 @@ def _unfold(file: Path) -> dict[str, Any]:
     RESTORED.mkdir(parents=True, exist_ok=True)
     shutil.chown(RESTORED, OWNER, OWNER)
     RESTORED.chmod(0o700)
-    LOG.info("unpacks the backup")
+    LOG.info("unpacking the backup")
     with _log() as log, file.open("rb") as source:
         command = ["mbstream", "--extract", f"--directory={RESTORED}"]
         parts = archive.content(source)
@@ -299,13 +299,13 @@ def _unfold(file: Path) -> dict[str, Any]:
             if process.wait(STOP_SECONDS):
                 for _ in parts:  # a wrong checksum at the end is the better explanation
                     pass
-                raise Failed(f"the backup cannot be unpacked: {_last(log)}")
-    LOG.info("makes a database of it")
+                raise Failed(f"cannot unpack the backup: {_last(log)}")
+    LOG.info("preparing the backup")
     command = ["mariadb-backup", "--prepare", f"--target-dir={RESTORED}", "--use-memory=64M"]
     with _log() as log, _child(command, stdout=subprocess.DEVNULL, stderr=log) as process:
         if process.wait():
-            raise Failed(f"no database can be made of the backup: {_last(log)}")
-    LOG.info("starts a server with it")
+            raise Failed(f"cannot prepare the backup: {_last(log)}")
+    LOG.info("starting a test server on it")
     return _try()
 
 
@@ -330,14 +330,14 @@ def _try() -> dict[str, Any]:
         deadline = time.monotonic() + START_SECONDS
         while not (tables := _ask(where)):
             if process.poll() is not None or time.monotonic() > deadline:
-                raise Failed(f"no server runs with the backup: {_last(log)}")
+                raise Failed(f"the test server did not start with the backup: {_last(log)}")
             time.sleep(0.2)
         process.terminate()
         if process.wait(STOP_SECONDS):
-            raise Failed(f"the server with the backup failed: {_last(log)}")
+            raise Failed(f"the test server failed with the backup: {_last(log)}")
     state = facts.saved_state((RESTORED / "grastate.dat").read_text())
     if state is None or state.number < 0 or state.cluster == facts.NOBODY:
-        raise Failed("the server with the backup did not end in order")
+        raise Failed("the test server did not shut down cleanly")
     for name in ("galera.cache", "gvwstate.dat"):
         (RESTORED / name).unlink(missing_ok=True)
     os.sync()
@@ -398,7 +398,7 @@ def _last(log: IO[bytes]) -> str:
     log.seek(0)
     lines = [line for line in log.read().decode(errors="replace").splitlines() if line.strip()]
     telling = [line for line in lines if "ERROR" in line.upper()] or lines
-    return telling[-1][-300:] if telling else "it said nothing"
+    return telling[-1][-300:] if telling else "no output"
 
 
 WORK: dict[str, Callable[[dict[str, Any], Path], dict[str, Any]]] = {

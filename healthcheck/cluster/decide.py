@@ -24,10 +24,10 @@ OWN = frozenset({"bob", NODECHECK, CLUSTERCHECK})  # they tell of themselves els
 INSTANCES = "services"  # as a part of a host
 # Where people read more than the output of a check, by how the names of services begin.
 TELLS = {
-    "ceph": "Look closer: bob storage status",
-    "computeha": "Look closer: bob ha status",
-    "firewall": "Look closer, on that host: journalctl -u bob-agent; nft list table inet bob",
-    "mariadb": "See what it waits for: bob db status",
+    "ceph": "For details: bob storage status",
+    "computeha": "For details: bob ha status",
+    "firewall": "For details, on that host: journalctl -u bob-agent; nft list table inet bob",
+    "mariadb": "See what it is waiting for: bob db status",
 }
 CEPH_LEVELS = {"HEALTH_OK": Level.OK, "HEALTH_WARN": Level.WARNING}
 
@@ -39,9 +39,9 @@ def decide(facts: ClusterFacts) -> tuple[Finding, ...]:
 
 def _blind(facts: ClusterFacts) -> Iterator[Finding]:
     """What could not be looked at is not in order by that."""
-    cure = "journalctl -u healthcheck on the node that holds this check tells more."
+    cure = "See journalctl -u healthcheck on the node that holds this check."
     for probe, why in facts.missing.items():
-        yield Finding(Level.WARNING, probe, f"cannot be looked at: {why}", cure)
+        yield Finding(Level.WARNING, probe, f"cannot be checked: {why}", cure)
 
 
 def _judge_nodes(facts: ClusterFacts) -> Iterator[Finding]:
@@ -50,7 +50,8 @@ def _judge_nodes(facts: ClusterFacts) -> Iterator[Finding]:
         yield from _quorum("Consul", facts.consul.leader, facts.consul.voters, facts)
         if not facts.consul.robot:
             yield Finding(
-                Level.WARNING, "robot", "nobody leads: nothing is repaired, no operation goes on",
+                Level.WARNING, "robot",
+                "no leader: nothing is repaired, and operations are stalled",
                 "On the servers: systemctl status bob-agent",
             )  # fmt: skip
     if facts.nomad is not None:
@@ -76,19 +77,19 @@ def _quorum(
     lost = ", ".join(sorted(voters - here))
     if lost:
         spare = len(here) - majority(len(voters))
-        more = ("one more loss stops the cluster", f"{spare} more may be lost")[spare > 0]
+        more = ("one more failure stops the cluster", f"{spare} more may fail")[spare > 0]
         if spare < 0:
-            more = "no majority is left"
+            more = "the quorum is lost"
         yield Finding(
-            Level.CRITICAL if spare < 0 else Level.WARNING, subject, f"{lost} is gone; {more}",
-            "Bring it back; else the robot has another node take its place (bob status).",
+            Level.CRITICAL if spare < 0 else Level.WARNING, subject, f"{lost} is down; {more}",
+            "Bring it back; otherwise the robot promotes another node (bob status).",
             _parts(voters - here, MGMT),
         )  # fmt: skip
         return
     desired = _servers(facts)
     if missing := sorted(desired - voters):
         yield Finding(
-            Level.WARNING, subject, f"{', '.join(missing)} has no vote",
+            Level.WARNING, subject, f"{', '.join(missing)} is not a voter",
             f"bob op ls; on that node: journalctl -u {part.lower()}{'-mgmt' * (part == 'Consul')}",
             _parts(missing, MGMT if part == "Consul" else "nomad"),
         )  # fmt: skip
@@ -102,11 +103,11 @@ def _presence(facts: ClusterFacts, consul: ConsulFacts) -> Iterator[Finding]:
         if missing := sorted(wanted - _alive(facts, network)):
             yield Finding(
                 Level.WARNING, network, f"{', '.join(missing)} is missing",
-                "bob doctor tells what that node says itself; is it on, is its NIC connected? "
-                "One that is gone for good: bob remove-node", _parts(missing, network),
+                "Is it powered on, and is its NIC connected? bob doctor shows the node's own "
+                "findings. If it is gone for good: bob remove-node", _parts(missing, network),
             )  # fmt: skip
         elif wanted:
-            yield ok(network, f"all {len(wanted)} nodes are there")
+            yield ok(network, f"all {len(wanted)} nodes are alive")
 
 
 def _ready(consul: ConsulFacts, nomad: NomadFacts) -> Iterator[Finding]:
@@ -123,7 +124,7 @@ def _ready(consul: ConsulFacts, nomad: NomadFacts) -> Iterator[Finding]:
     if resting:
         yield Finding(
             Level.NOTE, "maintenance", f"{', '.join(resting)}: no service is placed there",
-            f"When it is done: bob maintain {resting[0]} --off",
+            f"When the work is done: bob maintain {resting[0]} --off",
         )  # fmt: skip
 
 
@@ -137,13 +138,13 @@ def _nodechecks(facts: ClusterFacts, consul: ConsulFacts) -> Iterator[Finding]:
     )
     if quiet:
         yield Finding(
-            Level.WARNING, NODECHECK, f"{', '.join(quiet)} says nothing of itself",
+            Level.WARNING, NODECHECK, f"{', '.join(quiet)} sends no health report",
             "On that node: systemctl status healthcheck", _parts(quiet, "healthcheck"),
         )  # fmt: skip
     for name in sorted(members & alive - set(quiet)):
         if not told[name].passing:
             level = Level.CRITICAL if told[name].status == "critical" else Level.WARNING
-            yield Finding(level, NODECHECK, f"{name} complains of itself", "bob doctor")
+            yield Finding(level, NODECHECK, f"{name} reports problems", "bob doctor")
 
 
 def _parts(hosts: Iterable[str], part: str) -> tuple[str, ...]:
@@ -203,7 +204,10 @@ def _job(
     if len(healthy) >= desired:
         return ok(subject, count)
     level = Level.WARNING if healthy else Level.CRITICAL
-    cure = f"nomad job status {job.id} tells what keeps the others; bob op ls what the robot does."
+    cure = (
+        f"nomad job status {job.id} shows what blocks the others, and bob op ls what the robot is "
+        "doing."
+    )
     ill = {names.get(a.node_id, "") for a in job.allocations if a not in healthy}
     # The robot has Nomad forget a lost host. What has just begun elsewhere is not to blame.
     forgotten = set(gone) - set(names.values()) if "" in ill else set()
@@ -246,7 +250,7 @@ def _catalog(facts: ClusterFacts, consul: ConsulFacts) -> Iterator[Finding]:
             Level.WARNING if good else Level.CRITICAL, subject,
             f"{good} of {len(instances)} passing; not on {', '.join(nodes)}",
             TELLS.get(name.partition("-")[0])
-            or f"The check's own output tells why: the Consul UI, service {name}.",
+            or f"See the check's output in the Consul UI, service {name}.",
             _parts(nodes, INSTANCES),
         )  # fmt: skip
 
@@ -271,7 +275,7 @@ def _roles(consul: ConsulFacts) -> Iterator[Finding]:
         else:
             yield Finding(
                 Level.CRITICAL, f"service {name}", "no instance has this role",
-                "They choose one within seconds; else their logs tell why not: bob service logs",
+                "A failover takes seconds; if it does not happen, see: bob service logs",
             )  # fmt: skip
 
 
@@ -281,7 +285,7 @@ def _answers(facts: ClusterFacts) -> Iterator[Finding]:
         asked = [answer for answer in facts.answers if answer.service == service]
         bad = [answer for answer in asked if answer.error]
         if not bad:
-            yield ok(service, f"{len(asked)} of {len(asked)} answer")
+            yield ok(service, f"{len(asked)} of {len(asked)} respond")
             continue
         yield Finding(
             Level.WARNING if len(bad) < len(asked) else Level.CRITICAL, service,

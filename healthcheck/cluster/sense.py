@@ -98,7 +98,7 @@ class ClusterSensor:
         try:
             return [consul.agent.members()]
         except BobError as error:
-            logs.get().debug("not told", server=server.name, error=str(error))
+            logs.get().debug("no report", server=server.name, error=str(error))
             return []
 
     def _ask_consul(self) -> ConsulFacts:
@@ -118,7 +118,7 @@ class ClusterSensor:
     def _ask_nomad(self) -> NomadFacts:
         entry = self._consul.kv.get(HEALTH_NOMAD_TOKEN_KEY)
         if entry is None:
-            raise Temporary("it has no token yet; bob init with the same inventory makes one")
+            raise Temporary("it has no token yet; bob init with the same inventory creates one")
         nomad = self._nomad
         if nomad is None or entry.value != self._token:  # kept, with its connection
             ca, self._token = Path(self._config.nomad_ca), entry.value

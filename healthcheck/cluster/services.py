@@ -51,14 +51,14 @@ def keystone(instance: ServiceInstance) -> str:
             connection.request("GET", "/v3")
             answer = connection.getresponse()
             if answer.status != HTTPStatus.OK:
-                return f"it answers with {answer.status} {answer.reason}"
+                return f"it returns {answer.status} {answer.reason}"
             document = json.load(answer)
     except (OSError, HTTPException) as error:
         return str(error) or type(error).__name__
     except ValueError:
         document = None
     known = isinstance(document, Mapping) and "version" in document
-    return "" if known else "something else than Keystone answers"
+    return "" if known else "the response is not from Keystone"
 
 
 def _unverified() -> ssl.SSLContext:
@@ -80,9 +80,7 @@ def database(instance: ServiceInstance) -> str:
         return error.strerror or str(error) or type(error).__name__
     if len(greeting) > 6 and greeting[4] == ERROR:
         return greeting[7:].decode(errors="replace").strip()
-    return (
-        "" if len(greeting) > 4 and greeting[4] == PROTOCOL else "it does not greet as a database"
-    )
+    return "" if len(greeting) > 4 and greeting[4] == PROTOCOL else "it sends no MariaDB handshake"
 
 
 LANGUAGES: Mapping[str, Callable[[ServiceInstance], str]] = {
@@ -103,7 +101,9 @@ def ceph(consul: Consul, children: Children) -> Ceph | None:
     argv = ("ceph", "health", "--format", "json", "--connect-timeout", "10")
     ended = children.run("ceph", argv, CEPH_SECONDS)
     if ended.code:
-        return Ceph("HEALTH_ERR", (Complaint("its monitors do not answer", "ceph health detail"),))
+        return Ceph(
+            "HEALTH_ERR", (Complaint("its monitors are not responding", "ceph health detail"),)
+        )
     return parse_ceph(json.loads(ended.output))
 
 

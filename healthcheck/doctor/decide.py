@@ -97,37 +97,39 @@ def decide(
 def _cluster(seen: Observation) -> Iterator[Finding]:
     told = seen.told
     if told is None:
-        back = "Bring the servers back first; lost for good: bob recover-quorum"
+        back = "Bring the servers back first; if they are lost for good: bob recover-quorum"
         yield Finding(
-            Level.CRITICAL, CONSUL, f"cannot be asked: {seen.why}",
-            "What else is told was seen from here, without the nodes' own findings. "
+            Level.CRITICAL, CONSUL, f"cannot be queried: {seen.why}",
+            "The other findings were observed from this workstation, without the nodes' own "
+            "reports. "
             + (RENEW if OUTDATED in seen.why else back),
             tuple(_silent_servers(seen)) or (CONSUL,),
         )  # fmt: skip
         if OUTDATED in seen.why:
             yield Finding(
-                Level.CRITICAL, CERTIFICATES, "of the servers have ended, or a clock is wrong",
+                Level.CRITICAL, CERTIFICATES, "of the servers have expired, or a clock is wrong",
                 RENEW,
             )  # fmt: skip
         yield from _status(seen)
         return
     for service, last in told.late.items():
-        what = f"the last good one is of {last}" if last else "there is none"
+        what = f"the last good one is from {last}" if last else "there is none"
         yield Finding(
             Level.WARNING, f"backup of {service}", what,
-            "bob op ls tells why the robot makes none; bob db backup makes one now.",
+            "bob op ls shows why the robot makes none; bob db backup makes one now.",
         )  # fmt: skip
     yield from told.cloud
     heard = _heard(told, CLUSTERCHECK)
     if told.cluster is None or not heard:
         yield Finding(
-            Level.WARNING, CLUSTERCHECK, "no server watches the cluster",
-            f"On the servers: {START}. Until then this is what they say one by one.",
+            Level.WARNING, CLUSTERCHECK, "no server monitors the cluster",
+            f"On the servers: {START}. Until then, these findings come from the servers one by "
+            "one.",
         )  # fmt: skip
         yield from _status(seen)
         return
     if not told.cluster.speaks:
-        yield Finding(Level.NOTE, CLUSTERCHECK, "has just begun; what it finds may still settle")
+        yield Finding(Level.NOTE, CLUSTERCHECK, "has just started; its findings may still clear")
     # What nodes complain of is told below, in their own words. A service that was just deployed may
     # have become healthy since this was written down.
     well = {f"{SERVICE}{one.name}" for one in seen.status.services if one.healthy >= one.desired}
@@ -159,22 +161,22 @@ def _node(seen: Observation, node: str) -> Iterator[Finding]:
     if told is None:
         if answers and seen.answering is not None:
             yield Finding(
-                Level.NOTE, NODECHECK, "the host is up; what it found is not to be had",
+                Level.NOTE, NODECHECK, "the host is up, but its findings are unavailable",
                 "On it: systemctl status healthcheck shows a summary.",
             )  # fmt: skip
         return
     record = told.nodes.get(node)
     if not _heard(told, NODECHECK, node):
         yield Finding(
-            Level.WARNING, NODECHECK, "says nothing of itself",
-            f"Is it on (BMC)? If it is, on it: {START}",
+            Level.WARNING, NODECHECK, "sends no health report",
+            f"Is it powered on (BMC)? If so, run there: {START}",
         )  # fmt: skip
         yield from _last_words(record)
         return
     if record is None:
         return  # it has just begun
     if not record.speaks:
-        yield Finding(Level.NOTE, NODECHECK, "has just started; what it finds may still settle")
+        yield Finding(Level.NOTE, NODECHECK, "has just started; its findings may still clear")
     yield from record.findings
 
 
@@ -182,7 +184,7 @@ def _last_words(record: Record | None) -> Iterator[Finding]:
     """What may have silenced a node, like a full disk. The rest of what it said is old."""
     for finding in record.findings if record else ():
         if finding.level is Level.CRITICAL and finding.subject.startswith(FIRST_HAND):
-            yield replace(finding, what=f"{finding.what}, as the node said last")
+            yield replace(finding, what=f"{finding.what}, as last reported by the node")
 
 
 def _heard(told: Told, service: str, node: str = "") -> bool:

@@ -21,9 +21,9 @@ from healthcheck.findings import Finding, Level
 from inventory import NetworkName
 
 SEVERAL = 2
-ON = "Is it on (BMC)? Is its NIC of mgmt connected?"
-WAIT = "It comes back by itself: bob op watch"
-GONE = "Switch it on (BMC), or connect it. One that is gone for good: bob remove-node"
+ON = "Is it powered on (BMC)? Is its mgmt NIC connected?"
+WAIT = "It returns automatically: bob op watch"
+GONE = "Power it on (BMC), or connect it. If it is gone for good: bob remove-node"
 
 
 def lost(seen: Observation) -> Iterator[Line]:
@@ -33,14 +33,16 @@ def lost(seen: Observation) -> Iterator[Line]:
             silent = [node for node in seen.nodes if node not in seen.answering]
             yield from _together(silent, {n.name: n.zone for n in seen.status.nodes}, seen.nodes)
             for node in silent:
-                yield Line(node, Finding(Level.CRITICAL, HOST, "the host does not answer us", ON))
+                yield Line(node, Finding(Level.CRITICAL, HOST, "the host does not respond", ON))
         return
     nodes = seen.status.nodes
     silent = [node.name for node in nodes if set(node.networks.values()) == {AgentState.FAILED}]
     yield from _together(silent, {n.name: n.zone for n in nodes}, [n.name for n in nodes])
     for node in silent:
         if ("rehearse", node) in seen.status.robot.at_work:
-            yield Line(node, Finding(Level.WARNING, HOST, "fails on purpose (bob rehearse)", WAIT))
+            yield Line(
+                node, Finding(Level.WARNING, HOST, "is down on purpose (bob rehearse)", WAIT)
+            )
         else:
             yield Line(node, _host(node, seen.told, seen.answering or ()))
     yield from _networks([n for n in nodes if n.name not in silent], seen.told, seen.answering)
@@ -52,16 +54,16 @@ def _together(
     """Several hosts are seldom lost one by one at the same time."""
     if len(silent) == len(nodes) >= SEVERAL:
         yield Line(CLUSTER, Finding(
-            Level.CRITICAL, HOSTS, "none answers us",
-            "Have they power? Is the switch of mgmt on, and does this machine reach it? A firewall "
-            "between has to let UDP port 8592 through.",
+            Level.CRITICAL, HOSTS, "none responds",
+            "Do they have power? Is the mgmt switch on, and can this workstation reach it? A "
+            "firewall on the path must allow UDP port 8592.",
         ))  # fmt: skip
         return
     for zone in sorted({zones.get(host, "") for host in silent} - {""}):
         hosts = [host for host in nodes if zones.get(host) == zone]
         if len(hosts) >= SEVERAL and set(hosts) <= set(silent):
             yield Line(CLUSTER, Finding(
-                Level.CRITICAL, f"{ZONE}{zone}", "none of its hosts gives a sign of life",
+                Level.CRITICAL, f"{ZONE}{zone}", "all of its hosts are down",
                 f"{', '.join(hosts)}: look for what they share, like power and switches.",
             ))  # fmt: skip
 
@@ -69,15 +71,15 @@ def _together(
 def _host(node: str, told: Told, answering: Collection[str]) -> Finding:
     if node in told.outdated:
         return Finding(
-            Level.WARNING, CERTIFICATES, "ended while it was away",
+            Level.WARNING, CERTIFICATES, "expired while it was down",
             "Bring it back, then: bob init -f cluster.yaml",
         )  # fmt: skip
     if node in answering:
         return Finding(
-            Level.WARNING, f"{AGENT}{MGMT}", "no Consul agent answers, though the host does",
+            Level.WARNING, f"{AGENT}{MGMT}", "no Consul agent responds, although the host does",
             f"On it: systemctl status {AGENT}{MGMT}; journalctl -u {AGENT}{MGMT}",
         )  # fmt: skip
-    return Finding(Level.WARNING, HOST, "gives no sign of life on any network", GONE)
+    return Finding(Level.WARNING, HOST, "is down on every network", GONE)
 
 
 def _networks(
@@ -89,8 +91,8 @@ def _networks(
         # Without its switch a server still sees itself.
         if len(away) >= SEVERAL and 2 * len(away) > len(nodes):
             yield Line(CLUSTER, Finding(
-                Level.CRITICAL, f"{NETWORK}{network.value}", "most hosts do not hear each other",
-                f"Check the switch of {network.value}.",
+                Level.CRITICAL, f"{NETWORK}{network.value}", "most hosts cannot reach each other",
+                f"Check the {network.value} switch.",
             ))  # fmt: skip
             continue
         for node in away:
@@ -113,10 +115,10 @@ def _cut_off(network: str, answers: bool) -> Finding:
     if answers and network == MGMT:
         unit = f"{AGENT}{network}"
         return Finding(
-            Level.CRITICAL, unit, "does not answer, though the host does",
+            Level.CRITICAL, unit, "does not respond, although the host does",
             f"On it: systemctl status {unit}; journalctl -u {unit}",
         )  # fmt: skip
     return Finding(
-        Level.CRITICAL, network, "the host is cut off there, and not elsewhere",
-        f"Check its NIC of {network}, the cable, and the port of the switch.",
+        Level.CRITICAL, network, "the host is unreachable on this network only",
+        f"Check its {network} NIC, the cable and the switch port.",
     )  # fmt: skip

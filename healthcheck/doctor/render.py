@@ -32,7 +32,7 @@ def render(diagnosis: Diagnosis, console: Console) -> None:
         if places:
             _print(", ".join(places), line.finding, following, console)
     well = sum(line.finding.level is Level.OK for line in diagnosis.lines)
-    console.print(f"{well} of {len(diagnosis.lines)} things that were looked at are well.")
+    console.print(f"{well} of {len(diagnosis.lines)} checks passed.")
 
 
 def _level(lines: Sequence[Line]) -> Level:
@@ -47,7 +47,7 @@ def _print(place: str, finding: Finding, following: Sequence[Line], console: Con
     if finding.cure:
         console.print(f"    -> {escape(finding.cure)}")
     if following:
-        console.print("    [dim]From this follows:[/]")
+        console.print("    [dim]As a result:[/]")
     for text in merged(following):
         console.print(f"      [dim]{escape(text)}[/]")
 

@@ -57,7 +57,7 @@ def _told(context: Context) -> Told | str:
         specs = ClusterRecords(consul).nodes()
         late = _late_backups(consul)
     except BobError as error:
-        logs.get().warning("not told", error=error.message)
+        logs.get().warning("no report", error=error.message)
         return error.message
     parsed = {entry.key: record for entry in entries if (record := records.parse(entry.value))}
     return Told(
@@ -105,6 +105,6 @@ def _answering(context: Context) -> frozenset[str] | None:
     try:
         found = echo.ask(HEALTH_ECHO_PORT, (OwnNetwork(MGMT.value, ANY_ADDRESS, 0),), asked)
     except OSError as error:
-        logs.get().warning("hosts not asked", error=str(error))
+        logs.get().warning("hosts not probed", error=str(error))
         return None
     return frozenset(name for _, name in found)

@@ -32,7 +32,7 @@ class Children:
         """One program. Raises `Hangs`, or `Permanent` when there is no such program."""
         ended = self.run_all({key: argv}, seconds)[key]
         if ended is None:
-            raise Hangs(f"{key} does not come back")
+            raise Hangs(f"{key} hangs")
         return ended
 
     def run_all(

@@ -54,7 +54,7 @@ def disks(children: Children) -> tuple[Disk, ...]:
 
 def _disk(name: str, ended: Ended | None) -> Disk:
     if ended is None:
-        return Disk(name, None, "does not answer")
+        return Disk(name, None, "is not responding")
     try:
         return smart(name, ended.code, json.loads(ended.output))
     except ValueError:
@@ -69,9 +69,9 @@ def smart(name: str, code: int, document: Mapping[str, Any]) -> Disk:
     if warning := log.get("critical_warning"):
         details.append(f"critical warning {warning:#04x}")
     if log.get("percentage_used", 0) >= 100:
-        details.append("worn out by its maker's measure")
+        details.append("has reached its rated endurance")
     if code & PREFAIL:
-        details.append("an attribute is below its limit")
+        details.append("a SMART attribute is below its threshold")
     if code & FAILING:
         passed = False
     return Disk(name, passed, ", ".join(details))

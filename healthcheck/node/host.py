@@ -30,7 +30,7 @@ def memory() -> Memory:
     """See proc(5). Raises `ValueError` when the kernel tells no such thing."""
     found = _numbers(MEMORY.read_text())
     if "MemTotal" not in found or "MemAvailable" not in found:
-        raise ValueError(f"{MEMORY} tells no memory")
+        raise ValueError(f"{MEMORY} reports no memory")
     killed = _numbers(COUNTERS.read_text()).get("oom_kill", 0)
     return Memory(found["MemTotal"] * KIB, found["MemAvailable"] * KIB, killed)
 

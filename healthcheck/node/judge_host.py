@@ -24,7 +24,7 @@ def judge(facts: NodeFacts) -> Iterator[Finding]:
     if facts.saturated:
         yield Finding(
             Level.NOTE, SATURATED_CPU,
-            "is saturated: services start in turn, and slow ones are not restarted",
+            "is saturated: services start one at a time, and slow ones are not restarted",
             "See what uses it: systemd-cgtop",
         )  # fmt: skip
     yield from _clock(facts, facts.clock)
@@ -33,7 +33,8 @@ def judge(facts: NodeFacts) -> Iterator[Finding]:
         if facts.lost_python and unit.name == ROBOT and unit.state != ACTIVE:
             yield Finding(
                 Level.CRITICAL, unit.name,
-                f"cannot run: it was made for Python {facts.lost_python}, which is gone",
+                f"cannot run: it was built for Python {facts.lost_python}, which is no longer "
+                "installed",
                 "bob init -f cluster.yaml",
             )  # fmt: skip
         else:
@@ -42,12 +43,12 @@ def judge(facts: NodeFacts) -> Iterator[Finding]:
 
 def _memory(memory: Memory, killed: int) -> Iterator[Finding]:
     share = memory.available / memory.total
-    cure = "See who takes it: ps aux --sort -rss | head; move services away or add memory."
+    cure = "See what uses it: ps aux --sort -rss | head. Move services away or add memory."
     if killed:
         yield Finding(
-            Level.WARNING, "memory", "the kernel has killed processes for want of memory",
-            "journalctl -k | grep -i 'killed process': a line with 'Memory cgroup' is about a "
-            f"service at its own limit, any other about the host. {cure}",
+            Level.WARNING, "memory", "the kernel's OOM killer has killed processes",
+            "journalctl -k | grep -i 'killed process': a line with 'Memory cgroup' means that a "
+            f"service hit its own limit, any other that the host ran out. {cure}",
         )  # fmt: skip
     if share < LOW_MEMORY:
         level = Level.CRITICAL if share < LAST_MEMORY else Level.WARNING
@@ -57,7 +58,7 @@ def _memory(memory: Memory, killed: int) -> Iterator[Finding]:
 
 
 def _clock(facts: NodeFacts, clock: Clock | None) -> Iterator[Finding]:
-    cure = "Let chrony or systemd-timesyncd keep it: timedatectl status; chronyc makestep"
+    cure = "Synchronise it with chrony or systemd-timesyncd: timedatectl status; chronyc makestep"
     near = {who: echo.ahead for who, echo in (facts.echoes or {}).items()
             if echo.took <= NEAR_SECONDS}  # fmt: skip
     off = abs(_median(near.values())) if near else 0.0
@@ -66,12 +67,12 @@ def _clock(facts: NodeFacts, clock: Clock | None) -> Iterator[Finding]:
     if off >= AHEAD_SECONDS:
         level = Level.CRITICAL if off >= FAR_SECONDS and neighbours > 1 else Level.WARNING
         whom = "most neighbours" if neighbours > 1 else "its only neighbour"
-        size = "seconds" if off >= FAR_SECONDS else "part of a second or more"
+        size = "seconds" if off >= FAR_SECONDS else "a fraction of a second or more"
         yield Finding(level, "clock", f"differs from {whom} by {size}", cure)
     elif clock is not None and not clock.disciplined:
-        yield Finding(Level.NOTE, "clock", "no time service keeps it", cure)
+        yield Finding(Level.NOTE, "clock", "is not synchronised by NTP", cure)
     elif clock is not None or near:
-        yield ok("clock", "agrees with the neighbours" if near else "is kept by a time service")
+        yield ok("clock", "agrees with the neighbours" if near else "is synchronised by NTP")
 
 
 def _names(facts: NodeFacts) -> Iterator[Finding]:
@@ -79,11 +80,11 @@ def _names(facts: NodeFacts) -> Iterator[Finding]:
     if facts.names is None or mgmt is None or mgmt.error:
         return  # without Consul nobody can know them, and that is said elsewhere
     if facts.names:
-        yield ok("names", "*.consul is resolved")
+        yield ok("names", "*.consul resolves")
     else:
         yield Finding(
-            Level.WARNING, "names", "programs here do not find *.consul",
-            "The first nameserver in /etc/resolv.conf must be 127.0.0.1. Bob writes that within "
+            Level.WARNING, "names", "*.consul does not resolve",
+            "The first nameserver in /etc/resolv.conf must be 127.0.0.1. Bob restores that within "
             "seconds, unless it cannot: lsattr /etc/resolv.conf; journalctl -u bob-agent",
         )  # fmt: skip
 
@@ -96,16 +97,16 @@ def _median(values: Collection[float]) -> float:
 def _unit(unit: Unit, restarts: int) -> Iterator[Finding]:
     journal = f"journalctl -u {unit.name} -n 50"
     if unit.state in STARTING and restarts >= RESTARTS:
-        yield Finding(Level.CRITICAL, unit.name, "ends each time it starts", journal)
+        yield Finding(Level.CRITICAL, unit.name, "exits right after each start", journal)
     elif unit.state in STARTING:
         yield Finding(Level.WARNING, unit.name, "is not ready yet", journal)
     elif unit.state != ACTIVE:
         why = f" ({unit.result})" if unit.result not in ("", "success") else ""
         yield Finding(
-            Level.CRITICAL, unit.name, f"does not run: {unit.state or 'unknown'}{why}",
+            Level.CRITICAL, unit.name, f"is not running: {unit.state or 'unknown'}{why}",
             f"{journal}; systemctl restart {unit.name}",
         )  # fmt: skip
     elif restarts >= RESTARTS:
-        yield Finding(Level.WARNING, unit.name, "starts again and again", journal)
+        yield Finding(Level.WARNING, unit.name, "keeps restarting", journal)
     else:
         yield ok(unit.name, "runs")

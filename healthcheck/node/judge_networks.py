@@ -37,9 +37,9 @@ def _one_switch(facts: NodeFacts) -> Iterator[Finding]:
     switches = frozenset[str]().union(*behind.values())
     if len(facts.addresses) > 1 and len(switches) == 1 and all(map(behind.get, facts.addresses)):
         yield Finding(
-            Level.NOTE, "networks", f"all of them go through one switch: {', '.join(switches)}",
-            "Give one network a switch of its own. When this one restarts, hosts cannot tell that "
-            "from their own failure, and compute HA ends their VMs.",
+            Level.NOTE, "networks", f"all of them use one switch: {', '.join(switches)}",
+            "Give one network its own switch. When this one restarts, hosts cannot tell that from "
+            "their own failure, and compute HA kills their VMs.",
         )  # fmt: skip
 
 
@@ -48,16 +48,19 @@ def _link(facts: NodeFacts, network: str, nic: Nic | None) -> Iterator[Finding]:
     if nic is None:
         yield Finding(
             Level.CRITICAL, network, f"no NIC has the address {address}",
-            f"Give it back to the NIC of {network} (ip address show); was the NIC replaced?",
+            f"Restore it on the {network} NIC (ip address show). Was the NIC replaced?",
         )  # fmt: skip
     elif not nic.on:
         yield Finding(
-            Level.CRITICAL, network, f"{nic.name} is switched off", f"ip link set {nic.name} up"
+            Level.CRITICAL,
+            network,
+            f"{nic.name} is administratively down",
+            f"ip link set {nic.name} up",
         )
     elif not nic.carrier:
         yield Finding(
             Level.CRITICAL, network, f"{nic.name} has no link",
-            f"Check the cable of {nic.name} and the port of its switch.",
+            f"Check the cable of {nic.name} and its switch port.",
         )  # fmt: skip
     else:
         if dead := [leg.name for leg in nic.legs if not leg.carrier]:
@@ -65,12 +68,12 @@ def _link(facts: NodeFacts, network: str, nic: Nic | None) -> Iterator[Finding]:
                 Level.WARNING, network,
                 f"{nic.name} runs on {len(nic.legs) - len(dead)} of {len(nic.legs)} NICs: "
                 f"{', '.join(dead)} has no link",
-                f"Check the cable of {dead[0]} and the port of its switch.",
+                f"Check the cable of {dead[0]} and its switch port.",
             )  # fmt: skip
         if facts.recent.get(("link", network), 0) >= FLAPS:
             yield Finding(
-                Level.WARNING, network, f"the link of {nic.name} comes and goes",
-                f"Replace the cable of {nic.name}, then try another port of the switch.",
+                Level.WARNING, network, f"the link of {nic.name} is flapping",
+                f"Replace the cable of {nic.name}, then try another switch port.",
             )  # fmt: skip
 
 
@@ -78,7 +81,7 @@ def _agent(facts: NodeFacts, network: str) -> Iterator[Finding]:
     if facts.pools and facts.pools[network].error:
         unit = f"consul-{network}"
         yield Finding(
-            Level.CRITICAL, network, "the Consul agent of this node does not answer",
+            Level.CRITICAL, network, "this node's Consul agent is not responding",
             f"systemctl status {unit}; journalctl -u {unit}", (f"{facts.node}/{unit}",),
         )  # fmt: skip
 
@@ -94,8 +97,8 @@ def _neighbours(facts: NodeFacts, network: str) -> Iterator[Finding]:
     if not heard and len(failed) == len(others):
         yield Finding(
             Level.CRITICAL, network, f"none of {_count(len(others))} can be reached",
-            f"{_nic_name(facts, network)} has a link: check its port of the switch (VLAN, "
-            "filters), then whether the others are there.",
+            f"{_nic_name(facts, network)} has a link: check its switch port (VLAN, filters), then "
+            "whether the other hosts are up.",
         )  # fmt: skip
         return
     agents = [o.name for o in failed if o in heard]
@@ -104,19 +107,20 @@ def _neighbours(facts: NodeFacts, network: str) -> Iterator[Finding]:
     deaf = [o.name for o in others if o not in failed and o.name not in echoes and _heard(facts, o)]
     if silent:
         yield Finding(
-            Level.WARNING, network, f"{_names(silent)}: not reached",
-            f"Is the host up (BMC)? If it is: its NIC and switch port of {network}.",
+            Level.WARNING, network, f"{_names(silent)}: unreachable",
+            f"Is the host up (BMC)? If so, check its {network} NIC and switch port.",
             _parts(silent, network),
         )  # fmt: skip
     if agents:
         yield Finding(
-            Level.WARNING, network, f"{_names(agents)}: the host answers, its Consul agent is gone",
-            f"There: systemctl status consul-{network}", _parts(agents, network),
+            Level.WARNING, network,
+            f"{_names(agents)}: the host responds, but its Consul agent is down",
+            f"On that host: systemctl status consul-{network}", _parts(agents, network),
         )  # fmt: skip
     if deaf:
         yield Finding(
-            Level.WARNING, network, f"{_names(deaf)}: gossip sees it, but no answer comes to us",
-            f"Packets get lost on the way: filters, the switch, the MTU of {network}.",
+            Level.WARNING, network, f"{_names(deaf)}: alive in gossip, but our probes get no reply",
+            f"Packets are lost on the path: check filters, the switch and the MTU of {network}.",
             _parts(deaf, network),
         )  # fmt: skip
     if not (silent or agents or deaf):
@@ -124,12 +128,12 @@ def _neighbours(facts: NodeFacts, network: str) -> Iterator[Finding]:
         late = [other for other in heard if echoes[other.name].took >= SLOW_SECONDS]
         if 2 * len(late) > len(heard):
             yield Finding(
-                Level.NOTE, network, "is slow: most answers take a tenth of a second or more",
-                "Who fills it? A virtual machine waits as long for each write to its disk. Look at "
-                f"the load and the errors of {name} (ip -s link) and of its switch.",
+                Level.NOTE, network, "is slow: most round trips take 100 ms or more",
+                f"Every disk write of a VM waits as long. Check the load and the errors of {name} "
+                "(ip -s link) and of its switch.",
             )  # fmt: skip
             return
-        yield ok(network, f"{name} is up, {_count(len(others))} reached")
+        yield ok(network, f"{name} is up, {_count(len(others))} reachable")
 
 
 def neighbours(facts: NodeFacts, network: str) -> tuple[Member, ...]:
@@ -150,7 +154,7 @@ def _heard(facts: NodeFacts, other: Member) -> bool:
 
 def _nic_name(facts: NodeFacts, network: str) -> str:
     nic = (facts.nics or {}).get(network)
-    return nic.name if nic else f"the NIC of {network}"
+    return nic.name if nic else f"the {network} NIC"
 
 
 def _names(names: list[str]) -> str:

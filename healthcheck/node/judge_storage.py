@@ -28,7 +28,7 @@ def _space(space: Space) -> Iterator[Finding]:
     place = space.mount.place
     if space.hangs:
         yield Finding(
-            Level.CRITICAL, place, f"does not answer ({space.mount.kind})", _revival(space.mount)
+            Level.CRITICAL, place, f"is not responding ({space.mount.kind})", _revival(space.mount)
         )
         return
     found = list(_faults(space))
@@ -38,10 +38,10 @@ def _space(space: Space) -> Iterator[Finding]:
 def _revival(mount: Mount) -> str:
     # A busy host is enough to be late: nobody must take a disk away from one that lives.
     if mount.kind in LOCAL or mount.place == ROOT:
-        return "Look at dmesg and the load: is the disk failing?"
+        return "Check dmesg and the load: is the disk failing?"
     return (
-        "Bring its server back, then processes go on. Only if it never returns, and no VM has its "
-        f"disk there: umount -f -l {mount.place}"
+        "Bring its server back, and the processes continue. Only if it will never return, and no "
+        f"VM has a disk there: umount -f -l {mount.place}"
     )
 
 
@@ -49,15 +49,15 @@ def _faults(space: Space) -> Iterator[Finding]:
     place, mount = space.mount.place, space.mount
     if mount.readonly and not mount.wants_readonly:
         yield Finding(
-            Level.CRITICAL, place, "can only be read: the kernel does so after an error",
-            f"Look at dmesg; check the disk, then: mount -o remount,rw {place}",
+            Level.CRITICAL, place, "is read-only: the kernel does that after an error",
+            f"Check dmesg and the disk, then: mount -o remount,rw {place}",
         )  # fmt: skip
     if space.size and (level := _level(space)):
         much = "nearly full" if level is Level.WARNING else "full"
         yield Finding(
             level, place, f"is {much}",
             # Not with -a: it would take images that no registry has, and the next failover needs.
-            f"Make room: du -xh -d 2 {place} | sort -h | tail; docker image prune",
+            f"Free some space: du -xh -d 2 {place} | sort -h | tail; docker image prune",
         )  # fmt: skip
     if space.inodes and (level := _inode_level(space)):
         much = "few" if level is Level.WARNING else "no"
@@ -88,13 +88,13 @@ def _disk(disk: Disk) -> Iterator[Finding]:
     why = f": {disk.detail}" if disk.detail else ""
     if disk.passed is False:
         yield Finding(
-            Level.CRITICAL, subject, f"says that it fails{why}",
-            f"Replace it, with `bob disk replace NODE:{disk.name}` when it belongs to the storage, "
-            f"else after `bob maintain NODE`; smartctl -a /dev/{disk.name}",
+            Level.CRITICAL, subject, f"reports that it is failing{why}",
+            f"Replace it: with `bob disk replace NODE:{disk.name}` if Ceph uses it, otherwise "
+            f"after `bob maintain NODE`. See smartctl -a /dev/{disk.name}",
         )  # fmt: skip
     elif disk.detail:
         yield Finding(
             Level.WARNING, subject, disk.detail, f"smartctl -a /dev/{disk.name}; plan to replace it"
         )
     elif disk.passed:
-        yield ok(subject, "passed its own test")
+        yield ok(subject, "passed its SMART check")

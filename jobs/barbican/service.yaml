@@ -1,4 +1,4 @@
-title: OpenStack Key Manager, secrets of the tenants
+title: OpenStack Key Manager
 driver: docker
 logs: journal
 count: {by_size: {"1": 1, "2": 2}}
@@ -13,9 +13,9 @@ certificates: {server: {}}
 check: {port: api, path: /healthcheck, interval: 5, timeout: 10, restart_after: 300}
 update: {healthy_after: 2, deadline: 180}
 parameters:
-  workers: {type: integer, default: 1, minimum: 1, maximum: 64, title: Processes of one instance}
+  workers: {type: integer, default: 1, minimum: 1, maximum: 64, title: Worker processes per instance}
   database_password: {type: text, secret: true, generate: password, shared_with: {mariadb: barbican}}
   service_password: {type: text, secret: true, generate: password, shared_with: {keystone: barbican}}
   messaging_password: {type: text, secret: true, generate: password, shared_with: {rabbitmq: barbican}}
-  encryption_key: {type: text, secret: true, generate: fernet, title: "Key of all that is stored; with another one it cannot be read any more"}
+  encryption_key: {type: text, secret: true, generate: fernet, title: "Encrypts all stored secrets; changing it makes them unreadable"}
 templates: [barbican.conf]

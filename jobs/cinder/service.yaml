@@ -1,4 +1,4 @@
-title: OpenStack Block Storage, volumes
+title: OpenStack Block Storage
 driver: docker
 logs: journal
 count: {by_size: {"1": 1, "2": 2}}
@@ -16,7 +16,7 @@ checks:
   - {command: [/usr/bin/python3, /local/alive.py, cinder, scheduler, volume], interval: 30, timeout: 25, restart_after: 300}
 update: {healthy_after: 5, deadline: 600}
 parameters:
-  workers: {type: integer, default: 1, minimum: 1, maximum: 64, title: Processes of one instance}
+  workers: {type: integer, default: 1, minimum: 1, maximum: 64, title: Worker processes per instance}
   database_password: {type: text, secret: true, generate: password, shared_with: {mariadb: cinder}}
   service_password: {type: text, secret: true, generate: password, shared_with: {keystone: cinder}}
   messaging_password: {type: text, secret: true, generate: password, shared_with: {rabbitmq: cinder}}

@@ -1,4 +1,4 @@
-title: What runs virtual machines on each host
+title: nova-compute and Neutron's agents, on every host
 driver: docker
 logs: journal
 count: {per_node: 1}
@@ -20,14 +20,14 @@ certificates:
 check: {port: state, path: /health, interval: 5, timeout: 5}
 update: {healthy_after: 5, deadline: 600}
 parameters:
-  cpu_ratio: {type: number, default: 4, minimum: 1, maximum: 64, title: Virtual cores for each real one}
-  memory_ratio: {type: number, default: 1, minimum: 0.5, maximum: 4, title: Memory of VMs for each byte that the host has left for them}
-  disk_ratio: {type: number, default: 2, minimum: 0.5, maximum: 20, title: "Size of the VMs' thin disks for each byte that Ceph can hold"}
-  reserved_memory: {type: integer, default: 4608, minimum: 512, maximum: 1048576, unit: MiB, title: "Kept from VMs for the system and the services; what Ceph's OSDs need is added"}
+  cpu_ratio: {type: number, default: 4, minimum: 1, maximum: 64, title: vCPUs per physical CPU}
+  memory_ratio: {type: number, default: 1, minimum: 0.5, maximum: 4, title: Memory overcommit ratio}
+  disk_ratio: {type: number, default: 2, minimum: 0.5, maximum: 20, title: "Overcommit ratio of thin disks on Ceph"}
+  reserved_memory: {type: integer, default: 4608, minimum: 512, maximum: 1048576, unit: MiB, title: "Reserved for the system and the services; the OSDs' memory is added"}
   service_password: {type: text, secret: true, generate: password, shared_with: {keystone: compute}}
   messaging_password: {type: text, secret: true, generate: password, shared_with: {rabbitmq: compute}}
-  metadata_secret: {type: text, secret: true, generate: password, shared_with: {nova: metadata}, title: What the hosts prove by that they ask for the metadata of their own VMs}
-  consul_token: {type: text, secret: true, title: "To read the inventory, and to tell what the host can do"}
+  metadata_secret: {type: text, secret: true, generate: password, shared_with: {nova: metadata}, title: Shared secret of the metadata proxy}
+  consul_token: {type: text, secret: true, title: "Reads the inventory and publishes the host's capabilities"}
 templates: [nova.conf, neutron.conf, capacity.json]
 consul_rules: |
   key "bob/cluster" { policy = "read" }

@@ -1,4 +1,4 @@
-title: A page that names the instance and the host that answered
+title: A test page that shows which instance and host responded
 driver: docker
 logs: journal
 count: {by_size: {"1": 1, "2": 2}}
@@ -11,4 +11,4 @@ ports: {http: dynamic}
 access: {}
 check: {port: http, path: /health}
 parameters:
-  greeting: {type: text, default: Hello, title: What the page says, live: true}
+  greeting: {type: text, default: Hello, title: Text of the page, live: true}

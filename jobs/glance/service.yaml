@@ -1,4 +1,4 @@
-title: OpenStack Image, the disks that virtual machines begin with
+title: OpenStack Image service
 driver: docker
 logs: journal
 count: 1
@@ -13,7 +13,7 @@ certificates: {server: {}}
 check: {port: api, path: "/healthcheck", interval: 5, timeout: 10, restart_after: 300}
 update: {healthy_after: 2, deadline: 180}
 parameters:
-  workers: {type: integer, default: 1, minimum: 1, maximum: 64, title: Processes of one instance}
+  workers: {type: integer, default: 1, minimum: 1, maximum: 64, title: Worker processes per instance}
   database_password: {type: text, secret: true, generate: password, shared_with: {mariadb: glance}}
   service_password: {type: text, secret: true, generate: password, shared_with: {keystone: glance}}
 templates: [glance-api.conf]

@@ -14,10 +14,10 @@ checks:
   - {command: [/usr/bin/python3, /local/alive.py, heat, engine], interval: 30, timeout: 25, restart_after: 300}
 update: {healthy_after: 5, deadline: 600}
 parameters:
-  workers: {type: integer, default: 1, minimum: 1, maximum: 64, title: Processes of one instance}
+  workers: {type: integer, default: 1, minimum: 1, maximum: 64, title: Worker processes per instance}
   database_password: {type: text, secret: true, generate: password, shared_with: {mariadb: heat}}
   service_password: {type: text, secret: true, generate: password, shared_with: {keystone: heat}}
   messaging_password: {type: text, secret: true, generate: password, shared_with: {rabbitmq: heat}}
-  domain_password: {type: text, secret: true, generate: password, title: Of who makes users for stacks}
-  encryption_key: {type: text, secret: true, generate: password, pattern: "[A-Za-z0-9]{32}", title: "Key of what stacks keep hidden; with another one it cannot be read any more"}
+  domain_password: {type: text, secret: true, generate: password, title: Password of the stack domain's admin}
+  encryption_key: {type: text, secret: true, generate: password, pattern: "[A-Za-z0-9]{32}", title: "Encrypts hidden stack parameters; changing it makes them unreadable"}
 templates: [heat.conf]

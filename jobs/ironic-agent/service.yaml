@@ -1,4 +1,4 @@
-title: What bare machines start from the network while Ironic looks after them
+title: Serves Ironic's deploy ramdisk for network boot
 driver: docker
 logs: journal
 count: 1

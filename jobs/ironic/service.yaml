@@ -1,4 +1,4 @@
-title: OpenStack Bare Metal, whole machines for tenants
+title: OpenStack Bare Metal
 driver: docker
 logs: journal
 count: 1
@@ -15,8 +15,8 @@ certificates: {server: {}}
 check: {port: api, path: /, interval: 5, timeout: 10, restart_after: 300}
 update: {healthy_after: 5, deadline: 600}
 parameters:
-  workers: {type: integer, default: 1, minimum: 1, maximum: 2, title: Processes of the API}
-  network: {type: text, default: lan, pattern: "[A-Za-z0-9_.-]+", title: "Network of the machines, as OpenStack calls it"}
+  workers: {type: integer, default: 1, minimum: 1, maximum: 2, title: API worker processes}
+  network: {type: text, default: lan, pattern: "[A-Za-z0-9_.-]+", title: "Neutron network of the bare-metal nodes"}
   database_password: {type: text, secret: true, generate: password, shared_with: {mariadb: ironic}}
   service_password: {type: text, secret: true, generate: password, shared_with: {keystone: ironic}}
   messaging_password: {type: text, secret: true, generate: password, shared_with: {rabbitmq: ironic}}

@@ -1,4 +1,4 @@
-title: An address for the HTTP entry that moves to another host when its host or haproxy fails
+title: The load balancer's VIP, with failover when its host or HAProxy fails
 driver: raw_exec
 logs: journal
 count: {by_size: {"1": 1, "2": 2}}
@@ -10,13 +10,13 @@ check: {command: [/bin/sh, local/alive.sh], interval: 10, timeout: 5}
 parameters:
   address:
     type: text
-    title: The shared address on the mgmt network; the first deployment takes a free one of the inventory
+    title: The VIP on mgmt; the first deployment takes one from free_addresses
     default: ""
     pattern: '(([0-9]{1,3}\.){3}[0-9]{1,3})?'
     live: true
   router_id:
     type: integer
-    title: Number of the group; each on a network has its own
+    title: VRRP router id; must be unique on the network
     default: 51
     minimum: 1
     maximum: 255

@@ -1,4 +1,4 @@
-title: OpenStack Identity, users, tokens and where the services are
+title: OpenStack Identity
 driver: docker
 logs: journal
 count: {by_size: {"1": 1, "2": 2}}
@@ -14,15 +14,15 @@ certificates: {server: {}}
 check: {port: api, path: /v3, interval: 5, timeout: 10, restart_after: 300}
 update: {healthy_after: 2, deadline: 180}
 parameters:
-  public_address: {type: text, default: "", pattern: "((https://)?[A-Za-z0-9.-]+(:[0-9]+)?)?", live: true, title: "Host and port where users reach all services, with https:// for TLS; empty: the shared address, or a node with haproxy"}
+  public_address: {type: text, default: "", pattern: "((https://)?[A-Za-z0-9.-]+(:[0-9]+)?)?", live: true, title: "Public host and port of all APIs, with https:// for TLS; empty: the VIP, or a node with HAProxy"}
   region: {type: text, default: RegionOne, pattern: "[A-Za-z0-9_-]+", title: Name of the region}
-  workers: {type: integer, default: 2, minimum: 1, maximum: 64, title: Processes of one instance}
-  token_seconds: {type: integer, default: 3600, minimum: 300, maximum: 604800, unit: s, title: Life of a token}
-  hash_rounds: {type: integer, default: 12, minimum: 4, maximum: 31, title: Cost of a password's hash (powers of two)}
+  workers: {type: integer, default: 2, minimum: 1, maximum: 64, title: Worker processes per instance}
+  token_seconds: {type: integer, default: 3600, minimum: 300, maximum: 604800, unit: s, title: Token lifetime}
+  hash_rounds: {type: integer, default: 12, minimum: 4, maximum: 31, title: Cost factor of password hashes}
   database_password: {type: text, secret: true, generate: password, shared_with: {mariadb: keystone}}
-  admin_password: {type: text, secret: true, generate: password, title: Of the user admin}
-  fernet_0: {type: text, secret: true, generate: fernet, title: Key that will sign tokens next}
-  fernet_1: {type: text, secret: true, generate: fernet, title: Key that signed tokens before}
-  fernet_2: {type: text, secret: true, generate: fernet, title: Key that signs tokens}
-  credential_0: {type: text, secret: true, generate: fernet, title: Key of stored credentials}
+  admin_password: {type: text, secret: true, generate: password, title: Password of the user admin}
+  fernet_0: {type: text, secret: true, generate: fernet, title: Staged Fernet key}
+  fernet_1: {type: text, secret: true, generate: fernet, title: Secondary Fernet key}
+  fernet_2: {type: text, secret: true, generate: fernet, title: Primary Fernet key}
+  credential_0: {type: text, secret: true, generate: fernet, title: Encrypts stored credentials}
 templates: [kolla.json, keystone.conf, settings.json]

@@ -1,4 +1,4 @@
-title: The database of the cloud services, with a copy on each of three nodes
+title: MariaDB Galera cluster on three nodes
 driver: docker
 logs: journal
 count: {by_size: {"1": 1, "3": 3}}
@@ -22,13 +22,13 @@ checks:
 update: {healthy_after: 5, deadline: 1800}
 config_update: pinned
 parameters:
-  buffer_pool: {type: integer, default: 64, minimum: 16, maximum: 1048576, unit: MiB, title: Pages kept in memory}
-  max_connections: {type: integer, default: 500, minimum: 50, maximum: 100000, title: Clients at once}
-  write_cache: {type: integer, default: 128, minimum: 32, maximum: 1048576, unit: MiB, title: "Past writes kept on disk, so that a node that was away gets only what it lacks"}
-  wait_minutes: {type: number, default: 15, minimum: 0, maximum: 10080, unit: minutes, title: "After a power cut, wait for a node that may have newer data; 0: until a person decides"}
-  backup_hours: {type: number, default: 24, minimum: 0, maximum: 8760, unit: hours, live: true, title: "Time between two backups; 0: the robot makes none"}
-  backups_kept: {type: integer, default: 7, minimum: 1, maximum: 1000, live: true, title: Backups that the nodes keep}
-  consul_token: {type: text, secret: true, title: To agree with the other nodes}
+  buffer_pool: {type: integer, default: 64, minimum: 16, maximum: 1048576, unit: MiB, title: InnoDB buffer pool size}
+  max_connections: {type: integer, default: 500, minimum: 50, maximum: 100000, title: Maximum client connections}
+  write_cache: {type: integer, default: 128, minimum: 32, maximum: 1048576, unit: MiB, title: "Galera's gcache, for incremental state transfers"}
+  wait_minutes: {type: number, default: 15, minimum: 0, maximum: 10080, unit: minutes, title: "After a power cut, wait for a node that may have newer data; 0: until an operator decides"}
+  backup_hours: {type: number, default: 24, minimum: 0, maximum: 8760, unit: hours, live: true, title: "Backup interval; 0: no automatic backups"}
+  backups_kept: {type: integer, default: 7, minimum: 1, maximum: 1000, live: true, title: Number of backups to keep}
+  consul_token: {type: text, secret: true, title: Coordinates with the other nodes}
 templates: [kolla.json, bob.cnf, databases.sql, settings.json, entry.cfg]
 consul_rules: |
   key_prefix "galera/mariadb/" { policy = "write" }

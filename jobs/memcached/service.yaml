@@ -1,4 +1,4 @@
-title: A cache in memory for short-lived answers; whoever reaches it may read and change them
+title: In-memory cache, without authentication
 driver: docker
 logs: journal
 count: {by_size: {"1": 1, "2": 2, "3": 3}}
@@ -8,5 +8,5 @@ access: {}
 check: {port: memcached, restart_after: 120}
 parameters:
   memory: {type: integer, default: 64, minimum: 16, maximum: 65536, unit: MiB, title: Size of the cache}
-  connections: {type: integer, default: 1024, minimum: 64, maximum: 65536, title: Open connections}
+  connections: {type: integer, default: 1024, minimum: 64, maximum: 65536, title: Maximum connections}
 templates: [kolla.json]

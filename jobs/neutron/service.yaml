@@ -1,4 +1,4 @@
-title: OpenStack Networking, networks of the tenants
+title: OpenStack Networking
 driver: docker
 logs: journal
 count: {by_size: {"1": 1, "2": 2}}
@@ -12,8 +12,8 @@ certificates: {server: {}}
 check: {port: api, path: "/healthcheck", interval: 5, timeout: 10, restart_after: 300}
 update: {healthy_after: 5, deadline: 300}
 parameters:
-  workers: {type: integer, default: 1, minimum: 1, maximum: 64, title: Processes of one instance}
-  mtu: {type: integer, default: 1500, minimum: 1280, maximum: 9216, unit: bytes, title: Largest packet that the NICs of all hosts take}
+  workers: {type: integer, default: 1, minimum: 1, maximum: 64, title: Worker processes per instance}
+  mtu: {type: integer, default: 1500, minimum: 1280, maximum: 9216, unit: bytes, title: MTU of the physical network}
   database_password: {type: text, secret: true, generate: password, shared_with: {mariadb: neutron}}
   service_password: {type: text, secret: true, generate: password, shared_with: {keystone: neutron}}
   messaging_password: {type: text, secret: true, generate: password, shared_with: {rabbitmq: neutron}}

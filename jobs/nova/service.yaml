@@ -1,4 +1,4 @@
-title: OpenStack Compute, virtual machines
+title: OpenStack Compute
 driver: docker
 logs: journal
 count: {by_size: {"1": 1, "2": 2}}
@@ -17,7 +17,7 @@ checks:
   - {command: [/usr/bin/python3, /local/alive.py, nova, conductor, scheduler], interval: 30, timeout: 25, restart_after: 300}
 update: {healthy_after: 5, deadline: 600}
 parameters:
-  workers: {type: integer, default: 1, minimum: 1, maximum: 64, title: Processes of one instance}
+  workers: {type: integer, default: 1, minimum: 1, maximum: 64, title: Worker processes per instance}
   database_password: {type: text, secret: true, generate: password, shared_with: {mariadb: nova}}
   api_database_password: {type: text, secret: true, generate: password, shared_with: {mariadb: nova_api}}
   service_password: {type: text, secret: true, generate: password, shared_with: {keystone: nova}}

@@ -1,4 +1,4 @@
-title: A page by the exec driver, a program of the host in a folder of its own
+title: "Example of the exec driver: a static page"
 driver: exec
 count: 1
 depends: [haproxy]
@@ -9,5 +9,5 @@ ports: {http: dynamic}
 access: {}
 check: {port: http, path: /index.html, restart_after: 120}
 parameters:
-  text: {type: text, default: Hello, title: What the page says}
+  text: {type: text, default: Hello, title: Text of the page}
 templates: [index.html]

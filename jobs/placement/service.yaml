@@ -1,4 +1,4 @@
-title: OpenStack Placement, what the compute nodes have left
+title: OpenStack Placement
 driver: docker
 logs: journal
 count: {by_size: {"1": 1, "2": 2}}
@@ -12,7 +12,7 @@ certificates: {server: {}}
 check: {port: api, path: "/", interval: 5, timeout: 10, restart_after: 300}
 update: {healthy_after: 2, deadline: 180}
 parameters:
-  workers: {type: integer, default: 1, minimum: 1, maximum: 64, title: Processes of one instance}
+  workers: {type: integer, default: 1, minimum: 1, maximum: 64, title: Worker processes per instance}
   database_password: {type: text, secret: true, generate: password, shared_with: {mariadb: placement}}
   service_password: {type: text, secret: true, generate: password, shared_with: {keystone: placement}}
 templates: [placement.conf]

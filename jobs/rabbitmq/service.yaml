@@ -1,4 +1,4 @@
-title: Messages between the parts of OpenStack
+title: Message broker for OpenStack
 driver: docker
 logs: journal
 count: {by_size: {"1": 1, "3": 3}}
@@ -13,12 +13,12 @@ certificates:
 check: {port: health, path: /, interval: 3, timeout: 3}
 update: {healthy_after: 10, deadline: 180}
 parameters:
-  heartbeat: {type: integer, default: 60, minimum: 1, maximum: 60, unit: s, title: Silence after which a client is gone}
-  memory: {type: integer, default: 512, minimum: 128, maximum: 65536, unit: MiB, title: "Of one instance; senders wait when it is used by more than half"}
-  disk_free: {type: integer, default: 2, minimum: 1, maximum: 1000, unit: GB, title: "Left for others on the disk: senders wait when less is free"}
-  cookie: {type: text, secret: true, generate: password, title: What the nodes of the cluster know each other by}
-  password: {type: text, secret: true, generate: password, title: "Of the user bob, who may do everything"}
-  consul_token: {type: text, secret: true, title: To find the other nodes}
+  heartbeat: {type: integer, default: 60, minimum: 1, maximum: 60, unit: s, title: Client heartbeat timeout}
+  memory: {type: integer, default: 512, minimum: 128, maximum: 65536, unit: MiB, title: "Memory per instance; publishers are blocked above half of it"}
+  disk_free: {type: integer, default: 2, minimum: 1, maximum: 1000, unit: GB, title: "Publishers are blocked below this much free disk space"}
+  cookie: {type: text, secret: true, generate: password, title: Erlang cookie}
+  password: {type: text, secret: true, generate: password, title: "Password of the administrator bob"}
+  consul_token: {type: text, secret: true, title: Used for peer discovery}
 templates: [kolla.json, rabbitmq.conf, definitions.json, enabled_plugins, env]
 consul_rules: |
   service "rabbitmq-nodes" { policy = "write" }

@@ -1,4 +1,4 @@
-title: Keys and values in memory, with sentinels that choose another master
+title: Redis with Sentinel failover, for your own services
 driver: docker
 logs: journal
 count: {by_size: {"1": 1, "3": 3}}
@@ -14,10 +14,10 @@ checks:
 # Time to get the data and to know the other sentinels, before the next one is replaced.
 update: {healthy_after: 10, deadline: 180}
 parameters:
-  memory: {type: integer, default: 64, minimum: 16, maximum: 65536, unit: MiB, title: Largest size}
-  down_after: {type: integer, default: 2000, minimum: 500, maximum: 60000, unit: ms, title: Silence after which a master is down}
-  password: {type: text, secret: true, generate: password, title: Of clients and of the instances}
-  consul_token: {type: text, secret: true, title: To agree on a master that sentinels cannot choose}
+  memory: {type: integer, default: 64, minimum: 16, maximum: 65536, unit: MiB, title: Maximum data size}
+  down_after: {type: integer, default: 2000, minimum: 500, maximum: 60000, unit: ms, title: Timeout after which the master counts as down}
+  password: {type: text, secret: true, generate: password, title: Password for clients and replication}
+  consul_token: {type: text, secret: true, title: Promotes a master when the sentinels cannot}
 templates: [redis.json, sentinel.json, settings.json]
 consul_rules: |
   key_prefix "redis/" { policy = "write" }

@@ -1,4 +1,4 @@
-title: Images of containers, all of them on each of its nodes
+title: Replicated container image registry
 driver: raw_exec
 logs: journal
 count: {by_size: {"1": 1, "2": 2, "3": 3}}

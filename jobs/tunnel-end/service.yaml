@@ -1,4 +1,4 @@
-title: "The manager's end of tunnels on every host: the one with the shared address has them"
+title: "Highly available tunnel manager, active on the host with the VIP"
 driver: raw_exec
 logs: journal
 count: {per_node: 1}
@@ -11,23 +11,23 @@ check: {port: health, path: /, restart_after: 120}
 parameters:
   address:
     type: text
-    title: Name that leads to the shared address; clusters connect to it
+    title: DNS name of the VIP; clusters connect to it
     default: ""
     pattern: '([A-Za-z0-9]([A-Za-z0-9.:-]{0,251}[A-Za-z0-9])?)?'
   domain:
     type: text
-    title: "Clusters get names below it; nothing: below the address"
+    title: "Parent domain of the clusters' names; empty: the address"
     default: ""
     pattern: '([A-Za-z0-9]([A-Za-z0-9.-]{0,200}[A-Za-z0-9])?)?'
-  port: {type: integer, default: 2222, minimum: 1, maximum: 65535, title: Where clusters connect}
-  web_port: {type: integer, default: 0, minimum: 0, maximum: 65535, title: "Where users connect; 0: 443, without TLS 80"}
+  port: {type: integer, default: 2222, minimum: 1, maximum: 65535, title: SSH port for clusters}
+  web_port: {type: integer, default: 0, minimum: 0, maximum: 65535, title: "Port for users; 0: 443, or 80 without TLS"}
   certificate:
     type: text
-    title: "For TLS: a file on every host, PEM, with its chain and its private key"
+    title: "For TLS: a PEM file on every host, with certificate, chain and private key"
     default: ""
     pattern: '(/[A-Za-z0-9._/-]+)?'
-  host_key: {type: text, secret: true, generate: fernet, title: By which clusters know every host of this end}
-  consul_token: {type: text, secret: true, title: To keep the clusters where all hosts find them}
+  host_key: {type: text, secret: true, generate: fernet, title: SSH host key that all manager hosts share}
+  consul_token: {type: text, secret: true, title: Stores the list of clusters}
 templates: [settings.json]
 consul_rules: |
   key_prefix "tunnel-end/" { policy = "write" }

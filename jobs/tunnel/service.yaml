@@ -1,4 +1,4 @@
-title: "The way from managers outside to a cluster behind NAT: bob tunnel join"
+title: "Outbound tunnel to managers, for a cluster behind NAT: bob tunnel join"
 driver: raw_exec
 logs: journal
 count: {by_size: {"1": 1, "2": 2}}
@@ -11,8 +11,8 @@ ports: {health: dynamic}
 access: {}
 check: {port: health, path: /, restart_after: 120}
 parameters:
-  managers: {type: text, secret: true, title: "Who may reach this cluster; bob tunnel join and leave write it"}
-  consul_token: {type: text, secret: true, title: To agree with the other nodes}
+  managers: {type: text, secret: true, title: "The managers; bob tunnel join and leave maintain it"}
+  consul_token: {type: text, secret: true, title: Coordinates with the other nodes}
 consul_rules: |
   key_prefix "tunnel/" { policy = "write" }
   service_prefix "tunnel-" { policy = "write" }

@@ -168,7 +168,7 @@ def bring_up(wanted: Mapping[str, str]) -> list[str]:
         stamp = STARTED / name
         known = stamp.read_text().strip() if stamp.exists() else ""
         if known != version_of(text):
-            LOG.info("%s starts", name)
+            LOG.info("starting %s", name)
             systemctl("restart", name)
         elif name in down:
             systemctl("start", name, check=False)
@@ -197,7 +197,7 @@ def raise_ends() -> None:
     the switch had been told of it before it was there."""
     for end in NICS.glob("tap*"):
         if not int((end / "flags").read_text(), 16) & UP:
-            LOG.info("%s was switched off", end.name)
+            LOG.info("%s was down; bringing it up", end.name)
             run("ip", "link", "set", end.name, "up", check=False)
 
 

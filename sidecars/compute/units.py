@@ -14,9 +14,9 @@ STARTED = Path("/run/bob/compute")  # <unit>: the version that was started last
 WIRE, SWITCH, COMPUTE = "bob-vm-wire", "bob-vm-switch", "nova-compute"
 ROUTER = "bob-vm-router"
 ROUTING = {
-    ROUTER: ("Routers between networks of virtual machines", "neutron-l3-agent"),
-    "bob-vm-dhcp": ("Addresses for virtual machines", "neutron-dhcp-agent"),
-    "bob-vm-metadata": ("Metadata for virtual machines", "neutron-metadata-agent"),
+    ROUTER: ("Neutron L3 agent", "neutron-l3-agent"),
+    "bob-vm-dhcp": ("Neutron DHCP agent", "neutron-dhcp-agent"),
+    "bob-vm-metadata": ("Neutron metadata agent", "neutron-metadata-agent"),
 }
 MACS = "fa:b0:b0"  # how the addresses of VMs on the wire begin; Neutron's `base_mac`
 TUNNELS = IPv4Network("198.18.0.0/15")  # kept free for measurements (RFC 2544): no site uses it
@@ -200,7 +200,7 @@ def units(
     return {
         WIRE: ONESHOT.format(home=HOME, wire=host.wire, version=version(WIRE, wire, host.wire)),
         SWITCH: daemon(
-            SWITCH, "Agent of the virtual machines' switch", f"{WIRE}.service",
+            SWITCH, "Neutron Open vSwitch agent", f"{WIRE}.service",
             "neutron-openvswitch-agent", "neutron",
         ),
         COMPUTE: daemon(

@@ -153,7 +153,8 @@ def reach_others(tunnel: IPv4Interface, vms: str, bridge: str = OUTER) -> None:
     others = json.loads(run("ip", "-json", "route", "show", "root", str(tunnel.network)) or "[]")
     if taken := [each["dst"] for each in others if each.get("dev") != bridge]:
         sys.exit(
-            f"{tunnel.network} is for tunnels between hosts, but there is a route to {taken[0]}"
+            f"{tunnel.network} is reserved for tunnels between hosts, but there is a route to "
+            f"{taken[0]}"
         )
     mac = ":".join([vms, *(f"{byte:02x}" for byte in tunnel.packed[1:])])
     run("ovs-vsctl", "--timeout=20", "set", "bridge", bridge, f"other_config:hwaddr={mac}")
@@ -204,9 +205,9 @@ def shared_drift(nic: str, vms: str, tunnel: IPv4Interface, veth: Veth = GUESTS)
         if "UP" not in found.get(end, {}).get("flags", ()):
             return f"{end} is down"
         if found[end]["mtu"] != found[nic]["mtu"]:
-            return f"{nic} has another MTU"
+            return f"the MTU of {nic} has changed"
     if found[veth.wire]["address"] != found[nic]["address"]:
-        return f"{nic} has another MAC address"
+        return f"the MAC address of {nic} has changed"
     if "PROMISC" not in found[nic]["flags"]:
         return f"{nic} is not promiscuous"
     wanted = filters(nic, found[nic]["address"], vms, tunnel, veth.wire)
@@ -247,15 +248,15 @@ def leave(nic: str, veth: Veth = GUESTS) -> None:
 def main() -> None:
     """See above."""
     parser = argparse.ArgumentParser()
-    parser.add_argument("--address", help="of this host: VMs share the NIC that has it")
-    parser.add_argument("--nic", help="one that only VMs use")
-    parser.add_argument("--mtu", help="which that NIC needs", type=int, default=0)
-    parser.add_argument("--overlay", help="address of this host: tunnels share the NIC that has it")
-    parser.add_argument("--vms", help="how the addresses of VMs on the wire begin")
-    parser.add_argument("--tunnel", help="address of this switch for others", type=IPv4Interface)
-    parser.add_argument("--datapath", help="who switches: system (the kernel) or netdev")
-    parser.add_argument("--check", action="store_true", help="only say what has drifted")
-    parser.add_argument("--leave", action="store_true", help="take it back")
+    parser.add_argument("--address", help="this host's address on the NIC that VMs share")
+    parser.add_argument("--nic", help="a NIC dedicated to VMs")
+    parser.add_argument("--mtu", help="the minimum MTU of that NIC", type=int, default=0)
+    parser.add_argument("--overlay", help="this host's address on the NIC that tunnels share")
+    parser.add_argument("--vms", help="the MAC prefix of VMs")
+    parser.add_argument("--tunnel", help="the VXLAN endpoint address", type=IPv4Interface)
+    parser.add_argument("--datapath", help="system (kernel) or netdev (userspace)")
+    parser.add_argument("--check", action="store_true", help="only report drift")
+    parser.add_argument("--leave", action="store_true", help="undo the set-up")
     given = parser.parse_args()
     uplink = given.nic or nic_of(given.address)
     shared = {} if given.nic else {GUESTS: uplink}

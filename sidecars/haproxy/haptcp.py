@@ -101,7 +101,7 @@ class Proxies(Daemon):
         """Notice who ended and who went, and make the processes those of `wanted`."""
         for name, process in list(self._running.items()):
             if process.poll() is not None:
-                LOG.warning("%s: haproxy ended with %s", name, process.returncode)
+                LOG.warning("%s: haproxy exited with status %s", name, process.returncode)
                 self._forget(name)
                 self._since[name] = now
             elif name in wanted:
@@ -116,13 +116,13 @@ class Proxies(Daemon):
 
     def stop(self, name: str) -> None:
         """End the haproxy of a service, and every connection through it."""
-        LOG.info("%s: no longer at %s", name, self.listeners[name])
+        LOG.info("%s: stopped listening on %s", name, self.listeners[name])
         terminate(self._running[name], STOP_SECONDS)
         self._forget(name)
         self._since.pop(name, None)
 
     def _start(self, name: str, address: str) -> None:
-        LOG.info("%s: at %s", name, address)
+        LOG.info("%s: listening on %s", name, address)
         # Not our whole environment: a token for Consul is in it.
         environment = {
             "PATH": os.environ["PATH"],

@@ -62,8 +62,10 @@ def main(service: str, *programs: str) -> None:
     wanted = [f"{service}-{name}" for name in programs]
     missing = [] if seconds is None else silent(seconds, wanted)
     if missing:
-        sys.exit(f"no sign of life for {SILENT_SECONDS} s: {', '.join(missing)}")
-    sys.stdout.write("what it needs does not answer\n" if seconds is None else "all live\n")
+        sys.exit(f"no heartbeat for {SILENT_SECONDS} s: {', '.join(missing)}")
+    sys.stdout.write(
+        "the database or RabbitMQ is not responding\n" if seconds is None else "all alive\n"
+    )
 
 
 if __name__ == "__main__":

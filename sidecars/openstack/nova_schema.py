@@ -33,7 +33,7 @@ def manage(*words: str) -> str:
         printed = output.read()
     sys.stdout.write(printed)
     if code := os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]):
-        sys.exit(f"nova-manage {words[0]} {words[1]} ended with {code}")
+        sys.exit(f"nova-manage {words[0]} {words[1]} exited with status {code}")
     return printed
 
 

@@ -73,7 +73,7 @@ def run(command: str, connection: pymysql.Connection, **more: str) -> None:
                 connection.ping(reconnect=False)
             except pymysql.Error:
                 process.kill()
-                sys.exit("the database has dropped the connection with the lock")
+                sys.exit("lost the database connection that holds the lock")
 
 
 def empty_other(file: str, section: str) -> None:

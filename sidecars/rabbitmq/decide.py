@@ -129,26 +129,28 @@ def decide(me: str, now: Situation) -> Decision:
         return _enter(me, now, running)
     if own.phase is Phase.JOINING:
         if running:
-            return Decision(Do.WAIT, f"joins {_list(running)}")
-        return Decision(Do.BACK, "nobody runs any more whom it could join", after=SOON)
+            return Decision(Do.WAIT, f"joining {_list(running)}")
+        return Decision(Do.BACK, "no running node is left to join", after=SOON)
     peers = [name for name in running if name in own.members]
     if peers and all(me not in now.nodes[name].members for name in peers):
-        why = f"{_list(peers)} went on without this node, and forgot it"
+        why = f"{_list(peers)} continued without this node and removed it"
         return Decision(Do.ASIDE, why, after=SOON)
     if own.phase is Phase.STOPPED and _has_torn_data(me, now):
         why = f"the server failed to start {own.failed_starts} times with this data"
         return Decision(Do.ASIDE, why, after=SOON)
     if own.phase is Phase.STOPPED and own.failed_starts >= MAX_FAILED_STARTS:
         # A crash ends this program and its record: it pauses, so that other such nodes see it.
-        return Decision(Do.START, "it keeps crashing, and members are silent", after=RETRY)
+        return Decision(
+            Do.START, "it keeps crashing, and some members are not reporting", after=RETRY
+        )
     if own.phase is Phase.STOPPED:
         return Decision(Do.START, "it has data")
     hosts = [name for name in running if me in now.nodes[name].members]
     if own.phase is Phase.WAITING and hosts and not peers:
-        why = f"{_list(hosts)} came while it was off, and this node looks for others"
+        why = f"{_list(hosts)} joined while it was down, and this node is waiting for other members"
         return Decision(Do.ASIDE, why, after=BOOT)
     if own.phase is Phase.STARTING or running:
-        return Decision(Do.WAIT, "it starts")
+        return Decision(Do.WAIT, "starting")
     return _begin(me, now)
 
 
@@ -182,28 +184,28 @@ def _enter(me: str, now: Situation, running: list[str]) -> Decision:
     if running:
         if any(me in now.nodes[name].members for name in running):
             # What it had confirmed is gone: it must not vote as if it knew.
-            return Decision(Do.WAIT, "the others have to forget what was on this disk")
-        return Decision(Do.START, f"joins {_list(running)}", running[0])
+            return Decision(Do.WAIT, "the others must first remove this node's old identity")
+        return Decision(Do.START, f"joining {_list(running)}", running[0])
     if now.beginner not in ("", me):
-        return Decision(Do.WAIT, f"{_host(now.beginner)} begins")
+        return Decision(Do.WAIT, f"{_host(now.beginner)} bootstraps")
     if holders := sorted(name for name, node in now.nodes.items() if _has_data(node)):
-        return Decision(Do.WAIT, f"{_list(holders)} has the data, and does not run yet")
+        return Decision(Do.WAIT, f"{_list(holders)} has the data but is not running yet")
     if now.history.epoch:
         if not now.places:
-            return Decision(Do.WAIT, "there is a cluster, and nobody knows where")
+            return Decision(Do.WAIT, "a cluster exists, but its nodes are unknown")
         if missing := sorted(set(now.places) - set(now.nodes)):
             return Decision(
                 Do.WAIT,
-                f"there is a cluster, and its data may be on {_list(missing)}: switch on what is "
-                "off, or remove it (bob remove-node)",
+                f"a cluster exists, and its data may be on {_list(missing)}: power on the hosts "
+                "that are off, or remove them (bob remove-node)",
             )
-    return Decision(Do.FOUND, "nobody has any data")
+    return Decision(Do.FOUND, "no node has any data")
 
 
 def _begin(me: str, now: Situation) -> Decision:
     """A node with data waits for members, and nobody runs."""
     if now.beginner not in ("", me):
-        return Decision(Do.WAIT, f"{_host(now.beginner)} begins")
+        return Decision(Do.WAIT, f"{_host(now.beginner)} bootstraps")
     own = now.nodes[me]
     holders = {n: now.nodes[n] for n in own.members if _has_data(now.nodes.get(n))} | {me: own}
     newest = min(holders, key=lambda name: (-holders[name].epoch, name))
@@ -213,25 +215,25 @@ def _begin(me: str, now: Situation) -> Decision:
     if holders[newest].epoch < now.history.epoch and later:
         return Decision(
             Do.WAIT,
-            f"{_list(later)} went on without this node: switch on what is off, or remove it "
-            "(bob remove-node)",
+            f"{_list(later)} continued without this node: power on the hosts that are off, or "
+            "remove them (bob remove-node)",
         )
     if 2 * len(absent) > len(members):
         return Decision(
             Do.WAIT,
-            f"{_list(absent)} may have gone on without this node: switch on what is off, or remove "
-            "it (bob remove-node)",
+            f"{_list(absent)} may have continued without this node: power on the hosts that are "
+            "off, or remove them (bob remove-node)",
         )
     emptied = [name for name in members if name in now.nodes and name not in holders]
     if 2 * len(emptied) > len(members):
         why = f"{_list(emptied)} lost their data, so no quorum queue could elect a leader"
         return Decision(Do.ASIDE, why, after=BOOT)
     if newest != me:
-        return Decision(Do.WAIT, f"{_host(newest)} has the newest data, and begins")
+        return Decision(Do.WAIT, f"{_host(newest)} has the newest data and bootstraps")
     if late := sorted(n for n, node in holders.items() if node.phase is not Phase.WAITING):
-        return Decision(Do.WAIT, f"{_list(late)} starts")
+        return Decision(Do.WAIT, f"{_list(late)} is starting")
     missing = f" without {_list(absent)}" if absent else ""
-    return Decision(Do.FORCE, f"begins{missing}: nobody can have newer data", after=BOOT)
+    return Decision(Do.FORCE, f"force-booting{missing}: no node can have newer data", after=BOOT)
 
 
 def _tend(me: str, now: Situation) -> Decision:
@@ -243,7 +245,7 @@ def _tend(me: str, now: Situation) -> Decision:
         if node.phase is Phase.RUNNING and name not in own.members and me not in node.members
     )
     if strangers:
-        return Decision(Do.WAIT, f"runs, but {_list(strangers)} is a cluster of its own")
+        return Decision(Do.WAIT, f"running, but {_list(strangers)} formed a separate cluster")
     if own.vhosts_down:
         return Decision(Do.VHOSTS, f"{', '.join(own.vhosts_down)} is down here", after=1.0)
     if own.leaderless and set(own.there) == set(own.members):
@@ -251,7 +253,7 @@ def _tend(me: str, now: Situation) -> Decision:
     if own.new_definitions:
         return Decision(Do.IMPORT, "users or virtual hosts have changed", after=1.0)
     if me != min(own.there, default=me):
-        return Decision(Do.WAIT, f"runs with {_list(own.there)}")
+        return Decision(Do.WAIT, f"running with {_list(own.there)}")
     for name in sorted(set(own.members) - set(own.there)):
         if name in now.nodes and now.nodes[name].phase is not Phase.EMPTY:
             continue  # it comes
@@ -262,10 +264,10 @@ def _tend(me: str, now: Situation) -> Decision:
             return Decision(Do.FORGET, why, name, 2 * SOON)
     if own.lacking:
         name = min(own.lacking)
-        return Decision(Do.GROW, f"queues have no copy on {_host(name)}", name, SOON)
+        return Decision(Do.GROW, f"queues have no replica on {_host(name)}", name, SOON)
     if own.flags and set(own.there) == set(own.members) and len(own.there) >= now.count > 0:
-        return Decision(Do.FLAGS, "a later version needs what is new in this one", after=ROLLBACK)
-    return Decision(Do.WAIT, f"runs with {_list(own.there)}")
+        return Decision(Do.FLAGS, "a later version needs the new feature flags", after=ROLLBACK)
+    return Decision(Do.WAIT, f"running with {_list(own.there)}")
 
 
 def written(me: str, now: Situation) -> History | None:

@@ -94,7 +94,7 @@ class Supervisor(Daemon):
         Of two copies the one that is left could do nothing without the other.
         """
         if self._own.phase is Phase.RUNNING and self._server.runs() and self._is_removed():
-            LOG.info("this node leaves the cluster")
+            LOG.info("this node is leaving the cluster")
             self._server.command("rabbitmq-queues", "shrink", self._name, seconds=LEAVE_SECONDS)
 
     def _is_removed(self) -> bool:
@@ -109,11 +109,11 @@ class Supervisor(Daemon):
         if self.stalled:
             return super().health(path)
         if self._own.phase is not Phase.RUNNING:
-            return 503, self._decision.why or "it starts"
+            return 503, self._decision.why or "starting"
         if UNFINISHED.exists():
-            return 503, "Consul does not know of this new cluster yet"
+            return 503, "this new cluster is not recorded in Consul yet"
         if self._own.alarms:
-            return 429, f"senders have to wait: too little {', '.join(self._own.alarms)} is left"
+            return 429, f"publishers are blocked: too little {', '.join(self._own.alarms)} is left"
         return 200, self._decision.why
 
     def cycle(self) -> None:
@@ -181,11 +181,11 @@ class Supervisor(Daemon):
         """Nothing is decided for others; but a cluster that is there needs no Consul."""
         if self._own.phase is Phase.STOPPED:
             return Decision(
-                Do.START, "it has data, and Consul does not answer", after=ALONE_SECONDS
+                Do.START, "it has data, and Consul is not responding", after=ALONE_SECONDS
             )
         if self._own.phase is Phase.RUNNING:
-            return Decision(Do.WAIT, f"runs with {', '.join(self._own.there)}, without Consul")
-        return Decision(Do.WAIT, f"waits for Consul: {why}")
+            return Decision(Do.WAIT, f"running with {', '.join(self._own.there)}, without Consul")
+        return Decision(Do.WAIT, f"waiting for Consul: {why}")
 
     def _act(self, decision: Decision) -> None:
         target = decision.target

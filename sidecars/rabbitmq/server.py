@@ -81,7 +81,7 @@ class Server:
         if (code := self._process.poll()) is not None:
             if not self._ran:
                 write_durably(FAILED_STARTS, str(failed + 1))
-            sys.exit(f"bob: the server ended with {code}")
+            sys.exit(f"bob: the server exited with status {code}")
         found = self._ask("status", ASK_SECONDS)
         if not found.get("running"):
             waits = found.get("waits") or (self._ran and found.get("booting") is False)
@@ -90,7 +90,10 @@ class Server:
                 phase = Phase.JOINING
             return Node(phase, self._members(), epoch=epoch)
         if self._joins and self._joins not in found["members"]:
-            LOG.info(f"Consul did not name {self._joins}, so it is in another cluster: once more")
+            LOG.info(
+                f"peer discovery did not find {self._joins}, so this node joined another cluster: "
+                "retrying"
+            )
             self.stop()
             self.clean()
             return Node(Phase.EMPTY)
@@ -183,7 +186,7 @@ class Server:
                 argv, capture_output=True, text=True, timeout=seconds, check=False
             )
         except subprocess.TimeoutExpired:
-            LOG.info(f"{program} {' '.join(words)}: no answer in {seconds:g} s")
+            LOG.info(f"{program} {' '.join(words)}: timed out after {seconds:g} s")
             return False
         if done.returncode:
             LOG.info(f"{program} {' '.join(words)}: {(done.stderr or done.stdout).strip()[-500:]}")

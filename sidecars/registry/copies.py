@@ -170,7 +170,7 @@ def catch_up(copier: Copier, peers: Mapping[str, Place], state_port: int) -> str
             what = f"{lack.repository}{f':{lack.tag}' if lack.tag else f'@{lack.digest[:19]}'}"
             try:
                 copier.copy(lack, source)
-                LOG.info("%s is here, from %s", what, source.address)
+                LOG.info("copied %s from %s", what, source.address)
             except (OSError, http.client.HTTPException, ValueError, KeyError, Refused) as error:
                 LOG.warning("%s is missing: %s", what, error)
                 faults.append(f"{what} of {host} is missing: {error}")

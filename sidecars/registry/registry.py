@@ -58,7 +58,7 @@ FETCH_SECONDS = 600.0
 class State:
     """What is said of this instance. `fault` is why it does not serve, or empty."""
 
-    fault: str = "it starts"
+    fault: str = "starting"
     late: float | None = None  # since when something is missing
     whole: bool = False  # it had everything once
     looked: float = float("-inf")

@@ -89,7 +89,7 @@ def test_hosts_join_side_by_side_and_each_once(lab: Lab, name: str) -> None:
     (made,) = operations(lab, name)
     assert (made.kind, made.state) == ("add-node", State.DONE)
     again = json.loads(add(lab, name, "-o", "json").stdout)["nodes"][0]
-    assert again["done"] == f"{name} is a member already"
+    assert again["done"] == f"{name} is already a member"
     assert again["operation"] is None
     assert len(operations(lab, name)) == 1
 
@@ -99,7 +99,7 @@ def test_what_makes_no_sense_is_refused_and_changes_nothing(lab: Lab) -> None:
     taken = [word for net, ip in n1.items() for word in ("--address", f"{net}={ip}")]
     refused = lab.bob("add-node", "n12", *taken, "--cluster", lab.sandbox.name, "--yes", code=USAGE)
     assert "is used twice: by n1" in refused.stderr
-    assert "do now:" in refused.stderr
+    assert "hint:" in refused.stderr
     assert "has no node n12" in add(lab, "n12", code=USAGE).stderr
     assert operations(lab, "n12") == []
 
@@ -122,7 +122,7 @@ def test_a_member_that_is_down_is_no_bare_host(lab: Lab) -> None:
     try:
         lab.await_missed("n5")
         refused = add(lab, "n5", code=REFUSED).stderr
-        assert "n5 is a member that is down: its host was not installed anew" in refused
+        assert "n5 is a member that is down; its host was not reinstalled" in refused
     finally:
         lab.on("n5", "systemctl start consul-mgmt consul-storage consul-tenant nomad bob-agent")
 
@@ -156,5 +156,5 @@ def test_a_join_that_is_taken_back_leaves_nothing(lab: Lab) -> None:
 def test_init_leaves_what_the_robot_made_alone(lab: Lab) -> None:
     """The inventory names a host that never joined: that is for `bob apply` to do."""
     refused = lab.init(code=6).stderr
-    assert "exists and looks after itself" in refused
+    assert "already exists" in refused
     assert "bob plan" in refused

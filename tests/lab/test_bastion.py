@@ -39,4 +39,4 @@ def test_a_cluster_behind_a_jump_host(sandbox_factory: Factory, tmp_path: Path) 
     assert load(tmp_path / "cluster.yaml").cluster.ssh.proxy_jump == "gate"
     bob("deploy", "demo")
     assert "demo" in {each["name"] for each in json.loads(bob("status", "-o", "json"))["services"]}
-    bob("reset", "--yes", "--accept", "data-loss")
+    bob("reset", "--name", load(tmp_path / "cluster.yaml").cluster.name)

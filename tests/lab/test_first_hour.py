@@ -22,7 +22,7 @@ from tests.lab.harness import LONG, Factory, Lab, await_true
 
 pytestmark = pytest.mark.install
 
-FREE = "Addresses for VMs and the web page"
+FREE = "Unused IP addresses for the VIP and VMs"
 BUILD = 'Build cluster "c1"?'
 REFUSED = 3
 
@@ -143,7 +143,9 @@ def test_hosts_as_hosters_deliver_them(
     assert code == REFUSED, said
     assert "nothing was changed" in said
     said = " ".join(said.split())
-    cures = re.findall(r"n(\d): lets nobody in .*? on n\1: (nft insert rule .*? accept)", said)
+    cures = re.findall(
+        r"n(\d): accepts no connections .*? on n\1: (nft insert rule .*? accept)", said
+    )
     assert len(cures) == 3, said
     for number, cure in cures:
         found.on(f"n{number}", cure)

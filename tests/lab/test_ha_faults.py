@@ -165,7 +165,7 @@ def test_two_hosts_at_once_have_a_common_cause(site: HaSite) -> None:
     power(site.lab.sandbox, guests, "off")
     try:
         await_true(
-            lambda: all("hands off" in site.hosts()[host]["complaint"] for host in guests),
+            lambda: all("is suspended" in site.hosts()[host]["complaint"] for host in guests),
             what="an alert", deadline=LONG, interval=0.5,
         )  # fmt: skip
         stays_down = Deadline(QUIET_SECONDS)

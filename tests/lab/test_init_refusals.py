@@ -216,7 +216,7 @@ UNITS = "consul-mgmt, consul-storage, consul-tenant"
 
 TABLE: list[tuple[Trouble, list[tuple[str, str]]]] = [
     (wrong_key, [(f"n{i}: .* the host refused the SSH key", "authorized_keys") for i in (1, 2, 3)]),
-    (without_root, [(f"n{i}: clerk has no root rights", "NOPASSWD") for i in (1, 2, 3)]),
+    (without_root, [(f"n{i}: clerk cannot become root", "NOPASSWD") for i in (1, 2, 3)]),
     (changed_host_key, [("n1: .* its host key differs from the pinned one", "ssh-keygen -R")]),
     (power_off, [("n3: .* not reachable by SSH", "the host is on")]),
     (
@@ -232,7 +232,11 @@ TABLE: list[tuple[Trouble, list[tuple[str, str]]]] = [
         firewall,
         [
             (
-                r"n2: lets nobody in on the mgmt network at TCP .*8301.*, on the storage .*8301",
+                (
+                    "n2: accepts no connections on the mgmt network at TCP .*8301.*, on the "
+                    "storage "
+                    ".*8301"
+                ),
                 "nft insert",
             )
         ],
@@ -240,15 +244,15 @@ TABLE: list[tuple[Trouble, list[tuple[str, str]]]] = [
     (
         narrow_way,
         [
-            (f"n{i}: its large packets do not reach n2 on the storage network", "set the MTU")
+            (f"n{i}: its large packets do not reach n2 on the storage network", "set that MTU")
             for i in (1, 3)
         ],
     ),
-    (no_programs, [("n3: programs in /opt cannot be started", "mount -o remount,exec /opt")]),
-    (taken_port, [(f"n1: port 8300/tcp of {UNITS} is taken by python3", "stop the program")]),
-    (clock_off, [(r"n2: its clock is \+[56][0-9] s off the others", "start chrony")]),
-    (full_disk, [("n2: /opt cannot be written", "free the disk")]),
-    (other_cluster, [("n3: already belongs to cluster 'elsewhere'", "out of that cluster")]),
+    (no_programs, [("n3: binaries in /opt cannot run", "mount -o remount,exec /opt")]),
+    (taken_port, [(f"n1: port 8300/tcp of {UNITS} is in use by python3", "stop the process")]),
+    (clock_off, [(r"n2: its clock differs from the others' by \+[56][0-9] s", "start chrony")]),
+    (full_disk, [("n2: /opt is not writable", "free some disk")]),
+    (other_cluster, [("n3: already belongs to cluster 'elsewhere'", "from that cluster")]),
     (cloned_disk, [("n2: has the same /etc/machine-id as n1", "systemd-machine-id-setup")]),
     (foreign_address, [("n1: has no NIC with its tenant address", "correct the inventory")]),
 ]

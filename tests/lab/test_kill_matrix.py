@@ -188,7 +188,7 @@ def finished(lab: Lab, name: str, revive: Callable[[], object] | None) -> Operat
     no server behind.
     """
     for one in records(lab):
-        if one.id == name and revive and "not there" in one.said:
+        if one.id == name and revive and "would be locked out" in one.said:
             revive()
         if one.id == name and one.state is State.FAILED:
             print(f"failed: {[s.error for s in one.steps if s.error]}")

@@ -82,7 +82,7 @@ def test_the_same_host_is_added_again(lab: Lab) -> None:
 def test_nothing_is_left_of_a_server_and_another_takes_its_place(lab: Lab) -> None:
     leader = lab.sound()["robot"]["leader"]  # the most delicate one
     refused = lab.bob("remove-node", leader, "--yes", "--accept", "zone-spread", seconds=DEADLINE)
-    assert "becomes a server in the place of" in refused.stderr
+    assert "is promoted to replace" in refused.stderr
     forgotten(lab, leader)
     bare(lab, leader)
     healthy(lab)
@@ -110,7 +110,7 @@ def test_a_dead_server_is_forgotten_and_kept_out_when_it_comes_back(lab: Lab) ->
     power(lab.sandbox, [dead], "on")
     watcher = servers(lab)[0]
     await_true(
-        lambda: f"{dead} was taken out" in lab.status()["robot"]["sentence"],
+        lambda: f"{dead} was removed" in lab.status()["robot"]["sentence"],
         what="the robot tells of it", deadline=DEADLINE, interval=1.0,
     )  # fmt: skip
     stable = Deadline(STABLE)

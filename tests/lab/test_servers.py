@@ -39,9 +39,9 @@ def test_what_makes_no_sense_is_refused(five: Lab) -> None:
     assert "no node 'n9'" in five.bob("promote", "n9", "--yes", code=USAGE).stderr
     assert "no node 'n9'" in five.bob("demote", "n9", "--yes", code=USAGE).stderr
     server = min(servers(five))
-    assert "a server already; nothing to do" in five.bob("promote", server, "--yes").stdout
+    assert "a server; nothing to do" in five.bob("promote", server, "--yes").stdout
     client = min(set(names(five)) - servers(five))
-    assert "a client already; nothing to do" in five.bob("demote", client, "--yes").stdout
+    assert "a client; nothing to do" in five.bob("demote", client, "--yes").stdout
 
 
 def test_a_promoted_node_stays_and_the_robot_lets_another_one_go(five: Lab) -> None:
@@ -49,7 +49,7 @@ def test_a_promoted_node_stays_and_the_robot_lets_another_one_go(five: Lab) -> N
     began = time.monotonic()
     said = five.bob("promote", new, "--yes")
     print(f"promoted in {time.monotonic() - began:.0f} s")
-    assert "one more than the 3 wanted" in said.stderr
+    assert "one more than the desired 3" in said.stderr
     await_true(lambda: new in voters(five), what=f"{new} votes", deadline=DEADLINE, interval=1)
     assert new in settled(five)
 

@@ -13,11 +13,13 @@ from typer.main import get_command
 
 from bob import keys
 from bob.__main__ import build_app
+from scripts import references
 
 ROOT = Path(__file__).parents[2]
 PAGES = [
     page.relative_to(ROOT).as_posix()
-    for page in (ROOT / "README.md", ROOT / "CHANGELOG.md", *sorted(ROOT.glob("docs/**/*.md")))
+    for pattern in ("*.md", "docs/**/*.md", "jobs/*.md", "examples/*/*.md")
+    for page in sorted(ROOT.glob(pattern))
 ]
 LINK = re.compile(r"\]\(([^)\s]+)\)")
 SPAN = re.compile(r"`([^`\n]+)`")
@@ -48,6 +50,11 @@ def test_files_exist(page: str) -> None:
         is_path = re.fullmatch(r"[a-z_]+(/[\w.-]+)+/?", span) and span.split("/")[0] in folders
         if is_path and not f"{span}/".startswith(tuple(f"{key.rstrip('/')}/" for key in stored)):
             assert (ROOT / span).exists(), f"{page}: {span}"
+
+
+def test_the_references_are_up_to_date() -> None:
+    stale = [page.name for page, text in references.pages().items() if page.read_text() != text]
+    assert stale == [], "run: make docs"
 
 
 def test_every_key_in_consul_is_described() -> None:

@@ -89,11 +89,11 @@ def test_each_verb_has_a_file_of_its_name() -> None:
 
 def test_every_code_is_in_the_help() -> None:
     for code in {*CODES.values(), errors.CHANGES_PENDING}:
-        assert f"{code} " in cli.HELP
+        assert f"{code} " in cli.EXIT_CODES
 
 
 @pytest.mark.parametrize(
-    ("number", "cure"), [(errno.ENOSPC, "Make room"), (errno.EROFS, "BOB_STATE")]
+    ("number", "cure"), [(errno.ENOSPC, "Free some disk space"), (errno.EROFS, "BOB_STATE")]
 )
 def test_a_machine_that_takes_no_files_is_no_defect_of_bob(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], number: int, cure: str

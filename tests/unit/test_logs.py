@@ -68,7 +68,7 @@ def test_a_command_runs_without_a_log_where_none_can_be_written(
     monkeypatch.setattr(Path, "home", lambda: (_ for _ in ()).throw(RuntimeError("no home")))
     assert logs.start("test") is None
     logs.get().info("goes nowhere")
-    with pytest.raises(UsageError, match="no home folder") as nowhere:
+    with pytest.raises(UsageError, match="no home directory") as nowhere:
         paths.state_dir()
     assert "BOB_STATE" in nowhere.value.cure
 

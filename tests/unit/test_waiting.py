@@ -29,7 +29,7 @@ def test_the_value_of_the_condition_is_returned() -> None:
 
 def test_it_is_told_meanwhile_and_the_end_may_be_another_error() -> None:
     time, told = Time(), list[float]()
-    with pytest.raises(Temporary, match="within 4 s: it"):
+    with pytest.raises(Temporary, match="timed out after 4 s waiting for: it"):
         wait_for(
             lambda: None, what="it", deadline=Deadline(4, time.clock), interval=2, late=Temporary,
             meanwhile=lambda: told.append(time.now),
@@ -43,7 +43,9 @@ def test_a_condition_is_tried_even_when_there_is_no_time() -> None:
 
 def test_a_passed_deadline_names_what_did_not_happen() -> None:
     time = Time()
-    with pytest.raises(DeadlinePassed, match="within 10 s: a leader") as caught:
+    with pytest.raises(
+        DeadlinePassed, match="timed out after 10 s waiting for: a leader"
+    ) as caught:
         wait_for(lambda: None, what="a leader", deadline=Deadline(10, time.clock), cure="look")
     assert caught.value.exit_code == 7
     assert caught.value.cure == "look"

@@ -51,7 +51,7 @@ def begin_trial(machine: Machine, former: str) -> None:
     except DeadlinePassed as error:  # the task was called done already: nothing may stop the rest
         ran = Ran(1, str(error))
     if ran.code:
-        logs.get().error("nobody looks after the new program", reason=ran.output)
+        logs.get().error("rollback timer not started", reason=ran.output)
 
 
 def trial_script(pid: int, former: str) -> str:
@@ -100,8 +100,8 @@ def run(work: Work) -> dict[str, Any]:
 def _looked(work: Work, changed: Sequence[str]) -> dict[str, Any]:
     if changed:
         raise Permanent(
-            f"{', '.join(changed)} runs the former version again: the new one did not start",
-            cure=f"Look at journalctl -u {changed[0]} on {work.node}.",
+            f"{', '.join(changed)} rolled back to the previous version: the new one did not start",
+            cure=f"See journalctl -u {changed[0]} on {work.node}.",
         )
     return {"changed": [], "restarted": []}
 
@@ -109,11 +109,11 @@ def _looked(work: Work, changed: Sequence[str]) -> dict[str, Any]:
 def _check(work: Work, name: str, place: object) -> None:
     inside = isinstance(place, str) and PurePosixPath(place).is_relative_to(STORE)
     if not PROGRAM.fullmatch(name) or not isinstance(place, str) or not inside or ".." in place:
-        raise Permanent(f"{name}: {place!r} is no program in {STORE}", cure="This is a bug.")
+        raise Permanent(f"{name}: {place!r} is not a binary in {STORE}", cure="This is a bug.")
     program = work.machine.path(place)
     if not program.is_file() or not os.access(program, os.X_OK):
         raise Permanent(
-            f"{place} is not there, or not executable", cure="Have the program sent once more."
+            f"{place} is missing or not executable", cure="Run bob upgrade again to copy it."
         )
 
 
@@ -142,9 +142,9 @@ def _put_back(
     try:
         _bring_up(work, units, [u for u in wanted if u != BOB_UNIT and units.there(u)])
     except Temporary as second:
-        raise Temporary(f"{error}; with the former version: {second}", cure=error.cure) from error
+        raise Temporary(f"{error}; with the previous version: {second}", cure=error.cure) from error
     _forget_former(links)
-    raise Permanent(f"{error}; the former version runs again.", cure=error.cure) from error
+    raise Permanent(f"{error}; rolled back to the previous version.", cure=error.cure) from error
 
 
 def _former(link: Path) -> Path:
@@ -180,4 +180,4 @@ def _end(work: Work, units: Units, links: Mapping[str, Path]) -> None:
         begin_trial(work.machine, former)
     _forget_former(links)
     units.ends(BOB_UNIT)
-    work.end("its program was replaced")
+    work.end("its binary was replaced")

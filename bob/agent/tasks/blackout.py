@@ -33,7 +33,7 @@ def run(work: Work) -> dict[str, Any]:
     """See above. Raises `Permanent` for a time that makes no sense."""
     seconds = float(work.args.get("lasts", 0.0))
     if not 0.0 < seconds <= LONGEST_SECONDS:
-        raise Permanent(f"no blackout lasts {seconds} s", cure="This is a bug.")
+        raise Permanent(f"invalid outage duration: {seconds} s", cure="This is a bug.")
     script = render(
         "blackout.sh.j2",
         unit_dir=UNIT_DIR,
@@ -57,4 +57,4 @@ def _start(work: Work) -> None:
         timeout=START_SECONDS,
     )  # fmt: skip
     if ran.code:
-        logs.get().error("no blackout", reason=ran.output)
+        logs.get().error("outage not started", reason=ran.output)

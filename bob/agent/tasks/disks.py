@@ -47,4 +47,4 @@ def _switch(work: Work, disk: str, *, on: bool) -> None:
         what = f"{'locate' if on else 'locate_off'}={os.path.realpath(disk)}"
         ended = work.machine.run("ledctl", what, timeout=SECONDS)
         if ended.code:
-            logs.get().info("no light", disk=disk, said=ended.output.strip())
+            logs.get().info("locate LED not set", disk=disk, said=ended.output.strip())

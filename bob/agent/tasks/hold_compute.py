@@ -62,6 +62,6 @@ def _stop(work: Work, vms: set[str]) -> None:
             work.machine.run("virsh", verb, vm, timeout=SHUTDOWN_SECONDS)
         with suppress(DeadlinePassed):
             limit = Deadline(SHUTDOWN_SECONDS, work.deadline.clock)
-            wait_for(lambda: not left(), what="VMs stop", deadline=limit, interval=1.0)
+            wait_for(lambda: not left(), what="stopping VMs", deadline=limit, interval=1.0)
             return
-    raise Temporary(f"{', '.join(left())} do not stop", cure="See: virsh list")
+    raise Temporary(f"{', '.join(left())} did not stop", cure="See: virsh list")

@@ -25,8 +25,8 @@ def run(work: Work) -> dict[str, Any]:
         count = len(Processes(work.machine.path("/proc")).vms())
         if count:
             raise Permanent(
-                f"{count} virtual machines run on this host, and would end",
-                cure=f"Move them to other hosts: bob maintain {work.node}, or openstack server "
-                "migrate --live-migration. Or remove them: bob vm rm.",
+                f"{count} VMs are running on this host and would be killed",
+                cure=f"Live-migrate them: bob maintain {work.node}, or openstack server migrate "
+                "--live-migration. Or delete them: bob vm rm.",
             )
     return {}

@@ -33,7 +33,10 @@ def run(work: Work) -> dict[str, Any]:
     """See above. Raises `Permanent` when this host belongs to no cluster, or has VMs to keep."""
     claim = work.machine.path(CLAIM_FILE)
     if not claim.exists():
-        raise Permanent(f"{CLAIM_FILE} is missing: whose host is this?", cure="Wipe it by hand.")
+        raise Permanent(
+            f"{CLAIM_FILE} is missing, so it is unknown which cluster this host belongs to",
+            cure="Wipe it by hand.",
+        )
     if not work.args.get("end_vms"):
         vms.run(work)
     for user in work.names("users") or ("root",):

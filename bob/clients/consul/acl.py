@@ -105,7 +105,7 @@ class Acl(Calls):
         if token.secret_id and found["SecretID"] != token.secret_id:
             raise Permanent(
                 f"Consul token {token.accessor_id} exists with another secret",
-                cure="The stored secrets are of another cluster, or someone replaced this token.",
+                cure="The stored secrets belong to another cluster, or this token was replaced.",
             )
         if _same(found, wanted):
             return False

@@ -200,7 +200,7 @@ class SessionGone(BobError):
     """The session ended: its time ran out, a check failed, or somebody destroyed it."""
 
     def __init__(self, session: str) -> None:
-        super().__init__(f"session {session} is gone", cure="Make a new one.")
+        super().__init__(f"session {session} is gone", cure="Create a new one.")
         self.session = session
 
 
@@ -365,13 +365,16 @@ class Txn(Calls):
         another attempt ends alike.
         """
         if len(self.operations) > MAX_OPERATIONS:
-            raise ValueError(f"{len(self.operations)} operations, {MAX_OPERATIONS} are allowed")
+            raise ValueError(
+                f"{len(self.operations)} operations in one transaction; the limit is "
+                f"{MAX_OPERATIONS}"
+            )
         if (
             size := encoded(*(operation.value or b"" for operation in self.operations))
         ) > MAX_BYTES:
             raise Permanent(
-                f"{size // 1024} KB in one change, Consul takes {MAX_BYTES // 1024} KB",
-                cure="Make several smaller changes.",
+                f"{size // 1024} KB in one transaction; Consul's limit is {MAX_BYTES // 1024} KB",
+                cure="Split it into smaller changes.",
             )
         body = self._consul.txn.put([operation.document() for operation in self.operations])
         errors = body.get("Errors") or ()

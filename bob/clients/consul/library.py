@@ -37,7 +37,7 @@ def _without_transport() -> Any:
         if spec is None:
             raise Permanent(
                 "the library py-consul is not installed",
-                cure="Install Bob again with what it requires; in its repository: make check",
+                cure="Reinstall Bob with its dependencies; in its repository: make check",
             )
         package: Any = module_from_spec(spec)
         sys.modules["consul"] = package
@@ -112,7 +112,7 @@ class Transport:
             return callback(library.Response(status, headers, answer.body))
         except ConsulException as error:
             raise Permanent(
-                f"{answer.where}: this is no answer of Consul: {answer.body[:80]!r}",
+                f"{answer.where}: this is not a Consul response: {answer.body[:80]!r}",
                 cure="Check that the address and port are those of the agent.",
             ) from error
 

@@ -140,7 +140,7 @@ class Event(Calls):
         """Tell all agents. Raises `ValueError` when the payload is too long for one packet."""
         document = json.dumps(payload, separators=(",", ":")).encode()
         if len(document) > MAX_PAYLOAD:
-            raise ValueError(f"event {name}: {len(document)} bytes, {MAX_PAYLOAD} are allowed")
+            raise ValueError(f"event {name}: {len(document)} bytes; the limit is {MAX_PAYLOAD}")
         self._consul.event.fire(name, document)
 
     def read(

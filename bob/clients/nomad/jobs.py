@@ -115,9 +115,9 @@ class Jobs(Calls):
             if INDEX_DIFFERS not in error.message:
                 raise
             raise Refused(
-                f"job {job['ID']} was changed by someone else: {error.message}",
+                f"job {job['ID']} was changed concurrently: {error.message}",
                 status=HTTPStatus.CONFLICT,
-                cure="Look at the new plan and try again.",
+                cure="Review the new plan and try again.",
             ) from error
 
     def deregister(self, job: str, *, purge: bool = False) -> Registration:

@@ -160,6 +160,6 @@ class Acl(Calls):
                 raise
             raise Permanent(
                 f"Nomad at {self._http.addresses[0]} was bootstrapped with another secret",
-                cure="Use the secrets of that cluster, or reset it on purpose.",
+                cure="Use the secrets of that cluster, or destroy it with bob reset.",
             ) from refusal
         return True

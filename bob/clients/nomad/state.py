@@ -355,4 +355,4 @@ class Operator(api.Operator):
             "PUT", SCHEDULER, params={"cas": found["ModifyIndex"]}, body=wanted
         )
         if not answer.json()["Updated"]:
-            raise Unreachable(f"{answer.where}: it was changed meanwhile", sent=False)
+            raise Unreachable(f"{answer.where}: it was changed concurrently", sent=False)

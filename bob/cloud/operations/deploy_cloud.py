@@ -94,7 +94,7 @@ class DeployCloud(Kind):
                   after=("mariadb", "balancer", "ceph")),
             Phase("nova", "Start Nova", *start("nova"),
                   after=("keystone", "placement", "rabbitmq")),
-            Phase("ha", "Give compute HA its login to Nova", HaLogin(self._catalogue),
+            Phase("ha", "Store the Nova credentials for compute HA", HaLogin(self._catalogue),
                   after=("nova",)),
             Phase("compute", "Start the compute service on every host", *start(COMPUTE),
                   after=("ha", "neutron", "glance", "hypervisor", "pull")),
@@ -107,7 +107,7 @@ class DeployCloud(Kind):
         update = [
             Phase("services", "Update the services, one at a time", *self._roll_out(everything),
                   Settle(everything), after=(*ready, "hypervisor", "ceph")),
-            Phase("ha", "Give compute HA its login to Nova", HaLogin(self._catalogue)),
+            Phase("ha", "Store the Nova credentials for compute HA", HaLogin(self._catalogue)),
         ]  # fmt: skip
         phases = (*preparation, *(first_deployment if plan.first else update))
         return tuple(phase for phase in phases if not isinstance(phase, bool))

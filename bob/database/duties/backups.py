@@ -60,11 +60,11 @@ class BackUp:
         noted = (view.generations.get(SERVICE, 0), SERVICE in view.backups)
         if memory.get("noted") != noted or now - memory["at"] >= NOTE_SECONDS:
             memory["noted"], memory["at"] = noted, now
-            actions.append(Do("note how often the database is backed up", note))
+            actions.append(Do("record the database's backup interval", note))
         try:
             known = Backups.model_validate_json(view.backups.get(SERVICE, b"{}"))
         except ValidationError as error:
-            return (Say(f"the record of the database's backups is damaged: {error}"),)
+            return (Say(f"the record of the database backups is damaged: {error}"),)
         if known.due(view.now) and not any(scope in view.held for scope in SCOPES):
             reason = f"the last backup of {SERVICE} is {known.every:g} hours old"
             actions.append(Submit(Request("db-backup", SERVICE), reason))

@@ -24,13 +24,13 @@ class Record(Step[OperationContext]):
     """The nodes wait for this record. They delete it when the database takes writes again."""
 
     name = "record"
-    title = "Tell the nodes whose data is to be used"
+    title = "Record which node to bootstrap from"
 
     def probe(self, context: OperationContext) -> Probe:
         database = look(context.consul)
         if database.writer or database.now.accepted == context.target:
             return DONE
-        return needed("the nodes do not know it yet")
+        return needed("it is not recorded yet")
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         _judge(context, gone=False)
@@ -49,7 +49,7 @@ class RecordEmpty(Step[OperationContext]):
     """
 
     name = "record"
-    title = "Tell the nodes to begin with an empty database"
+    title = "Allow an empty database to be bootstrapped"
     final = True
 
     def probe(self, context: OperationContext) -> Probe:
@@ -57,13 +57,13 @@ class RecordEmpty(Step[OperationContext]):
         history = database.now.history
         if database.running or (history and not history.opened):
             return DONE
-        return needed("the nodes look for the data that was there")
+        return needed("the nodes are still waiting for the old data")
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         records = context.consul.kv.list(RECORDS)
         history = _judge(context, gone=True).now.history
         if history is None:
-            raise Temporary("the nodes begin by themselves")
+            raise Temporary("the nodes bootstrap automatically")
         anew = replace(history, cluster="", seed=context.target, opened=0, writers=())
         txn = context.consul.txn()
         for entry in records:
@@ -72,7 +72,7 @@ class RecordEmpty(Step[OperationContext]):
             elif entry.key.startswith(RECORDS + NODES):
                 txn.check_index(entry.key, entry.modify_index)
         if not context.leader.commit(txn).ok:
-            raise Temporary("a node says something else by now")
+            raise Temporary("a node's state has changed")
 
 
 def _judge(context: OperationContext, *, gone: bool) -> Database:
@@ -81,8 +81,8 @@ def _judge(context: OperationContext, *, gone: bool) -> Database:
     if refused := refusal(database, context.target):
         raise refused
     if database.gone is not gone:
-        now = "all data is gone" if database.gone else "there is data"
-        raise PreflightRefused(f"{now} by now, so the question is another one", cure=EXPLAIN)
+        now = "all data is gone" if database.gone else "some node has data"
+        raise PreflightRefused(f"{now} now, so this decision no longer applies", cure=EXPLAIN)
     return database
 
 
@@ -90,7 +90,7 @@ class Begin(Step[OperationContext]):
     """The others join by themselves, and set aside what only they have."""
 
     name = "begin"
-    title = "Wait until the database takes writes again"
+    title = "Wait until the database accepts writes again"
     timeout = BEGIN_SECONDS
 
     def probe(self, context: OperationContext) -> Probe:
@@ -98,7 +98,7 @@ class Begin(Step[OperationContext]):
         if database.writer:
             return DONE
         told = database.decisions.get(context.target)
-        return needed(f"{context.target}: {told.why if told else 'it says nothing'}")
+        return needed(f"{context.target}: {told.why if told else 'no report'}")
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         self.wait_until_done(context, deadline, cure="bob db explain", interval=1.0)
@@ -118,23 +118,23 @@ class Accept(Kind):
 
     def check(self, request: Request, view: ClusterView) -> None:
         if request.target not in view.specs:
-            raise UsageError(f"there is no node {request.target}", cure="See them: bob status")
+            raise UsageError(f"there is no node {request.target}", cure="List them: bob status")
 
     def guards(self, request: Request, view: ClusterView) -> Iterable[SafetyCheck]:
         if request.params.get("empty"):
             yield SafetyCheck(
                 DATA_LOSS,
-                "no node of the database has any data: it would begin empty, without the users, "
-                "networks, images and virtual machines that the cloud knew",
-                cure="If a disk is only not mounted, mount it. If there is a backup: bob db "
+                "no database node has any data: the cloud would start empty, without its users, "
+                "networks, images and VMs",
+                cure="If a disk is just not mounted, mount it. If there is a backup: bob db "
                 "restore.",
             )
             return
         yield SafetyCheck(
             DATA_LOSS,
-            f"what other nodes have and {request.target} lacks will not be in the database",
-            cure="See what each has: bob db explain. A node that is off may have more: bring it "
-            "back first.",
+            f"writes that other nodes have and {request.target} lacks will be lost",
+            cure="Compare the nodes: bob db explain. A node that is off may have newer data: bring "
+            "it back first.",
         )
 
     def warnings(self, request: Request, view: ClusterView) -> Iterable[str]:
@@ -144,7 +144,7 @@ class Accept(Kind):
             theirs = [each.name for each in deployed if SERVICE in each.depends]
             if theirs:
                 yield (
-                    "services make their tables when they start. Then restart them, in this "
+                    "services create their tables at start-up. Restart them afterwards, in this "
                     f"order (bob service restart): {', '.join(theirs)}"
                 )
         else:

@@ -28,13 +28,13 @@ class MakeBackup(Step[OperationContext]):
     """One node copies its server's data, another one keeps it and runs a server with it."""
 
     name = "backup"
-    title = "Copy the database to another node, and run a server with the copy"
+    title = "Back up the database to another node, and verify the backup"
     timeout = SECONDS
 
     def probe(self, context: OperationContext) -> Probe:
         name = name_of(context.operation.id)
         known = backups.read(context.consul, SERVICE).backups
-        return DONE if any(each.id == name for each in known) else needed("it is not made")
+        return DONE if any(each.id == name for each in known) else needed("there is no backup yet")
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         known, name = backups.read(context.consul, SERVICE), name_of(context.operation.id)
@@ -97,9 +97,9 @@ def refuse_plain(plain: tuple[str, ...]) -> None:
     """An image of an older Bob has no program that copies a database while it runs."""
     if plain:
         raise PreflightRefused(
-            f"the database on {', '.join(plain)} was deployed by an older version of Bob, which "
-            "made no backups",
-            cure=f"bob deploy {SERVICE} keeps its data, and brings what backups need.",
+            f"the database on {', '.join(plain)} was deployed by an older version of Bob without "
+            "backups",
+            cure=f"bob deploy {SERVICE} keeps its data and adds backups.",
         )
 
 

@@ -61,18 +61,18 @@ def _made(context: OperationContext) -> Restored:
     """How far this operation is, from the step on that needs the database of the backup."""
     if made := mine(context):
         return made
-    raise Permanent("there is no database of the backup any more", cure="Begin anew.")
+    raise Permanent("the restored copy is gone", cure="Start the restore again.")
 
 
 class Unfold(Step[OperationContext]):
     """On a node of the database: the one that keeps the backup, if it is one."""
 
     name = "unfold"
-    title = "Make a database of the backup, and run a server with it; the present one serves on"
+    title = "Prepare and verify the backup while the database keeps running"
     timeout = SECONDS
 
     def probe(self, context: OperationContext) -> Probe:
-        return DONE if mine(context) else needed("there is no database of the backup yet")
+        return DONE if mine(context) else needed("the backup is not prepared yet")
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         backup, keeper = (context.operation.params[name] for name in ("backup", "node"))
@@ -81,7 +81,7 @@ class Unfold(Step[OperationContext]):
         ready = may_hold(view, DRIVER)
         if keeper not in ready:
             raise PreflightRefused(
-                f"{keeper} keeps the backup, and is not there", cure="Bring it back: bob status"
+                f"{keeper} holds the backup and is down", cure="Bring it back: bob status"
             )
         node = place(database, ready, keeper)
         if node != keeper:
@@ -127,9 +127,9 @@ class StopServers(Step[OperationContext]):
             return DONE
         job = context.nomad.jobs.get(SERVICE)
         if job and not job["Stop"]:
-            return needed("it runs")
+            return needed("it is running")
         running = [a for a in context.nomad.state.allocations(SERVICE) if not a.over]
-        return needed(f"it still runs on {running[0].node_name}") if running else DONE
+        return needed(f"it is still running on {running[0].node_name}") if running else DONE
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         context.nomad.jobs.deregister(SERVICE)
@@ -143,12 +143,12 @@ class Swap(Step[OperationContext]):
     """Only on the node that begins. If it is lost now, the others can still go on as they were."""
 
     name = "swap"
-    title = "Set the present data of one node aside, and put the restored in its place"
+    title = "Set one node's data aside, and swap in the restored data"
     timeout = 600.0
 
     def probe(self, context: OperationContext) -> Probe:
         made = mine(context)
-        return DONE if made and made.placed else needed("the present data is in its place")
+        return DONE if made and made.placed else needed("the current data is still in place")
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         made = _made(context)
@@ -175,13 +175,15 @@ class Commit(Step[OperationContext]):
     """From here on what the others have is of another cluster, so they set it aside, too."""
 
     name = "commit"
-    title = "Set the present data of the other nodes aside"
+    title = "Set the other nodes' data aside"
     timeout = 600.0
     final = True
 
     def probe(self, context: OperationContext) -> Probe:
         made = mine(context)
-        return DONE if made and made.swapped else needed("the others would go on with it")
+        return (
+            DONE if made and made.swapped else needed("the other nodes still have the current data")
+        )
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         made, database = _made(context), look(context.consul)
@@ -204,7 +206,7 @@ class StartServers(Step[OperationContext]):
     """The node with the restored data begins, the others get a copy."""
 
     name = "start"
-    title = "Start the database, and wait until it takes writes"
+    title = "Start the database, and wait until it accepts writes"
     timeout = BEGIN_SECONDS
 
     def probe(self, context: OperationContext) -> Probe:
@@ -212,7 +214,7 @@ class StartServers(Step[OperationContext]):
         if job is None or job["Stop"]:
             return needed("it is stopped")
         database = look(context.consul)
-        return DONE if database.writer else needed("nobody takes writes yet")
+        return DONE if database.writer else needed("there is no writer yet")
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         start(context)
@@ -223,7 +225,7 @@ class Follow(Step[OperationContext]):
     """Until then only some nodes have the data."""
 
     name = "follow"
-    title = "Wait until every node has it"
+    title = "Wait until every node is synced"
     timeout = SECONDS
 
     def probe(self, context: OperationContext) -> Probe:
@@ -231,7 +233,7 @@ class Follow(Step[OperationContext]):
         for name in database.members:
             if name in ready and not database.has_joined(name):
                 told = database.decisions.get(name)
-                return needed(f"{name}: {told.why if told else 'it starts'}")
+                return needed(f"{name}: {told.why if told else 'starting'}")
         return DONE
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
@@ -249,14 +251,13 @@ class Restore(Kind):
     def check(self, request: Request, view: ClusterView) -> None:
         deployed(request, view)
         if request.params.get("node") not in view.specs or not request.params.get("backup"):
-            raise UsageError("no node keeps this backup", cure="See them: bob db backups")
+            raise UsageError("no node holds this backup", cure="List them: bob db backups")
 
     def guards(self, request: Request, view: ClusterView) -> Iterable[SafetyCheck]:
         yield SafetyCheck(
             DATA_LOSS,
-            f"everything that was written since the backup {request.params['backup']} was made "
-            "will not be in the database",
-            cure="It is set aside on the disks, in /var/lib/bob/mariadb-aside.",
+            f"everything written since the backup {request.params['backup']} will be lost",
+            cure="The current data is set aside in /var/lib/bob/mariadb-aside.",
         )
 
     def warnings(self, request: Request, view: ClusterView) -> Iterable[str]:
@@ -274,7 +275,7 @@ def place(database: Database, ready: Collection[str], keeper: str) -> str:
     """The node that begins with the backup. Raises `PreflightRefused` when none is there."""
     able = [name for name in database.members if name in ready]
     if not able:
-        raise PreflightRefused("no node of the database is there", cure="bob db status")
+        raise PreflightRefused("no database node is up", cure="bob db status")
     return keeper if keeper in able else able[0]
 
 

@@ -46,9 +46,9 @@ class LostNodes:
             return ()
         names = ", ".join(node.name for node in lost)
         if len(silent) > max(1, LARGEST_SHARE * len(view.specs)):
-            return (Say(f"{names} left to Nomad: {len(silent)} nodes are silent at once"),)
+            return (Say(f"{names} left to Nomad: {len(silent)} nodes are down at once"),)
         return [
-            Do(f"start elsewhere what ran on {node.name}, which is silent everywhere",
+            Do(f"reschedule the instances of {node.name}, which is down on every network",
                partial(_forget, node))
             for node in lost
         ]  # fmt: skip

@@ -36,7 +36,7 @@ class QuorumKeeper:
     def decide(self, view: ClusterView, now: float, memory: Memory) -> Sequence[Action]:
         if reason := blind(view):
             forget_times(memory)
-            return (Say(f"servers are left as they are: {reason}"),)
+            return (Say(f"the servers are left unchanged: {reason}"),)
         lost = lasting(memory, "lost", {n: r for n in view.servers if (r := trouble(view, n))}, now)
         strayed = lasting(memory, "strayed", {n: "" for n in view.servers if _strays(view, n)}, now)
         quiet = lasting(memory, "quiet", {_picture(view): ""}, now)
@@ -55,9 +55,9 @@ class QuorumKeeper:
 def blind(view: ClusterView) -> str:
     """Why nothing can be judged now; "" when it can."""
     if missing := [n.value for n in view.cluster.network_names() if n not in view.members]:
-        return f"{missing[0]} gives no answer"
+        return f"{missing[0]} is not responding"
     if not view.nomad_known:
-        return "Nomad gives no answer"
+        return "Nomad is not responding"
     if raft := judge.leaderless(view):
         return f"{raft} has no leader"
     for name, quorum in view.quorums.items():
@@ -71,10 +71,10 @@ def trouble(view: ClusterView, node: str) -> str:
     """What is wrong with a server; "" when it does its work."""
     for network in view.cluster.network_names():
         if not view.alive(node, network):
-            return f"not alive on {network.value}"
+            return f"down on {network.value}"
     for name, quorum in view.quorums.items():
         if not quorum.healthy(node):
-            return f"not healthy in {name}"
+            return f"unhealthy in {name}"
     return ""
 
 
@@ -104,17 +104,19 @@ def _spec(
         return Submit(Request("promote", new), f"{count} of {wanted} servers")
     for name, seconds in strayed.items():
         if seconds >= judge.STABLE_SECONDS and _strays(view, name):
-            return Submit(Request("promote", name), f"{name} is to be a server and is none")
+            return Submit(Request("promote", name), f"{name} should be a server but is not")
     for name in sorted(lost, key=lost.__getitem__, reverse=True):
         if lost[name] >= view.cluster.server_grace and trouble(view, name):
-            return _replacement(view, name, last, f"{name} is lost for {lost[name]:.0f} s")
+            return _replacement(view, name, last, f"{name} has been down for {lost[name]:.0f} s")
     for name in view.clients:
         if judge.acts(view, name) and not judge.stranded(view, name) and _can_leave(view, name):
-            return Submit(Request("demote", name), f"{name} is to be no server and runs as one")
+            return Submit(
+                Request("demote", name), f"{name} should be a client but runs as a server"
+            )
     if lost:  # the rest is a matter of order, for a cluster that is well
         return None
     if count > wanted and _can_leave(view, worst := least_needed(view)):
-        return Submit(Request("demote", worst), f"{count} servers, {wanted} are wanted")
+        return Submit(Request("demote", worst), f"{count} servers; {wanted} are desired")
     worst = least_needed(view)
     if count == wanted and (other := judge.crowded(view, worst)) and other not in last:
         zone = view.specs[worst].zone
@@ -149,13 +151,13 @@ def _tell(view: ClusterView, lost: dict[str, float]) -> Iterator[Say]:
     count, wanted, grace = len(view.servers), judge.wanted_servers(view), view.cluster.server_grace
     for name, seconds in lost.items():
         if why := trouble(view, name):
-            after = f"server {name} is {why} for {seconds:.0f} s"
+            after = f"server {name} has been {why} for {seconds:.0f} s"
             if seconds < grace:
                 yield Say(f"{after}; replaced after {grace} s")
             elif not judge.best(view, name):
-                yield Say(f"{after}; no other node can take its place")
+                yield Say(f"{after}; no other node can replace it")
     if count < wanted and not judge.best(view):
-        yield Say(f"{count} of {wanted} servers; no other node can become one")
+        yield Say(f"{count} of {wanted} servers; no other node can be promoted")
 
 
 def _picture(view: ClusterView) -> str:

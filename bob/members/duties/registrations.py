@@ -34,12 +34,15 @@ class Registrar:
             return ()
         free = {name for name in view.nodes if f"node/{name}" not in view.held}
         found: list[Action] = [
-            Do(f"forget what {node.name} was before it was installed anew", partial(_forget, node))
+            Do(
+                f"remove the registration that {node.name} had before it was reinstalled",
+                partial(_forget, node),
+            )
             for node in view.former_nodes
             if node.name in free and node.status == DOWN and view.nodes[node.name].ready
         ]
         found += [
-            Do(f"keep instances off {name}, which is in maintenance", partial(_keep_off, node))
+            Do(f"keep {name} ineligible: it is in maintenance", partial(_keep_off, node))
             for name, node in view.nodes.items()
             if name in free
             and name in view.specs
@@ -49,7 +52,7 @@ class Registrar:
         if _servers_changed(view, now, memory):
             clients = frozenset(view.clients)
             strike = partial(_strike, clients, memory)
-            found.append(Do("look for registrations of former servers", strike))
+            found.append(Do("look for stale server registrations", strike))
         return found
 
 

@@ -34,7 +34,9 @@ class Rejoin:
             return ()
         name = min(late, key=lambda each: (missed[each], each))
         missed[name] = now
-        return (Submit(Request("rejoin", name), f"{name} is there, but Nomad does not hear it"),)
+        return (
+            Submit(Request("rejoin", name), f"{name} is up, but Nomad gets no heartbeat from it"),
+        )
 
 
 def _missed(view: ClusterView, name: str) -> bool:

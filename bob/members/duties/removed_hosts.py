@@ -54,8 +54,8 @@ class RemovedHosts:
             if on:
                 found.append(
                     Say(
-                        f"{name} was taken out, but its host is on and has the cluster's keys: "
-                        f"switch it off, wipe it, or add it again (bob add-node)"
+                        f"{name} was removed, but its host is on and has the cluster's keys: power "
+                        "it off, wipe it, or add it again (bob add-node)"
                     )
                 )
         return found

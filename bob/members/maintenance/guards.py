@@ -27,9 +27,10 @@ def quorum_loss(view: ClusterView, node: str) -> Iterator[SafetyCheck]:
     trouble = "; ".join(bad.values())
     yield SafetyCheck(
         QUORUM_LOSS,
-        f"{node} is one of {len(servers)} servers, and without it only {good} are sound"
+        f"{node} is one of {len(servers)} servers, and without it only {good} are healthy"
         + (f" ({trouble})" if trouble else ""),
-        cure="Wait until the other servers are sound (bob status), or promote another node first.",
+        cure="Wait until the other servers are healthy (bob status), or promote another node "
+        "first.",
         may_pass=all(view.alive(name) and not _rests(view, name) for name in bad),
     )
 
@@ -41,8 +42,8 @@ def last_instance(view: ClusterView, node: str, catalogue: Catalogue) -> Iterato
         if not others and not instances_elsewhere(view, view.jobs[name], node):
             yield SafetyCheck(
                 LAST_INSTANCE,
-                f"{name} runs on {node} alone, and no other node can take it over",
-                cure="Add a node, or bring one back to service (bob maintain NODE --off).",
+                f"{name} runs only on {node}, and no other node can take it over",
+                cure="Add a node, or return one to service (bob maintain NODE --off).",
             )
 
 

@@ -23,7 +23,7 @@ class Mark(Step[OperationContext]):
     """A node in maintenance is chosen for nothing new: no instance, no promotion."""
 
     name = "mark"
-    title = "Mark the node"
+    title = "Mark the node as in maintenance"
 
     def probe(self, context: OperationContext) -> Probe:
         return _marked(context, MAINTENANCE)
@@ -43,7 +43,7 @@ class Drain(Step[OperationContext]):
     """
 
     name = "drain"
-    title = "Move its instances to other nodes"
+    title = "Drain the node"
 
     def __init__(self, seconds: float) -> None:
         self._seconds = seconds
@@ -52,7 +52,7 @@ class Drain(Step[OperationContext]):
     def probe(self, context: OperationContext) -> Probe:
         node = node_of(context)
         if node.eligible:
-            return needed("it may still get new instances")
+            return needed("it is still eligible for new instances")
         if node.draining:
             return needed("it is being drained")
         left = _left(context, node)
@@ -75,19 +75,19 @@ class Drain(Step[OperationContext]):
                 context.nomad.nodes.end_drain(node.id, eligible=False)
             context.say(
                 f"{max(count - len(left), 0)} of {count} instances moved"
-                + ("" if node.ready else f"; {node.name} is down, the others start elsewhere")
+                + ("" if node.ready else f"; {node.name} is down, so the rest are rescheduled")
             )
             return not left and not node_of(context).draining
 
         try:
             wait_for(
-                empty, what=f"{context.target} empty", deadline=deadline, interval=LOOK_SECONDS
+                empty, what=f"{context.target} drained", deadline=deadline, interval=LOOK_SECONDS
             )
         except DeadlinePassed as error:
             names = ", ".join(sorted({allocation.job for allocation in left}))
             raise DeadlinePassed(
-                f"{error}; left: {names or 'nothing, but Nomad still drains it'}",
-                cure="Look at these jobs in the Nomad UI (bob ui), then: bob op retry",
+                f"{error}; remaining: {names or 'nothing, but Nomad is still draining it'}",
+                cure="Check these jobs in the Nomad UI (bob ui), then: bob op retry",
             ) from error
         self._await_replacements(context, {allocation.job for allocation in before})
 
@@ -113,18 +113,18 @@ class Drain(Step[OperationContext]):
             deadline = Deadline(REPLACED_SECONDS, context.clock)
             wait_for(complete, what="replacements", deadline=deadline, interval=LOOK_SECONDS)
         if missing:
-            context.say(f"{context.target} is empty; {', '.join(missing)}")
+            context.say(f"{context.target} is drained; {', '.join(missing)}")
 
 
 class Admit(Step[OperationContext]):
     """Instances are not moved back by force: they come with the next change."""
 
     name = "admit"
-    title = "Let it take instances again"
+    title = "Make the node eligible again"
 
     def probe(self, context: OperationContext) -> Probe:
         node = node_of(context)
-        return DONE if node.eligible and not node.draining else needed("it gets no instances")
+        return DONE if node.eligible and not node.draining else needed("it is ineligible")
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         context.nomad.nodes.end_drain(node_of(context).id, eligible=True)
@@ -134,7 +134,7 @@ class Unmark(Step[OperationContext]):
     """The node is a member like any other."""
 
     name = "unmark"
-    title = "Take the mark off"
+    title = "Clear the maintenance mark"
 
     def probe(self, context: OperationContext) -> Probe:
         return _marked(context, MEMBER)
@@ -165,5 +165,5 @@ def _left(context: OperationContext, node: Node) -> tuple[Allocation, ...]:
 def _marked(context: OperationContext, state: str) -> Probe:
     spec = context.records.nodes().get(context.target)
     if spec is None:
-        raise Permanent(f"{context.target} is no node of this cluster any more")
+        raise Permanent(f"{context.target} is no longer a node of this cluster")
     return DONE if spec.state == state else needed(f"it is marked {spec.state}")

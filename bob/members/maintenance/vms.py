@@ -26,8 +26,8 @@ LOOK_SECONDS = 1.0
 ANSWER_SECONDS = 60.0  # nobody waits for a VM that runs: a busy Nova may take its time
 TRIES = 3
 REASON = "maintenance by bob"  # begins unlike those of compute HA, which opens hosts that are back
-STAY = "Or let them stay: bob op abort, then bob maintain --leave-vms"
-CURE = f"Move or stop them, then: bob op retry. {STAY}"
+STAY = "Or leave them on the host: bob op abort, then bob maintain --leave-vms"
+CURE = f"Migrate or stop them, then: bob op retry. {STAY}"
 
 
 class MoveVms(Step[OperationContext]):
@@ -35,24 +35,24 @@ class MoveVms(Step[OperationContext]):
     nobody misses it."""
 
     name = "vms"
-    title = "Move its virtual machines to other hosts, if any"
+    title = "Live-migrate its VMs to other hosts"
     timeout = MOVING_SECONDS
 
     def probe(self, context: OperationContext) -> Probe:
         nova, running = nova_of(context), _running(context)
         if nova is None and running:
             raise Permanent(
-                f"{len(running)} virtual machines run on {context.target}, and Bob has no login to "
-                "Nova to move them",
-                cure=f"Store one (bob ha nova), then: bob op retry. {STAY}",
+                f"{len(running)} VMs are running on {context.target}, and Bob has no Nova "
+                "credentials to migrate them",
+                cure=f"Store them (bob ha nova), then: bob op retry. {STAY}",
             )
         facts = nova.look(context.target) if nova else HostFacts(None)
         if facts.service is None:
             return DONE
         if facts.service.enabled:
-            return needed("Nova may start others there")
+            return needed("Nova may still schedule VMs there")
         left = _left(facts, running)
-        return needed(f"{len(left)} run there") if left else DONE
+        return needed(f"{len(left)} are running there") if left else DONE
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         if (nova := nova_of(context)) is None:
@@ -65,12 +65,12 @@ class MoveVms(Step[OperationContext]):
                 nova.do(Call(Verb.DISABLE, facts.service.id, REASON))
             left = _left(facts, _running(context))
             moved = tries.keys() - {vm.id for vm in left}
-            context.say(f"{len(moved)} virtual machines moved, {len(left)} to go")
+            context.say(f"{len(moved)} VMs migrated, {len(left)} to go")
             if not left:
                 return
             if deadline.passed():
                 names = ", ".join(vm.name for vm in left)
-                raise DeadlinePassed(f"{names} still run on {context.target}", cure=CURE)
+                raise DeadlinePassed(f"{names} still running on {context.target}", cure=CURE)
             if not any(vm.task for vm in left):  # else Nova is at work on one
                 vm = choose(left, tries, refusals)
                 tries[vm.id] += 1
@@ -85,12 +85,12 @@ class Reopen(Step[OperationContext]):
     """VMs are not moved back: new ones come."""
 
     name = "reopen"
-    title = "Let Nova use it again, if it did"
+    title = "Enable the host in Nova again"
 
     def probe(self, context: OperationContext) -> Probe:
         nova = nova_of(context)
         closed = nova and _closed(nova.look(context.target))
-        return needed("it was closed for maintenance") if closed else DONE
+        return needed("it is disabled for maintenance") if closed else DONE
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         _reopen(context)
@@ -121,17 +121,15 @@ def choose(left: Sequence[Vm], tries: Mapping[str, int], refusals: Mapping[str, 
         return min(movable, key=lambda vm: tries.get(vm.id, 0))
     reasons = []
     for vm in left:
-        gave_up = f"Nova gave up, see openstack server event list {vm.id}"
+        gave_up = f"Nova gave up; see openstack server event list {vm.id}"
         reason = gave_up if vm.state in ALIVE else f"its state is {vm.state}"
         reasons.append(f"{vm.name}: {refusals.get(vm.id, reason)}")
-    raise Permanent(
-        f"{len(left)} virtual machines cannot move away alive: {'; '.join(reasons)}", cure=CURE
-    )
+    raise Permanent(f"live migration failed for {len(left)} VMs: {'; '.join(reasons)}", cure=CURE)
 
 
 def _move(nova: NovaApi, vm: Vm, refusals: dict[str, str]) -> None:
     """After a lost answer the next look tells whether Nova is at work on it."""
-    logs.get().info("asking Nova", verb=Verb.MIGRATE, subject=vm.name)
+    logs.get().info("querying Nova", verb=Verb.MIGRATE, subject=vm.name)
     try:
         nova.do(Call(Verb.MIGRATE, vm.id, vm.name))
     except Refused as error:

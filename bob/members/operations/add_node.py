@@ -91,14 +91,14 @@ class Look(HostStep):
     """The operator's machine has looked, too; from here on it is the leader's connection."""
 
     name = "look"
-    title = "Look at the host: root, system, clock, ports, disks, networks"
+    title = "Check the host: root, system, clock, ports, disks, networks"
     timeout = 60 + WIPE_SECONDS
     request_left_traces = True  # the robot's key on the host
 
     def probe(self, context: OperationContext) -> Probe:
         if self.site.left(context) or self.site.looked_at:
             return DONE
-        return needed("it was not looked at in this run")
+        return needed("it was not checked in this run")
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         node, view = self.site.wanted.node, context.view()
@@ -113,12 +113,10 @@ class Look(HostStep):
         for finding in findings:
             context.say(f"warning: {finding}")
         own = ports.endpoints(view.cluster, node, server=False)
-        refuse_unfit(
-            ports.try_from_here(self.site.host(context), view.cluster, own, "the leading server")
-        )
+        refuse_unfit(ports.try_from_here(self.site.host(context), view.cluster, own, "the leader"))
         if report.claim and node.name not in view.specs:
             # It was off when it was removed: the keys, votes and disks that it remembers are void.
-            context.say("making the host bare: it was a member before")
+            context.say("wiping the host: it was a member before")
             leave_rafts(context, node.name)
             host = self.site.host(context)
             # At once: a few seconds later it would have a vote again, and the others would miss it.
@@ -130,14 +128,14 @@ class Look(HostStep):
         try:
             setup.forbid_login(self.site.host(context), context.records.cluster().name)
         except BobError as error:  # it is gone already, or the host is
-            logs.get().warning("key not taken away", node=self.site.name, error=str(error))
+            logs.get().warning("key not removed", node=self.site.name, error=str(error))
 
 
 class Register(HostStep):
     """From here on the cluster knows the node: its inventory, its secrets, its desired state."""
 
     name = "enlist"
-    title = "Write the node down as joining, with secrets of its own"
+    title = "Record the node as joining, and generate its secrets"
 
     def probe(self, context: OperationContext) -> Probe:
         if self.site.left(context):
@@ -145,14 +143,14 @@ class Register(HostStep):
         records, name = context.records, self.site.name
         spec = records.nodes().get(name)
         if spec is None or spec.state != JOINING:
-            return needed(f"{name} is not written down as joining")
+            return needed(f"{name} is not recorded as joining")
         cluster = records.cluster()
         if with_node(cluster, self.site.wanted.node) != cluster:
             return needed(f"{name} is not in the inventory")
         if secrets.complete(known := records.secrets(), cluster) != known:
             return needed(f"{name} has no secrets")
         if context.consul.kv.get(FACTS + name) is None:
-            return needed(f"it is not known how {name} resolves names")
+            return needed(f"the DNS resolver of {name} is unknown")
         return DONE
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
@@ -178,7 +176,7 @@ class Register(HostStep):
             lambda: _forgotten(context, name),
             what=f"{name} forgotten by all members",
             deadline=Deadline(min(deadline.left(), GOSSIP_SECONDS), context.clock),
-            cure=f"Is its host still running? Switch it off, then: bob remove-node {name}",
+            cure=f"Is its host still running? Power it off, then: bob remove-node {name}",
         )
 
 
@@ -217,7 +215,7 @@ class Programs(HostStep):
     """What the leader runs itself, each program only if the host does not have it."""
 
     name = "programs"
-    title = "Copy consul, nomad, consul-template and Bob itself to the host"
+    title = "Copy consul, nomad, consul-template and Bob to the host"
     timeout = 900
 
     def probe(self, context: OperationContext) -> Probe:
@@ -225,7 +223,7 @@ class Programs(HostStep):
             return DONE
         lacking = install.missing_programs(self.site.host(context), self._wanted(context))
         missing = ", ".join(program.name for program in lacking)
-        return needed(f"it has no {missing}") if missing else DONE
+        return needed(f"it lacks {missing}") if missing else DONE
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         setup.send(self.site.host(context), self._wanted(context), deadline)
@@ -239,7 +237,7 @@ class Rights(HostStep):
     """Policies and tokens are there before the agents start: they try only once a minute."""
 
     name = "rights"
-    title = "Give the node its policies and tokens on every network"
+    title = "Create the node's policies and tokens on every network"
 
     def probe(self, context: OperationContext) -> Probe:
         for network, wanted in self._wanted(context).items():
@@ -264,7 +262,7 @@ class Configuration(HostStep):
     """Agents that run already, since this was tried before, take it up."""
 
     name = "configuration"
-    title = "Write configuration, certificates and units on the host"
+    title = "Write configuration, certificates and units to the host"
 
     def probe(self, context: OperationContext) -> Probe:
         if self.site.left(context):
@@ -285,7 +283,7 @@ class Names(HostStep):
     """What counts is libc's answer, as every program on the host gets it."""
 
     name = "names"
-    title = "Make the host resolve *.consul names"
+    title = "Set up DNS for *.consul on the host"
 
     def probe(self, context: OperationContext) -> Probe:
         if self.site.left(context):
@@ -314,7 +312,7 @@ class Consul(HostStep):
     """Alive on every network."""
 
     name = "consul"
-    title = "Start the Consul agents of the node"
+    title = "Start the node's Consul agents"
 
     def probe(self, context: OperationContext) -> Probe:
         dead = [n.value for n, consul in context.networks.items() if not self._alive(consul)]
@@ -329,7 +327,7 @@ class Consul(HostStep):
         publish(context)  # the firewalls of the others let it in
         if not self.site.left(context):
             self.site.host(context).run(install.start_script(units))
-        cure = f"Look at journalctl -u 'consul-*' on {self.site.name}."
+        cure = f"See journalctl -u 'consul-*' on {self.site.name}."
         self.wait_until_done(context, deadline, cure=cure, interval=LOOK_SECONDS)
 
     def _alive(self, consul: api.Consul) -> bool:
@@ -350,7 +348,7 @@ class Nomad(HostStep):
         if not any(node.ready for node in known):
             return needed(f"{self.site.name} is not ready")
         if len(known) > 1:
-            return needed(f"Nomad remembers {self.site.name} from before")
+            return needed(f"Nomad has a stale registration of {self.site.name}")
         return DONE
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
@@ -360,7 +358,7 @@ class Nomad(HostStep):
         for node in self._known(context):
             if not node.ready:  # of the installation before, or about to register once more
                 context.nomad.nodes.purge(node.id)
-        cure = f"Look at journalctl -u nomad on {self.site.name}."
+        cure = f"See journalctl -u nomad on {self.site.name}."
         self.wait_until_done(context, deadline, cure=cure, interval=LOOK_SECONDS)
 
     def _known(self, context: OperationContext) -> list[Node]:
@@ -378,14 +376,14 @@ class Agent(HostStep):
         own = [check for check in checks if check.service_name == BOB_SERVICE]
         if own and all(check.passing for check in own):
             return DONE
-        return needed(own[0].output if own else f"bob-agent of {self.site.name} is not heard")
+        return needed(own[0].output if own else f"bob-agent on {self.site.name} sends no heartbeat")
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         units = self.site.own_units(context)
         script = install.restart_script(units) + install.start_script(units)
         if not self.site.left(context):
             self.site.host(context).run(script, timeout=deadline.left())
-        cure = f"Look at journalctl -u {agents.BOB_UNIT} on {self.site.name}."
+        cure = f"See journalctl -u {agents.BOB_UNIT} on {self.site.name}."
         self.wait_until_done(context, deadline, cure=cure, interval=LOOK_SECONDS)
 
 
@@ -393,7 +391,7 @@ class Farewell(HostStep):
     """The robot has no standing login anywhere. Done means: the host refuses our key."""
 
     name = FAREWELL
-    title = "Take the cluster's SSH key away from the host"
+    title = "Remove the cluster's SSH key from the host"
     timeout = 60
 
     def probe(self, context: OperationContext) -> Probe:
@@ -402,7 +400,7 @@ class Farewell(HostStep):
             self.site.host(context).run(":")
         except KeyRefused:
             return DONE
-        return needed("the host lets it in")
+        return needed("the host still accepts it")
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         setup.forbid_login(self.site.host(context), context.records.cluster().name)
@@ -412,7 +410,7 @@ class Member(HostStep):
     """The node counts from now on."""
 
     name = "member"
-    title = "Make the node a member"
+    title = "Record the node as a member"
     final = True
 
     def probe(self, context: OperationContext) -> Probe:

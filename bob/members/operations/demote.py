@@ -31,19 +31,19 @@ class Demote(Kind):
             raise GuardRefused(f"{node} is the last server", cure="Promote another node first.")
         if raft := judge.leaderless(view):
             raise NotYet(
-                f"{raft} has no leader now, so no server can leave",
-                cure="bob status tells why. When servers are gone for good: bob recover-quorum.",
+                f"{raft} has no leader, so no server can leave",
+                cure="See bob status. If servers are lost for good: bob recover-quorum.",
             )
         if judge.spare(view, node) < 0:
             raise GuardRefused(
-                f"without {node} the other servers are no majority",
-                cure="Wait until they are well again, or promote another node first.",
+                f"without {node} the other servers have no quorum",
+                cure="Wait until they are healthy, or promote another node first.",
             )
 
     def done(self, request: Request, view: ClusterView) -> str:
         node = request.target
         idle = node in view.specs and not judge.should_serve(view, node)
-        return f"{node} is a client already" if idle and not judge.acts(view, node) else ""
+        return f"{node} is already a client" if idle and not judge.acts(view, node) else ""
 
     def guards(self, request: Request, view: ClusterView) -> Iterable[SafetyCheck]:
         node = request.target
@@ -51,16 +51,16 @@ class Demote(Kind):
         if counts and judge.spare(view, node) == 0:
             yield SafetyCheck(
                 "quorum-loss",
-                f"without {node} the loss of one more server stops the cluster",
+                f"without {node}, the loss of one more server stops the cluster",
                 cure="Promote another node first.",
             )
 
     def warnings(self, request: Request, view: ClusterView) -> Iterable[str]:
         left = len(set(view.servers) - {request.target})
         if left < judge.wanted_servers(view):
-            yield "the robot will make a server of the best node again, maybe of this one"
+            yield "the robot will promote another node, possibly this one again"
         elif left % 2 == 0:
-            yield f"{left} servers bear no more losses than {left - 1}"
+            yield f"{left} servers tolerate no more failures than {left - 1}"
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
         node = request.target

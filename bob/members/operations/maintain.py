@@ -37,26 +37,26 @@ class Maintain(Kind):
         name = request.target
         if name not in view.specs:
             raise UsageError(
-                f"there is no node {name!r}", cure=f"There are: {', '.join(sorted(view.specs))}."
+                f"there is no node {name!r}", cure=f"Available: {', '.join(sorted(view.specs))}."
             )
         state = view.specs[name].state
         if state not in (MEMBER, MAINTENANCE):
             raise PreflightRefused(
-                f"{name} is {state}", cure="Wait for the operation that works on it: bob op ls"
+                f"{name} is {state}", cure="Wait for its running operation: bob op ls"
             )
         if not view.nomad_known:
-            raise NotYet("Nomad gives no answer", cure="Look at: bob status")
+            raise NotYet("Nomad is not responding", cure="See: bob status")
         if request.params.get("off"):
             return
         if name not in view.nodes or not view.nodes[name].ready:
             raise PreflightRefused(
-                f"{name} is down, so there is nothing to move: its instances are started elsewhere",
-                cure=f"Bring it up and try again, or take it out for good: bob remove-node {name}",
+                f"{name} is down, so there is nothing to drain: its instances are rescheduled",
+                cure=f"Bring it up and try again, or remove it for good: bob remove-node {name}",
             )
         if (host := view.compute.get(name)) and host.waits:  # nobody would go on with them
             raise NotYet(
-                f"virtual machines of {name} are about to start: it is {host.stage}",
-                cure="Wait until they run: bob ha status",
+                f"the VMs of {name} are being evacuated: it is {host.stage}",
+                cure="Wait until they are running: bob ha status",
             )
 
     def done(self, request: Request, view: ClusterView) -> str:
@@ -82,7 +82,7 @@ class Maintain(Kind):
             return
         yield from thinner(view, request.target, self.catalogue)
         if request.params.get("leave_vms") and (count := _vms(view, request.target)):
-            yield f"{count} virtual machines stay on {request.target}, and are down when it is"
+            yield f"{count} VMs stay on {request.target} and go down with it"
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
         if request.params.get("off"):

@@ -29,35 +29,35 @@ class Promote(Kind):
         judge.require(view, node, view.specs)
         if raft := judge.leaderless(view):
             raise NotYet(
-                f"{raft} has no leader now, so nobody can become a server",
-                cure="bob status tells why. When servers are gone for good: bob recover-quorum.",
+                f"{raft} has no leader, so no node can be promoted",
+                cure="See bob status. If servers are lost for good: bob recover-quorum.",
             )
         if reason := judge.unfit(view, node):
-            raise PreflightRefused(reason, cure="A server has to be in good health first.")
+            raise PreflightRefused(reason, cure="Only a healthy node can be promoted.")
 
     def done(self, request: Request, view: ClusterView) -> str:
         node = request.target
         full = judge.should_serve(view, node) and not judge.runs_as_server(view, node)
-        return f"{node} is a server already" if full else ""
+        return f"{node} is already a server" if full else ""
 
     def warnings(self, request: Request, view: ClusterView) -> Iterable[str]:
         node = request.target
         if other := judge.crowded(view, node):
             zone, better = view.specs[node].zone, view.specs[other].zone
             yield (
-                f"zone {zone} has more servers already than zone {better}: promote {other} "
-                "instead, so that no zone takes the majority with it"
+                f"zone {zone} already has more servers than zone {better}: promote {other} "
+                "instead, so that the loss of one zone does not break the quorum"
             )
         if judge.lacks_monitor(view, node):
-            yield f"{node} cannot run a Ceph monitor until it has the servers' release of Debian"
+            yield f"{node} cannot run a Ceph monitor until it has the servers' Debian release"
         count, wanted = len({*view.servers, node}), judge.wanted_servers(view)
         if count > wanted:
             yield (
-                f"with {count} servers there is one more than the {wanted} wanted: "
-                "the robot will make another server a client"
+                f"{count} servers are one more than the desired {wanted}: the robot will demote "
+                "another server"
             )
         elif count % 2 == 0:
-            yield f"{count} servers bear no more losses than {count - 1}"
+            yield f"{count} servers tolerate no more failures than {count - 1}"
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
         node = request.target

@@ -36,22 +36,22 @@ def only_copy(view: ClusterView, node: str, catalogue: Catalogue) -> Iterator[Sa
         if not left:
             yield SafetyCheck(
                 DATA,
-                f"{name} has its data on {node} alone: it stops while {node} is out, and the data "
-                f"is lost if {node} never starts again",
-                cure=f"Take another host, or make a copy first: bob service show {name}.",
+                f"{name} has its data only on {node}: it stops while {node} is down, and the data "
+                f"is lost if {node} never boots again",
+                cure=f"Choose another host, or make a copy first: bob service show {name}.",
             )
         else:
             yield SafetyCheck(
                 DATA,
-                f"{name} would run on {left} of {wanted} nodes, which are no majority: it stops "
-                f"while {node} is out",
-                cure=f"Wait until all of it runs: bob service show {name}.",
+                f"{name} would run on {left} of {wanted} nodes, which is no quorum: it stops while "
+                f"{node} is down",
+                cure=f"Wait until all its instances are running: bob service show {name}.",
             )
     if volumes := view.volumes.get(node):
         yield SafetyCheck(
             DATA,
-            f"the volumes {', '.join(volumes)} are on {node} alone",
-            cure="Take another host, or make a copy first.",
+            f"the volumes {', '.join(volumes)} exist only on {node}",
+            cure="Choose another host, or make a copy first.",
         )
 
 
@@ -78,28 +78,28 @@ class Rehearse(Kind):
         if view.held:
             scope, operation = next(iter(view.held.items()))
             raise ScopeHeld(
-                f"operation {operation} is not finished ({scope}): a failure in the middle of it "
-                "shows little, and may do harm",
+                f"operation {operation} is still running ({scope}): a failure now shows little and "
+                "may do harm",
                 cure=f"Wait for it (bob op watch {operation}), then try again.",
             )
         if (state := view.specs[node].state) != MEMBER:
             raise PreflightRefused(
-                f"{node} is {state}", cure=f"Bring it back to service: bob maintain {node} --off"
+                f"{node} is {state}", cure=f"Return it to service: bob maintain {node} --off"
             )
         if not view.nomad_known:
-            raise NotYet("Nomad gives no answer", cure="Look at: bob status")
+            raise NotYet("Nomad is not responding", cure="See: bob status")
         for name, spec in view.specs.items():
             if spec.state == MEMBER and (lack := missing(view, name)):
                 raise Unsound(
-                    f"{lack}: two hosts would be lost at once",
+                    f"{lack}: two hosts would be down at once",
                     cure="Bring it back first: bob doctor",
                 )
         for guard in quorum_loss(view, node):
             raise Unsound(guard.reason, cure=guard.cure)
         if (host := view.compute.get(node)) and host.waits:
             raise NotYet(
-                f"virtual machines of {node} are about to start: it is {host.stage}",
-                cure="Wait until they run: bob ha status",
+                f"the VMs of {node} are being evacuated: it is {host.stage}",
+                cure="Wait until they are running: bob ha status",
             )
 
     def guards(self, request: Request, view: ClusterView) -> Iterable[SafetyCheck]:
@@ -110,9 +110,9 @@ class Rehearse(Kind):
         node = request.target
         if host := view.compute.get(node):
             if host.vms:
-                yield f"{host.vms} virtual machines on {node} die, and start again on other hosts"
+                yield f"{host.vms} VMs on {node} are killed and evacuated to other hosts"
         elif any(one.name == node and COMPUTE in one.roles for one in view.cluster.nodes):
-            yield f"without compute_ha nobody starts virtual machines of {node} elsewhere"
+            yield f"without compute_ha, the VMs of {node} are not evacuated"
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
         seconds = float(request.params.get("seconds", SECONDS))

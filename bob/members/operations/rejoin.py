@@ -33,15 +33,15 @@ class Rejoin(Kind):
         name = request.target
         judge.require(view, name, view.specs)
         if holder := view.held.get(f"node/{name}"):
-            raise NotYet(f"{holder} works on {name}", cure="Wait for it: bob op ls")
+            raise NotYet(f"{holder} is working on {name}", cure="Wait for it: bob op ls")
         if name in view.servers and any(
             not view.nomad.healthy(other) for other in view.servers if other != name
         ):
-            raise NotYet("another of Nomad's servers is not healthy", cure="Look at: bob status")
+            raise NotYet("another Nomad server is not healthy", cure="See: bob status")
 
     def done(self, request: Request, view: ClusterView) -> str:
         node = view.nodes.get(request.target)
-        return f"Nomad hears {request.target}" if node and node.ready else ""
+        return f"Nomad gets heartbeats from {request.target}" if node and node.ready else ""
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
         return (StartAnew(),)
@@ -51,19 +51,19 @@ class StartAnew(Step[OperationContext]):
     """Restarts the agent, and waits until Nomad hears it."""
 
     name = "start"
-    title = "Start Nomad's agent on the node anew"
+    title = "Restart the Nomad agent on the node"
     timeout = 300.0
 
     def probe(self, context: OperationContext) -> Probe:
         nodes = context.nomad.state.nodes()
         heard = any(node.ready for node in nodes if node.name == context.target)
-        return DONE if heard else needed(f"Nomad does not hear {context.target}")
+        return DONE if heard else needed(f"Nomad gets no heartbeat from {context.target}")
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         # With the count of failures another try is another task: it restarts the agent once more.
         args = {"anew": [NOMAD_UNIT], "failures": context.operation.failures}
         context.tasks.run(context.target, self.name, TASK, deadline, args)
-        cure = f"Look on {context.target} at: journalctl -u {NOMAD_UNIT}"
+        cure = f"On {context.target}, see: journalctl -u {NOMAD_UNIT}"
         self.wait_until_done(context, deadline, cure=cure, interval=1.0)
 
 

@@ -46,7 +46,7 @@ class RemoveNode(Kind):
 
     def warnings(self, request: Request, view: ClusterView) -> Iterable[str]:
         if other := substitute(view, request.target):
-            yield f"{other} becomes a server in the place of {request.target}"
+            yield f"{other} is promoted to replace {request.target}"
         yield from thinner(view, request.target, self.catalogue)
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:

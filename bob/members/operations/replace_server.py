@@ -36,13 +36,13 @@ class ReplaceServer(Kind):
         PROMOTE.check(Request(PROMOTE.name, new), view)
         if judge.should_serve(view, new):  # then there would be one server less, and no guard
             raise UsageError(
-                f"{new} is a server already, so it cannot take the place of {request.target}",
-                cure="Name a client, or leave out --by.",
+                f"{new} is already a server, so it cannot replace {request.target}",
+                cure="Choose a client, or leave out --by.",
             )
         if judge.spare(view, request.target, new) < 0:
             raise GuardRefused(
-                f"even with {new} the servers other than {request.target} are no majority",
-                cure="Wait until they are well again.",
+                f"even with {new}, the servers other than {request.target} have no quorum",
+                cure="Wait until they are healthy.",
             )
 
     def done(self, request: Request, view: ClusterView) -> str:
@@ -56,8 +56,8 @@ class ReplaceServer(Kind):
         zones = view.zones() + Counter({new: 1})
         if zones[new] - (zones[old] - 1) > 1 and view.specs[request.target].state == MEMBER:
             yield (
-                f"zone {new} then has more servers than zone {old}: the robot will make a node of "
-                f"zone {old} a server again, but for nodes in maintenance"
+                f"zone {new} would have more servers than zone {old}: the robot will promote a "
+                f"node of zone {old} again, unless it is in maintenance"
             )
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:

@@ -18,7 +18,9 @@ SWITCH_SECONDS = 30.0  # a host that hangs takes several to go off
 AGAIN_SECONDS = 3.0  # a BMC that has not yet noticed that its host is off does not switch it on
 LOOK_SECONDS = 0.3
 TASK_SECONDS = 30.0
-NO_DEVICE = "Without that its BMC cannot be told from another host's. Or: bob rehearse --by agents"
+NO_DEVICE = (
+    "Without it, Bob cannot verify that the BMC belongs to this host. Or: bob rehearse --by agents"
+)
 
 
 def login_key(context: OperationContext) -> str:
@@ -45,12 +47,12 @@ def switch_off(context: OperationContext) -> None:
     )
     if not told["guid"]:
         raise Permanent(
-            f"{target} does not tell the GUID of its BMC: {told['why']}", cure=NO_DEVICE
+            f"{target} does not report the GUID of its BMC: {told['why']}", cure=NO_DEVICE
         )
     with _login(context) as session:
         if not owners(session.ask("guid"), {target: told["guid"]}):
             raise Permanent(
-                f"the BMC that the inventory names for {target} belongs to another host",
+                f"the BMC that the inventory lists for {target} belongs to another host",
                 cure="Correct the inventory, then: bob apply",
             )
         _order(context, session, OFF)
@@ -60,7 +62,7 @@ def switch_on(context: OperationContext) -> None:
     """Raises `Temporary` when it does not come on."""
     with _login(context) as session:
         if not _order(context, session, ON):
-            raise Temporary(f"the BMC of {context.target} does not switch it on", delay=5.0)
+            raise Temporary(f"the BMC of {context.target} did not power it on", delay=5.0)
 
 
 def _order(context: OperationContext, session: Session, wanted: str) -> bool:
@@ -86,8 +88,8 @@ def _login(context: OperationContext) -> Iterator[Session]:
     entry = context.consul.kv.get(login_key(context))
     if entry is None:
         raise Permanent(
-            f"the login to the BMC of {context.target} is gone",
-            cure="Switch the host on yourself if it is off, then: bob op retry",
+            f"the BMC credentials of {context.target} are gone",
+            cure="Power the host on yourself if it is off, then: bob op retry",
         )
     session = Session(program())
     try:

@@ -37,7 +37,7 @@ class TakeOut(Step[OperationContext]):
     def probe(self, context: OperationContext) -> Probe:
         if self._told or context.operation.step(OUT).state is StepState.DONE:
             return DONE  # it may be back already
-        return DONE if self.is_out(context) else needed("it runs")
+        return DONE if self.is_out(context) else needed("it is running")
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         _refuse_late(context)
@@ -56,7 +56,7 @@ class TakeOut(Step[OperationContext]):
 class SwitchOff(TakeOut):
     """With what the host runs, everything goes at once."""
 
-    title = "Switch the host off at its BMC"
+    title = "Power the host off through its BMC"
     request_left_traces = True  # the login to it
 
     def is_out(self, context: OperationContext) -> bool:
@@ -74,7 +74,7 @@ class SwitchOff(TakeOut):
 class KillAgents(TakeOut):
     """For a host without a BMC that we could use. It comes back by itself."""
 
-    title = "Kill its agents and services, until it starts them again by itself"
+    title = "Kill its agents and services for the length of the outage"
 
     def __init__(self, seconds: float) -> None:
         super().__init__()
@@ -95,7 +95,7 @@ class Without(Step[OperationContext]):
     """The cluster has time to do what it does after a loss, and those who look on to measure it."""
 
     name = WITHOUT
-    title = "See how the cluster does without it"
+    title = "Observe the cluster without the host"
 
     def __init__(self, seconds: float) -> None:
         self._seconds = seconds
@@ -105,7 +105,7 @@ class Without(Step[OperationContext]):
     def probe(self, context: OperationContext) -> Probe:
         if self._over or context.operation.step(WITHOUT).state is StepState.DONE:
             return DONE
-        return needed(f"it is out for {self._seconds:.0f} s")
+        return needed(f"it stays down for {self._seconds:.0f} s")
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         """A leader that follows another one counts from when the host went out."""
@@ -113,7 +113,7 @@ class Without(Step[OperationContext]):
         passed = (datetime.datetime.now(datetime.UTC) - began).total_seconds() if began else 0.0
         limit = Deadline(min(max(self._seconds - passed, 0.0), self._seconds), context.clock)
         while not limit.passed():
-            context.say(f"{context.target} is out, for {limit.left():.0f} s more")
+            context.say(f"{context.target} is down for another {limit.left():.0f} s")
             sleep(min(LOOK_SECONDS * 5, limit.left()), context.clock)
         self._over = True
 
@@ -122,14 +122,14 @@ class Return(Step[OperationContext]):
     """It is tried for long: nobody else brings the host back."""
 
     name = BACK
-    title = "Bring it back, and wait until it does its work again"
+    title = "Bring the host back, and wait until it is healthy"
     timeout = BOOT_SECONDS
     attempts = 30
 
     def probe(self, context: OperationContext) -> Probe:
         lack = missing(context.view(), context.target)
         if not lack and _has_login(context):
-            lack = "the login to its BMC is still here"
+            lack = "its BMC credentials are still stored"
         return needed(lack) if lack else DONE
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
@@ -138,8 +138,8 @@ class Return(Step[OperationContext]):
             context.say(f"{lack} yet")
             if deadline.passed():
                 raise DeadlinePassed(
-                    f"{context.target} is switched on, and {lack} after {deadline.seconds:.0f} s",
-                    cure="Look at its console, then: bob op retry",
+                    f"{context.target} is powered on, but {lack} after {deadline.seconds:.0f} s",
+                    cure="Check its console, then: bob op retry",
                 )
             sleep(LOOK_SECONDS, context.clock)
         _forget_login(context)
@@ -152,8 +152,9 @@ def _refuse_late(context: OperationContext) -> None:
     late = (datetime.datetime.now(datetime.UTC) - asked).total_seconds() > LATE_SECONDS
     if late and operation.step(OUT).started is None:
         raise Permanent(
-            f"{operation.target} was to fail at {asked:%H:%M:%S} UTC, and nobody may look on now",
-            cure=f"Forget it: bob op abort {operation.id}",
+            f"{operation.target} was due to fail at {asked:%H:%M:%S} UTC, and the rehearsal may be "
+            "unattended now",
+            cure=f"Cancel it: bob op abort {operation.id}",
         )
 
 
@@ -161,13 +162,13 @@ def missing(view: ClusterView, node: str) -> str:
     """What a host lacks to do its work as before; "" when it does. Pure."""
     for network in view.cluster.network_names():
         if not view.alive(node, network):
-            return f"{node} is not on {network.value}"
+            return f"{node} is not alive on {network.value}"
     if not (node in view.nodes and view.nodes[node].ready):
         return f"{node} is not ready in Nomad"
     if node in view.servers:
         for name, quorum in view.quorums.items():
             if not quorum.healthy(node):
-                return f"{node} is no healthy server of {name}"
+                return f"{node} is not a healthy server of {name}"
     return ""
 
 

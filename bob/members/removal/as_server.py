@@ -52,19 +52,19 @@ class _OfStandIn(ServerStep):
 class RecordStandIn(_OfStandIn, RecordServer):
     """Another node takes its place: note that."""
 
-    title = "Note that another node is to be a server in its place"
+    title = "Record the node that replaces it as a server"
 
 
 class JoinStandIn(_OfStandIn, Join):
     """It becomes a server."""
 
-    title = "Make the other node a server of Consul on every network, and of Nomad"
+    title = "Promote the replacement in Consul and Nomad"
 
 
 class VoteStandIn(_OfStandIn, Vote):
     """It gets a vote."""
 
-    title = "Wait until the other node has a stable vote in every quorum"
+    title = "Wait until the replacement is a stable voter in every quorum"
 
 
 class _OfServer(Step[OperationContext]):

@@ -32,16 +32,16 @@ def refuse(view: ClusterView, node: str) -> None:
     if known == [node] or view.servers == (node,):
         raise UsageError(
             f"{node} is the last server",
-            cure="Promote another node first, or take the whole cluster down: bob reset",
+            cure="Promote another node first, or destroy the whole cluster: bob reset",
         )
     if not view.nomad_known or NetworkName.MGMT not in view.members:
-        raise NotYet("Nomad or Consul gives no answer", cure="Look at: bob status")
+        raise NotYet("Nomad or Consul is not responding", cure="See: bob status")
     half = [net.value for net in view.cluster.network_names() if view.alive(node, net)]
     if half and not view.alive(node):
         raise PreflightRefused(
-            f"{node} is cut off from mgmt but alive on {', '.join(half)}: "
-            "it can neither be told to leave nor be taken for dead",
-            cure="Mend its mgmt network, or power it off, then try again.",
+            f"{node} is unreachable on mgmt but alive on {', '.join(half)}: it can neither be told "
+            "to leave nor be presumed dead",
+            cure="Repair its mgmt network, or power it off, then try again.",
         )
     if is_server(view, node):
         _refuse_server(view, node)
@@ -56,14 +56,14 @@ def guards(view: ClusterView, node: str, catalogue: Catalogue) -> Iterator[Safet
     if volumes := view.volumes.get(node):
         yield SafetyCheck(
             DATA,
-            f"the volumes {', '.join(volumes)} are on {node} alone, and go with it",
-            cure="Copy what they hold to another node first.",
+            f"the volumes {', '.join(volumes)} exist only on {node} and would be lost",
+            cure="Copy their data to another node first.",
         )
     alone = [n for n, spec in view.services.items() if parse_spec(spec).nodes == (node,)]
     if alone:
         yield SafetyCheck(
             DATA,
-            f"the data of {', '.join(sorted(alone))} is on {node} alone, and goes with it",
+            f"the data of {', '.join(sorted(alone))} exists only on {node} and would be lost",
             cure="Copy it to another node first.",
         )
     if (host := view.compute.get(node)) and host.holds_vms:
@@ -71,8 +71,8 @@ def guards(view: ClusterView, node: str, catalogue: Catalogue) -> Iterator[Safet
     if not view.alive(node):
         yield SafetyCheck(
             NOT_WIPED,
-            f"{node} does not answer, so its disks keep the cluster's keys, data and programs",
-            cure="Power it on, and it is wiped.",
+            f"{node} is not responding, so its disks keep the cluster's keys, data and binaries",
+            cure="Power it on, so that it can be wiped.",
         )
 
 
@@ -81,26 +81,26 @@ def _virtual_machines(view: ClusterView, node: str, host: ComputeHost) -> Safety
     if view.alive(node) and not host.waits:
         return SafetyCheck(
             VIRTUAL_MACHINES,
-            f"virtual machines run on {node} ({host.vms}), and end with its part in the cluster",
-            cure=f"Move them to other hosts first: bob maintain {node}",
+            f"VMs are running on {node} ({host.vms}) and would be killed",
+            cure=f"Live-migrate them first: bob maintain {node}",
         )
     return SafetyCheck(
         VIRTUAL_MACHINES,
-        f"virtual machines were on {node}, and were not started elsewhere yet",
-        cure="Wait until they are: bob ha status.",
+        f"the VMs of {node} have not been evacuated yet",
+        cure="Wait for the evacuation: bob ha status.",
     )
 
 
 def _refuse_server(view: ClusterView, node: str) -> None:
     if raft := judge.leaderless(view):
         raise NotYet(
-            f"{raft} has no leader now, so no server can leave",
-            cure="bob status tells why. When servers are gone for good: bob recover-quorum.",
+            f"{raft} has no leader, so no server can leave",
+            cure="See bob status. If servers are lost for good: bob recover-quorum.",
         )
     if judge.spare(view, node, judge.substitute(view, node)) < 0:
         raise GuardRefused(
-            f"without {node} the servers that are well are no majority",
-            cure="Wait until the others are well again (bob status), or add a node first.",
+            f"without {node} the healthy servers have no quorum",
+            cure="Wait until the others are healthy (bob status), or add a node first.",
         )
 
 
@@ -109,8 +109,8 @@ def _quorum_loss(view: ClusterView, node: str) -> Iterator[SafetyCheck]:
     if judge.spare(view, node, coming) < min(judge.spare(view, ""), 1):
         yield SafetyCheck(
             QUORUM_LOSS,
-            f"no other node can be a server instead: without {node} the loss of one more server "
-            "stops the cluster",
+            f"no other node can be promoted: without {node}, the loss of one more server stops the "
+            "cluster",
             cure="Add a node first (bob add-node).",
         )
 
@@ -123,7 +123,7 @@ def _zone_spread(view: ClusterView, node: str) -> Iterator[SafetyCheck]:
     if crowded and not _majority_zone(view, list(view.servers)):
         yield SafetyCheck(
             ZONE_SPREAD,
-            f"zone {crowded} would hold the majority of the {len(after)} servers: without {node} "
+            f"zone {crowded} would hold the majority of the {len(after)} servers: without {node}, "
             "the loss of that zone stops the cluster",
             cure="Add a node to another zone first.",
         )

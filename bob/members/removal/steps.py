@@ -28,7 +28,7 @@ class MarkLeaving(Step[OperationContext]):
     """From here on it is chosen for nothing new."""
 
     name = "leaving"
-    title = "Note that the node leaves"
+    title = "Record the node as leaving"
 
     def probe(self, context: OperationContext) -> Probe:
         spec = context.records.nodes().get(context.target)
@@ -51,7 +51,7 @@ class Vacate(Drain):
     whatever still waits.
     """
 
-    title = "Move its instances to other nodes, when it is alive"
+    title = "Drain the node, if it is alive"
 
     def probe(self, context: OperationContext) -> Probe:
         found = [node for node in context.nomad.state.nodes() if node.name == context.target]
@@ -69,13 +69,13 @@ class SeeNoVms(Step[OperationContext]):
     """The host itself is asked: without compute HA nobody else knows of them."""
 
     name = "vms"
-    title = "See that no virtual machine runs there"
+    title = "Check that it runs no VMs"
 
     def probe(self, context: OperationContext) -> Probe:
         if may_end(context) or not alive_on(context.view(), context.target):
             return DONE
         asked = context.tasks.of_step(self.name).get(context.target)
-        return DONE if asked and asked.state is TaskState.DONE else needed("some may")
+        return DONE if asked and asked.state is TaskState.DONE else needed("it may run some")
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         context.tasks.run(context.target, self.name, VMS, deadline)
@@ -89,7 +89,7 @@ class Wipe(Step[OperationContext]):
     """
 
     name = "wipe"
-    title = "Let the node leave every network and make it a bare host again"
+    title = "Leave every network and wipe the host"
     timeout = 180.0
     final = True
 
@@ -109,7 +109,7 @@ class Wipe(Step[OperationContext]):
         context.say(f"waiting until {context.target} has left every network")
         wait_for(
             lambda: not alive_on(context.view(), context.target),
-            what=f"{context.target} left every network",
+            what=f"{context.target} out of every network",
             deadline=deadline,
             interval=LOOK_SECONDS,
             cure=f"Look at journalctl -u bob-agent -u bob-wipe on {context.target}, or power it "
@@ -126,16 +126,16 @@ class LeaveCloud(Step[OperationContext]):
     """
 
     name = "cloud"
-    title = "Have the cloud forget it, if it ran virtual machines"
+    title = "Remove the host from OpenStack, if it ran VMs"
     final = True
 
     def probe(self, context: OperationContext) -> Probe:
         try:
             found = _in_cloud(context)
         except BobError as error:
-            context.say(f"the cloud cannot be asked, and may list {context.target}: {error}")
+            context.say(f"OpenStack is unreachable and may still list {context.target}: {error}")
             return DONE
-        return needed(f"it lists {', '.join(found)} there") if found else DONE
+        return needed(f"it still lists {', '.join(found)}") if found else DONE
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         for remove in _in_cloud(context).values():
@@ -171,7 +171,7 @@ class Forget(Step[OperationContext]):
     """
 
     name = "forget"
-    title = "Forget the node: gossip, catalog, Nomad, quorums, tokens, keys, inventory"
+    title = "Purge the node from gossip, catalog, Nomad, quorums, tokens, keys and inventory"
     final = True
 
     def probe(self, context: OperationContext) -> Probe:
@@ -188,7 +188,7 @@ class Forget(Step[OperationContext]):
                 context.say(str(error))
                 return False
 
-        wait_for(gone, what=f"{context.target} forgotten everywhere", deadline=deadline,
+        wait_for(gone, what=f"{context.target} purged everywhere", deadline=deadline,
                  interval=LOOK_SECONDS)  # fmt: skip
 
 

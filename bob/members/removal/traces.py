@@ -91,7 +91,7 @@ def _in_consul(context: LeaderContext, network: NetworkName, node: str) -> Itera
     if any(known.name == node for known in consul.catalog.nodes()):
         yield f"in the catalog of {network.value}"
     if any(peer.name == node for peer in consul.operator.raft().peers):
-        yield f"a raft peer of {network.value}"
+        yield f"a Raft peer of {network.value}"
     if keys := [key for key in _of_compute_host(node) if consul.kv.get(key)]:
         yield f"in {', '.join(keys)} on {network.value}"
     generation = context.records.secrets().generation
@@ -103,11 +103,11 @@ def _in_consul(context: LeaderContext, network: NetworkName, node: str) -> Itera
 def _in_nomad(context: LeaderContext, node: str) -> Iterator[str]:
     nomad = context.nomad
     if any(known.name == node for known in nomad.state.nodes()):
-        yield "a node of Nomad"
+        yield "a Nomad client"
     if any(server.name == node for server in nomad.state.servers()):
-        yield "a server of Nomad"
+        yield "a Nomad server"
     if any(peer.name == node for peer in nomad.operator.raft().peers):
-        yield "a raft peer of Nomad"
+        yield "a Raft peer of Nomad"
 
 
 def _in_records(consul: Consul, records: ClusterRecords, node: str) -> Iterator[str]:
@@ -116,9 +116,9 @@ def _in_records(consul: Consul, records: ClusterRecords, node: str) -> Iterator[
     if keys:
         yield f"in {', '.join(keys)}"
     if node in accounts.known(consul):
-        yield "among the logins of BMCs"
+        yield "in the BMC credentials"
     if without_node(secrets := records.secrets(), node) != secrets:
-        yield "among the secrets"
+        yield "in the secrets"
     if (cluster := records.cluster()).without(node) != cluster:
         yield "in the inventory"
 

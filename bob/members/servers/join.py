@@ -15,7 +15,7 @@ class Join(ServerStep):
     """It runs as a server everywhere. Its data and its tasks stay as they are."""
 
     name = "join"
-    title = "Make the node a server of Consul on every network, and of Nomad"
+    title = "Promote the node in Consul and Nomad"
 
     def lack(self, context: OperationContext, view: ClusterView) -> str:
         return "" if _is_past(context) else judge.runs_as_server(view, self.node)
@@ -23,7 +23,7 @@ class Join(ServerStep):
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         servers = servers_of(context.view(), adding=self.node)
         configure(context, self.node, servers, self.name, deadline)
-        self.wait(context, deadline, f"Look at journalctl -u 'consul-*' -u nomad on {self.node}.")
+        self.wait(context, deadline, f"See journalctl -u 'consul-*' -u nomad on {self.node}.")
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
         retire(context, self.node, deadline, "join-undo")
@@ -33,13 +33,13 @@ class Vote(ServerStep):
     """Autopilot gives it a vote after ten seconds without a fault, and we see it stay healthy."""
 
     name = "vote"
-    title = "Wait until the node has a stable vote in every quorum"
+    title = "Wait until the node is a stable voter in every quorum"
 
     def lack(self, context: OperationContext, view: ClusterView) -> str:
         return "" if _is_past(context) else judge.lacks(view, self.node)
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
-        cure = f"bob op abort makes {self.node} a client again; look at its journal before."
+        cure = f"Check its journal. bob op abort demotes {self.node} again."
         self.wait(context, deadline, cure)
 
 

@@ -48,7 +48,7 @@ def runs_as_server(view: ClusterView, node: str) -> str:
             return f"{node} is a client on {network.value}"
     raft = view.nomad.raft
     if raft is None or node not in {peer.name for peer in raft.peers}:
-        return f"{node} is no server of Nomad"
+        return f"{node} is not a Nomad server"
     return ""
 
 
@@ -56,7 +56,7 @@ def lacks(view: ClusterView, node: str) -> str:
     """What the node lacks to be a full server: a vote, health, stability. "" when it is one."""
     for name, quorum in view.quorums.items():
         if quorum.health is None:
-            return f"the servers of {name} are not known"
+            return f"the servers of {name} are unknown"
         if lack := quorum.lacks(node):
             return f"{node} {lack} in {name}"
         server = quorum.server(node)
@@ -69,7 +69,7 @@ def require(view: ClusterView, node: str, names: Collection[str]) -> None:
     """Raise `UsageError` when the node is none of these names."""
     if node not in names:
         raise UsageError(
-            f"{view.cluster.name} has no node {node!r}", cure=f"Its nodes: {', '.join(names)}."
+            f"{view.cluster.name} has no node {node!r}", cure=f"Available: {', '.join(names)}."
         )
 
 
@@ -79,7 +79,7 @@ def unsound(view: ClusterView) -> str:
         if lack := lacks(view, name):
             return lack
         if not (name in view.nodes and view.nodes[name].ready):
-            return f"Nomad does not find {name} ready"
+            return f"{name} is not ready in Nomad"
     return ""
 
 
@@ -90,7 +90,7 @@ def refuse_sick(view: ClusterView) -> None:
     waited for before each restart.
     """
     if reason := _sick(view):
-        raise NotYet(reason, cure="Every server has to be sound first: bob status.")
+        raise NotYet(reason, cure="Every server must be healthy first: bob status.")
 
 
 def stable(server: AutopilotServer, now: float) -> bool:
@@ -105,9 +105,9 @@ def stable(server: AutopilotServer, now: float) -> bool:
 def unfit(view: ClusterView, node: str) -> str:
     """Why the node should not become a server; "" when it may."""
     if not view.nomad_known:
-        return "Nomad gives no answer"
+        return "Nomad is not responding"
     if (spec := view.specs.get(node)) is None:
-        return f"{node} is no node of {view.cluster.name}"
+        return f"{node} is not a node of {view.cluster.name}"
     if spec.state != MEMBER:
         return f"{node} is {spec.state}"
     for network in view.cluster.network_names():
@@ -115,7 +115,7 @@ def unfit(view: ClusterView, node: str) -> str:
             return f"{node} is not alive on {network.value}"
     found = view.nodes.get(node)
     if found is None or not found.ready:
-        return f"Nomad does not find {node} ready"
+        return f"{node} is not ready in Nomad"
     return f"{node} is being drained" if found.draining else ""
 
 
@@ -197,7 +197,7 @@ def _sick(view: ClusterView) -> str:
             if quorum.health and (lack := quorum.lacks(name)):
                 return f"{name} {lack} in {raft}"
         if view.nomad_known and not (name in view.nodes and view.nodes[name].ready):
-            return f"Nomad does not find {name} ready"
+            return f"{name} is not ready in Nomad"
     return ""
 
 

@@ -21,7 +21,7 @@ class Retire(ServerStep):
     """Out of every raft while it still runs, so that no majority counts a server that is gone."""
 
     name = "retire"
-    title = "Take the node out of every quorum and make it a client"
+    title = "Remove the node from every quorum and demote it"
     final = True
 
     def lack(self, context: OperationContext, view: ClusterView) -> str:
@@ -29,7 +29,7 @@ class Retire(ServerStep):
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         retire(context, self.node, deadline, self.name)
-        self.wait(context, deadline, f"Look at journalctl -u 'consul-*' -u nomad on {self.node}.")
+        self.wait(context, deadline, f"See journalctl -u 'consul-*' -u nomad on {self.node}.")
 
 
 def lack(context: OperationContext, view: ClusterView, node: str) -> str:
@@ -40,10 +40,10 @@ def lack(context: OperationContext, view: ClusterView, node: str) -> str:
     if judge.acts(view, node) and not judge.stranded(view, node):
         return f"{node} is still a server"
     if _in_gossip(context, node):
-        return f"Nomad's gossip still knows {node} as a server"
+        return f"Nomad's gossip still lists {node} as a server"
     ready = node in view.nodes and view.nodes[node].ready
     if view.alive(node) and not ready and not context.operation.failures:
-        return f"Nomad does not find {node} ready"
+        return f"{node} is not ready in Nomad"
     return ""
 
 
@@ -66,7 +66,7 @@ def retire(context: OperationContext, node: str, deadline: Deadline, step: str) 
         leave(operator, node, name)
     wait_for(
         lambda: _forgotten(context, node),
-        what=f"Nomad's gossip forgets the server {node}",
+        what=f"the server {node} out of Nomad's gossip",
         deadline=deadline,
         interval=LOOK_SECONDS,
     )
@@ -82,11 +82,11 @@ def hand_over(operator: Operator, node: str, deadline: Deadline) -> None:
     healthy = {s.id for s in operator.autopilot().servers if s.healthy and s.voter}
     heirs = [peer for peer in raft.peers if peer.id in healthy and peer.name != node]
     if not heirs:
-        raise Temporary(f"no healthy server can lead in the place of {node}")
+        raise Temporary(f"no healthy server can take over the leadership from {node}")
     try:
         operator.transfer_leadership(heirs[0].id)
     except (Unreachable, Refused) as error:  # Consul 1.14 does not have the call
-        logs.get().warning("leadership not handed over", node=node, error=str(error))
+        logs.get().warning("leadership not transferred", node=node, error=str(error))
         return
 
     def moved() -> bool:
@@ -96,7 +96,7 @@ def hand_over(operator: Operator, node: str, deadline: Deadline) -> None:
             return False
         return leader is not None and leader.name != node
 
-    wait_for(moved, what=f"another leader than {node}", deadline=deadline, interval=LOOK_SECONDS)
+    wait_for(moved, what=f"a leader other than {node}", deadline=deadline, interval=LOOK_SECONDS)
 
 
 def leave(operator: Operator, node: str, name: str) -> None:
@@ -113,7 +113,7 @@ def removable(operator: Operator, node: str, name: str) -> RaftPeer | None:
     healthy = {s.name for s in operator.autopilot().servers if s.healthy}
     others = raft.voters - {node}
     if peer.voter and len(others & healthy) < majority(len(others)):
-        raise Temporary(f"{name} would be without a majority when {node} leaves it")
+        raise Temporary(f"{name} would lose its quorum if {node} left")
     return peer
 
 

@@ -12,7 +12,7 @@ class RecordServer(ServerStep):
     """The node should be a server."""
 
     name = "wish-server"
-    title = "Note that the node is to be a server"
+    title = "Record the node as a server"
 
     def lack(self, context: OperationContext, view: ClusterView) -> str:
         return _lack(view, self.node, SERVER)
@@ -30,7 +30,7 @@ class RecordClient(ServerStep):
     """The node should be no server."""
 
     name = "wish-client"
-    title = "Note that the node is to be no server"
+    title = "Record the node as a client"
 
     def lack(self, context: OperationContext, view: ClusterView) -> str:
         return _lack(view, self.node, CLIENT)
@@ -50,4 +50,4 @@ def _begun(context: OperationContext, *names: str) -> bool:
 
 def _lack(view: ClusterView, node: str, role: str) -> str:
     spec = view.specs.get(node)
-    return "" if spec is None or spec.role == role else f"{node} is to be a {spec.role}"
+    return "" if spec is None or spec.role == role else f"{node} is recorded as a {spec.role}"

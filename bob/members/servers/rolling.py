@@ -88,7 +88,7 @@ class Rolling(ServerStep):
 
         wait_for(
             sound,
-            what="every server sound",
+            what="every server healthy",
             deadline=Deadline(NODE_SECONDS, context.clock),
             interval=LOOK_SECONDS,
             cure=self.cure,

@@ -23,7 +23,7 @@ class Settle(ServerStep):
     """
 
     name = "settle"
-    title = "Tell autopilot the new number of servers"
+    title = "Set autopilot's minimum quorum"
 
     def lack(self, context: OperationContext, view: ClusterView) -> str:
         count = len(view.servers)
@@ -42,12 +42,12 @@ class Refresh(ServerStep):
     """The files name the servers; agents that run know them anyway and are left alone."""
 
     name = REFRESH
-    title = "Write the new servers into the configuration of every node"
+    title = "Write the new server list to every node"
 
     def lack(self, context: OperationContext, view: ClusterView) -> str:
         told = {node for node, task in context.tasks.of_step(REFRESH).items() if _over(task)}
         waiting = [name for name in view.specs if view.alive(name) and name not in told]
-        return f"{', '.join(waiting)} not told yet" if waiting else ""
+        return f"{', '.join(waiting)} not updated yet" if waiting else ""
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         view, told = context.view(), context.tasks.of_step(REFRESH)
@@ -64,7 +64,7 @@ class Refresh(ServerStep):
                 silent.append(name)
                 context.tasks.give_up(name, REFRESH)
         if silent:
-            context.say(f"{', '.join(silent)}: will have the new configuration at the next change")
+            context.say(f"{', '.join(silent)}: gets the new configuration with the next change")
 
 
 def _over(task: Task) -> bool:

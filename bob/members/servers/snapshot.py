@@ -25,7 +25,7 @@ class Snapshot(Step[OperationContext]):
     """Once taken it is not taken again by another leader: the time is what makes it worth."""
 
     name = "snapshot"
-    title = "Keep a snapshot of Consul and Nomad"
+    title = "Take a snapshot of Consul and Nomad"
 
     def __init__(self, folder: Path = FOLDER) -> None:
         self._folder = folder

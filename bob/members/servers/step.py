@@ -37,9 +37,9 @@ class ServerStep(Step[OperationContext]):
         said = ""
         while (found := self.probe(context)).need is not Need.DONE:
             if deadline.passed():
-                message = f"{self.title}: not within {deadline.seconds:.0f} s: {found.reason}"
+                message = f"{self.title}: timed out after {deadline.seconds:.0f} s: {found.reason}"
                 raise DeadlinePassed(message, cure=cure)
             if found.reason != said:
                 said = found.reason
-                context.say(f"waiting, {deadline.seconds:.0f} s at most: {said}")
+                context.say(f"waiting up to {deadline.seconds:.0f} s: {said}")
             sleep(LOOK_SECONDS, deadline.clock)

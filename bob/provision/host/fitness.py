@@ -84,8 +84,8 @@ def refuse_unfit(findings: Iterable[Finding]) -> None:
     if fatal:
         lines = "\n  ".join(fatal)
         raise PreflightRefused(
-            f"the hosts are not fit, nothing was changed:\n  {lines}",
-            cure="Put these right, then run the same command again.",
+            f"the preflight checks failed; nothing was changed:\n  {lines}",
+            cure="Fix these, then run the same command again.",
         )
 
 
@@ -110,10 +110,10 @@ def judge_host(
     """All findings about one host by itself; `ports` are those that our units will open there."""
     name = node.name
     if facts.uid != 0:
-        yield Finding(name, "no root rights", "set ssh.user to root or allow it sudo -n")
+        yield Finding(name, "cannot become root", "set ssh.user to root, or allow it sudo -n")
         return
     if facts.wiping:
-        yield Finding(name, "is just being made bare", "wait until it is: some seconds")
+        yield Finding(name, "is being wiped", "wait a few seconds")
         return
     if facts.claim and facts.claim != claim:
         yield _taken(name, facts.claim.split()[0], claim.split()[0])
@@ -121,32 +121,36 @@ def judge_host(
     if not facts.os.startswith(SUPPORTED):
         yield Finding(name, f"runs {facts.os}", f"install one of: {', '.join(SUPPORTED)}")
     if facts.arch not in ARCHITECTURES:
-        yield Finding(name, f"is a {facts.arch}", f"use one of: {', '.join(ARCHITECTURES)}")
+        yield Finding(
+            name, f"has the architecture {facts.arch}", f"use one of: {', '.join(ARCHITECTURES)}"
+        )
     elif facts.arch != OURS:
         yield Finding(
-            name, f"is an {facts.arch}, and the programs are for {OURS}",
-            f"run Bob on a machine with {facts.arch}, such as one of the hosts; all hosts of a "
-            "cluster have the same processor",
+            name, f"has the architecture {facts.arch}, but the binaries are for {OURS}",
+            f"run Bob on an {facts.arch} machine, such as one of the hosts; all hosts of a cluster "
+            "need the same architecture",
         )  # fmt: skip
     if facts.pid1 != "systemd":
         yield Finding(name, f"PID 1 is {facts.pid1}", "boot it with systemd")
     brought = {"ip"} if "iproute2" in facts.lacks else set[str]()
     missing = [command for command in NEEDED_COMMANDS if command not in facts.commands | brought]
     if missing:
-        yield Finding(name, f"lacks {', '.join(missing)}", "install the packages that hold them")
+        yield Finding(name, f"lacks {', '.join(missing)}", "install the packages that provide them")
     if not _recent(facts.python) and "python3" not in facts.lacks:
         least = ".".join(map(str, PYTHON))
-        found = f"has Python {facts.python}" if facts.python else "has no complete Python"
-        yield Finding(name, f"{found}, {least} or newer is needed", "apt install python3")
+        found = f"has Python {facts.python}" if facts.python else "has an incomplete Python"
+        yield Finding(name, f"{found}; {least} or newer is required", "apt install python3")
     if facts.hostname != name:
-        yield Finding(name, f"calls itself {facts.hostname}", f"hostnamectl hostname {name}", False)
+        yield Finding(
+            name, f"has the host name {facts.hostname}", f"hostnamectl hostname {name}", False
+        )
     if "docker" not in facts.commands and "docker.io" not in facts.lacks:
-        yield Finding(name, "has no docker", "apt install docker.io, to run docker jobs", False)
+        yield Finding(name, "has no Docker", "apt install docker.io, to run Docker jobs", False)
     if facts.docker_off:
-        yield Finding(name, "its docker does not run", "systemctl enable --now docker", False)
+        yield Finding(name, "Docker is not running", "systemctl enable --now docker", False)
     if facts.names_fixed and not facts.resolver.resolved:
         yield Finding(
-            name, "its /etc/resolv.conf cannot be changed",
+            name, "its /etc/resolv.conf is not writable",
             "chattr -i /etc/resolv.conf, or mount it writable",
         )  # fmt: skip
     yield from _disks(name, facts)
@@ -156,12 +160,12 @@ def judge_host(
 
 
 def _taken(name: str, holder: str, ours: str) -> Finding:
-    cure = "take it out of that cluster first, or re-install it"
+    cure = "remove it from that cluster first, or reinstall it"
     if holder == ours:  # with another id: most likely the operator's own, on a new machine
         cure = (
-            "if that one still runs, this machine lacks its keys: bob restore BACKUP, or copy "
-            f"~/.local/state/bob/clusters/{holder} from the machine that made it; "
-            "if it is gone, re-install the host"
+            "if that cluster is still running, this workstation lacks its keys: bob restore "
+            f"BACKUP, or copy ~/.local/state/bob/clusters/{holder} from the workstation that "
+            "created it; otherwise reinstall the host"
         )
     return Finding(name, f"already belongs to cluster {holder!r}", cure)
 
@@ -174,16 +178,20 @@ def _disks(name: str, facts: HostReport) -> Iterator[Finding]:
     for folder in DISKS:
         free = facts.disks.get(folder, 0)
         if folder not in facts.writable:
-            yield Finding(name, f"{folder} cannot be written", "free the disk or remount it rw")
+            yield Finding(
+                name, f"{folder} is not writable", "free some disk space, or remount it read-write"
+            )
         elif free < MIN_FREE[folder]:
             need = MIN_FREE[folder] / 1e9
             yield Finding(
-                name, f"{folder} has {free / 1e9:.2f} GB free", f"make room: {need:g} GB needed"
+                name,
+                f"{folder} has {free / 1e9:.2f} GB free",
+                f"free some disk space: {need:g} GB needed",
             )
 
     for folder, place in facts.noexec:
         yield Finding(
-            name, f"programs in {folder} cannot be started: {place} is mounted noexec",
+            name, f"binaries in {folder} cannot run: {place} is mounted noexec",
             f"mount -o remount,exec {place}, and remove noexec from its line in /etc/fstab",
             fatal=not facts.claim,
         )  # fmt: skip
@@ -210,9 +218,10 @@ def _one_cable(cluster: Cluster, facts: Mapping[str, HostReport]) -> Iterator[Fi
         name, nics = next(iter(found.items()))
         others = f", as on {len(found) - 1} other hosts" if len(found) > 1 else ""
         yield Finding(
-            name, f"all its networks go through {nics}{others}: when that link or its switch "
-            "restarts, hosts cannot tell it from their own failure, and compute HA ends their VMs",
-            "give one network NICs and a switch of its own", fatal=False,
+            name,
+            f"all its networks use {nics}{others}: when that link or its switch restarts, hosts "
+            "cannot tell this from their own failure, and compute HA kills their VMs",
+            "give one network its own NICs and switch", fatal=False,
         )  # fmt: skip
 
 
@@ -235,11 +244,13 @@ def _ports(name: str, facts: HostReport, ports: Iterable[agents.Listener]) -> It
         }
         if units:
             by = f" by {taken.program}" if taken.program else ""
-            cure = f"stop the program that listens on {taken.address or '*'}:{taken.port}"
+            cure = f"stop the process that listens on {taken.address or '*'}:{taken.port}"
             if taken.port == agents.DNS_PORT:
-                cure += ", and name the DNS servers of your network in /etc/resolv.conf"
+                cure += ", and list your network's DNS servers in /etc/resolv.conf"
             yield Finding(
-                name, f"port {taken.port}/{taken.protocol} of {', '.join(units)} is taken{by}", cure
+                name,
+                f"port {taken.port}/{taken.protocol} of {', '.join(units)} is in use{by}",
+                cure,
             )
 
 
@@ -251,8 +262,8 @@ def _clocks(facts: Mapping[str, HostReport]) -> Iterator[Finding]:
     ordered = sorted(fact.clock_offset for fact in facts.values())
     middle = ordered[len(ordered) // 2]
     if abs(middle) > MAX_OWN_SKEW:
-        problem = f"its clock is {-middle / 3600:+.0f} h off those of the hosts"
-        yield Finding("this machine", problem, "set it, or start a time service: timedatectl")
+        problem = f"its clock differs from the hosts' by {-middle / 3600:+.0f} h"
+        yield Finding("this workstation", problem, "set it, or enable NTP: timedatectl")
     for name, fact in facts.items():
         yield from judge_clock(name, fact.clock_offset - middle)
 
@@ -260,7 +271,7 @@ def _clocks(facts: Mapping[str, HostReport]) -> Iterator[Finding]:
 def judge_clock(name: str, skew: float) -> Iterator[Finding]:
     """`skew` is how many seconds a host's clock is ahead of the cluster's."""
     if abs(skew) > MAX_CLOCK_SKEW:
-        problem = f"its clock is {skew:+.0f} s off the others"
+        problem = f"its clock differs from the others' by {skew:+.0f} s"
         yield Finding(name, problem, "start chrony or set the clock")
 
 

@@ -105,12 +105,12 @@ _CAUSES = (
     (
         r"No space left|enough free space",
         "the disk is full",
-        "make room: apt-get clean; df -h /var /usr",
+        "free some disk space: apt-get clean; df -h /var /usr",
     ),
     (
         r"Read-only file system",
         "a file system is read-only",
-        "mount -o remount,rw /usr, or install them the way this host gets its packages",
+        "mount -o remount,rw /usr, or install them the way this host usually gets packages",
     ),
     (
         r"not valid yet",
@@ -119,8 +119,8 @@ _CAUSES = (
     ),
     (
         r"held (?:broken )?packages|Held packages were changed|ackages need to be removed",
-        "another package is held, or in the way",
-        "see what: apt-mark showhold; apt-get -s install {names}",
+        "a held or conflicting package blocks it",
+        "find it: apt-mark showhold; apt-get -s install {names}",
     ),
     (
         r"[Uu]nmet dependencies|ub-process .* returned an error|error processing",
@@ -129,13 +129,16 @@ _CAUSES = (
     ),
     (
         r"resolv|[Cc]ould not connect|[Uu]nable to connect|timed out|unreachable|Failed to fetch",
-        "it gets nothing from its package mirror",
-        "let the host reach what /etc/apt/sources.list* names, or install by hand: {names}",
+        "its package mirror is unreachable",
+        (
+            "give the host access to the mirrors in /etc/apt/sources.list*, or install by hand: "
+            "{names}"
+        ),
     ),
     (
         r"Unable to locate package|no installation candidate|Media change",
-        "no package source of the host has them",
-        "name a Debian mirror with main in /etc/apt/sources.list",
+        "none of the host's package sources has them",
+        "add a Debian mirror with main to /etc/apt/sources.list",
     ),
 )
 _LOCKED = re.compile(r"[Cc]ould not get lock|[Uu]nable to (?:acquire|lock)|was locked by another")
@@ -219,12 +222,13 @@ def install(
         holder = describe_holder(result.stdout)
         if deadline.passed():
             raise DeadlinePassed(
-                f"{host.name}: its package manager is in use for too long, by {holder}",
-                cure="See on the host what it waits for, end it, then run the same command again.",
+                f"{host.name}: its package manager has been locked for too long, by {holder}",
+                cure="Check on the host what that process is waiting for, stop it, then run the "
+                "same command again.",
             )
         if holder != told:
             told = holder
-            say(f"{host.name}: waits until {holder} has finished with the package manager")
+            say(f"{host.name}: waiting for {holder} to release the package manager")
         sleep(min(LOOK_AGAIN_SECONDS, max(deadline.left(), 0.1)), deadline.clock)
 
 
@@ -259,7 +263,7 @@ def _explain(name: str, names: tuple[str, ...], result: Result) -> NotInstallabl
                 f"{name}: cannot install {what}: {cause}: {found}", cure=cure.format(names=what)
             )
     errors = [line for line in lines if line.startswith(("E:", "dpkg: error"))]
-    detail = (errors or lines or [f"apt-get ended with {result.code}"])[-1]
+    detail = (errors or lines or [f"apt-get exited with status {result.code}"])[-1]
     return NotInstallable(
         f"{name}: cannot install {what}: {detail}",
         cure=f"Install it by hand on the host: apt-get update; apt-get install {what}",

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from bob.provision.host.fitness import Finding, cut_off
 from inventory import Cluster, NetworkName
 
-HERE = "this machine"
+HERE = "this workstation"
 SILENT, REFUSED = "silent", "refused"
 BULK = "bulk"  # the "protocol" of a probe that sends large packets
 
@@ -82,12 +82,12 @@ def judge(
         if len(everybody) > 1 and everybody <= set(by):
             closed[host][network] = ports
             continue
-        problem = f"{', '.join(sorted(by))} cannot get in {_where({network: ports})}"
+        problem = f"{', '.join(sorted(by))} cannot connect {_where({network: ports})}"
         yield Finding(host, problem, _advice(cluster, listeners, host, [network], sorted(by)))
     for host, places in closed.items():
         senders = sorted({who for network in places for who in barred[host, network]})
         advice = _advice(cluster, listeners, host, list(places), senders)
-        yield Finding(host, f"lets nobody in {_where(places)}", advice)
+        yield Finding(host, f"accepts no connections {_where(places)}", advice)
 
 
 def _narrow(who: str, found: Mapping[Endpoint, str]) -> Iterator[Finding]:
@@ -99,8 +99,8 @@ def _narrow(who: str, found: Mapping[Endpoint, str]) -> Iterator[Finding]:
     for network, hosts in lost.items():
         yield Finding(
             who, f"its large packets do not reach {', '.join(hosts)} on the {network} network",
-            "a switch or tunnel between takes smaller ones than the NICs send: set the MTU that it "
-            "allows on all hosts, like ip link set NIC mtu 1400, and keep it for the next boot",
+            "a switch or tunnel on the path has a smaller MTU than the NICs: set that MTU on all "
+            "hosts, like ip link set NIC mtu 1400, and make it persistent",
         )  # fmt: skip
 
 
@@ -128,11 +128,13 @@ def _advice(
     by: Sequence[str],
 ) -> str:
     if by == [HERE]:
-        return f"let this machine through to {host}, or run bob on a machine next to the hosts"
+        return (
+            f"allow connections from this workstation to {host}, or use a bastion (ssh.proxy_jump)"
+        )
     if wall := listeners.get(host, ProbeListener()).firewall:
         return f"as root on {host}: {_cure(cluster, wall, networks)}"
     if sender := next((who for who in by if listeners.get(who, ProbeListener()).firewall), ""):
-        return f"look at the rules for what goes out on {sender}: nft list ruleset"
+        return f"check the outbound rules on {sender}: nft list ruleset"
     return f"look for a firewall on {', '.join(by)}, on {host} or between them"
 
 
@@ -145,7 +147,6 @@ def _cure(cluster: Cluster, firewall: str, networks: Iterable[str]) -> str:
         "ufw": " && ".join(f"ufw allow from {source}" for source in sources),
         "firewalld": "firewall-cmd --permanent --zone=trusted "
         f"{' '.join(f'--add-source={source}' for source in sources)} && firewall-cmd --reload",
-        "iptables": f"iptables -I INPUT -s {','.join(sources)} -j ACCEPT, and keep it for the next "
-        "boot",
+        "iptables": f"iptables -I INPUT -s {','.join(sources)} -j ACCEPT, and make it persistent",
         "nft": f"nft insert rule {chain} ip saddr {some} accept, and add it to /etc/nftables.conf",
     }[kind]

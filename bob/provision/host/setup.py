@@ -69,8 +69,8 @@ def take_claim(host: Host, claim: str, timeout: float) -> None:
     found = host.run(script, timeout=timeout).stdout.strip()
     if found != claim:
         raise PreflightRefused(
-            f"{host.name}: was just taken by cluster {found.split()[0]!r}",
-            cure="Leave the host to that cluster, or reset it there first.",
+            f"{host.name}: was just claimed by cluster {found.split()[0]!r}",
+            cure="Leave the host in that cluster, or remove it from there first.",
         )
 
 

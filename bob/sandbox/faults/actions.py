@@ -55,7 +55,7 @@ def clear(sandbox: Sandbox, ids: Collection[str] | None = None) -> list[str]:
             try:
                 record.fault().undo(sandbox)
             except BobError as error:
-                logs.get().error("fault not undone", fault=record.id, error=str(error))
+                logs.get().error("fault not cleared", fault=record.id, error=str(error))
                 errors.append(error)
                 continue
             left = [other for other in store.read(sandbox) if other.id != record.id]
@@ -85,6 +85,6 @@ def _settle_carriers(sandbox: Sandbox, records: Sequence[Record]) -> None:
 def _no_such_fault(unknown: list[str], records: list[Record]) -> UsageError:
     known = ", ".join(record.id for record in records)
     return UsageError(
-        f"no fault {', '.join(unknown)} is in force",
-        cure=f"In force: {known}." if known else "No fault is in force at all.",
+        f"no fault {', '.join(unknown)} is active",
+        cure=f"Active: {known}." if known else "No fault is active.",
     )

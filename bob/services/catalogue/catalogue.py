@@ -72,7 +72,7 @@ class Catalogue:
         try:
             return self._read.setdefault(name, read_service(self._source(name), name).service)
         except InventoryError as error:
-            raise Permanent(f"the catalogue cannot be used:\n{error}") from error
+            raise Permanent(f"the catalogue is invalid:\n{error}") from error
 
     def check(self) -> None:
         """Read every service, and compare them. Raises `Permanent` with all that is wrong."""
@@ -85,7 +85,7 @@ class Catalogue:
                 violations += error.violations
         violations += broken_rules(entries) if not violations else ()
         if violations:
-            raise Permanent(f"the catalogue cannot be used:\n{InventoryError(violations)}")
+            raise Permanent(f"the catalogue is invalid:\n{InventoryError(violations)}")
 
     def in_order(self, *names: str) -> tuple[Service, ...]:
         """Services and all they depend on, what is needed first coming first."""
@@ -132,7 +132,7 @@ class Catalogue:
             if name in source.names():
                 return source
         raise UsageError(
-            f"there is no service {name!r}", cure=f"There are: {', '.join(self.names())}."
+            f"there is no service {name!r}", cure=f"Available: {', '.join(self.names())}."
         )
 
 
@@ -149,15 +149,18 @@ def with_folder(own: Catalogue, folder: Path) -> Catalogue:
     `Permanent` with every mistake in its files.
     """
     if not folder.is_dir():
-        raise UsageError(f"{folder} is no folder", cure="Name a folder like jobs/ of Bob itself.")
+        raise UsageError(
+            f"{folder} is not a directory",
+            cure="Give a directory with the same layout as Bob's jobs/.",
+        )
     added = Folder(folder)
     if not added.names():
         raise UsageError(
-            f"{folder} holds no service", cure=f"A service is a folder with a {SERVICE_FILE}."
+            f"{folder} contains no service", cure=f"A service is a directory with a {SERVICE_FILE}."
         )
     if taken := sorted(set(added.names()) & set(own.names())):
         raise UsageError(
-            f"{folder}: {', '.join(taken)} is a service of Bob's own", cure="Use another name."
+            f"{folder}: {', '.join(taken)} is one of Bob's own services", cure="Use another name."
         )
     made = own.beside(added)
     made.check()
@@ -176,18 +179,18 @@ def texts(folder: Path, service: str) -> dict[str, str]:
             continue
         if not set("".join(relative.parts)) <= KEY:
             raise UsageError(
-                f"{file}: this name cannot be a key in Consul",
+                f"{file}: this name is not a valid Consul key",
                 cure="Use letters, digits and _ . - only.",
             )
         try:
             found[relative.as_posix()] = decode(file.read_bytes())
         except (OSError, NotText) as error:
-            raise UsageError(f"{file} is no readable text: {error}") from error
+            raise UsageError(f"{file} is not a readable text file: {error}") from error
     size = sum(len(text.encode()) for text in found.values())
     if size > LARGEST_BYTES:
         raise UsageError(
-            f"{folder / service}: {size} bytes of text, {LARGEST_BYTES} are possible",
-            cure=f"Put what the service serves into its image (folder {IMAGE_FOLDER}).",
+            f"{folder / service}: {size} bytes of text; the limit is {LARGEST_BYTES}",
+            cure=f"Put the content into the service's image (directory {IMAGE_FOLDER}).",
         )
     return found
 
@@ -284,13 +287,13 @@ def read_service(source: Source, name: str) -> Entry:
     except NotText as error:
         raise InventoryError([Violation(file, error.line, "", str(error))]) from None
     if not isinstance(document.data, dict):
-        raise InventoryError([document.violation((), "must hold keys with values")])
+        raise InventoryError([document.violation((), "must be a mapping of keys to values")])
     violations = list(document.violations)
     # A step in "<>" tells which form of a value was taken, and OF_A_KEY that a key is wrong, not
     # what stands behind it; they are not in the file.
     data = {**document.data, "name": name}
     if "expose" in data and FORMER_EXPOSE in data:
-        message = f"is another name of expose, which is given, too: remove {FORMER_EXPOSE}"
+        message = f"is an alias of expose, which is also set: remove {FORMER_EXPOSE}"
         violations.append(document.violation((FORMER_EXPOSE,), message))
         del data[FORMER_EXPOSE]
     try:
@@ -306,7 +309,9 @@ def read_service(source: Source, name: str) -> Entry:
             for details in error.errors()
         )
     if "name" in document.data:
-        violations.append(document.violation(("name",), "unknown key: the folder is the name"))
+        violations.append(
+            document.violation(("name",), "unknown key: the directory name is the service name")
+        )
     if violations:
         raise InventoryError([*violations, *document.odd])
     return Entry(service, document)
@@ -327,7 +332,7 @@ def _unknown(entry: Entry, known: Mapping[str, Entry]) -> Iterator[tuple[Place, 
     for field in NAMED:
         for position, name in enumerate(getattr(entry.service, field)):
             if name == entry.service.name:
-                yield (field, position), "a service cannot name itself"
+                yield (field, position), "a service cannot refer to itself"
             elif name not in known:
                 yield (field, position), f"there is no service {name!r}"
 
@@ -339,7 +344,7 @@ def _shared(entry: Entry, entries: Mapping[str, Entry]) -> Iterator[tuple[Place,
             if other not in entries:
                 yield place, f"there is no service {other!r}"
             elif other not in entry.service.depends:
-                yield place, f"{other!r} must be among depends: it gets the secret first"
+                yield place, f"{other!r} must be in depends: it gets the secret first"
 
 
 def _port_clashes(entries: Mapping[str, Entry]) -> Iterator[Violation]:

@@ -61,18 +61,18 @@ def build_image(name: str, files: Mapping[str, bytes], busybox: Path = BUSYBOX) 
 def architecture(program: bytes, path: Path) -> str:
     """What a static ELF program runs on. Raises `Permanent` when it is none."""
     if program[:6] != b"\x7fELF\x02\x01":  # 64 bits, little end first
-        raise _unusable(path, "is not a 64-bit Linux program")
+        raise _unusable(path, "is not a 64-bit Linux binary")
     try:
         machine = struct.unpack_from("<H", program, 18)[0]
         start = struct.unpack_from("<Q", program, 32)[0]
         size, count = struct.unpack_from("<HH", program, 54)
         kinds = {struct.unpack_from("<I", program, start + i * size)[0] for i in range(count)}
     except struct.error as error:
-        raise _unusable(path, "is cut off") from error
+        raise _unusable(path, "is truncated") from error
     if PT_INTERP in kinds:
         raise _unusable(path, "is dynamically linked")
     if machine not in ARCHITECTURES:
-        raise _unusable(path, f"is made for an unknown processor ({machine:#x})")
+        raise _unusable(path, f"is built for an unknown architecture ({machine:#x})")
     return ARCHITECTURES[machine]
 
 
@@ -85,7 +85,7 @@ def _read_busybox(path: Path) -> bytes:
 
 def _unusable(path: Path, reason: str) -> Permanent:
     return Permanent(
-        f"{path} {reason}; the image is made from a static busybox on this machine",
+        f"{path} {reason}; the image is built from a static busybox on this workstation",
         cure="Install it: apt-get install busybox-static",
     )
 

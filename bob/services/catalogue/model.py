@@ -40,7 +40,7 @@ class CountRule(Part):
     @classmethod
     def _begins_with_one_node(cls, steps: Mapping[int, int]) -> Mapping[int, int]:
         if steps and min(steps) != 1:
-            raise ValueError(f"begins with {min(steps)} nodes; say what 1 node gets")
+            raise ValueError(f"starts at {min(steps)} nodes; add the count for 1 node")
         counts = [steps[size] for size in sorted(steps)]
         if counts != sorted(counts):
             raise ValueError("more nodes get fewer instances")
@@ -49,9 +49,9 @@ class CountRule(Part):
     @model_validator(mode="after")
     def _is_one_rule(self) -> CountRule:
         if (self.per_node is None) == (not self.by_size):
-            raise ValueError("say either per_node or by_size")
+            raise ValueError("set either per_node or by_size")
         if self.per_node not in (None, 1):
-            raise ValueError("per_node is 1: each instance has a node of its own")
+            raise ValueError("per_node must be 1: each instance has its own node")
         return self
 
     def count(self, nodes: int) -> int:
@@ -63,7 +63,7 @@ class CountRule(Part):
     def __str__(self) -> str:
         if self.per_node is not None:
             return "one on each node"
-        steps = (f"{count} from {size} nodes on" for size, count in sorted(self.by_size.items()))
+        steps = (f"{count} from {size} nodes" for size, count in sorted(self.by_size.items()))
         return ", ".join(steps)
 
 
@@ -96,16 +96,16 @@ class Expose(Part):
     @model_validator(mode="after")
     def _check_is_http(self) -> Expose:
         if self.check is not None and self.mode != "http":
-            raise ValueError("a path to check is for http")
+            raise ValueError("a check path needs mode http")
         return self
 
 
 def refuse_wrong_expose(expose: Expose, routed_by: str | None, depends: tuple[str, ...]) -> None:
     """Raise `ValueError` when it contradicts what else is said of the ways to a service."""
     if expose.by not in depends:
-        raise ValueError(f"expose.by {expose.by!r} must be one of depends")
+        raise ValueError(f"expose.by {expose.by!r} must be in depends")
     if expose.mode == "tcp" and routed_by is not None:
-        raise ValueError("what is not HTTP has no path: routed_by")
+        raise ValueError("routed_by works only for HTTP")
     if expose.mode == "http" and routed_by != expose.by:
         raise ValueError(f"expose for HTTP needs routed_by: {expose.by}")
 
@@ -166,9 +166,9 @@ class Check(Part):
     @model_validator(mode="after")
     def _is_one_kind(self) -> Check:
         if self.command and self.path:
-            raise ValueError("has a path or a command, not both")
+            raise ValueError("set a path or a command, not both")
         if not self.command and self.port is None:
-            raise ValueError("names no port")
+            raise ValueError("needs a port")
         return self
 
 
@@ -310,9 +310,9 @@ class Service(Part):
             if check.port is not None and check.port not in self.ports:
                 raise ValueError(f"check.port {check.port!r} is not one of the ports")
         if self.ports and not self.all_checks:
-            raise ValueError("has ports and no check: say how to find out whether it serves")
+            raise ValueError("has ports but no health check: add a check")
         if self.routed_by is not None and self.routed_by not in self.depends:
-            raise ValueError(f"routed_by {self.routed_by!r} must be one of depends")
+            raise ValueError(f"routed_by {self.routed_by!r} must be in depends")
         if (self.routed_by or self.expose) and not self.ports:
             raise ValueError("routed_by and expose need a port")
         if self.expose is not None:
@@ -320,7 +320,9 @@ class Service(Part):
         if isinstance(self.count, int) and self.minimum > self.count:
             raise ValueError(f"minimum {self.minimum} is above count {self.count}")
         if [self.image, self.pull].count(None) != (1 if self.driver == "docker" else 2):
-            raise ValueError("an image is needed by the driver docker, and only by it: image, pull")
+            raise ValueError(
+                "the docker driver needs image or pull, and other drivers take neither"
+            )
         self._refuse_contradictions()
         self._refuse_wrong_security()
         return self
@@ -339,14 +341,16 @@ class Service(Part):
         if self.maximum is not None and instances(self.count, sys.maxsize) > self.maximum:
             raise ValueError(f"maximum {self.maximum} is below count {self.count}")
         if missing := sorted(set(self.colocation) - set(self.depends)):
-            raise ValueError(f"colocation {', '.join(missing)} must be among depends")
+            raise ValueError(f"colocation {', '.join(missing)} must be in depends")
         if both := sorted({*self.colocation, *self.affinity} & {*self.anti_affinity}):
-            raise ValueError(f"{', '.join(both)} cannot be sought and avoided")
+            raise ValueError(f"{', '.join(both)} cannot be in both affinity and anti_affinity")
         if self.update.order == "canary":
             numbers = sorted(str(port) for port in self.ports.values() if port != "dynamic")
             if numbers:
-                raise ValueError(f"a canary cannot share port {', '.join(numbers)} with the old")
+                raise ValueError(
+                    f"a canary cannot share port {', '.join(numbers)} with the old instance"
+                )
             if self.stays:
                 raise ValueError("a canary cannot share the data of the old instance")
         if bool(self.consul_rules) != ("consul_token" in self.secrets):
-            raise ValueError("consul_rules and the secret consul_token go together")
+            raise ValueError("consul_rules and the secret consul_token must be set together")

@@ -63,18 +63,18 @@ class Parameter(Part):
         try:
             re.compile(pattern or "")
         except re.error as error:
-            raise ValueError(f"is no regular expression: {error}") from None
+            raise ValueError(f"is not a regular expression: {error}") from None
         return pattern
 
     @model_validator(mode="after")
     def _fits_together(self) -> Parameter:
         numeric = self.type in ("integer", "number")
         if not numeric and (self.minimum is not None or self.maximum is not None):
-            raise ValueError(f"a {self.type} has no minimum and no maximum")
+            raise ValueError(f"a {self.type} takes no minimum or maximum")
         if self.minimum is not None and self.maximum is not None and self.minimum > self.maximum:
             raise ValueError(f"minimum {self.minimum:g} is above maximum {self.maximum:g}")
         if self.type != "text" and (self.choices or self.pattern):
-            raise ValueError("only a text has choices or a pattern")
+            raise ValueError("only a text takes choices or a pattern")
         if self.secret:
             self._refuse_open_secret()
         elif self.generate or self.shared_with:
@@ -87,9 +87,9 @@ class Parameter(Part):
 
     def _refuse_open_secret(self) -> None:
         if self.type != "text":
-            raise ValueError("a secret is a text")
+            raise ValueError("a secret must be a text")
         if self.default is not None or self.live:
-            raise ValueError("a secret has no default, and is not live")
+            raise ValueError("a secret has no default and cannot be live")
 
     def check(self, value: Value, what: str = "") -> None:
         """Raise `ValueError` with the rule that `value` breaks. `what` begins the sentence."""
@@ -122,11 +122,13 @@ class Parameter(Part):
 
     def _check_text(self, text: str, said: str) -> None:
         if len(text) > LONGEST:
-            raise ValueError(f"a text may have {LONGEST} characters, this one has {len(text)}")
+            raise ValueError(f"a text is limited to {LONGEST} characters; this one has {len(text)}")
         if "\0" in text or (self.secret and "\n" in text):
-            raise ValueError(f"{said}holds a character that no configuration file can take")
+            raise ValueError(
+                f"{said}contains a character that is not allowed in configuration files"
+            )
         if self.generate == "password" and not PLAIN.fullmatch(text):
-            raise ValueError(f"{said}may have letters, digits, and . _ ~ - only")
+            raise ValueError(f"{said}may contain only letters, digits and . _ ~ -")
         if self.choices and text not in self.choices:
             raise ValueError(f"{said}is not one of {', '.join(self.choices)}")
         if self.pattern is not None and not re.fullmatch(self.pattern, text):

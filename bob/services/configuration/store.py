@@ -83,8 +83,8 @@ def generation(consul: Consul, service: str, number: int) -> Generation:
     entry = consul.kv.get(f"{_history(service)}{number}")
     if entry is None:
         raise Permanent(
-            f"{service} has no configuration {number}",
-            cure=f"See those that are kept: bob config history {service}",
+            f"{service} has no generation {number}",
+            cure=f"List them: bob config history {service}",
         )
     return Generation.model_validate_json(entry.value)
 
@@ -125,7 +125,7 @@ def write(
             txn.delete_tree(f"{CONFIG}{service}/generations/{old}/")
             txn.delete(f"{_history(service)}{old}")
     if not commit(txn).ok:
-        raise Temporary(f"the configuration of {service} was changed by somebody else meanwhile")
+        raise Temporary(f"the configuration of {service} was changed concurrently")
     return numbered
 
 
@@ -162,7 +162,7 @@ def _difference(service: Service, one: Generation, other: Generation) -> Iterato
     for file in sorted({*one.texts, *other.texts}):
         old_text, new_text = one.texts.get(file), other.texts.get(file)
         if old_text != new_text:
-            words = "replaced" if new_text is not None else "as in the catalogue again"
+            words = "replaced" if new_text is not None else "reset to the catalogue's"
             yield f"templates/{file}: {words}"
     for name in other.secrets:
         yield f"{name}: a new secret"
@@ -188,7 +188,7 @@ def reveal(variables: Variables, service: Service, name: str) -> str:
     if name not in service.secrets:
         raise UsageError(
             f"{service.name} has no secret {name!r}",
-            cure=f"It has: {', '.join(service.secrets) or 'none'}.",
+            cure=f"Available: {', '.join(service.secrets) or 'none'}.",
         )
     found = variables.get(own(service.name))
     if found is None or name not in found.items:
@@ -204,7 +204,7 @@ def check_secret(service: Service, name: str, value: str) -> None:
     if name not in service.secrets:
         raise UsageError(
             f"{service.name} has no secret {name!r}",
-            cure=f"It has: {', '.join(service.secrets) or 'none'}.",
+            cure=f"Available: {', '.join(service.secrets) or 'none'}.",
         )
     try:
         service.secrets[name].check(value)
@@ -232,7 +232,7 @@ def provide(variables: Variables, consul: Consul, service: Service) -> None:
     ]
     if unknown:
         raise PreflightRefused(
-            f"{service.name} needs secrets that nobody has set: {', '.join(unknown)}",
+            f"{service.name} needs secrets that are not set: {', '.join(unknown)}",
             cure=f"bob config set {service.name} --secret {unknown[0]}",
         )
     made = {name: made_up(service.secrets[name]) for name in missing}
@@ -273,7 +273,7 @@ def keep_items(
             return before
         if variables.put(path, after, cas=found.modify_index if found else 0):
             return after
-    raise Temporary(f"the variable {path} was changed by somebody else {ATTEMPTS} times")
+    raise Temporary(f"the variable {path} was changed concurrently {ATTEMPTS} times")
 
 
 def made_up(parameter: Parameter) -> str:

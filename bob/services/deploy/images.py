@@ -103,11 +103,11 @@ def find(
         else:
             (found.nearly if nearly(service.pull) else found.missing)[service.name] = service.pull
     if unknown:
-        where = f"the registry {named.name} has" if named else "nobody said where to find"
+        where = f"the registry {named.name} has" if named else "there is"
         raise UsageError(
             f"{where} no image for {', '.join(unknown)}, and Bob has no recipe",
-            cure="Send them to a registry and name it with --registry, "
-            "or name each image with --image SERVICE=REFERENCE.",
+            cure="Push them to a registry and pass --registry, or give each image with --image "
+            "SERVICE=REFERENCE.",
         )
     return found
 
@@ -119,7 +119,7 @@ def parse_images(texts: Iterable[str]) -> dict[str, str]:
         service, equals, image = text.partition("=")
         if not equals or not service or not image or image.split() != [image]:
             raise UsageError(
-                f"--image {text!r} names no image", cure="Use SERVICE=REGISTRY/NAME:TAG."
+                f"--image {text!r} has no image reference", cure="Use SERVICE=REGISTRY/NAME:TAG."
             )
         found[service] = image
     return found
@@ -206,7 +206,7 @@ def await_copies(
     while not everywhere():
         if deadline.passed():
             raise Temporary(
-                "the instances of the registry do not have the same images yet",
+                "the registry instances are not in sync yet",
                 cure=f"See why: bob service logs {REGISTRY_SERVICE}",
             )
         sleep(LOOK_SECONDS, deadline.clock)

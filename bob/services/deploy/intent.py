@@ -104,7 +104,7 @@ def refuse_unplaced(items: tuple[Item, ...]) -> None:
     reasons = [f"{item.service.name}: {reason}" for item in items for reason in unplaced(item.plan)]
     if reasons:
         raise PreflightRefused(
-            "the cluster has no place for it; no job was changed:\n  " + "\n  ".join(reasons),
+            "the cluster cannot place it; no job was changed:\n  " + "\n  ".join(reasons),
             cure="Add nodes, or bring back those that are down or in maintenance (bob status).",
         )
 
@@ -122,8 +122,8 @@ def look_at_hosts(
             raise error
     if not found:
         raise PreflightRefused(
-            "no host answers by SSH:\n  " + "\n  ".join(map(str, errors.values())),
-            cure="Check that this machine reaches the mgmt network.",
+            "no host is reachable by SSH:\n  " + "\n  ".join(map(str, errors.values())),
+            cure="Check that the workstation can reach the mgmt network.",
         )
     return {name: lack for name, lack in found.items() if lack}, errors, images
 

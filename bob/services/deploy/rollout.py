@@ -155,7 +155,7 @@ def sense(nomad: Nomad, consul: Consul, service: str) -> Snapshot:
     """
     job = nomad.jobs.get(service)
     if job is None:
-        raise Permanent(f"the job {service} was removed by someone else")
+        raise Permanent(f"the job {service} was removed outside Bob")
     return Snapshot(
         version=job["Version"],
         count=sum(group["Count"] for group in job["TaskGroups"]),
@@ -210,8 +210,8 @@ def await_serving(
         if verdict.failure:
             raise Permanent(
                 f"{service}: {verdict.failure}; {last}{_details(nomad, service)}",
-                cure=f"Mend the cause, stop the job {service} in the Nomad UI (see bob ui), "
-                "then deploy again.",
+                cure=f"Fix the cause, stop the job {service} in the Nomad UI (see bob ui), then "
+                "deploy again.",
             )
         return verdict if verdict.serving and (verdict.settled or not settled) else None
 
@@ -223,7 +223,7 @@ def await_serving(
     except DeadlinePassed as error:
         raise DeadlinePassed(
             f"{error}; {last}{_details(nomad, service)}",
-            cure="Nomad goes on trying; bob deploy again waits for it. See its UI: bob ui.",
+            cure="Nomad keeps trying; run bob deploy again to wait for it. For its UI: bob ui.",
         ) from error
 
 

@@ -99,13 +99,13 @@ def ask(
         return len(replies) == len(entries)
 
     try:
-        wait_for(all_answered, what=f"an answer of {service}", deadline=deadline)
+        wait_for(all_answered, what=f"a response from {service}", deadline=deadline)
     except DeadlinePassed as error:
         reasons = "; ".join(said[entry] for entry in entries if entry not in replies)
         raise DeadlinePassed(
             f"{error} ({reasons})",
-            cure="Check that this machine reaches the mgmt network, "
-            f"and what the instances say: bob service logs {service}",
+            cure=f"Check that the workstation can reach the mgmt network, and read the logs: bob "
+            f"service logs {service}",
         ) from error
     return replies[entries[0]]
 
@@ -170,7 +170,7 @@ def await_answer(
     for item in intent.items:
         name, router = item.service.name, item.service.routed_by
         if name in asked and router is not None:
-            say(f"asking {name} through {router}")
+            say(f"probing {name} through {router}")
             paths = ["/", *(check.path for check in item.service.all_checks if check.path)]
             offered = listeners(consul) if router == HAPROXY else Listeners(None, plain=True)
             tls = None if offered.plain else _tls(consul, offered, instances[router], directory)
@@ -211,7 +211,7 @@ def _await_places(items: tuple[Item, ...], nomad: Nomad, say: Callable[[str], No
         latest = tuple(replace(item, plan=nomad.jobs.plan(item.job)) for item in items)
         return not any(item.plan.unplaced for item in latest)
 
-    say("waiting until Nomad sees the new programs")
+    say("waiting until Nomad detects the new packages")
     try:
         wait_for(planned, what="a host for each instance", deadline=PLACEABLE_SECONDS, interval=1.0)
     except DeadlinePassed:

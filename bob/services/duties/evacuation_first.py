@@ -34,9 +34,9 @@ class EvacuationFirst:
         if not down:
             memory.clear()
         defer = bool(down) and now - memory.setdefault("since", now) < LONGEST_SECONDS
-        waiting = f"further instances of services wait for the evacuation of {down}"
+        waiting = f"new service instances wait for the evacuation of {down}"
         if defer != view.starts_deferred:
-            title = waiting if defer else "let the instances start that waited for an evacuation"
+            title = waiting if defer else "start the instances that waited for an evacuation"
             return (Do(title, partial(_write, down if defer else None)),)
         return (Say(waiting),) if defer else ()
 

@@ -149,7 +149,7 @@ class ServiceKeeper:
             routes = catalogue.service(name).routes if name in catalogue.names() else ()
             if routes and not spec.routes:
                 act = partial(note_routes, name=name, routes=routes)
-                yield Do(f"{name}: write down how routers find it", act)
+                yield Do(f"{name}: record its routes", act)
             return
         if name not in catalogue.names():
             yield Say(f"{name}: {reason}, and this version of Bob does not know it")
@@ -157,7 +157,7 @@ class ServiceKeeper:
         noted = memory.setdefault(name, {})
         again, delay = noted.get("again", (now, FIRST_DELAY))
         if now < again:
-            yield Say(f"{name}: {reason}; again in {again - now:.0f} s")
+            yield Say(f"{name}: {reason}; retrying in {again - now:.0f} s")
             return
         noted["again"] = (now + delay, min(2 * delay, LONGEST_DELAY))
         title = f"{name}: {reason}, so it is registered again"
@@ -184,13 +184,13 @@ def grown(catalogue: Catalogue, name: str, spec: RecordedSpec, view: ClusterView
     if count > spec.count and service.stays and not is_current(catalogue, name, spec):
         count = count_of(service, places, spec, current=False)
     if count != spec.count:
-        return f"{spec.count} instances, by now {count} fit the cluster"
+        return f"{spec.count} instances; the cluster's size now calls for {count}"
     nodes = placed(service, spec.spec, places, spec).nodes
     if nodes == spec.nodes:
         return ""
     if service.colocation:
-        return f"{', '.join(service.colocation)} is on {', '.join(nodes)} by now"
-    return f"of {', '.join(spec.nodes)} some have left"
+        return f"{', '.join(service.colocation)} is now on {', '.join(nodes)}"
+    return f"some of {', '.join(spec.nodes)} have left"
 
 
 def _missing(name: str, job: JobState | None, now: float, memory: Memory) -> Iterator[Say]:
@@ -202,7 +202,10 @@ def _missing(name: str, job: JobState | None, now: float, memory: Memory) -> Ite
         return
     since = noted.setdefault("short", now)
     if now - since >= PATIENCE_SECONDS:
-        yield Say(f"{name}: {running} of {desired} instances run for {now - since:.0f} s")
+        yield Say(
+            f"{name}: only {running} of {desired} instances have been running for "
+            f"{now - since:.0f} s"
+        )
 
 
 DUTY = ServiceKeeper(own_catalogue())

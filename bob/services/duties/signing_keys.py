@@ -75,10 +75,10 @@ class SigningKeys:
         due = parse_spec(document).keys_due
         if due is None:
             note = partial(wait_until, due=view.now + PERIOD)
-            return (Do("note when Keystone gets new keys", note),)
+            return (Do("schedule Keystone's next key rotation", note),)
         if view.now < due:
             return ()
-        return (Do("change a key of Keystone", partial(rotate, catalogue=self._catalogue)),)
+        return (Do("rotate a Keystone key", partial(rotate, catalogue=self._catalogue)),)
 
 
 DUTY = SigningKeys(own_catalogue())

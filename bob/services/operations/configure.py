@@ -45,7 +45,7 @@ class Configure(ServiceOperation):
             return
         change = change_of(request)
         if not (change.values or change.texts or change.secrets):
-            raise UsageError("no change was named", cure="Name a parameter and its value.")
+            raise UsageError("no change was given", cure="Give a parameter and its value.")
         made = changed(catalogue, service, Generation(), change)
         if made.texts:  # else the leader finds out before it writes anything
             refuse_broken(catalogue, service, made)
@@ -55,7 +55,7 @@ class Configure(ServiceOperation):
         specs = {name: parse_spec(view.services[name])} if name in view.services else {}
         if without_tls(self.known(view), specs):
             yield (
-                f"an older release deployed {name}: what needs a restart takes effect with "
+                f"an older release deployed {name}: changes that need a restart take effect with "
                 f"bob deploy {name}"
             )
 
@@ -207,8 +207,8 @@ def _too_much(before: Generation, made: Generation) -> str:
 
 def _refused(service: Service, faults: Iterable[str]) -> UsageError:
     return UsageError(
-        f"{service.name} cannot be configured so; nothing was changed:\n  " + "\n  ".join(faults),
-        cure=f"See what it takes: bob config get {service.name}",
+        f"invalid configuration for {service.name}; nothing was changed:\n  " + "\n  ".join(faults),
+        cure=f"List its parameters: bob config get {service.name}",
     )
 
 
@@ -223,7 +223,7 @@ def _judged(
     """
     service = catalogue.service(name)
     values: dict[str, str | None] = {}
-    faults = [f"{each}: there is no such secret" for each in change.secrets
+    faults = [f"{each}: unknown secret" for each in change.secrets
               if each not in service.secrets]  # fmt: skip
     for each, text in sorted(change.values.items()):
         try:
@@ -238,7 +238,7 @@ def _stored(service: Service, name: str, text: str | None) -> str | None:
     known = service.parameters.get(name)
     if known is None:
         names = ", ".join(service.settings) or "none"
-        raise ValueError(f"there is no such parameter; there are: {names}")
+        raise ValueError(f"unknown parameter; available: {names}")
     if known.secret:
         raise ValueError(f"is secret; set it with --secret {name}")
     return None if text is None else as_text(known.parse(text))
@@ -248,9 +248,9 @@ def _wrong_texts(service: Service, change: Change) -> Iterator[str]:
     for file, text in sorted(change.texts.items()):
         if file not in service.templates:
             names = ", ".join(service.templates) or "none"
-            yield f"{file}: there is no such template; there are: {names}"
+            yield f"{file}: unknown template; available: {names}"
         elif text is not None and len(text.encode()) > LARGEST_TEXT:
-            yield f"{file}: has {len(text.encode())} bytes, {LARGEST_TEXT} are possible"
+            yield f"{file}: has {len(text.encode())} bytes; the limit is {LARGEST_TEXT}"
 
 
 def _merged(before: Mapping[str, str], change: Mapping[str, str | None]) -> dict[str, str]:
@@ -299,9 +299,9 @@ def parse_values(texts: Iterable[str]) -> dict[str, str]:
     for text in texts:
         name, equals, value = text.partition("=")
         if not equals or not name:
-            raise UsageError(f"{name!r} is given no value", cure="Write NAME=VALUE.")
+            raise UsageError(f"{name!r} has no value", cure="Write NAME=VALUE.")
         if name in found:
-            raise UsageError(f"{name} is given twice", cure="Say it once.")
+            raise UsageError(f"{name} is given twice", cure="Give it once.")
         found[name] = value
     return found
 
@@ -312,11 +312,11 @@ def parse_templates(texts: Iterable[str]) -> dict[str, str | None]:
     for text in texts:
         name, equals, path = text.partition("=")
         if not equals or not name:
-            raise UsageError(f"--template {text!r} names no file", cure="Write FILE=PATH.")
+            raise UsageError(f"--template {text!r} has no path", cure="Write FILE=PATH.")
         try:
             found[name] = decode(Path(path).read_bytes()) if path else None
         except (OSError, NotText) as error:
-            raise UsageError(f"{path} is no readable text: {error}") from error
+            raise UsageError(f"{path} is not a readable text file: {error}") from error
     return found
 
 

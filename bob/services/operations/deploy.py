@@ -65,7 +65,7 @@ class Deploy(ServiceOperation):
             has_image = service.image or service.pull
             if has_image and not (images.get(service.name) or (known and known.get("image"))):
                 raise UsageError(
-                    f"nobody said which image {service.name} runs",
+                    f"no image is set for {service.name}",
                     cure=f"Deploy it with: bob deploy {request.target}",
                 )
 
@@ -139,7 +139,7 @@ def refuse_large(brought: Mapping[str, Mapping[str, str]], kept: Mapping[str, st
     if brought and (fault := too_much_at_once(1, size + RECORD_BYTES)):
         raise UsageError(
             f"the files of {', '.join(brought)} do not fit into one operation: {fault}",
-            cure="Deploy the services one after another, those first that others need.",
+            cure="Deploy the services one at a time, dependencies first.",
         )
     for name, files in brought.items():
         known = {path: text for path, text in kept.items() if path.startswith(f"{name}/")}
@@ -147,7 +147,7 @@ def refuse_large(brought: Mapping[str, Mapping[str, str]], kept: Mapping[str, st
         if fault := too_much_at_once(len(changed), 0):
             raise UsageError(
                 f"{name} has too many files: {fault}",
-                cure="Put what the service serves into its image (folder image).",
+                cure="Put the content into the service's image (directory image).",
             )
 
 
@@ -192,7 +192,7 @@ def built(context: OperationContext, images: Mapping[str, str]) -> dict[str, str
     registry = own_registry(context.consul, trust_of_host())
     if registry is None:
         raise Temporary(
-            "the cluster's registry does not answer",
+            "the cluster's registry is not responding",
             cure=f"bob service show {REGISTRY_SERVICE}",
         )
     recipes = Recipes()
@@ -208,7 +208,7 @@ class BuildImages(Step[OperationContext]):
     """By a job of Nomad: when its host is lost, another host begins anew, whoever leads here."""
 
     name = "images"
-    title = "Build images from Debian packages on a host (some minutes)"
+    title = "Build images from Debian packages on a host (a few minutes)"
     timeout = BUILD_SECONDS
 
     def __init__(self, catalogue: Catalogue, images: Mapping[str, str]) -> None:
@@ -217,7 +217,7 @@ class BuildImages(Step[OperationContext]):
 
     def probe(self, context: OperationContext) -> Probe:
         missing = self._missing(context)
-        return needed(f"nobody has {', '.join(missing)}") if missing else DONE
+        return needed(f"missing: {', '.join(missing)}") if missing else DONE
 
     def _missing(self, context: OperationContext) -> list[str]:
         there = built(context, self._images)
@@ -235,12 +235,12 @@ class BuildImages(Step[OperationContext]):
             job.end()  # another attempt begins anew
             words = " ".join(names)
             raise Permanent(
-                f"{', '.join(names)} cannot be built: {error} If no host gets packages, do it on "
-                f"your own machine: bob images build {words}; bob images push {words}"
+                f"cannot build {', '.join(names)}: {error} If the hosts cannot download packages, "
+                f"build on the workstation: bob images build {words}; bob images push {words}"
             ) from error
         from bob.images.registry import trust_of_host
 
-        context.say("waiting until every instance of the registry has them")
+        context.say("waiting until every registry instance has them")
         there, limit = built(context, self._images), Deadline(COPY_SECONDS, deadline.clock)
         await_copies(context.consul, trust_of_host(), there.values(), limit)
         job.end()
@@ -265,12 +265,12 @@ def _follow(context: OperationContext, job: BatchJob, deadline: Deadline) -> Non
         running = [each for each in allocations if not each.over]
         failed = [each for each in allocations if each.status == FAILED]
         said = next(
-            (job.last_words(each) or f"{each.node_name}: it begins" for each in running or failed),
-            "waiting for a host that builds them",
+            (job.last_words(each) or f"{each.node_name}: starting" for each in running or failed),
+            "waiting for a host to build them",
         )
         if failed and not running:
             raise Permanent(said)
         if said != told:
             context.say(said)
             told = said
-    raise DeadlinePassed(f"the images are not built after {deadline.seconds:.0f} s: {told}")
+    raise DeadlinePassed(f"the images are still not built after {deadline.seconds:.0f} s: {told}")

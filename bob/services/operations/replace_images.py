@@ -31,7 +31,7 @@ class RecordImages(Step[OperationContext]):
 
     def probe(self, context: OperationContext) -> Probe:
         changed = self._changed(context)
-        return needed(f"{', '.join(changed)}: another digest") if changed else DONE
+        return needed(f"{', '.join(changed)}: the digest has changed") if changed else DONE
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         for name, spec in self._changed(context).items():

@@ -22,7 +22,7 @@ class Rollback(ServiceOperation):
         super().check(request, view)
         if not revertible(parse_spec(view.services[request.target])):
             raise UsageError(
-                f"{request.target} has no version before this one",
+                f"{request.target} has no previous version",
                 cure=f"See its operations: bob op ls. Deploy it: bob deploy {request.target}",
             )
 
@@ -39,7 +39,7 @@ class BringBack(Step[OperationContext]):
     """The job may be one that this Bob's catalogue no longer makes, so Nomad's memory is used."""
 
     name = "version"
-    title = "Register the version before"
+    title = "Register the previous version"
 
     def probe(self, context: OperationContext) -> Probe:
         spec = read_spec(context.consul, context.target)

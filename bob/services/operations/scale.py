@@ -28,41 +28,40 @@ class Scale(ServiceOperation):
     def check(self, request: Request, view: ClusterView) -> None:
         count, name = request.params.get("count"), request.target
         if count != AUTO and (not isinstance(count, int) or count < 0):
-            raise UsageError(f"{count!r} is no number of instances", cure="Use 1, 2, 3, …")
+            raise UsageError(f"{count!r} is not a number of instances", cure="Use 1, 2, 3, …")
         super().check(request, view)
         service = self.known(view).service(name)
         if not isinstance(count, int):
             return
         if isinstance(service.count, CountRule) and service.count.per_node:
             raise UsageError(
-                f"{name} runs on each node", cure="Its number follows the number of nodes."
+                f"{name} runs on every node", cure="Its instance count follows the number of nodes."
             )
         if 0 < count < service.minimum:
             raise UsageError(
-                f"{name} needs at least {service.minimum} instances, {count} were asked for",
+                f"{name} needs at least {service.minimum} instances, but {count} were requested",
                 cure=f"Scale it to {service.minimum} or more, or stop it: bob undeploy {name}",
             )
         if service.majority and count:
             _keep_majority(service, count, view)
         if service.maximum is not None and count > service.maximum:
             raise UsageError(
-                f"{count} instances of {name} were asked for, {service.maximum} is the most: "
-                "more would not work together",
+                f"{count} instances of {name} were requested, but it supports at most "
+                f"{service.maximum}",
                 cure=f"Use at most {service.maximum}: bob scale {name} {service.maximum}",
             )
         known = parse_spec(view.services[name])
         if service.stays and count > known.count and not is_current(self.known(view), name, known):
             raise UsageError(
-                f"{name} runs as another release of Bob made it, where more instances may not "
-                "work together",
-                cure=f"Deploy this one first: bob deploy {name}",
+                f"{name} was deployed by another release of Bob and may not support more instances",
+                cure=f"Redeploy it first: bob deploy {name}",
             )
         fit = may_hold(view, service.driver)
         if view.nomad_known and count > len(fit):
             raise PreflightRefused(
-                f"{name} fits on {len(fit)} nodes ({', '.join(fit) or 'none'}), "
-                f"{count} instances were asked for; each needs a node of its own",
-                cure=f"Add nodes, bring nodes back to service, or scale it to {len(fit)} or fewer.",
+                f"{name} fits on {len(fit)} nodes ({', '.join(fit) or 'none'}), but {count} "
+                "instances were requested; each needs its own node",
+                cure=f"Add nodes, return nodes to service, or scale it to {len(fit)} or fewer.",
             )
 
     def done(self, request: Request, view: ClusterView) -> str:
@@ -76,14 +75,14 @@ class Scale(ServiceOperation):
             return ""
         healthy = sum(a.running and a.healthy is not False for a in job.allocations)
         if known.count == job.desired == count and healthy == count:
-            return f"{name} has {count} instances already"
+            return f"{name} already has {count} instances"
         return ""
 
     def guards(self, request: Request, view: ClusterView) -> Iterable[SafetyCheck]:
         if request.params.get("count") == 0:
             yield SafetyCheck(
                 LAST_INSTANCE,
-                f"without any instance {request.target} serves nobody",
+                f"with no instances, {request.target} is unavailable",
                 cure=f"To remove the service, use: bob undeploy {request.target}.",
             )
 
@@ -121,17 +120,17 @@ def _keep_majority(service: Service, count: int, view: ClusterView) -> None:
     enough = instances(service.count, size)
     if count < enough:
         raise UsageError(
-            f"{name} needs at least {enough} instances in a cluster of {size} nodes, {count} were "
-            "asked for: with fewer it stops as soon as one host is lost",
+            f"{name} needs at least {enough} instances in a cluster of {size} nodes, but {count} "
+            "were requested: with fewer, the loss of one host stops it",
             cure=f"Scale it to {enough} or more, or stop it: bob undeploy {name}",
         )
     known = view.services.get(name)
     running = parse_spec(known).count if known else 0
     if count < (left := service.least(running)):
         raise UsageError(
-            f"{name} has {running} instances and stops when fewer than {left} of them run, {count} "
-            "were asked for",
-            cure=f"Go down in steps: bob scale {name} {left}",
+            f"{name} has {running} instances and loses its quorum with fewer than {left}, but "
+            f"{count} were requested",
+            cure=f"Scale down in steps: bob scale {name} {left}",
         )
 
 

@@ -30,7 +30,8 @@ class Undeploy(ServiceOperation):
         if request.target in view.storage and request.target not in known:
             raise UsageError(
                 f"{request.target} holds data that would be lost",
-                cure="Take hosts out of it one by one (bob remove-node), or all at once: bob reset",
+                cure="Remove its hosts one by one (bob remove-node), or destroy the cluster: bob "
+                "reset",
             )
         if request.target not in known:
             raise UsageError(f"there is no service {request.target!r}", cure=deployed(view))
@@ -54,7 +55,7 @@ class Undeploy(ServiceOperation):
         if users:
             yield SafetyCheck(
                 DEPENDENTS,
-                f"{', '.join(users)} cannot do without {request.target}",
+                f"{request.target} is needed by {', '.join(users)}",
                 cure=f"Undeploy {', '.join(users)} first.",
             )
 
@@ -93,13 +94,13 @@ class ForgetService(Step[OperationContext]):
     """From here on nothing is kept but its configuration, its secrets, and its catalogue entry."""
 
     name = "forget"
-    title = "Forget the service"
+    title = "Delete the service's record"
     final = True
 
     def probe(self, context: OperationContext) -> Probe:
         if read_spec(context.consul, context.target):
             return needed("it is still desired")
-        return needed("Nomad knows its job") if context.nomad.jobs.get(context.target) else DONE
+        return needed("Nomad still has its job") if context.nomad.jobs.get(context.target) else DONE
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         write_spec(context.records, context.target, None)

@@ -72,7 +72,7 @@ def public_url(consul: Consul) -> str:
     passing = [each for each in consul.catalog.service(HAPROXY) if each.passing]
     if not passing:
         raise UsageError(
-            "no haproxy passes its check: nobody reaches OpenStack", cure="See: bob status"
+            "no HAProxy instance is healthy: OpenStack is unreachable", cure="See: bob status"
         )
     host, port = shared_address(consul) or passing[0].address, listeners(consul).https_port
     return https_url(host, port) if port else f"http://{host}:{passing[0].port}"

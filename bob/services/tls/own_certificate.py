@@ -125,7 +125,7 @@ def _chain(file: Path) -> list[x509.Certificate]:
         return x509.load_pem_x509_certificates(_read(file))
     except ValueError:
         raise UsageError(
-            f"{file} holds no certificate in PEM format",
+            f"{file} contains no PEM certificate",
             cure=f"To convert DER: openssl x509 -inform der -in {file}. {UNCHANGED}",
         ) from None
 
@@ -140,7 +140,7 @@ def _key(file: Path) -> bytes:
         ) from None
     except ValueError:
         raise UsageError(
-            f"{file} holds no private key in PEM format", cure=f"Name it with --key. {UNCHANGED}"
+            f"{file} contains no PEM private key", cure=f"Pass it with --key. {UNCHANGED}"
         ) from None
     return key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
@@ -184,7 +184,7 @@ def _refusal(
         names = ", ".join(_names(chain[0])) or "no name (it has no subjectAltName)"
         return UsageError(
             f"{file} is for {names}, but users reach this cluster at {host}",
-            cure=f"Give the name that leads to the VIP with --name. {UNCHANGED}",
+            cure=f"Pass the DNS name of the VIP with --name. {UNCHANGED}",
         )
     if error.verify_code in UNKNOWN_ISSUER:
         return UsageError(

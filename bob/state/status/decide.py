@@ -181,9 +181,9 @@ def _robot_reasons(
     if mgmt is None or mgmt.raft.leader is None:
         return
     if isinstance(robot, Unknown):
-        yield f"what the robot does is not known ({robot.reason})"
+        yield f"the robot's state is unknown ({robot.reason})"
     elif not robot.leader:
-        yield "no agent leads: nothing is repaired, and no operation goes on"
+        yield "the robot has no leader: nothing is repaired, and operations are stalled"
     alive = {n.name for n in nodes if n.networks[NetworkName.MGMT] is AgentState.ALIVE}
     for check in mgmt.checks:
         if check.service_name == SERVICE and not check.passing and check.node in alive:
@@ -198,7 +198,7 @@ def _storage_of(robot: RobotView | Unknown) -> Iterator[ServiceStatus]:
 
 def _storage_troubles(robot: RobotView | Unknown) -> Iterator[str]:
     if not isinstance(robot, Unknown) and robot.storage:
-        yield from (f"storage: {trouble}" for trouble in robot.storage.troubles)
+        yield from (f"Ceph: {trouble}" for trouble in robot.storage.troubles)
 
 
 def _failures(robot: RobotView | Unknown) -> Iterator[str]:
@@ -214,7 +214,7 @@ def _parts(parts: Parts) -> Iterator[str]:
     for part in parts.all:
         if part.view is None:
             reasons = (v.reason for v in part.views.values() if isinstance(v, Unknown))
-            yield f"{part.name}: no server answers ({next(reasons, 'none is known')})"
+            yield f"{part.name}: no server responds ({next(reasons, 'none is known')})"
         elif part.leader is None:
             yield f"{part.name} has no leader"
 
@@ -231,7 +231,7 @@ def _node(node: NodeStatus) -> Iterator[str]:
 def _not_voting(node: NodeStatus, parts: Parts) -> Iterator[str]:
     missing = [part.name for part in parts.all if _lacks(part, node.name) == NO_VOTE]
     if missing:
-        yield f"{node.name}: a server, but no voter of {', '.join(missing)}"
+        yield f"{node.name}: a server, but not a voter of {', '.join(missing)}"
 
 
 def _silent_servers(parts: Parts, nodes: Sequence[NodeStatus]) -> Iterator[str]:
@@ -240,7 +240,7 @@ def _silent_servers(parts: Parts, nodes: Sequence[NodeStatus]) -> Iterator[str]:
     for part in parts.all:
         for server, view in part.views.items():
             if part.view is not None and isinstance(view, Unknown) and server in alive:
-                yield f"{server}: {part.name} does not answer ({view.reason})"
+                yield f"{server}: {part.name} is not responding ({view.reason})"
 
 
 def _unfit_servers(parts: Parts, nodes: Sequence[NodeStatus]) -> Iterator[str]:
@@ -249,7 +249,7 @@ def _unfit_servers(parts: Parts, nodes: Sequence[NodeStatus]) -> Iterator[str]:
     for part in parts.all:
         for name in whole:
             if _lacks(part, name) == NOT_HEALTHY:
-                yield f"{name}: unhealthy to the autopilot of {part.name}"
+                yield f"{name}: unhealthy according to the autopilot of {part.name}"
 
 
 def _lacks(part: Part[ConsulView] | Part[NomadView], server: str) -> str:
@@ -286,7 +286,7 @@ def spare_of(
         needs += _data_needs(parts.nomad.view, mgmt.checks, places, least)
     if not isinstance(robot, Unknown) and robot.storage and robot.storage.needed:
         needs.append(
-            Need(robot.storage.needed, "some data of the storage is on too few hosts to lose one")
+            Need(robot.storage.needed, "some Ceph data has too few replicas to lose a host")
         )
     if not isinstance(robot, Unknown) and robot.stranded:
         hosts = " or ".join(sorted(robot.stranded))
@@ -322,7 +322,7 @@ def _raft_needs(parts: Parts, voters: Mapping[str, frozenset[str]]) -> Iterator[
         left = f"{len(sound)} of {size} servers" if size > 1 else "one server"
         one = len(names) in (1, len(parts.all))
         ends = "has {}, and stops" if one else "have {}, and stop"
-        yield Need(sound, f"{who} {ends.format(left)} with one less")
+        yield Need(sound, f"{who} {ends.format(left)} if one fails")
 
 
 def _data_needs(
@@ -343,10 +343,10 @@ def _data_needs(
         ):
             continue
         if len(hosts) == 1:
-            yield Need(hosts, f"{job.name} has its data on {', '.join(hosts)} alone")
+            yield Need(hosts, f"{job.name} has its data only on {', '.join(hosts)}")
         else:
             count = f"{len(hosts)} of {job.desired} nodes"
-            yield Need(hosts, f"{job.name} runs on {count}, and stops with one less")
+            yield Need(hosts, f"{job.name} runs on {count}, and stops if one fails")
 
 
 def _whole_zones(
@@ -373,7 +373,7 @@ def _until(lost: Sequence[str], operations: Sequence[OperationLine], *, replaced
     if not lost:
         return ""
     back = f"{', '.join(lost)} {'is' if len(lost) == 1 else 'are'} back"
-    return f"{back}, or the robot has made another node a server" if replaced else back
+    return f"{back}, or the robot has promoted another node" if replaced else back
 
 
 def _rests(robot: RobotView | Unknown, now: float) -> bool:

@@ -379,7 +379,7 @@ def _ask(question: Callable[[], T]) -> T | Unknown:
     try:
         return question()
     except BobError as error:
-        logs.get().warning("not answered", reason=error.message)
+        logs.get().warning("no response", reason=error.message)
         return Unknown(error.message)
 
 

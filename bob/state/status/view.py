@@ -109,10 +109,10 @@ class Spare:
             )
         free = [host for host in self.up if host not in (*needed, *self.lost)]
         if free and not self.lost:
-            head = f"any one may fail but {', '.join(needed)}"
+            head = f"any one may fail except {', '.join(needed)}"
         else:
             head = "no other may fail now" if self.lost else "none may fail"
-            head += f" but {', '.join(free)}" if free else ""
+            head += f" except {', '.join(free)}" if free else ""
         why = "; ".join(need.why for need in self.needs)
         return f"{head}: {why}" + (f" (until {self.until})" if self.until else "")
 

@@ -29,7 +29,7 @@ class OsdKeeper:
 def _actions(view: ClusterView) -> Iterator[Action]:
     known, seen = record.of_view(view), report.of_view(view)
     if known and known.retired and seen.purgeable:
-        yield Submit(Request(PurgeOsds.name, record.NAME), "their data has all its copies")
+        yield Submit(Request(PurgeOsds.name, record.NAME), "their data is fully replicated")
     upgraded = UPGRADED.match(seen.checks.get("OSD_UPGRADE_FINISHED", ""))
     # Ceph judges by the OSDs that are up. One that is down may still have the old release.
     if upgraded and all(disk.up for disk in seen.disks):

@@ -25,7 +25,7 @@ class ReserveKeeper:
         report = of_view(view)
         if not report.reserve_open or fullest(report) >= ROOM:
             return ()
-        return (Do("close the reserve of the storage", _close),)
+        return (Do("restore Ceph's full ratio", _close),)
 
 
 def _close(context: LeaderContext) -> None:

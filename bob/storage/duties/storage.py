@@ -41,17 +41,17 @@ def lacking(view: ClusterView, known: Storage | None) -> str:
     up = [name for name in members if view.alive(name)]
     if known is None:
         wanted = view.cluster.storage is not None and len(up) >= placement.COPIES
-        return "the inventory asks for storage" if wanted and up == members else ""
+        return "the inventory asks for Ceph" if wanted and up == members else ""
     if not known.founded:
         return ""  # who has begun it goes on, or is told why not
     quorum = [name for name in known.mons if view.alive(name)]
     if change := placement.next_change(view.servers, list(known.mons), quorum, up):
         more = isinstance(change, placement.Add)
-        return f"{change.node} is {'a server without' if more else 'no server and has'} a monitor"
+        return f"{change.node} is {'a server without' if more else 'a client with'} a monitor"
     if new := [name for name in up if not known.hosts.get(name, Host()).joined]:
         return f"{', '.join(new)} {'is' if len(new) == 1 else 'are'} new"
     if known.version < record.VERSION and set(known.hosts) <= set(up):
-        return "an earlier version of Bob has deployed it"
+        return "an earlier version of Bob deployed it"
     return ""
 
 

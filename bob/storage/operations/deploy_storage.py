@@ -29,25 +29,25 @@ class DeployStorage(Kind):
 
     def check(self, request: Request, view: ClusterView) -> None:
         if request.target != record.NAME:
-            raise UsageError(f"there is no storage {request.target}", cure="bob deploy ceph")
+            raise UsageError(f"unknown storage {request.target}", cure="bob deploy ceph")
         if strangers := sorted(set(request.params.get(WIPE, {})) - set(view.specs)):
             raise UsageError(f"there is no node {', '.join(strangers)}")
         if len(view.specs) < COPIES:
             raise PreflightRefused(
-                f"storage keeps {COPIES} copies on as many hosts, and there are {len(view.specs)}",
+                f"Ceph keeps {COPIES} replicas on as many hosts, but there are {len(view.specs)}",
                 cure="Add nodes first: bob add-node",
             )
         known = record.of_view(view)
         if known and known.founded:
             return
         if away := [name for name in view.specs if not view.alive(name)]:
-            raise NotYet(f"{', '.join(away)} not there", cure="Look at: bob status")
+            raise NotYet(f"{', '.join(away)} down", cure="See: bob status")
 
     def warnings(self, request: Request, view: ClusterView) -> Iterable[str]:
         if NetworkName.STORAGE not in view.cluster.networks:
-            yield "there is no network `storage`: copies of the data go over mgmt, beside all else"
+            yield "there is no `storage` network: replication traffic shares mgmt"
         for name, disks in request.params.get(WIPE, {}).items():
-            yield f"what is on {', '.join(disks)} of {name} is lost"
+            yield f"all data on {', '.join(disks)} of {name} is erased"
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
         return (*choosing(wipe=bool(request.params.get(WIPE))), *DEPLOYING)

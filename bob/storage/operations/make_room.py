@@ -18,11 +18,11 @@ class OpenReserve(Step[OperationContext]):
     """The robot closes it as soon as there is room again."""
 
     name = "reserve"
-    title = "Open the reserve of the storage"
+    title = "Raise Ceph's full ratio"
 
     def probe(self, context: OperationContext) -> Probe:
         opened = is_reserve_open(record.ceph(context).get("osd dump"))
-        return DONE if opened else needed("it is closed")
+        return DONE if opened else needed("it is not raised")
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         record.ceph(context).ask(Ask("osd set-full-ratio", {"ratio": RESERVE}))
@@ -42,7 +42,7 @@ class MakeRoom(Kind):
     def check(self, request: Request, view: ClusterView) -> None:
         known = record.of_view(view)
         if known is None or not known.founded:
-            raise UsageError("this cluster has no storage", cure="Deploy it: bob deploy ceph")
+            raise UsageError("this cluster has no Ceph", cure="Deploy it: bob deploy ceph")
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
         return (OpenReserve(),)

@@ -22,7 +22,7 @@ class NoteClass(Step[OperationContext]):
     """The next step follows the record."""
 
     name = "class"
-    title = "Note the device class of the pool"
+    title = "Record the device class of the pool"
 
     def probe(self, context: OperationContext) -> Probe:
         noted = record.read(context).classes.get(context.target, "")
@@ -52,15 +52,15 @@ class PlacePool(Kind):
 
     def check(self, request: Request, view: ClusterView) -> None:
         if record.of_view(view) is None:
-            raise UsageError("this cluster has no storage", cure="Deploy it: bob deploy ceph")
+            raise UsageError("this cluster has no Ceph", cure="Deploy it: bob deploy ceph")
         if request.target not in POOLS:
             raise UsageError(f"there is no pool {request.target}", cure=f"Use {', '.join(POOLS)}.")
         if (wanted := request.params[CLASS]) not in (SSD, HDD, ANY):
-            raise UsageError(f"{wanted} is no device class", cure=f"Use {SSD}, {HDD} or {ANY}.")
+            raise UsageError(f"{wanted} is not a device class", cure=f"Use {SSD}, {HDD} or {ANY}.")
         if (count := len({disk.node for disk in _disks(request, view)})) < COPIES:
             raise PreflightRefused(
-                f"{COPIES} hosts need a disk of the class {wanted}, and {count} have one",
-                cure="See the classes: bob storage explain",
+                f"{COPIES} hosts need a disk of class {wanted}, but {count} have one",
+                cure="List the classes: bob storage explain",
             )
 
     def guards(self, request: Request, view: ClusterView) -> Iterable[SafetyCheck]:

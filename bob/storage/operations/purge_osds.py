@@ -17,7 +17,7 @@ class Purge(Step[OperationContext]):
     """No disk is erased."""
 
     name = "purge"
-    title = "Have Ceph forget the retired OSDs"
+    title = "Purge the retired OSDs"
 
     def probe(self, context: OperationContext) -> Probe:
         left = record.read(context).retired
@@ -44,8 +44,8 @@ class PurgeOsds(Kind):
         if not report.of_view(view).purgeable:
             yield SafetyCheck(
                 DATA_LOSS,
-                "retired OSDs may hold data that has too few copies elsewhere",
-                cure="The robot purges them when the copies are made: bob storage status.",
+                "retired OSDs may hold data that has too few replicas elsewhere",
+                cure="The robot purges them once recovery has finished: bob storage status.",
             )
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:

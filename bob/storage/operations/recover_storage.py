@@ -33,7 +33,7 @@ class Rebuild(Step[OperationContext]):
         try:
             monitors(context)
         except Silent:
-            return needed("no monitor answers")
+            return needed("no monitor responds")
         return DONE
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
@@ -62,9 +62,10 @@ class Rebuild(Step[OperationContext]):
         ]
         if there and MONITORS not in context.operation.accepted:
             raise Permanent(
-                f"{', '.join(there)} still have a monitor's store: a rebuild is the last resort",
-                cure="See why they do not answer: journalctl -u 'ceph-mon@*'. If the stores are "
-                f"damaged, repeat this command with --accept {MONITORS}; they are set aside.",
+                f"{', '.join(there)} still have a monitor store: a rebuild is the last resort",
+                cure=f"Find out why they do not respond: journalctl -u 'ceph-mon@*'. If the stores "
+                f"are damaged, repeat this command with --accept {MONITORS}; they are then set "
+                "aside.",
             )
 
     def _collect(
@@ -83,12 +84,12 @@ class Rebuild(Step[OperationContext]):
             context.tasks.start(name, self.name, REBUILD, args, payload)
         told = {name: context.tasks.wait(name, self.name, deadline) for name in names}
         if not any(each["epoch"] for each in told.values()):
-            raise Permanent("no OSD can be read", cure="Put the old disks in: bob disk ls")
+            raise Permanent("no OSD is readable", cure="Install the old disks: bob disk ls")
         missing = [f"osd.{n} of {name}" for name, each in told.items() for n in each["missing"]]
         if missing and DATA_LOSS not in context.operation.accepted:
             raise Permanent(
                 f"the disks of {', '.join(missing)} were not found; they may have the newest data",
-                cure=f"Put them in, or repeat this command with --accept {DATA_LOSS}.",
+                cure=f"Install them, or repeat this command with --accept {DATA_LOSS}.",
             )
         return dict(told)
 
@@ -105,7 +106,7 @@ class RecoverStorage(Kind):
         known = record.of_view(view)
         if known is None or not known.founded:
             raise UsageError(
-                "this cluster knows of no storage",
+                "this cluster has no record of Ceph",
                 cure="Its keys are in a backup of the cluster: bob restore FILE",
             )
 
@@ -115,7 +116,7 @@ class RecoverStorage(Kind):
         if away := sorted(holders - set(hosts(view))):
             yield SafetyCheck(
                 DATA_LOSS,
-                f"{', '.join(away)} cannot be reached, and may have the newest data",
+                f"{', '.join(away)} cannot be reached and may have the newest data",
                 cure="Bring them back first.",
             )
 

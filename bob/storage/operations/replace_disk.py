@@ -34,7 +34,7 @@ class Retire(Step[OperationContext]):
     """
 
     name = "retire"
-    title = "Copy what the disk holds to others, and take it out of the storage"
+    title = "Drain the OSD and remove it from Ceph"
     timeout = COPY_SECONDS
 
     def probe(self, context: OperationContext) -> Probe:
@@ -78,13 +78,13 @@ class AwaitNew(Step[OperationContext]):
 
     def probe(self, context: OperationContext) -> Probe:
         noted = _next(context.request) in record.read(context).osds
-        return DONE if noted else needed(f"put it into {_old(context.request).node}")
+        return DONE if noted else needed(f"insert it into {_old(context.request).node}")
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         old, by = _old(context.request), str(context.request.params.get(BY, ""))
         node, looks = old.node, count(1)
         if not osds.purge(context, [context.request.params[OSD]], deadline, erase=True):
-            context.say(f"{old.disk} is stopped and not erased: its data has one copy less")
+            context.say(f"{old.disk} is stopped but not erased: its data has one replica fewer")
 
         def find() -> Disk | None:
             if deadline.passed():
@@ -103,7 +103,7 @@ class AwaitNew(Step[OperationContext]):
         )
         waiting = f"waiting for {wanted} in {node}, to replace {old.disk}"
         disk = wait_for(
-            find, what=f"a new disk in {node}", cure="Put it in; bob op retry",
+            find, what=f"a new disk in {node}", cure="Insert it, then: bob op retry",
             meanwhile=lambda: context.say(waiting), deadline=deadline, interval=LOOK_SECONDS,
         )  # fmt: skip
         new = {_next(context.request): osd_on(node, disk, old.inventory_name or old.disk)}
@@ -146,14 +146,14 @@ class ReplaceDisk(Kind):
     def check(self, request: Request, view: ClusterView) -> None:
         known = record.of_view(view)
         if known is None:
-            raise UsageError("this cluster has no storage", cure="Deploy it: bob deploy ceph")
+            raise UsageError("this cluster has no Ceph", cure="Deploy it: bob deploy ceph")
         node, disk = request.params["node"], request.params["disk"]
         if request.params[OSD] not in known.osds:
-            raise UsageError(f"{disk} of {node} is not in use by the storage", cure="bob disk ls")
+            raise UsageError(f"Ceph does not use {disk} of {node}", cure="bob disk ls")
         if not view.alive(node):
             raise UsageError(
-                f"{node} does not answer",
-                cure=f"Bring it back, or take all of it out: bob remove-node {node}",
+                f"{node} is not responding",
+                cure=f"Bring it back, or remove the whole node: bob remove-node {node}",
             )
 
     def guards(self, request: Request, view: ClusterView) -> Iterable[SafetyCheck]:
@@ -166,14 +166,14 @@ class ReplaceDisk(Kind):
             if old.node in seen.needed:
                 yield SafetyCheck(
                     STORAGE,
-                    f"without {old.disk} of {old.node} some data could be neither read nor written",
-                    cure="Wait until the missing copies are there again: bob storage status.",
+                    f"without {old.disk} of {old.node}, some data would be unavailable",
+                    cure="Wait until recovery has finished: bob storage status.",
                     may_pass=True,
                 )
         if request.params.get(REUSE) and not _drains(seen, old.id):
             yield SafetyCheck(
                 DATA_LOSS,
-                f"{old.disk} would be erased before other disks have a copy of its data",
+                f"{old.disk} would be erased before its data is replicated to other disks",
                 cure="Use another disk.",
             )
 

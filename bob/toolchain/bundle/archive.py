@@ -153,9 +153,9 @@ def _from_folder(home: Path, target: Target) -> Bundle:
     origin = json.loads((home / ORIGIN).read_bytes())
     if target != Target(origin["python"], origin["machine"]):
         raise Permanent(
-            f"this node cannot make Bob for Python {target.python} on {target.machine}: "
-            f"its own is for Python {origin['python']} on {origin['machine']}",
-            cure="Install the host with this node's system, or bring it in with bob init.",
+            f"this node cannot package Bob for Python {target.python} on {target.machine}: it has "
+            f"Python {origin['python']} on {origin['machine']}",
+            cure="Install the same Debian release as on this node, or add the host with bob init.",
         )
 
     def make(_: Path) -> bytes:

@@ -60,7 +60,7 @@ LOCK = Path(__file__).with_name("requirements.lock")
 GLIBC = [f"manylinux_2_{minor}" for minor in range(36, 16, -1)] + ["manylinux2014", "linux"]
 SECONDS = 600.0
 REQUIREMENT = re.compile(r"^(?P<name>[a-z0-9-]+)==\S+(?: \\\n +--hash=\S+)+", re.MULTILINE)
-CURE = "Run this command on a machine with the same Python and processor as the hosts."
+CURE = "Run this command on a machine with the same Python version and architecture as the hosts."
 
 
 @dataclass(frozen=True)
@@ -126,7 +126,7 @@ def library_files(library: Distribution) -> Iterator[Entry]:
         name = library.metadata["Name"]
         raise Permanent(
             f"{name} was installed without a record of its files",
-            cure=f"Install it again with pip: pip install --force-reinstall {name}",
+            cure=f"Reinstall it with pip: pip install --force-reinstall {name}",
         )
     for file in library.files:
         place = file.as_posix()
@@ -164,7 +164,7 @@ def pins(names: Iterable[str]) -> list[str]:
     """The requirement of each library with its version and sums, as pip reads it."""
     found = {match["name"]: match[0] for match in REQUIREMENT.finditer(LOCK.read_text())}
     if missing := [name for name in names if name not in found]:
-        raise Permanent(f"{LOCK} does not name {', '.join(missing)}", cure=CURE)
+        raise Permanent(f"{LOCK} does not list {', '.join(missing)}", cure=CURE)
     return [found[name] for name in names]
 
 
@@ -183,7 +183,7 @@ def download(work: Path, pinned: Iterable[str], python: str, machine: str) -> li
         Children().run(command, seconds=SECONDS)
     except ChildFailed as error:
         raise Permanent(
-            f"cannot fetch Bob's libraries for Python {python} on {machine}: {error}", cure=CURE
+            f"cannot download Bob's libraries for Python {python} on {machine}: {error}", cure=CURE
         ) from error
     files = (file for file in site.rglob("*") if file.is_file())
     entries = (Entry(file.relative_to(site).as_posix(), file, "") for file in files)

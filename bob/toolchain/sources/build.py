@@ -49,7 +49,7 @@ class Build:
             version = version_of(binary, wanted.spec, run)
             if version != wanted.version:
                 raise Unavailable(
-                    f"the build of {wanted.name} {wanted.version} says it is {version}"
+                    f"the build of {wanted.name} {wanted.version} reports the version {version}"
                 )
             slot = build_slot(wanted, module)
             return cache.install(wanted.name, slot, binary, version, self.name, f"go {go.shown}")

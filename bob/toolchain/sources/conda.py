@@ -35,8 +35,8 @@ class Conda:
             raise Unavailable("")
         if (wanted.version, architecture()) != (package.version, package.architecture):
             raise Unavailable(
-                f"only {wanted.name} {package.version} for {package.architecture} "
-                f"is taken from {CHANNEL}"
+                f"only {wanted.name} {package.version} for {package.architecture} is available "
+                f"from {CHANNEL}"
             )
         with cache.workspace(wanted.name) as work:
             spec = f"{wanted.name}={package.version}={package.build}"
@@ -44,7 +44,7 @@ class Conda:
             if (actual := cache.sha256_of(binary)) != package.sha256:
                 raise Permanent(
                     f"{spec} from {CHANNEL} was not installed: its binary has the SHA-256 "
-                    f"{actual}, expected is {package.sha256}",
+                    f"{actual}, expected {package.sha256}",
                     cure="Check which mirror your conda client uses for conda-forge.",
                 )
             slot = conda_slot(wanted, package)
@@ -69,7 +69,7 @@ def _fetch(name: str, spec: str, work: Path, run: Run) -> Path:
     try:
         run.children.run(command, seconds=INSTALL_SECONDS, env=os.environ | own)
     except ChildFailed as error:
-        raise Unavailable(f"{CHANNEL} did not deliver it: {error.message}") from error
+        raise Unavailable(f"the download from {CHANNEL} failed: {error.message}") from error
     installed = prefix / "bin" / name
     if not installed.is_file():
         raise Unavailable(f"{spec} from {CHANNEL} has no bin/{name}")

@@ -24,8 +24,8 @@ class Given:
         """Raise `UsageError` when the folder holds none of the tools: the path must be wrong."""
         if not any((self.folder / name).is_file() for name in TOOLS):
             raise UsageError(
-                f"{self.folder} holds none of {', '.join(TOOLS)}",
-                cure="Give the folder that holds the binaries with --path.",
+                f"{self.folder} contains none of {', '.join(TOOLS)}",
+                cure="Pass the directory with the binaries to --path.",
             )
 
     def find(self, wanted: Wanted, run: Run) -> Tool:
@@ -49,8 +49,8 @@ class Given:
         version = version_of(binary, wanted.spec, run)
         if version != wanted.version:
             raise UsageError(
-                f"{binary} is version {version}, wanted is {wanted.version}",
-                cure=f"Put {wanted.name} {wanted.version} there, or ask for {version} "
-                "in the inventory.",
+                f"{binary} is version {version}, but {wanted.version} is required",
+                cure=f"Put {wanted.name} {wanted.version} there, or set {version} in the "
+                "inventory.",
             )
         return cache.record(wanted.name, slot, binary, version, self.name)

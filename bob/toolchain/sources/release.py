@@ -48,7 +48,7 @@ class Release:
     def __post_init__(self) -> None:
         if not re.match(r"https?://[^/]", self.base):
             raise UsageError(
-                "the address of the mirror is not an http(s) address",
+                "the mirror is not an http(s) URL",
                 cure="Give it like https://mirror.example/hashicorp.",
             )
 
@@ -57,7 +57,7 @@ class Release:
         stem = f"{wanted.name}_{wanted.version}"
         archive = f"{stem}_{OS}_{architecture()}.zip"
         folder = f"{self.base.rstrip('/')}/{wanted.name}/{wanted.version}"
-        run.progress.stage(wanted.name, f"asking {_host(folder)} for {archive}")
+        run.progress.stage(wanted.name, f"checking {_host(folder)} for {archive}")
         with cache.workspace(wanted.name) as work:
             sums = work / "SHA256SUMS"
             _download(f"{folder}/{stem}_SHA256SUMS", sums, wanted.name, run)
@@ -75,7 +75,7 @@ class Release:
         version = version_of(binary, wanted.spec, run)
         if version != wanted.version:
             raise Permanent(
-                f"the archive of {wanted.name} {wanted.version} holds version {version}",
+                f"the archive of {wanted.name} {wanted.version} contains version {version}",
                 cure="Check the mirror.",
             )
         return cache.install(
@@ -94,15 +94,15 @@ def expected_sum(sums: str, archive: str, wanted: Wanted) -> str:
                 )
             return published
     raise Permanent(
-        f"the published sums do not name {archive}: it cannot be verified",
+        f"the published checksums do not list {archive}: it cannot be verified",
         cure="Check the mirror, or give your own binaries with --path.",
     )
 
 
 def _mismatch(archive: str, one: str, one_sum: str, other: str, other_sum: str) -> Permanent:
     return Permanent(
-        f"{archive} is not what it should be and was not installed: "
-        f"{one} sum {one_sum}, {other} sum {other_sum}",
+        f"{archive} failed verification and was not installed: {one} checksum {one_sum}, {other} "
+        f"checksum {other_sum}",
         cure="Find out why they differ: a damaged mirror, a wrong pin in the inventory, or a "
         "manipulated archive.",
     )
@@ -121,7 +121,7 @@ def _unpack(archive: Path, member: str) -> Path:
         target.chmod(0o755)
     except (KeyError, zipfile.BadZipFile) as error:
         raise Permanent(
-            f"{archive.name} has the published sum but holds no usable {member}: {error}",
+            f"{archive.name} has the published checksum but contains no usable {member}: {error}",
             cure="Check the mirror.",
         ) from error
     return target
@@ -135,14 +135,17 @@ def _download(url: str, target: Path, tool: str, run: Run) -> str:
         try:
             with requests.get(url, stream=True, timeout=(CONNECT_SECONDS, SILENCE_SECONDS)) as got:
                 if got.status_code != requests.codes.ok:
-                    raise Unavailable(f"{_host(url)} answers {got.status_code} for {target.name}")
+                    raise Unavailable(f"{_host(url)} returned {got.status_code} for {target.name}")
                 return _save(got, target, tool, run)
         except (Broken, requests.exceptions.ChunkedEncodingError) as error:
-            run.progress.stage(tool, f"{target.name} broke off (attempt {attempt} of {ATTEMPTS})")
+            run.progress.stage(
+                tool,
+                f"the download of {target.name} was interrupted (attempt {attempt} of {ATTEMPTS})",
+            )
             last: Exception = error
         except requests.exceptions.RequestException as error:
             raise Unavailable(f"{_host(url)} cannot be reached ({type(error).__name__})") from error
-    raise Unavailable(f"the download of {target.name} broke off {ATTEMPTS} times: {last}")
+    raise Unavailable(f"the download of {target.name} was interrupted {ATTEMPTS} times: {last}")
 
 
 def _save(answer: requests.Response, target: Path, tool: str, run: Run) -> str:

@@ -73,11 +73,11 @@ def snapshots(archive: BinaryIO, name: str) -> dict[str, BinaryIO]:
         member: part for member, part in _members(archive, name) if member.endswith(SNAPSHOT_ENDING)
     }
     if f"nomad{SNAPSHOT_ENDING}" not in found:
-        raise UsageError(f"{name} holds no snapshot of Nomad", cure="Use another copy of it.")
+        raise UsageError(f"{name} contains no Nomad snapshot", cure="Use another copy of it.")
     for member, part in found.items():
         if fault := snapshot_fault(part):
             raise UsageError(
-                f"{name}: {member} is not whole: {fault}",
+                f"{name}: {member} is incomplete: {fault}",
                 cure="Use another copy of it, or an older backup.",
             )
     return found
@@ -100,7 +100,7 @@ def inventory(archive: BinaryIO, name: str) -> Cluster:
     """The cluster as it was when the backup was made. Raises `UsageError` when that lacks."""
     if part := _member(archive, name, f"{OPERATOR}/{INVENTORY_FILE}"):
         return Cluster.model_validate_json(part.read())
-    raise UsageError(f"{name} holds no inventory", cure="Use another copy of it.")
+    raise UsageError(f"{name} contains no inventory", cure="Use another copy of it.")
 
 
 def unpack_operator(archive: BinaryIO, name: str, folder: Path) -> None:
@@ -111,7 +111,9 @@ def unpack_operator(archive: BinaryIO, name: str, folder: Path) -> None:
         if place.parts[0] != OPERATOR:
             continue
         if (inner := str(place.relative_to(OPERATOR))) not in OWN_FILES:
-            raise UsageError(f"{name} holds a strange file: {member}", cure="Do not trust it.")
+            raise UsageError(
+                f"{name} contains an unexpected file: {member}", cure="Do not trust it."
+            )
         private_folder((folder / inner).parent)
         write_private(folder / inner, part.read())
 

@@ -66,7 +66,7 @@ def before(context: Context, last_index: int) -> tuple[Cluster, Secrets, bytes]:
         secrets = parse(kept[SECRETS_KEY]["content"].encode(), str(path))
     except (ValueError, TypeError, KeyError):  # their text is not shown: it may hold secrets
         raise UsageError(
-            f"{path} is damaged: it holds what the agents had before a restore that broke off",
+            f"{path} is damaged: it holds the agents' keys from before an interrupted restore",
             cure="Put back copies of secrets.json and inventory.json from before that restore if "
             "they have changed since; then delete it.",
         ) from None
@@ -98,7 +98,7 @@ def keep_records(context: Context, document: bytes) -> None:
             return False
         return True
 
-    wait_for(written, what="mgmt has the present records of disks", deadline=SECONDS)
+    wait_for(written, what="the current disk records on mgmt", deadline=SECONDS)
 
 
 def some_are_old(context: Context, present: Cluster, secrets: Secrets) -> bool:
@@ -133,7 +133,7 @@ def keep_present(
             return False  # a new leader has not made the management token yet
         return True
 
-    wait_for(kept, what=f"{network.value} knows the present tokens", deadline=SECONDS)
+    wait_for(kept, what=f"the current tokens on {network.value}", deadline=SECONDS)
 
 
 def _keep(context: Context, network: NetworkName, present: Cluster, known: Secrets) -> None:

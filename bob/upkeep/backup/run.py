@@ -39,7 +39,7 @@ Say = Callable[[str], None]
 
 def back_up(context: Context, file: Path, passphrase: bytes, say: Say) -> int:
     """Write a backup of the cluster into `file`, for its owner alone; its size in bytes."""
-    say("reading every raft")
+    say("taking a snapshot of every Raft")
     with content.private_temporary() as archive:
         content.pack(context, archive)
         archive.seek(0)
@@ -96,16 +96,16 @@ def restore(
         # After a run that broke off, Consul may know only this token of those that we have.
         if unfinished := ConsulStore(context.management()).unfinished():
             raise ScopeHeld(
-                f"operation {unfinished[0].id} ({unfinished[0].kind}) is under way",
+                f"operation {unfinished[0].id} ({unfinished[0].kind}) is running",
                 cure="Wait for it, or end it with bob op abort; then try again.",
             )
         write_private(context.folder / keys.BEFORE, document)
         for name, operator in content.rafts(context).items():
             if name in parts:
-                say(f"putting {name.removesuffix(content.SNAPSHOT_ENDING)} back")
+                say(f"restoring {name.removesuffix(content.SNAPSHOT_ENDING)}")
                 put_back(operator, parts[name], Deadline(RAFT_SECONDS))
             if network := content.network_of(name):
-                say(f"giving every agent its present rights on {network.value} again")
+                say(f"reapplying every agent's ACLs on {network.value}")
                 keys.keep_present(context, network, present, secrets)
             if network is NetworkName.MGMT:
                 keys.keep_records(context, document)
@@ -120,7 +120,7 @@ def await_services(context: Context, say: Say) -> None:
     say("waiting until the services are healthy")
     _await_healthy(context, services=True)
     if missing := replace_missing(context.nomad()):
-        say(f"starting {missing} instances again")
+        say(f"restarting {missing} instances")
         _await_healthy(context, services=True)
 
 
@@ -135,12 +135,12 @@ def put_back(operator: Operator, part: BinaryIO, deadline: Deadline) -> None:
             operator.restore_snapshot(part)
         except Unreachable as error:
             faults.append(error)
-            logs.get().warning("not put back", error=str(error))
+            logs.get().warning("not restored", error=str(error))
             return False
         return True
 
     try:
-        wait_for(done, what="put back", deadline=deadline, interval=2.0)
+        wait_for(done, what="restored", deadline=deadline, interval=2.0)
     except DeadlinePassed:
         raise faults[-1] from None
 
@@ -161,7 +161,7 @@ def _await_healthy(context: Context, *, services: bool) -> None:
         wait_for(healthy, what="healthy", deadline=HEALTHY_SECONDS, interval=1.0)
     except DeadlinePassed as error:
         raise DeadlinePassed(
-            f"the backup is back, but the cluster is not healthy yet: {last}",
+            f"the backup is restored, but the cluster is not healthy yet: {last}",
             cure="bob status shows what is missing.",
         ) from error
 
@@ -170,8 +170,8 @@ def _same_cluster(context: Context, label: sealing.Label, file: Path) -> None:
     own = _own_id(context)
     if (label.cluster, label.cluster_id) != (context.cluster, own):
         raise UsageError(
-            f"{file} is a backup of another cluster: {label.cluster} ({label.cluster_id}), this "
-            f"one is {context.cluster} ({own}); nothing was changed",
+            f"{file} is a backup of another cluster: {label.cluster} ({label.cluster_id}), not "
+            f"{context.cluster} ({own}); nothing was changed",
             cure="Choose the cluster with --cluster, or another file.",
         )
 
@@ -194,32 +194,30 @@ def guards(
     `under_way` is what the robot worked on then, by id. `old_tokens`: some agents may still have
     those from before the last rotation.
     """
-    yield SafetyCheck(
-        DATA_LOSS, f"everything that {present.name} was told since {made} would be lost"
-    )
+    yield SafetyCheck(DATA_LOSS, f"every change to {present.name} since {made} would be lost")
     if under_way:
         yield SafetyCheck(
             OLD_OPERATIONS,
-            f"the backup was made during {', '.join(under_way.values())}: the robot would go on "
-            "with that at once",
-            "Take a backup of another time, or be ready to end them with bob op abort: "
+            f"the backup was taken during {', '.join(under_way.values())}: the robot would resume "
+            "that at once",
+            "Use another backup, or be ready to stop them with bob op abort: "
             f"{', '.join(under_way)}.",
         )
     if old_tokens:
         yield SafetyCheck(
             OLD_TOKENS,
-            "bob rotate tokens was taken back, and nodes that still have the old ones would be "
+            "bob rotate tokens was rolled back, and nodes that still have the old tokens would be "
             "locked out" + (", and kill their VMs" if present.compute_ha else ""),
-            "Let bob rotate tokens come to its end first.",
+            "Let bob rotate tokens finish first.",
         )
     known = _compute_hosts(former)
     late = [name for name in _compute_hosts(present) if name not in known]
     if present.compute_ha and late:
         yield SafetyCheck(
             VIRTUAL_MACHINES,
-            f"the backup does not know the compute hosts {', '.join(late)}: they could not renew "
-            "their leases any more, and would kill their VMs within seconds",
-            "Move these VMs to other hosts first.",
+            f"the backup predates the compute hosts {', '.join(late)}: they could no longer renew "
+            "their leases, and would kill their VMs within seconds",
+            "Live-migrate these VMs to other hosts first.",
         )
 
 

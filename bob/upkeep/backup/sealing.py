@@ -75,8 +75,12 @@ def unseal(source: BinaryIO, sink: BinaryIO, name: str, passphrase: bytes) -> La
             sink.write(cipher.decrypt(_nonce(number, last=last), sealed, lines))
         except InvalidTag:
             if number == 0:
-                message = f"{name} does not open: another passphrase, or the file was changed"
-                raise UsageError(message, cure="Give the passphrase it was made with.") from None
+                message = (
+                    f"cannot decrypt {name}: the passphrase is wrong, or the file was modified"
+                )
+                raise UsageError(
+                    message, cure="Give the passphrase that it was created with."
+                ) from None
             raise _damaged(name) from None
     return label
 
@@ -84,7 +88,7 @@ def unseal(source: BinaryIO, sink: BinaryIO, name: str, passphrase: bytes) -> La
 def _header(source: BinaryIO, name: str) -> tuple[Label, dict[str, Any], bytes]:
     first, second = source.readline(len(FORMAT)), source.readline(HEADER_LIMIT)
     if first != FORMAT:
-        raise UsageError(f"{name} is no backup of Bob", cure="Give a file made by: bob backup")
+        raise UsageError(f"{name} is not a Bob backup", cure="Give a file created by: bob backup")
     try:
         header = json.loads(second)
         label = Label(header["cluster"], header["cluster_id"], header["made"])

@@ -22,15 +22,19 @@ class Equip(Step[OperationContext]):
     """Before any daemon starts: without a right to renew its lease a host would kill its VMs."""
 
     name = "equip"
-    title = "Give computeha its secrets and rights on every network"
+    title = "Create the secrets and ACLs of computeha on every network"
 
     def probe(self, context: OperationContext) -> Probe:
         cluster, secrets = context.records.cluster(), context.records.secrets()
         if cluster.compute_ha is None:
             paused = context.consul.kv.get(HA_PAUSE_KEY) is not None
-            return DONE if paused or not context.consul.kv.keys(HA_KEYS) else needed("it acts")
+            return (
+                DONE
+                if paused or not context.consul.kv.keys(HA_KEYS)
+                else needed("it is in act mode")
+            )
         if complete(secrets, cluster) != secrets:
-            return needed("there are no secrets for every node")
+            return needed("some nodes have no secrets")
         servers = context.view().servers
         for network, consul in context.networks.items():
             access = consul_access(cluster, network, servers, secrets)
@@ -42,7 +46,7 @@ class Equip(Step[OperationContext]):
         """See `Step.apply`. Where it ends it rests first: who goes early is not lost."""
         cluster = context.records.cluster()
         if cluster.compute_ha is None:
-            pause = {"who": "bob", "why": "compute HA is taken out of the cluster"}
+            pause = {"who": "bob", "why": "compute HA is being disabled"}
             context.records.put(HA_PAUSE_KEY, json.dumps(pause))
             return
         secrets = context.records.change_secrets(lambda known: complete(known, cluster))
@@ -58,7 +62,7 @@ class Equip(Step[OperationContext]):
 class BringDaemons(ToEverybody):
     """Only computeha restarts, and healthcheck, which looks after it."""
 
-    title = "Bring it to every node, servers one after another"
+    title = "Roll it out to every node, one server at a time"
 
     def ends_leases(self, view: ClusterView) -> bool:
         """See `ToEverybody.ends_leases`. `Withdraw` takes the tokens away."""
@@ -81,7 +85,7 @@ class Withdraw(Step[OperationContext]):
     """After all daemons have ended."""
 
     name = "withdraw"
-    title = "Take away the rights, records and secrets that nobody needs any more"
+    title = "Remove unused ACLs, records and secrets"
 
     def probe(self, context: OperationContext) -> Probe:
         if context.records.cluster().compute_ha is not None:

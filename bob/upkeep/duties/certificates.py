@@ -27,18 +27,18 @@ class Certificates:
 
     def decide(self, view: ClusterView, now: float, memory: Memory) -> Sequence[Action]:
         if view.certificates_until is None:
-            return (Do("note until when the certificates are good", note_end),)
+            return (Do("record when the certificates expire", note_end),)
         told = tuple(_tell(view))
         if any(scope in view.held for scope in SCOPES):
             return told
         left = view.certificates_until - view.now
         if left <= RENEW_BEFORE.total_seconds():
-            reason = f"a certificate ends in {left / DAY:.0f} days"
+            reason = f"a certificate expires in {left / DAY:.0f} days"
             return (Submit(Request("rotate", "certificates"), reason), *told)
         if back := [name for name in _late(view) if _there(view, name)]:
             request = Request("rotate", "certificates", {NODES: back})
             return (
-                Submit(request, f"{', '.join(back)} was away when the others got theirs"),
+                Submit(request, f"{', '.join(back)} missed the last certificate renewal"),
                 *told,
             )
         return told
@@ -61,10 +61,10 @@ def _tell(view: ClusterView) -> Iterator[Say]:
             continue
         if end > view.now:
             days = f"{(end - view.now) / DAY:.0f} days"
-            yield Say(f"{name} has to be back on mgmt within {days}: its certificates end then")
+            yield Say(f"{name} must be back on mgmt within {days}, when its certificates expire")
         else:
             yield Say(
-                f"the certificates of {name} ended while it was away: bring it back, then run "
+                f"the certificates of {name} expired while it was down: bring it back, then run "
                 "bob init -f cluster.yaml"
             )
 

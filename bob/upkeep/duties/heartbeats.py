@@ -36,9 +36,9 @@ class Heartbeats:
             def note(context: LeaderContext) -> None:
                 context.records.put(TUNING_KEY, json.dumps(wanted, indent=2))
 
-            return (Do("note the settings that depend on the number of nodes", note),)
+            return (Do("record the settings that depend on the number of nodes", note),)
         request = Request("tune", view.cluster.name, {"settings": wanted})
-        return (Submit(request, f"the cluster has {nodes} nodes now"),)
+        return (Submit(request, f"the cluster now has {nodes} nodes"),)
 
 
 DUTY = Heartbeats()

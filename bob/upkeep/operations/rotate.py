@@ -46,7 +46,7 @@ class Rotate(Kind):
         if request.target != CERTIFICATES and (away := absent(view)):
             yield SafetyCheck(
                 ABSENT_NODES,
-                f"{', '.join(away)} not there: it would be locked out for good",
+                f"{', '.join(away)} down: it would be locked out for good",
                 "Bring it back, or remove it (bob remove-node).",
             )
 
@@ -54,7 +54,7 @@ class Rotate(Kind):
         """See `Kind.warnings`. Old certificates stay good: one lost host must not stop the rest."""
         away = [name for name in view.specs if not view.alive(name)]
         if request.target == CERTIFICATES and away:
-            yield f"{', '.join(away)} not there: it gets new certificates when it is back"
+            yield f"{', '.join(away)} down: it gets new certificates when it returns"
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
         if certificates.NODES in request.params:

@@ -52,25 +52,28 @@ def with_settings(cluster: Cluster, settings: Mapping[str, Any]) -> Cluster:
     """The inventory with other settings. Raises `UsageError`."""
     known = (*FIELDS, HARDWARE)
     if unknown := sorted(set(settings) - set(known)):
-        raise UsageError(f"no settings: {', '.join(unknown)}", cure=f"Known: {', '.join(known)}.")
+        raise UsageError(
+            f"unknown settings: {', '.join(unknown)}", cure=f"Available: {', '.join(known)}."
+        )
     fields = {name: value for name, value in settings.items() if name != HARDWARE}
     try:
         judged = Cluster.model_validate({**cluster.model_dump(mode="json"), **fields})
         nodes = _with_hardware(cluster, settings.get(HARDWARE, {}))
     except ValidationError as error:
         wrong = ", ".join(f"{one['loc'][0]}: {one['msg']}" for one in error.errors())
-        raise UsageError(f"these settings cannot be used: {wrong}") from None
+        raise UsageError(f"invalid settings: {wrong}") from None
     changed = cluster.model_copy(
         update={"nodes": nodes, **{name: getattr(judged, name) for name in FIELDS}}
     )
     if changed.servers and changed.servers > len(changed.nodes):
         raise UsageError(
-            f"{changed.servers} servers need as many nodes, there are {len(changed.nodes)}",
+            f"{changed.servers} servers need as many nodes, but there are {len(changed.nodes)}",
             cure="Add nodes first.",
         )
     if changed.servers == 1 and changed.single_server is None:
         raise UsageError(
-            "one server is no redundancy", cure="Say so: single_server: accept-no-redundancy"
+            "one server has no redundancy",
+            cure="To accept that, set single_server: accept-no-redundancy",
         )
     if changed.compute_ha:
         for fault in compute_ha_faults(changed.compute_ha, changed.network_names()):
@@ -92,13 +95,13 @@ def refuse_taken(cluster: Cluster) -> None:
     for node in cluster.nodes:
         for address in (*node.addresses.values(), *([node.bmc.address] if node.bmc else ())):
             if address in free:
-                raise UsageError(f"{FREE_ADDRESSES}: {free} holds {address} of {node.name}")
+                raise UsageError(f"{FREE_ADDRESSES}: {free} contains {address} of {node.name}")
 
 
 def _with_hardware(cluster: Cluster, hardware: Mapping[str, Any]) -> tuple[Node, ...]:
     names = {node.name for node in cluster.nodes}
     if strangers := sorted(set(hardware) - names):
-        raise UsageError(f"no nodes of this cluster: {', '.join(strangers)}")
+        raise UsageError(f"not nodes of this cluster: {', '.join(strangers)}")
     return tuple(
         Node.model_validate({**node.model_dump(), **hardware[node.name]})
         if node.name in hardware
@@ -111,13 +114,13 @@ class TakeOver(Step[OperationContext]):
     """Only what was asked for is changed: nodes may come and go meanwhile."""
 
     name = "take-over"
-    title = "Write the settings into the cluster's own inventory"
+    title = "Record the settings in the cluster's inventory"
 
     def probe(self, context: OperationContext) -> Probe:
         known = context.records.cluster()
         if with_settings(known, context.request.params) == known:
             return DONE
-        return needed("the cluster has other settings")
+        return needed("the cluster's settings differ")
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         wanted = context.request.params
@@ -154,22 +157,22 @@ class Settings(Kind):
         shut = [name for name, host in view.compute.items() if host.stage != IN_SERVICE]
         if shut and (wanted is None or wanted.get("mode") == "observe"):
             raise PreflightRefused(
-                f"nobody would open {', '.join(shut)} any more",
-                cure="Wait until all hosts are in service (bob ha status), or open them: "
-                f"bob ha unfence {shut[0]}",
+                f"{', '.join(shut)} could never be unfenced",
+                cure=f"Wait until all hosts are in service (bob ha status), or unfence them: bob "
+                f"ha unfence {shut[0]}",
             )
 
     def guards(self, request: Request, view: ClusterView) -> Iterable[SafetyCheck]:
         if COMPUTE_HA in request.params and (away := absent(view)):
             yield SafetyCheck(
                 ABSENT_NODES,
-                f"{', '.join(away)} not there: it would not learn how VMs are kept alive now",
+                f"{', '.join(away)} down: it would miss the new compute HA settings",
                 "Bring it back, or remove it (bob remove-node).",
             )
 
     def done(self, request: Request, view: ClusterView) -> str:
         same = with_settings(view.cluster, request.params) == view.cluster
-        return f"{view.cluster.name} has these settings already" if same else ""
+        return f"{view.cluster.name} already has these settings" if same else ""
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
         return (TakeOverForGood(), *STEPS) if COMPUTE_HA in request.params else (TakeOver(),)

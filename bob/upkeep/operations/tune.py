@@ -25,11 +25,11 @@ class Tune(Kind):
     def check(self, request: Request, view: ClusterView) -> None:
         for name in view.servers:
             if lack := judge.lacks(view, name):
-                raise NotYet(lack, cure="Servers restart only when all are sound.")
+                raise NotYet(lack, cure="Servers restart only when all of them are healthy.")
 
     def done(self, request: Request, view: ClusterView) -> str:
         same = view.tuning == request.params.get("settings")
-        return "these settings are in force" if same else ""
+        return "these settings are already active" if same else ""
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
         return (

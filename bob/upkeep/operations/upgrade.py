@@ -37,7 +37,7 @@ class Upgrade(Kind):
     def check(self, request: Request, view: ClusterView) -> None:
         if not request.params.get("programs"):
             raise UsageError(
-                "the new programs are not on the nodes yet", cure="Bring them with: bob upgrade"
+                "the new binaries are not on the nodes yet", cure="Copy them with: bob upgrade"
             )
         refuse_older(request.params.get("versions", {}), view.cluster.versions)
         refuse_sick(view)
@@ -48,7 +48,10 @@ class Upgrade(Kind):
     def warnings(self, request: Request, view: ClusterView) -> Iterable[str]:
         late = [n for n in view.specs if not (view.alive(n) and has_programs(request.params, n))]
         if late:
-            yield f"{', '.join(late)} not there in time: old versions stay there; upgrade once more"
+            yield (
+                f"{', '.join(late)}: down or not staged, so not upgraded; "
+                "run bob upgrade again later"
+            )
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
         given = request.params.get("programs") or {}
@@ -66,9 +69,9 @@ def refuse_older(wanted: Mapping[str, str], running: Versions) -> None:
         now = getattr(running, field)
         if _numbers(version) < _numbers(now):
             raise UsageError(
-                f"{field} {now} cannot go back to {version}: an older version may not read "
-                "what a newer one wrote",
-                cure=f"Write {now} or a later version into the inventory.",
+                f"{field} {now} cannot be downgraded to {version}: an older version may not read "
+                "the data of a newer one",
+                cure=f"Set {now} or a later version in the inventory.",
             )
 
 
@@ -83,7 +86,7 @@ def skews(wanted: Mapping[str, str], running: Versions) -> Iterator[SafetyCheck]
         if (major, minor) > after:
             yield SafetyCheck(
                 VERSION_SKEW,
-                f"{field} {version} is more than one minor version beyond {now}",
+                f"{field} {version} is more than one minor version ahead of {now}",
                 f"Upgrade to {field} {after[0]}.{after[1]} first.",
             )
 

@@ -26,8 +26,9 @@ def inventory_of(folder: Path) -> Cluster:
     cluster = kept_inventory(folder)
     if cluster is None:
         raise UsageError(
-            f"there is no {folder / INVENTORY_FILE}",
-            cure="Run this on the machine that made the cluster, or put back a copy of its folder.",
+            f"{folder / INVENTORY_FILE} does not exist",
+            cure="Run this on the workstation that created the cluster, or restore a copy of its "
+            "state directory.",
         )
     return cluster
 

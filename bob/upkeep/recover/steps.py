@@ -44,7 +44,7 @@ class Survivors(Step[RecoverContext]):
     """
 
     name = "survivors"
-    title = "Give the survivors a quorum of their own, all at once"
+    title = "Form a new quorum from the surviving servers"
     timeout = 240.0
 
     def probe(self, context: RecoverContext) -> Probe:
@@ -52,7 +52,9 @@ class Survivors(Step[RecoverContext]):
         for unit, raft in rafts.items():
             voters = voters_of(raft, context.cluster) if raft else frozenset()
             if others := voters - set(context.survivors):
-                return impossible(f"{unit} has healed by itself, with {', '.join(sorted(others))}")
+                return impossible(
+                    f"{unit} has recovered on its own, with {', '.join(sorted(others))}"
+                )
         leaderless = [unit for unit, raft in rafts.items() if raft is None]
         return needed(f"{leaderless[0]} has no leader") if leaderless else DONE
 
@@ -64,7 +66,7 @@ class Survivors(Step[RecoverContext]):
         context.fleet.each(lambda h: install.send_files(h, files), context.survivors)
         start = install.start_script(units)
         context.fleet.each(lambda h: h.run(start), context.survivors)
-        cure = f"Look at journalctl -u {' -u '.join(units)} on {', '.join(context.survivors)}."
+        cure = f"See journalctl -u {' -u '.join(units)} on {', '.join(context.survivors)}."
         self.wait_until_done(context, deadline, cure=cure, interval=0.5)
 
     def undo(self, context: RecoverContext, deadline: Deadline) -> None:
@@ -78,16 +80,16 @@ class Roles(Step[RecoverContext]):
     """So that the robot, which works again now, makes servers of other nodes."""
 
     name = "roles"
-    title = "Note that the lost nodes are no servers any more"
+    title = "Record the lost servers as clients"
 
     def probe(self, context: RecoverContext) -> Probe:
         specs = ask_early(context.records.nodes)
         if specs is None:
-            return needed("Consul does not answer yet")
+            return needed("Consul is not responding yet")
         count = len(context.survivors)
         for name in context.lost:
             if name in specs and specs[name].role != CLIENT:
-                return needed(f"{name} is to be a server")
+                return needed(f"{name} is recorded as a server")
         lack = [unit for unit in context.units if _kept(context.client(unit)) != count]
         return needed(f"autopilot of {lack[0]} expects other servers") if lack else DONE
 
@@ -109,7 +111,7 @@ class Monitors(Step[RecoverContext]):
     """
 
     name = "monitors"
-    title = "Give the storage's monitors a majority, if it has lost that"
+    title = "Restore the quorum of the Ceph monitors, if it is lost"
     timeout = 240.0
 
     def probe(self, context: RecoverContext) -> Probe:
@@ -152,7 +154,7 @@ class Record(Step[RecoverContext]):
     """Who did it and what was accepted is to be seen where all operations are."""
 
     name = "record"
-    title = "Write this operation into Consul's history"
+    title = "Record this operation in Consul"
 
     def probe(self, context: RecoverContext) -> Probe:
         consul = context.consul
@@ -192,7 +194,7 @@ def identities(context: RecoverContext, host: Host) -> dict[str, str]:
     for unit in context.units:
         place = quote(f"{raft_folder(unit)}/{MARK.rpartition('/')[2]}")
         if host.run(f"[ -e {place} ]", check=False).code:
-            raise Permanent(f"{host.name}: {place} is gone: its raft would begin anew")
+            raise Permanent(f"{host.name}: {place} is missing: its Raft would start empty")
         if unit == NOMAD_UNIT:
             found[unit] = host.run(f"cat {NOMAD_DATA_DIR}/server/node-id").stdout.strip()
         else:

@@ -67,24 +67,24 @@ def judge(survey: Survey, accepted: Iterable[str]) -> None:
     """Raise unless there is something to recover from, and nothing heals by itself."""
     if not survey.survivors:
         raise PreflightRefused(
-            f"none of the servers ({', '.join(survey.lost)}) can be reached with its data",
-            cure="Bring one of them up. When all are gone: bob init, then bob restore.",
+            f"none of the servers ({', '.join(survey.lost)}) is reachable with its data",
+            cure="Bring one of them up. If all are lost: bob init, then bob restore.",
         )
     for raft in survey.broken:
         there = [name for name in raft.voters if name in survey.survivors]
         if len(there) >= majority(len(raft.voters)):
             raise PreflightRefused(
-                f"{', '.join(there)} of {', '.join(raft.voters)} are up: a majority, which elects "
-                f"a leader of {raft.unit} by itself",
+                f"{', '.join(there)} of {', '.join(raft.voters)} are up: this majority elects a "
+                f"leader of {raft.unit} automatically",
                 cure=f"Wait a minute. If nothing happens: journalctl -u {raft.unit} on them.",
             )
     if QUORUM_LOSS not in accepted:
         raise GuardRefused(
-            f"only {', '.join(survey.survivors)} of the servers would count from now on. What "
-            f"{', '.join(survey.lost)} alone knew is lost, and a cluster of their own must never "
-            "come back beside this one",
-            cure="If any of them can be brought back, do that instead. If not, keep them off, or "
-            f"wipe them before they are switched on. Then add: --accept {QUORUM_LOSS}",
+            f"only {', '.join(survey.survivors)} would remain as servers. Writes that only "
+            f"{', '.join(survey.lost)} had are lost, and these must never come back as a second "
+            "cluster",
+            cure=f"If any of them can be brought back, do that instead. Otherwise keep them off, "
+            f"or wipe them before powering them on. Then add: --accept {QUORUM_LOSS}",
         )
 
 
@@ -137,8 +137,8 @@ def _raft(cluster: Cluster, unit: str, client: Consul | Nomad) -> Raft:
         voters = voters_of(client.operator.raft(stale=True), cluster)
     except (Temporary, Refused) as error:
         raise Permanent(
-            f"no server tells who belongs to {unit}: {error}",
-            cure="Start its unit on the hosts that are left: it answers also without a leader.",
+            f"no server reports the peers of {unit}: {error}",
+            cure="Start its unit on the surviving hosts: it responds even without a leader.",
         ) from error
     patience = Deadline(ELECTION_SECONDS)
     while not (led := bool(leader_of(client))) and not patience.passed():

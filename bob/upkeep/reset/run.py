@@ -115,8 +115,8 @@ def inventory_of(cluster: str) -> Cluster | None:
     folder = paths.cluster_dir(cluster)
     if not folder.is_dir():
         raise UsageError(
-            f"cluster {cluster!r} is not known here (no {folder})",
-            cure="Run it on the machine, and as the user, that ran bob init.",
+            f"cluster {cluster!r} is not known on this workstation (no {folder})",
+            cure="Run this on the workstation, and as the user, that ran bob init.",
         )
     return kept_inventory(folder)
 
@@ -137,9 +137,9 @@ def reset(
         # Without a context no host was ever marked.
         if not held and (folder / CONTEXT_FILE).exists() and NOT_WIPED not in accepted:
             raise UsageError(
-                f"there is no {folder / CLUSTER_ID_FILE}, so no host can be wiped",
-                cure=f"Put back a copy, or write the last word of {CLAIM_FILE} on any host of "
-                f"{cluster.name} into it. To leave all hosts as they are: --accept {NOT_WIPED}",
+                f"{folder / CLUSTER_ID_FILE} does not exist, so no host can be wiped",
+                cure=f"Restore a copy, or write the last word of {CLAIM_FILE} on any host of "
+                f"{cluster.name} into it. To leave all hosts untouched: --accept {NOT_WIPED}",
             )
         if held:
             fleet = make_fleet(cluster, folder)
@@ -150,8 +150,8 @@ def reset(
         left = [name for name, result in hosts.items() if result.left]
         if left and NOT_WIPED not in accepted:
             raise Unfinished(
-                f"{', '.join(left)} could not be wiped; all others are bare",
-                cure="Bring them up and run the same command again. If they never come back: "
+                f"{', '.join(left)} could not be wiped; all other hosts are wiped",
+                cure=f"Bring them up and run the same command again. If they will never return: "
                 f"--accept {NOT_WIPED}",
             )
         return Reset(hosts, put_aside(cluster.name, datetime.now(UTC)))

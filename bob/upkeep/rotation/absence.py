@@ -15,7 +15,9 @@ from inventory.names import COMPUTE
 
 ABSENT_NODES = "absent-nodes"
 RETURN_SECONDS = 900.0  # big hosts take ten minutes to boot
-CURE = "Bring it back, then: bob op retry. Or: bob op abort; old and new keys are good then."
+CURE = (
+    "Bring it back, then: bob op retry. Or: bob op abort, which leaves both old and new keys valid."
+)
 
 
 def absent(view: ClusterView) -> list[str]:
@@ -46,9 +48,9 @@ def refuse_to_kill(view: ClusterView) -> None:
     """Raise `PreflightRefused` when VMs would die with the old tokens, whatever was accepted."""
     for name, networks in keeping_vms(view).items():
         raise PreflightRefused(
-            f"{name} is cut off from mgmt but alive on {networks}, and its VMs run: without its "
-            "token it could not renew its lease any more, and would kill them within seconds",
-            cure="Mend its mgmt network, or power it off and wait until its VMs run elsewhere "
+            f"{name} is unreachable on mgmt but alive on {networks}, and its VMs are running: "
+            "without its token it could not renew its lease, and would kill them within seconds",
+            cure="Repair its mgmt network, or power it off and wait until its VMs are evacuated "
             "(bob ha status). Then try again.",
         )
 
@@ -61,7 +63,7 @@ def accepted(context: OperationContext) -> bool:
 def lacking(context: OperationContext) -> str:
     """Who would be locked out now; "" when nobody."""
     away = [] if accepted(context) else absent(context.view())
-    return f"{', '.join(away)} not there: it would be locked out" if away else ""
+    return f"{', '.join(away)} down: it would be locked out" if away else ""
 
 
 def await_everybody(context: OperationContext, deadline: Deadline) -> None:
@@ -73,4 +75,4 @@ def await_everybody(context: OperationContext, deadline: Deadline) -> None:
             context.say(f"waiting: {reason}")
         return not reason
 
-    wait_for(complete, what="every node there", deadline=deadline, interval=LOOK_SECONDS, cure=CURE)
+    wait_for(complete, what="every node up", deadline=deadline, interval=LOOK_SECONDS, cure=CURE)

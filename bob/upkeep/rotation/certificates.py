@@ -41,10 +41,10 @@ class Forget(Step[OperationContext]):
     """What is not kept is issued anew; the agents go on with what they have until then."""
 
     name = "forget"
-    title = "Let every agent have a new certificate"
+    title = "Issue a new certificate for every agent"
 
     def probe(self, context: OperationContext) -> Probe:
-        return DONE if _is_marked(context, MARK) else needed("the old ones are kept")
+        return DONE if _is_marked(context, MARK) else needed("the old ones are still stored")
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         context.records.delete_tree(CERTIFICATES)
@@ -68,13 +68,13 @@ class Bring(RollOut):
             super().await_client(context, name, deadline)
         except (DeadlinePassed, Temporary, Permanent) as error:
             context.tasks.give_up(name, self.task)
-            context.say(f"{name} will have new certificates later: {error}")
+            context.say(f"{name} gets new certificates later: {error}")
 
 
 class BringLater(RollOut):
     """The others have new ones and are left alone."""
 
-    title = "Bring them to the nodes that were away"
+    title = "Install them on the nodes that were down"
 
     def nodes(self, context: OperationContext, view: ClusterView) -> list[str]:
         late = context.request.params[NODES]
@@ -85,11 +85,11 @@ class NoteAbsent(Step[OperationContext]):
     """Whoever was not served is served later."""
 
     name = "absent"
-    title = "Note which nodes were away and have old ones"
+    title = "Record which nodes were down and have old certificates"
 
     def probe(self, context: OperationContext) -> Probe:
         wrong = _to_note(context)
-        return needed(f"it is not noted of {', '.join(wrong)}") if wrong else DONE
+        return needed(f"it is not recorded for {', '.join(wrong)}") if wrong else DONE
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         for name, until in _to_note(context).items():
@@ -100,12 +100,16 @@ class NoteEnd(Step[OperationContext]):
     """So that the next rotation is requested in time, without reading every certificate."""
 
     name = "note"
-    title = "Note until when the certificates are good"
+    title = "Record when the certificates expire"
 
     def probe(self, context: OperationContext) -> Probe:
         entry = context.consul.kv.get(CERTIFICATES_KEY)
         found = earliest_end(context.consul)
-        return DONE if entry and entry.json()["until"] == found else needed("another time is noted")
+        return (
+            DONE
+            if entry and entry.json()["until"] == found
+            else needed("the recorded time differs")
+        )
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         note_end(context)
@@ -115,7 +119,7 @@ class RenewHttps(Step[OperationContext]):
     """The load balancer reloads with it; an operator's own certificate stays in use."""
 
     name = "https"
-    title = "Issue a new certificate for HTTPS"
+    title = "Issue a new HTTPS certificate"
 
     def probe(self, context: OperationContext) -> Probe:
         marked = _is_marked(context, HTTPS_MARK)

@@ -40,7 +40,7 @@ class MakeKeys(Step[OperationContext]):
     """Made once for each operation, before any node has one."""
 
     name = "make"
-    title = "Make a new gossip key for every network and for Nomad"
+    title = "Generate a new gossip key for every network and for Nomad"
 
     def probe(self, context: OperationContext) -> Probe:
         return DONE if _kept(context) else needed("there are no new keys yet")
@@ -56,7 +56,7 @@ class Install(Step[OperationContext]):
     """A node that lacks the key would be deaf as soon as it is used."""
 
     name = "install"
-    title = "Give the new keys to every agent"
+    title = "Install the new keys on every agent"
     timeout = RETURN_SECONDS
 
     def probe(self, context: OperationContext) -> Probe:
@@ -64,7 +64,7 @@ class Install(Step[OperationContext]):
         if reason := lacking(context):
             return needed(reason)
         without = [pool.name for pool in _without(context)]
-        return needed(f"not everybody has the key of {', '.join(without)}") if without else DONE
+        return needed(f"some agents lack the key of {', '.join(without)}") if without else DONE
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         await_everybody(context, deadline)
@@ -76,7 +76,7 @@ class Use(Step[OperationContext]):
     """From here on the old keys decrypt only what is under way."""
 
     name = "use"
-    title = "Encrypt with the new keys"
+    title = "Make the new keys primary"
 
     def probe(self, context: OperationContext) -> Probe:
         """Nomad does not tell which key it uses: there, what is written down counts."""
@@ -92,7 +92,7 @@ class Use(Step[OperationContext]):
         pools = _pools(context)
         for pool in pools:
             if not pool.keyring.ring().has(pool.wanted):
-                raise Temporary(f"not everybody has the key of {pool.name}")
+                raise Temporary(f"some agents lack the key of {pool.name}")
             pool.keyring.use(pool.wanted)
         keys = {pool.name: SecretStr(pool.wanted) for pool in pools}
         context.records.change_secrets(lambda known: _with_keys(known, keys))
@@ -111,7 +111,7 @@ class Use(Step[OperationContext]):
 class WriteKeys(Refresh):
     """The files count for agents that lose their data; those that run have the keys already."""
 
-    title = "Write the new keys into the configuration of every node"
+    title = "Write the new keys to every node's configuration"
 
 
 class RemoveOld(Step[OperationContext]):
@@ -122,7 +122,7 @@ class RemoveOld(Step[OperationContext]):
     """
 
     name = "remove"
-    title = "Take the old keys away"
+    title = "Remove the old keys"
     timeout = RETURN_SECONDS
 
     def probe(self, context: OperationContext) -> Probe:
@@ -158,7 +158,7 @@ def _kept(context: OperationContext) -> dict[str, str]:
 def _pools(context: OperationContext) -> list[Pool]:
     keys = _kept(context)
     if not keys:
-        raise Permanent(f"{KEY} was replaced by another operation", cure="Rotate once more.")
+        raise Permanent(f"{KEY} was replaced by another operation", cure="Rotate again.")
     return [Pool(name, keyring, keys[name]) for name, keyring in _keyrings(context)]
 
 

@@ -19,7 +19,7 @@ class RollOut(Rolling):
     """A node that is not alive is left out: the kind's guard has told of it."""
 
     name = STEP
-    title = "Bring them to every node, servers one after another"
+    title = "Roll them out to every node, one server at a time"
 
     def bring(
         self, context: OperationContext, view: ClusterView, names: Sequence[str], deadline: Deadline

@@ -30,12 +30,12 @@ class MakeTokens(Step[OperationContext]):
     """The generation is noted before they are made, so that another leader makes no further one."""
 
     name = "make"
-    title = "Make new tokens"
+    title = "Generate new tokens"
 
     def probe(self, context: OperationContext) -> Probe:
         wanted = _noted(context)
         made = wanted is not None and context.records.secrets().generation >= wanted
-        return DONE if made else needed("the tokens are of the generation before")
+        return DONE if made else needed("the tokens are from the previous generation")
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         wanted = _noted(context)
@@ -58,7 +58,7 @@ class Grant(Step[OperationContext]):
     """Old and new ones are good side by side."""
 
     name = "grant"
-    title = "Give the new tokens their rights"
+    title = "Attach the policies to the new tokens"
 
     def probe(self, context: OperationContext) -> Probe:
         for network, consul in context.networks.items():
@@ -96,7 +96,7 @@ class TakeAway(Step[OperationContext]):
     """A node that was left out is locked out with this; the kind's guard has told of it."""
 
     name = "take-away"
-    title = "Take the old tokens away"
+    title = "Revoke the old tokens"
 
     def probe(self, context: OperationContext) -> Probe:
         left = sum(len(found) for found in _outdated(context).values())

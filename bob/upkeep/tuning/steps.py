@@ -37,14 +37,14 @@ def settings_for(nodes: int) -> Settings:
 class WriteSettings(Refresh):
     """A node that does not answer gets them with its next change."""
 
-    title = "Write the settings into the configuration of every node"
+    title = "Write the settings to every node's configuration"
 
 
 class RestartServers(Rolling):
     """All servers, also one that does not answer: it must not lead with the old settings."""
 
     name = "restart"
-    title = "Restart Nomad on the servers, one after another"
+    title = "Restart Nomad on the servers, one at a time"
     timeout = 5 * NODE_SECONDS
     undone = "not restarted yet"
 
@@ -53,7 +53,7 @@ class RestartServers(Rolling):
 
     def unsound(self, view: ClusterView) -> str:
         if "servers" in view.held:
-            return "another operation changes the servers"
+            return "another operation is changing the servers"
         return super().unsound(view)
 
     def bring(
@@ -69,10 +69,10 @@ class NoteSettings(ServerStep):
     """The last step, so that a change that was begun is ended."""
 
     name = "note"
-    title = "Note the settings that are in force"
+    title = "Record the active settings"
 
     def lack(self, context: OperationContext, view: ClusterView) -> str:
-        return "" if view.tuning == _wanted(context) else "other settings are noted"
+        return "" if view.tuning == _wanted(context) else "the recorded settings differ"
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         context.records.put(TUNING_KEY, json.dumps(_wanted(context), indent=2))
@@ -81,5 +81,5 @@ class NoteSettings(ServerStep):
 def _wanted(context: OperationContext) -> Settings:
     found = context.request.params.get("settings")
     if not isinstance(found, dict):
-        raise Permanent("the operation does not say which settings", cure="This is a bug.")
+        raise Permanent("the operation has no settings", cure="This is a bug.")
     return found

@@ -70,28 +70,28 @@ class ActivateConsul(Activate):
     """First: the others ask it."""
 
     name, program = "upgrade-consul", CONSUL
-    title = "Have every node run the new Consul"
+    title = "Upgrade Consul on every node"
 
 
 class ActivateNomad(Activate):
     """Tasks run on while their agent restarts."""
 
     name, program = "upgrade-nomad", NOMAD
-    title = "Have every node run the new Nomad"
+    title = "Upgrade Nomad on every node"
 
 
 class ActivateConsulTemplate(Activate):
     """Nothing runs it all the time."""
 
     name, program = "upgrade-consul-template", CONSUL_TEMPLATE
-    title = "Have every node use the new consul-template"
+    title = "Upgrade consul-template on every node"
 
 
 class ActivateBob(Activate):
     """Last. The leader replaces itself too: whoever leads then goes on from the record."""
 
     name, program, proof = "upgrade-bob", BOB_UNIT, "see-bob"
-    title = "Have every node run the new bob-agent and healthcheck"
+    title = "Upgrade bob-agent and healthcheck on every node"
 
 
 ACTIVATE = (ActivateConsul(), ActivateNomad(), ActivateConsulTemplate(), ActivateBob())
@@ -103,7 +103,7 @@ class WriteFiles(Refresh):
     Agents that run read them at their next start, or when bob-agent needs it.
     """
 
-    title = "Write the configuration of the new version on every node"
+    title = "Write the new version's configuration to every node"
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         """The new programs may want to read more than those before them."""
@@ -118,11 +118,15 @@ class NoteVersions(Step[OperationContext]):
     """The cluster's own inventory says what runs."""
 
     name = "note"
-    title = "Note the versions that run"
+    title = "Record the running versions"
 
     def probe(self, context: OperationContext) -> Probe:
         known = context.records.cluster()
-        return DONE if _with_versions(known, context) == known else needed("others are noted")
+        return (
+            DONE
+            if _with_versions(known, context) == known
+            else needed("the recorded monitors differ")
+        )
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         context.records.change_cluster(lambda known: _with_versions(known, context))

@@ -36,7 +36,7 @@ def ask(url: str) -> str:
         with urllib.request.urlopen(where, timeout=SECONDS) as answer:  # noqa: S310
             return f"Keystone {json.load(answer)['version']['id']}"
     except (OSError, ValueError, KeyError) as error:
-        return f"no answer: {error}"
+        return f"no response: {error}"
 
 
 def remember(answers: dict[str, str]) -> dict[str, str]:
@@ -56,7 +56,7 @@ def remember(answers: dict[str, str]) -> dict[str, str]:
             cursor.execute("SELECT cluster, since FROM answers")
             return {name: f"since {since} UTC" for name, since in cursor.fetchall()}
     except pymysql.Error as error:  # it may just move to another host
-        return dict.fromkeys(answers, f"the database does not answer: {error}")
+        return dict.fromkeys(answers, f"the database is not responding: {error}")
 
 
 def page() -> str:

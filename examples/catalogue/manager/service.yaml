@@ -1,4 +1,4 @@
-title: A small manager of clouds, with a page that asks each cluster through its tunnel
+title: A small cloud manager with a page that probes each cluster through its tunnel
 driver: docker
 count: {by_size: {"1": 1, "2": 2}}
 # Its instances read what the manager's end on their host knows of clusters.

@@ -124,7 +124,7 @@ def test_an_unknown_kind_asks_for_an_upgrade(consul: Consul, agent: Callable[...
     one = agent()
     hand_out(consul, kind="fly")
     one.step()
-    assert one.task().error == "the agent of n1 knows no task 'fly': upgrade it"
+    assert one.task().error == "the agent on n1 does not support the task 'fly': upgrade it"
     assert not one.task().retry
 
 
@@ -189,7 +189,7 @@ def test_an_outcome_survives_an_outage_of_consul(
     consul: Consul, agent: Callable[..., Agent], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Also one during which the answer to the write was lost."""
-    failures = [Unreachable("down", sent=False), Unreachable("no answer", sent=True)]
+    failures = [Unreachable("down", sent=False), Unreachable("timed out", sent=True)]
     put = consul.kv.put
 
     def broken(key: str, value: bytes, *, cas: int) -> bool:

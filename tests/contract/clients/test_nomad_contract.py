@@ -102,7 +102,7 @@ def test_a_job_is_planned_registered_watched_and_stopped(nomad: Nomad) -> None:
     assert plan.updates["main"]["Place"] == 2
     registered = nomad.jobs.register(job, plan.index)
     assert registered.evaluation
-    with pytest.raises(Refused, match="changed by someone else") as refusal:
+    with pytest.raises(Refused, match="changed concurrently") as refusal:
         nomad.jobs.register(job, 0)
     assert refusal.value.status == 409
 

@@ -63,7 +63,7 @@ def test_a_renewal_that_arrives_late_undoes_nothing(networks: HaNetworks) -> Non
     late.renew("mgmt", LEASE)
     stopped = replace(LEASE, seq=3, armed=False)
     now.renew("mgmt", stopped)
-    with pytest.raises(BobError, match="only now"):
+    with pytest.raises(BobError, match="arrived late"):
         late.renew("mgmt", replace(LEASE, seq=2))
     leader.look()
     assert leader.leases("mgmt") == {HOST: stopped}
@@ -206,9 +206,9 @@ def test_only_what_was_read_is_replaced(networks: HaNetworks) -> None:
     seen(leader).records(), seen(leader).progress()
     networks.mgmt.kv.put(keys.HA_HOSTS + HOST, dump(replace(RECORD, number=9)))
     networks.mgmt.kv.put(keys.HA_EVACUATIONS + HOST, dump(Progress(HOST, 9)))
-    with pytest.raises(BobError, match="others were faster"):
+    with pytest.raises(BobError, match="because of a concurrent change"):
         leader.save_record(RECORD)
-    with pytest.raises(BobError, match="others were faster"):
+    with pytest.raises(BobError, match="because of a concurrent change"):
         leader.save_progress(Progress(HOST, 5))
     assert seen(leader).records()[HOST].number == seen(leader).progress()[HOST].number == 9
     leader.save_record(RECORD)

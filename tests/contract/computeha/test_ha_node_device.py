@@ -114,7 +114,7 @@ def test_what_is_no_watchdog_is_not_trusted(tmp_path: Path, content: str | None)
         path.write_text(content)
     with pytest.raises(BobError) as error:
         DeviceTimer(path, 10.0).arm()
-    assert "It is no watchdog" in error.value.cure
+    assert "It is not a watchdog" in error.value.cure
 
 
 class Driver:
@@ -146,7 +146,7 @@ def driver(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Driver:
 @pytest.mark.parametrize(
     ("does", "name", "least", "fault"),
     [
-        (watchdog.MAGIC_CLOSE, b"Software Watchdog", 30, "30 s at least"),
+        (watchdog.MAGIC_CLOSE, b"Software Watchdog", 30, "minimum timeout of 30 s"),
         (watchdog.MAGIC_CLOSE | watchdog.ONLY_WARNS, b"Intel AMT", 10, "only warns"),
         (0, b"any", 10, "stops when this daemon dies"),
     ],

@@ -114,7 +114,7 @@ def test_a_server_leads_opens_the_host_and_tells(
             ]
             return checks[0].output if checks else ""
 
-        wait_for(lambda: "no login is stored" in sentence(), what="the check", deadline=SOON)
+        wait_for(lambda: "no credentials are stored" in sentence(), what="the check", deadline=SOON)
         names = {sample.name for sample in serving.samples()}
         assert {"computeha_leads", "computeha_hosts"} <= names
         assert not ended.is_set()

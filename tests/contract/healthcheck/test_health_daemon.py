@@ -89,7 +89,7 @@ def test_a_hanging_mount_is_told_and_stops_neither_the_rest_nor_the_end(
     dead = tmp_path / "dead"
     with daemon(site, "unshare", "--mount", sys.executable, "-c", MOUNTED, str(dead)) as process:
         told = until(site, "nodecheck", lambda c: f"{dead}" in c.output)
-        assert "does not answer (fuse.dead)" in told.output
+        assert "is not responding (fuse.dead)" in told.output
         assert "memory" in told.output and "clock" in told.output
         process.send_signal(signal.SIGTERM)
         assert process.wait(SOON) == 0

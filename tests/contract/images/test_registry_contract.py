@@ -200,7 +200,7 @@ def test_nothing_is_sent_when_one_image_is_not_built(address: str, recipes: Reci
 
 def test_a_registry_that_does_not_answer_is_told(recipes: Recipes) -> None:
     (port,) = free_ports(1)
-    with pytest.raises(Temporary, match=f"127.0.0.1:{port} does not answer"):
+    with pytest.raises(Temporary, match=f"127.0.0.1:{port} is not responding"):
         pushing.push(recipes, ["base"], Registry(f"127.0.0.1:{port}"), quiet)
 
 
@@ -223,8 +223,8 @@ class SomethingElse(http.server.BaseHTTPRequestHandler):
 @pytest.mark.parametrize(
     ("status", "kind", "cure"),
     [
-        (404, Permanent, "is that of a registry"),
-        (401, Permanent, "asks for a login"),
+        (404, Permanent, "is a registry"),
+        (401, Permanent, "requires a login"),
         (503, Temporary, "disk may be full"),
     ],
 )
@@ -247,5 +247,5 @@ def test_a_registry_that_says_another_digest_is_not_trusted(address: str, recipe
     image = pushing.image(recipes, "base")
     pushing.push(recipes, ["base"], Registry(address), quiet)
     other = f"sha256:{hashlib.sha256(b'other').hexdigest()}"
-    with pytest.raises(Permanent, match=f"{image.digest} there, {other} here"):
+    with pytest.raises(Permanent, match=f"{image.digest} in the registry, but {other} locally"):
         Registry(address).put_manifest("bob/base", "bookworm", image.manifest, other)

@@ -63,7 +63,7 @@ def test_a_write_that_meets_another_one_changes_nothing(consul: Consul, service:
         put(consul, service, size="2")
         return txn.commit()
 
-    with pytest.raises(Temporary, match="changed by somebody else"):
+    with pytest.raises(Temporary, match="changed concurrently"):
         write(consul, late, service, Generation(values={"size": "3"}), frozenset())
     assert newest(consul, service).values == {"size": "2"}
     assert not consul.kv.get(f"config/{service}/generations/3/params/size")

@@ -57,7 +57,7 @@ def lead(consul: Consul) -> Elector:
         except LockLost:
             continue
         return elector
-    raise AssertionError("nobody leads after 10 steps")
+    raise AssertionError("no leader after 10 steps")
 
 
 def test_records_are_where_people_look_for_them(consul: Consul) -> None:
@@ -99,7 +99,7 @@ def test_the_end_frees_no_scope_of_another(consul: Consul) -> None:
 
 @pytest.mark.parametrize("name", ["node n4", "node/", "/node", "a//b", "Zürich", ""])
 def test_a_scope_has_to_be_a_key(consul: Consul, name: str) -> None:
-    with pytest.raises(ValueError, match="cannot be a key"):
+    with pytest.raises(ValueError, match="is not a valid Consul key"):
         ConsulStore(consul).create(operation(name))
 
 

@@ -174,7 +174,7 @@ def test_a_paused_robot_begins_no_step_until_the_pause_is_over(site: Site) -> No
 def test_a_pause_ends_when_it_is_removed(site: Site) -> None:
     agent = site.leader()
     site.consul.kv.put("bob/pause", "somebody wrote this by hand")
-    site.until(lambda: "paused by somebody" in agent.robot.sentence())
+    site.until(lambda: "paused by an operator" in agent.robot.sentence())
     made = site.submit()
     site.consul.kv.delete("bob/pause")
     site.until_state(made, State.DONE)

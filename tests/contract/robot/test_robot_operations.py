@@ -133,7 +133,7 @@ def test_a_guard_that_refuses_for_a_moment_is_waited_for(
     site.leader()
     site.world.guarded.add("n7")
     made = site.submit("n7")
-    site.until(lambda: site.store.read(made)[0].said.startswith("waits: "), "it waits")
+    site.until(lambda: site.store.read(made)[0].said.startswith("waiting: "), "waiting")
     assert site.world.begun == []
     site.world.guarded.clear()
     site.until_state(made, State.DONE)

@@ -111,7 +111,7 @@ def test_instances_outlive_the_loss_of_their_configuration(desk: Desk, service: 
     before = set(desk.live(service))
     desk.way.kv_is_lost = True
     operation = desk.submit("configure", service, values={"size": "5"})
-    wait_for(lambda: "Missing: kv." in events(desk, service), what="it waits", deadline=SECONDS)
+    wait_for(lambda: "Missing: kv." in events(desk, service), what="waiting", deadline=SECONDS)
     assert len(before & desk.live(service).keys()) == 2, "one at a time"
     desk.way.kv_is_lost = False
     desk.done(operation)
@@ -131,7 +131,7 @@ def test_a_template_that_does_not_render_stops_the_roll_out_at_the_first_instanc
     desk.done(desk.deploy(service, text=impatient(10)))
     before = set(desk.live(service))
     found = desk.ended(desk.submit("configure", service, texts={"thing.conf": text}))
-    assert "version before is back" in error(found)
+    assert "rolled back to the previous version" in error(found)
     assert reason in error(found)
 
     wait_for(lambda: len(desk.live(service)) == 3, what="three again", deadline=SECONDS)
@@ -180,7 +180,7 @@ def test_what_has_no_place_is_refused_with_what_forbids_it(
     try:
         wait_for(lambda: jobs.plan(more).unplaced, what="the port is taken", deadline=SECONDS)
         found = desk.ended(desk.deploy(service, job, SERVICE.replace("count: 3", "count: 1")))
-        assert "the cluster has no place for it; its job was not changed" in error(found)
+        assert "the cluster cannot place it; its job was not changed" in error(found)
         assert reason in error(found)
         assert jobs.get(service) is None
     finally:

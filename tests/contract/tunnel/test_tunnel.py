@@ -242,7 +242,7 @@ def test_a_cluster_has_several_managers_and_one_may_move_to_another_host(site: S
         second = other.invite("shared")
         with site.node("n1", first):
             wait_for(lambda: site.reaches("shared"), what="the first", deadline=SOON)
-            told = f"{first.label}: has the tunnel\n"  # and nothing is broken any more
+            told = f"{first.label}: holds the tunnel\n"  # and nothing is broken any more
             wait_for(lambda: told in site.log("n1"), what=told, deadline=SOON)
             before = site.log("n1")
             site.know("n1", first, second)
@@ -282,7 +282,7 @@ def test_an_invitation_brings_one_key_only(site: Site) -> None:
     with site.node("n1", first):
         wait_for(lambda: site.reaches("once"), what="an answer", deadline=SOON)
     with site.node("n1", thief):
-        assert site.await_said(thief, "login: this invitation was used already") == "critical"
+        assert site.await_said(thief, "login: this invitation has already been used") == "critical"
 
 
 def test_requests_wait_while_another_node_takes_over(site: Site) -> None:
@@ -292,7 +292,7 @@ def test_requests_wait_while_another_node_takes_over(site: Site) -> None:
             wait_for(lambda: site.reaches("moves"), what="an answer", deadline=SOON)
             later.enter_context(site.node("standby", here))
             wait_for(
-                lambda: "n1 has the tunnel" in site.log("standby"),
+                lambda: "n1 holds the tunnel" in site.log("standby"),
                 what="another node",
                 deadline=SOON,
             )
@@ -333,7 +333,7 @@ def test_without_consul_the_tunnel_is_made_again_but_taken_from_nobody(site: Sit
         wait_for(lambda: site.reaches("alone"), what="its own way back", deadline=SOON)
         site.consul.kv.delete(f"tunnel/{alone.label}")
         with site.node("n9", alone):
-            wait_for(lambda: "has the tunnel" in site.log("n9"), what="n9", deadline=SOON)
+            wait_for(lambda: "holds the tunnel" in site.log("n9"), what="n9", deadline=SOON)
             sleep(5)
             assert site.reaches("alone")
             assert site.log("n9").count("connects") == 1
@@ -362,7 +362,7 @@ def test_a_stolen_key_reaches_its_own_port_and_nothing_else(site: Site) -> None:
     # No shell and no program but its own, whatever is asked for.
     reading = ("127.0.0.1", f"cat {site.folder / kept.CLUSTERS}")
     done = site.ssh(mine.login, *reading)
-    assert json.loads(done.stdout) == {"refused": "this is no key of a cluster"}
+    assert json.loads(done.stdout) == {"refused": "this is not a cluster's key"}
     with pytest.raises(subprocess.TimeoutExpired) as endless:
         site.ssh(mine.key, *reading, seconds=4)
     said = [json.loads(line) for line in (endless.value.stdout or b"").splitlines()]
@@ -374,7 +374,7 @@ def test_another_host_key_is_not_trusted(site: Site) -> None:
     true = site.invite("keys")
     false = replace(true, invitation=replace(true.invitation, host_key=key_pair()[KEY_BYTES:]))
     with site.node("n1", false):
-        assert site.await_said(false, "host key: the manager's end has another") == "critical"
+        assert site.await_said(false, "host key: the manager's host key differs") == "critical"
 
 
 def test_a_port_that_another_program_has_is_named(site: Site) -> None:
@@ -486,14 +486,16 @@ def test_the_tunnel_is_nearly_as_fast_as_plain_ssh(site: Site) -> None:
 
 def test_a_certificate_without_its_key_changes_nothing(site: Site) -> None:
     before = {file: file.stat().st_mtime_ns for file in site.folder.iterdir()}
-    with pytest.raises(PreflightRefused, match="does not take the certificate"):
+    with pytest.raises(PreflightRefused, match="HAProxy rejects the certificate"):
         manager_host.prepare(site.settings, b"no certificate", site.folder, USER)
     assert {file: file.stat().st_mtime_ns for file in site.folder.iterdir()} == before
 
 
 def test_a_port_of_the_host_that_is_in_use_is_named(site: Site, tmp_path: Path) -> None:
     busy = replace(site.settings, port=free_ports(1)[0], web_port=site.entry)
-    with pytest.raises(PreflightRefused, match=f"another program .* port {site.entry}") as told:
+    with pytest.raises(
+        PreflightRefused, match=f"port {site.entry} is in use by another process"
+    ) as told:
         manager_host.prepare(busy, None, tmp_path / "new", USER)
     assert "--web-port" in told.value.cure
     assert not (tmp_path / "new").exists()

@@ -126,7 +126,7 @@ def test_a_cluster_goes_on_at_another_host_when_its_own_is_lost(hosts: Hosts) ->
             wait_for(lambda: one.site.reaches("prod"), what="its way back", deadline=3 * SOON)
         thief = one.at(Manager(prod.invitation, manager_host.key_pair(), prod.login))
         with one.site.node("n2", thief):
-            one.site.await_said(thief, "login: this invitation was used already")
+            one.site.await_said(thief, "login: this invitation has already been used")
 
 
 def test_a_request_waits_for_a_cluster_that_is_on_its_way(hosts: Hosts) -> None:
@@ -199,7 +199,7 @@ def test_while_consul_is_silent_nothing_changes_and_nothing_stops(hosts: Hosts) 
             settings = host.site.folder / kept.SETTINGS
             elsewhere = settings.read_text().replace("http://127.0.0.1:", "http://127.0.0.2:")
             settings.write_text(elsewhere)
-            with pytest.raises(UsageError, match="Consul of the manager's hosts does not answer"):
+            with pytest.raises(UsageError, match="the manager's Consul is not responding"):
                 manager.invite(manager.Folder(host.site.folder), "new")
             time.sleep(2)
             assert host.site.reaches("here")

@@ -89,7 +89,7 @@ def test_a_host_without_power_costs_no_data_and_stops_nobody(lab: Lab) -> None:
 
     def missed() -> list[str]:
         found = [each["what"] for each in storage(lab)["troubles"]]
-        return [] if any(what.startswith("n3: no disk") for what in found) else [str(found)]
+        return [] if any(what.startswith("n3: no OSD") for what in found) else [str(found)]
 
     await_none(missed, "nobody misses the disks of n3", LONG)
     power(lab.sandbox, ["n3"], "on")

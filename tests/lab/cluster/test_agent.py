@@ -209,7 +209,7 @@ def test_a_new_configuration_of_the_agent_is_taken_up(
 
 
 def test_a_task_of_a_newer_bob_asks_for_an_upgrade(hand_out: Callable[..., Task]) -> None:
-    assert "knows no task 'fly'" in hand_out("n1", "fly").error
+    assert "does not support the task 'fly'" in hand_out("n1", "fly").error
 
 
 def test_nothing_secret_is_in_the_journal(cluster: Lab) -> None:

@@ -175,7 +175,7 @@ def test_the_service_goes_on_when_the_host_of_an_instance_loses_power(
 
 def test_an_unknown_service_is_refused_with_the_known_ones(cluster: Lab) -> None:
     result = cluster.bob("deploy", "nix", "--cluster", cluster.sandbox.name, code=2)
-    known = result.stderr.partition("There are: ")[2].partition(".")[0].split(", ")
+    known = result.stderr.partition("Available: ")[2].partition(".")[0].split(", ")
     assert {"demo", "haproxy"} <= set(known)
 
 

@@ -67,7 +67,7 @@ def test_a_healthy_cluster_is_said_to_be_healthy(cluster: Lab, consul: Consul) -
     await_well(cluster)
     for node in ("n1", "n2", "n3"):
         await_check(consul, "nodecheck", "2 neighbours reached", node=node, status="passing")
-    seen = ("3 of 3 are online", "all 3 nodes are there", "Nomad servers")
+    seen = ("3 of 3 are online", "all 3 nodes are alive", "Nomad servers")
     await_check(consul, "clustercheck", *seen)
 
 
@@ -96,7 +96,7 @@ def test_a_pulled_nic_is_told_with_what_to_do(cluster: Lab, consul: Consul) -> N
 
         await_true(told, what="bob doctor tells of the NIC", deadline=LONG, interval=1)
         await_check(consul, "nodecheck", "Check the cable of", node="n2", status="critical")
-        await_check(consul, "nodecheck", "n2: not reached", node="n1")
+        await_check(consul, "nodecheck", "n2: unreachable", node="n1")
         await_true(
             lambda: (
                 "-> Check the cable of" in cluster.bob("doctor", "--cluster", name, code=9).stdout

@@ -134,7 +134,7 @@ def test_a_service_that_fits_nowhere_is_refused_with_the_constraint(
     file.write_text(file.read_text().replace("memory = 32", "memory = 9000000"))
     words = ("deploy", "giant", "--catalogue", str(tmp_path), "--yes")
     said = walker.bob(*words, "--cluster", walker.sandbox.name, code=3).stderr
-    assert "no place for it; no job was changed" in said
+    assert "cannot place it; no job was changed" in said
     assert "without enough memory" in said
     assert nomad.jobs.get("giant") is None
 

@@ -60,11 +60,11 @@ def test_a_node_that_fails_is_told(lab: Lab) -> None:
     lab.sandbox.bmc(other).power("off")
     try:
         await_true(
-            lambda: "says nothing" in lab.bob("db", "status", code=DEGRADED).stderr,
+            lambda: "no report" in lab.bob("db", "status", code=DEGRADED).stderr,
             what=f"{other} is missed", deadline=LONG, interval=2.0,
         )  # fmt: skip
         refused = lab.bob("db", "accept", writer, "--accept", "data-loss", "--yes", code=3)
-        assert "nobody waits" in refused.stderr
+        assert "no decision is needed" in refused.stderr
     finally:
         lab.sandbox.bmc(other).power("on")
     await_true(lambda: well(lab), what="all are back", deadline=LONG, interval=2.0)

@@ -45,8 +45,8 @@ def test_all_failures_are_told_and_the_others_done(fleet: Fleet) -> None:
 
     with pytest.raises(Permanent, match="2 hosts failed") as error:
         fleet.each(work)
-    assert "n1: command ended with 1" in str(error.value)
-    assert "n3: command ended with 1" in str(error.value)
+    assert "n1: command exited with status 1" in str(error.value)
+    assert "n3: command exited with status 1" in str(error.value)
     assert done == ["n2"]
 
 

@@ -49,7 +49,7 @@ def test_the_exit_code_and_both_streams_come_back(host: Host) -> None:
 
 
 def test_a_failure_names_host_code_and_what_was_said(host: Host) -> None:
-    with pytest.raises(CommandFailed, match=r"n1: command ended with 3: no such thing"):
+    with pytest.raises(CommandFailed, match="n1: command exited with status 3: no such thing"):
         host.run("echo no such thing >&2; exit 3")
 
 
@@ -71,7 +71,7 @@ def test_a_command_that_does_not_read_its_input_just_ends(host: Host) -> None:
 def test_a_command_that_takes_too_long_is_given_up(host: Host) -> None:
     host.run("true")  # to log in is not what has to be quick
     began = time.monotonic()
-    with pytest.raises(Temporary, match=r"n1: no answer within 1 s: sh"):
+    with pytest.raises(Temporary, match="n1: timed out after 1 s: sh"):
         host.run("sleep 60", timeout=1)
     assert time.monotonic() - began < SOON
     assert host.run("echo again").stdout == "again\n"
@@ -80,7 +80,7 @@ def test_a_command_that_takes_too_long_is_given_up(host: Host) -> None:
 def test_a_host_that_does_not_take_its_input_is_given_up(host: Host) -> None:
     host.run("true")
     began = time.monotonic()
-    with pytest.raises(Temporary, match=r"n1: no answer within 1 s"):
+    with pytest.raises(Temporary, match="n1: timed out after 1 s"):
         host.feed("sleep 60", (MEGABYTE for _ in range(4096)), timeout=1)
     assert time.monotonic() - began < SOON
 
@@ -162,9 +162,9 @@ def test_what_the_login_shell_says_and_sets_is_no_answer(sandbox: Sandbox, host:
 @pytest.mark.parametrize(
     ("option", "said", "cure"),
     [
-        ("PubkeyAuthentication=no", "takes no SSH keys", "PubkeyAuthentication yes"),
+        ("PubkeyAuthentication=no", "accepts no SSH keys", "PubkeyAuthentication yes"),
         ("PermitRootLogin=no", "refused the SSH key", "ssh.user"),
-        ("AuthenticationMethods=publickey,password", "wants more", "AuthenticationMethods"),
+        ("AuthenticationMethods=publickey,password", "but also requires", "AuthenticationMethods"),
         ("ForceCommand=echo Please login as the user debian", "as the user debian", "ssh.user"),
         ("MaxStartups=1:100:1", "", ""),
     ],

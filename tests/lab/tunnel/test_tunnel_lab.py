@@ -142,7 +142,7 @@ def test_doctor_names_the_broken_part_and_it_mends_itself(joined: Site) -> None:
                 joined.cluster.command(*words), capture_output=True, text=True,
                 env=joined.cluster.environment, timeout=LONG,
             ).stdout  # fmt: skip
-            return [] if "nothing listens at the manager's port" in said else [said]
+            return [] if "nothing listens on the manager's port" in said else [said]
 
         await_none(missing, "bob doctor does not name it", deadline=60)
         joined.bob("tunnel", "status", code=DEGRADED)

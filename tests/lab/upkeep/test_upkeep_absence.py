@@ -67,7 +67,7 @@ def test_a_whole_site_that_was_off_for_years_comes_back(three: Lab) -> None:
         assert BACK in " ".join(said.split())
         assert "recover-quorum" not in said
     done = three.init()
-    assert "n1, n2, n3: the certificates had ended" in done.stdout
+    assert "n1, n2, n3: the expired certificates were renewed" in done.stdout
     await_rest(three)
 
 
@@ -76,5 +76,5 @@ def test_one_host_that_was_off_for_years_comes_back(three: Lab) -> None:
     three.sandbox.bmc("n3").power("cycle")
     await_true(lambda: not three.healthy(), what="n3 is missed", deadline=DEADLINE, interval=0.5)
     readiness.wait_until_ready([three.sandbox.node("n3")], LONG)
-    assert "n3: the certificates had ended" in three.init().stdout
+    assert "n3: the expired certificates were renewed" in three.init().stdout
     await_rest(three)

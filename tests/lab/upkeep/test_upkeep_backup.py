@@ -42,7 +42,7 @@ def test_a_backup_brings_back_what_was_deleted_and_keeps_what_was_rotated(
     await_rest(three)
     three.bob("rotate", "tokens", "--yes")
     refused = three.bob("restore", str(file), "--passphrase-file", str(wrong), "--yes", code=USAGE)
-    assert "another passphrase" in refused.stderr
+    assert "the passphrase is wrong" in refused.stderr
     refused = three.bob("restore", *with_good, "--yes", code=GUARD)
     assert "--accept data-loss" in refused.stderr
     identity = three.folder / "cluster-id"

@@ -44,7 +44,7 @@ def test_an_upgrade_that_does_not_start_is_taken_back_and_a_good_one_goes_on(
     failed = newest(three, "upgrade")
     assert failed.step("upgrade-nomad").state == "failed"
     assert "oh dear" in failed.step("upgrade-nomad").error
-    assert "former version runs again" in three.bob("op", "show", failed.id).stdout
+    assert "rolled back to the previous version" in three.bob("op", "show", failed.id).stdout
     assert links(three) == was
     three.bob("op", "abort", failed.id, "--yes")
     await_rest(three)
@@ -70,7 +70,7 @@ def test_an_upgrade_that_does_not_start_is_taken_back_and_a_good_one_goes_on(
 
 def test_versions_that_do_not_follow_are_refused_before_anything_travels(three: Lab) -> None:
     was, path = links(three), three.inventory.with_name("versions.yaml")
-    for version, code, word in (("1.10.0", USAGE, "cannot go back"),
+    for version, code, word in (("1.10.0", USAGE, "cannot be downgraded"),
                                 ("1.14.0", GUARD, "--accept version-skew")):  # fmt: skip
         path.write_text(f"versions: {{nomad: {version}}}\n{three.inventory.read_text()}")
         assert word in three.bob("upgrade", "-f", str(path), "--yes", code=code).stderr
@@ -89,7 +89,9 @@ def test_a_bob_that_does_not_start_is_taken_back_too(three: Lab) -> None:
     await_true(lambda: newest(three, "upgrade").state.value == "failed", what="it is given up",
              deadline=DEADLINE, interval=1)  # fmt: skip
     assert newest(three, "upgrade").id == made.id
-    assert "the former version runs again" in newest(three, "upgrade").step("upgrade-bob").error
+    assert (
+        "rolled back to the previous version" in newest(three, "upgrade").step("upgrade-bob").error
+    )
     assert {node: three.on(node, f"readlink {agents.BIN_DIR}/bob-agent") for node in NODES} == was
     three.bob("op", "abort", made.id, "--yes")
 

@@ -37,7 +37,9 @@ def test_the_link_moves_and_the_unit_restarts_once(machine: PlayedMachine) -> No
 
 def test_what_does_not_start_makes_room_for_its_predecessor(machine: PlayedMachine) -> None:
     machine.wont_start = lambda unit: str(machine.path(LINK).readlink()) == NEW
-    with pytest.raises(Permanent, match=r"nomad did not start.*former version runs again"):
+    with pytest.raises(
+        Permanent, match=r"nomad did not start.*rolled back to the previous version"
+    ):
         activate.run(work(machine, programs={"nomad": NEW}, restart=["nomad"]))
     assert str(machine.path(LINK).readlink()) == OLD
     assert machine.changes == ["restart nomad"] * 2
@@ -57,7 +59,9 @@ def test_a_journal_that_takes_too_long_keeps_nobody_from_putting_it_back(
         return played(*argv, timeout=timeout)
 
     monkeypatch.setattr(machine, "run", slow)
-    with pytest.raises(Permanent, match=r"nomad did not start.*former version runs again"):
+    with pytest.raises(
+        Permanent, match=r"nomad did not start.*rolled back to the previous version"
+    ):
         activate.run(work(machine, programs={"nomad": NEW}, restart=["nomad"]))
     assert str(machine.path(LINK).readlink()) == OLD
     assert "nomad" in machine.running
@@ -78,14 +82,14 @@ def test_a_start_that_was_interrupted_still_knows_the_predecessor(machine: Playe
     with pytest.raises(KeyboardInterrupt):
         activate.run(work(machine, programs={"nomad": NEW}, restart=["nomad"]))
     machine.wont_start = lambda unit: str(machine.path(LINK).readlink()) == NEW
-    with pytest.raises(Permanent, match="former version runs again"):
+    with pytest.raises(Permanent, match="rolled back to the previous version"):
         activate.run(work(machine, programs={"nomad": NEW}, restart=["nomad"]))
     assert str(machine.path(LINK).readlink()) == OLD
 
 
 def test_when_nothing_starts_another_attempt_goes_on(machine: PlayedMachine) -> None:
     machine.wont_start = lambda unit: True
-    with pytest.raises(Temporary, match="with the former version: nomad did not start"):
+    with pytest.raises(Temporary, match="with the previous version: nomad did not start"):
         activate.run(work(machine, programs={"nomad": NEW}, restart=["nomad"]))
     machine.wont_start = lambda unit: False
     result = activate.run(work(machine, programs={"nomad": NEW}, restart=["nomad"]))
@@ -94,7 +98,7 @@ def test_when_nothing_starts_another_attempt_goes_on(machine: PlayedMachine) -> 
 
 
 def test_a_look_changes_nothing(machine: PlayedMachine) -> None:
-    with pytest.raises(Permanent, match="nomad runs the former version again"):
+    with pytest.raises(Permanent, match="nomad rolled back to the previous version"):
         activate.run(work(machine, programs={"nomad": NEW}, look=True))
     assert activate.run(work(machine, programs={"nomad": OLD}, look=True))["changed"] == []
     assert machine.changes == []

@@ -225,4 +225,4 @@ def test_servers_of_nomad_look_for_each_other_until_they_reach_a_leader(
 
 def test_every_pool_is_looked_after_by_itself(machine: PlayedMachine) -> None:
     names = set(gossip.works([NetworkName.MGMT, NetworkName.TENANT], machine))
-    assert names == {"gossip of consul-mgmt", "gossip of consul-tenant", "gossip of nomad"}
+    assert names == {"gossip pool consul-mgmt", "gossip pool consul-tenant", "gossip pool nomad"}

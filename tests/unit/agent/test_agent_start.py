@@ -27,10 +27,10 @@ def own_process(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize(
     ("content", "mode", "message"),
     [
-        (None, 0o600, "there is no"),
+        (None, 0o600, "does not exist"),
         ("{", 0o600, "is damaged"),
         ('{"cluster": "c1", "token": "s3cret"}', 0o600, "is damaged (at node"),
-        ("{}", 0o644, "others may read it"),
+        ("{}", 0o644, "holds secrets but is readable"),
     ],
 )
 def test_a_bad_configuration_is_told_and_not_tried_again_at_once(

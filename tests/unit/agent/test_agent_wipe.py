@@ -36,12 +36,12 @@ def test_virtual_machines_that_run_are_not_ended_unasked(tmp_path: Path) -> None
     vms.run(work(machine))  # not ours: this host was never made to run any
     machine.file("/var/lib/bob/compute/wire.py").touch()
     for task in (vms, wipe):
-        with pytest.raises(Permanent, match="1 virtual machines run on this host"):
+        with pytest.raises(Permanent, match="1 VMs are running on this host"):
             task.run(work(machine))
     assert not machine.path("/run/bob-wipe.sh").exists()
     assert wipe.run(work(machine, end_vms=True, users=[getpass.getuser()])) == {}
 
 
 def test_a_host_of_nobody_is_not_wiped(tmp_path: Path) -> None:
-    with pytest.raises(Permanent, match="whose host is this"):
+    with pytest.raises(Permanent, match="unknown which cluster this host belongs to"):
         wipe.run(work(PlayedMachine(tmp_path)))

@@ -58,7 +58,7 @@ def test_a_host_of_another_cluster_is_refused_and_stays_as_it_is(
 ) -> None:
     here = Here(tmp_path)
     take(here, "c1 01A")
-    with pytest.raises(PreflightRefused, match="n1: was just taken by cluster 'c1'") as refusal:
+    with pytest.raises(PreflightRefused, match="n1: was just claimed by cluster 'c1'") as refusal:
         take(here, "c2 01B")
     assert refusal.value.cure
     assert file.read_text() == "c1 01A\n"

@@ -62,7 +62,7 @@ def test_the_order_of_nodes_is_no_change() -> None:
 
 @pytest.mark.parametrize("nodes", [3, 5])
 def test_another_inventory_is_refused_and_says_how_to_apply_it(nodes: int) -> None:
-    with pytest.raises(GuardRefused, match="c1 exists and looks after itself") as refusal:
+    with pytest.raises(GuardRefused, match="c1 already exists, and its desired state") as refusal:
         existing.refuse_changed(make_cluster(nodes), found("init"))
     assert "bob plan" in refusal.value.cure
 

@@ -68,7 +68,7 @@ def test_what_can_change_in_between_is_judged_again(
     cluster: Cluster, tmp_path: Path, asked: list[str]
 ) -> None:
     first = run(cluster, tmp_path)
-    with pytest.raises(PreflightRefused, match="its clock is"):
+    with pytest.raises(PreflightRefused, match="its clock differs from the others' by"):
         run(cluster, tmp_path, first.look, clock_offset=60.0)
     with pytest.raises(PreflightRefused, match="already belongs to cluster 'other'"):
         run(cluster, tmp_path, first.look, claim="other 01X")

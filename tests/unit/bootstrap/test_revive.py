@@ -98,8 +98,8 @@ def test_only_who_needs_new_ones_gets_them(
     (tmp_path / INVENTORY_FILE).chmod(0o600)
     said: list[str] = []
     (line,) = certify(cluster, tmp_path, fleet, said.append)
-    assert line.startswith("n1: the certificates had ended")
-    assert said == ["n1: the certificates have ended; bringing new ones"]
+    assert line.startswith("n1: the expired certificates were renewed")
+    assert said == ["n1: the certificates have expired; renewing them"]
     assert remembered == ["n1"]
     assert cluster_id(tmp_path) in late.sent[0]
     assert "systemctl reload" in late.sent[-1]

@@ -77,7 +77,7 @@ def test_waiting_ends_when_nothing_is_needed() -> None:
 
 
 def test_waiting_in_vain_says_what_was_missing_last() -> None:
-    with pytest.raises(DeadlinePassed, match="Wait for it: not done within 10 s: n3 is") as error:
+    with pytest.raises(DeadlinePassed, match="Wait for it: timed out after 10 s: n3 is") as error:
         Waiting().apply([needed("n2 is missing"), needed("n3 is missing")], make_deadline(10))
     assert error.value.cure == "look at it"
 
@@ -115,7 +115,7 @@ def _value(found: Any) -> Any:
     ("leader", "voters", "reason"),
     [
         ("", frozenset(), "Consul has no leader on mgmt"),
-        (Temporary("refused"), frozenset(), "Consul does not answer on mgmt"),
+        (Temporary("refused"), frozenset(), "Consul is not responding on mgmt"),
         ("10.1.0.1:8300", frozenset({"n1"}), "n2, n3 not a voter on mgmt"),
         (
             "10.1.0.1:8300",
@@ -139,9 +139,9 @@ def test_another_refusal_of_consul_is_an_error() -> None:
 @pytest.mark.parametrize(
     ("leader", "peers", "reason"),
     [
-        (Temporary("refused"), (), "Nomad does not answer"),
-        ("", (), "0 of 3 Nomad servers in a quorum"),
-        ("10.1.0.1:4647", ("a", "b"), "2 of 3 Nomad servers in a quorum"),
+        (Temporary("refused"), (), "Nomad is not responding"),
+        ("", (), "0 of 3 Nomad servers in the quorum"),
+        ("10.1.0.1:4647", ("a", "b"), "2 of 3 Nomad servers in the quorum"),
         ("10.1.0.1:4647", ("a", "b", "c"), ""),
     ],
 )

@@ -110,7 +110,7 @@ def test_after_that_the_change_has_to_be_accepted_and_is_recorded(
 ) -> None:
     first = take_up(store, make_cluster(), ())
     came_to(store, first, "claim", done=done)
-    with pytest.raises(GuardRefused, match=f"c1 changed since operation {first.id}") as refusal:
+    with pytest.raises(GuardRefused, match=f"c1 has changed since operation {first.id}") as refusal:
         take_up(store, make_cluster("b"), ("something-else",))
     assert f"--accept {INVENTORY_CHANGE}" in refusal.value.cure
     accepted = take_up(store, make_cluster("b"), (INVENTORY_CHANGE,))
@@ -174,7 +174,7 @@ def test_what_agents_had_before_a_restore_that_broke_off_does_not_outlive_an_ini
 def test_one_init_of_a_cluster_at_a_time(tmp_path: Path) -> None:
     with (
         run.alone(tmp_path, "c1"),
-        pytest.raises(ScopeHeld, match=r"another bob init, .* works on c1") as held,
+        pytest.raises(ScopeHeld, match=r"another bob init, .* is running for c1") as held,
         run.alone(tmp_path, "c1"),
     ):
         pass
@@ -188,8 +188,8 @@ def test_packages_are_told_once_for_hosts_that_lack_the_same() -> None:
     reports = {name: SimpleNamespace(lacks=each) for name, each in lacks.items()}
     offers = {name: Offer(each, ("deb.debian.org",), 9_000_000) for name, each in lacks.items()}
     assert list(brought(reports, offers)) == [  # type: ignore[arg-type]
-        "n1, n2: Bob will install curl, docker.io and what they need, 9 MB from deb.debian.org",
-        "n3: Bob will install curl and what they need, 9 MB from deb.debian.org",
+        "n1, n2: Bob will install curl, docker.io with dependencies, 9 MB from deb.debian.org",
+        "n3: Bob will install curl with dependencies, 9 MB from deb.debian.org",
     ]
 
 

@@ -56,7 +56,7 @@ def test_a_transaction_beyond_the_limit_is_not_sent() -> None:
     txn = Txn(Http(["http://127.0.0.1:1"], {}, None, 1.0, "X-Consul-Index"))
     for number in range(129):
         txn.set(f"key/{number}", "")
-    with pytest.raises(ValueError, match="129 operations, 128 are allowed"):
+    with pytest.raises(ValueError, match="129 operations in one transaction; the limit is 128"):
         txn.commit()
 
 
@@ -64,5 +64,5 @@ def test_values_that_are_too_large_together_are_not_sent() -> None:
     txn = Txn(Http(["http://127.0.0.1:1"], {}, None, 1.0, "X-Consul-Index"))
     for number in range(4):
         txn.set(f"key/{number}", "x" * 100 * 1024)
-    with pytest.raises(Permanent, match="533 KB in one change, Consul takes 512 KB"):
+    with pytest.raises(Permanent, match="533 KB in one transaction; Consul's limit is 512 KB"):
         txn.commit()

@@ -166,7 +166,7 @@ def test_a_daemon_keeps_its_connections_from_thread_to_thread(servers: list[Serv
 def test_an_answer_that_came_too_late_is_nobody_elses(servers: list[Server]) -> None:
     client = http(servers[0].address, timeout=0.2)
     servers[0].delay, servers[0].body = 0.4, b'"late"'
-    with pytest.raises(Unreachable, match="no answer in time"):
+    with pytest.raises(Unreachable, match="timed out"):
         client.request("GET", "/v1/x")
     servers[0].delay, servers[0].body = 0.0, b'"new"'
     assert client.request("GET", "/v1/x").json() == "new"
@@ -177,7 +177,7 @@ def test_a_full_disk_is_no_fault_of_the_server(servers: list[Server]) -> None:
         def flush(self) -> None:
             raise OSError(errno.ENOSPC, "No space left on device")
 
-    with pytest.raises(Permanent, match="cannot write the answer on") as error:
+    with pytest.raises(Permanent, match="cannot save the response on") as error:
         http(servers[0].address).request("GET", "/v1/x", sink=Full())
     assert "df -h" in error.value.cure
 
@@ -217,7 +217,7 @@ def test_hundreds_of_candidates_leave_time_for_an_answer(
 
 def test_a_write_that_may_have_happened_is_not_repeated(servers: list[Server]) -> None:
     client = http(servers[2].address, servers[0].address, timeout=0.4)
-    with pytest.raises(Unreachable, match="no answer in time") as error:
+    with pytest.raises(Unreachable, match="timed out") as error:
         client.request("PUT", "/v1/x", body=b"1")
     assert error.value.sent
     assert servers[0].seen == []
@@ -234,7 +234,7 @@ def test_a_write_may_use_the_whole_timeout(servers: list[Server]) -> None:
 def test_the_timeout_covers_all_candidates(servers: list[Server]) -> None:
     client = http(servers[2].address, servers[2].address, servers[2].address, timeout=1.5)
     start_time = time.monotonic()
-    with pytest.raises(Unreachable, match="no server answered"):
+    with pytest.raises(Unreachable, match="no server responded"):
         client.request("GET", "/v1/x")
     assert 1.4 < time.monotonic() - start_time < 3 * 1.5
 

@@ -67,7 +67,7 @@ def test_a_refused_transaction_tells_why(monkeypatch: pytest.MonkeyPatch) -> Non
 
 def test_an_answer_of_something_else_is_told_as_such(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Http, "request", lambda *_, **__: Answer("GET x", 200, b"<html>", 0))
-    with pytest.raises(Permanent, match="no answer of Consul: b'<html>'"):
+    with pytest.raises(Permanent, match="not a Consul response: b'<html>'"):
         Consul("http://127.0.0.1:1").kv.get("a")
     with pytest.raises(Permanent, match="not JSON"):
         Nomad("http://127.0.0.1:1").jobs.get("a")

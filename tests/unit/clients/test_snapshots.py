@@ -63,7 +63,7 @@ def test_a_torn_snapshot_is_fetched_once_more(told: str) -> None:
 
 def test_one_that_is_torn_again_is_an_error() -> None:
     server = Server(WHOLE[:-9], WHOLE[:99], WHOLE)
-    with pytest.raises(Unreachable, match="snapshot is not whole"):
+    with pytest.raises(Unreachable, match="snapshot is incomplete"):
         Operator(cast(Http, server)).save_snapshot(io.BytesIO())
     assert server.bodies == [WHOLE]
 
@@ -91,7 +91,7 @@ def test_its_own_checksums_count(body: bytes, fault: str) -> None:
 
 def test_so_does_the_one_that_the_server_told() -> None:
     assert snapshot_fault(io.BytesIO(WHOLE), digest(WHOLE)) == ""
-    assert "server told" in snapshot_fault(io.BytesIO(WHOLE), digest(b"another"))
+    assert "server sent" in snapshot_fault(io.BytesIO(WHOLE), digest(b"another"))
 
 
 def test_a_raft_that_rests_since_its_servers_changed_is_written_to() -> None:

@@ -221,12 +221,12 @@ def test_a_refusal_names_the_keys_and_a_cure(make: Make) -> None:
     locked = Obstacle("id_x needs its passphrase", "run ssh-add id_x")
     both = refusal(LOGIN, [one, two], 0, "", [locked])
     assert "keys ed25519 and rsa; id_x needs its passphrase" in str(both)
-    assert both.cure.startswith("Run ssh-add id_x. Or put")
+    assert both.cure.startswith("Run ssh-add id_x. Or ")
     many = refusal(LOGIN, [one, two], 3, "", [])
-    assert "after 2 SSH keys that it does not know, 3 more were not tried" in str(many)
+    assert "after 2 rejected SSH keys; 3 more were not tried" in str(many)
     assert "ssh: {key:" in many.cure
     old = refusal(LOGIN, [two], 0, "ssh-ed25519,ecdsa-sha2-nistp256", [])
-    assert "none of the kind ssh-rsa" in str(old)
+    assert "accepts no keys of type ssh-rsa" in str(old)
 
 
 def banner(why: Exception) -> Exception:
@@ -242,11 +242,11 @@ def banner(why: Exception) -> Exception:
             paramiko.ssh_exception.NoValidConnectionsError({("", 22): ConnectionRefusedError()}),
             "nothing listens on port 22",
         ),
-        (TimeoutError(), "no answer"),
-        (banner(TimeoutError()), "no answer"),
-        (banner(EOFError()), "ends the connection before it says a word"),
-        (ConnectionResetError(), "ends the connection before it says a word"),
-        (paramiko.SSHException('Indecipherable protocol version "220 ftp"'), "is no sshd"),
+        (TimeoutError(), "timed out"),
+        (banner(TimeoutError()), "timed out"),
+        (banner(EOFError()), "closed the connection before its banner"),
+        (ConnectionResetError(), "closed the connection before its banner"),
+        (paramiko.SSHException('Indecipherable protocol version "220 ftp"'), "is not sshd"),
         (OSError(113, "No route to host"), "No route to host"),
     ],
 )
@@ -254,7 +254,7 @@ def test_why_no_connection_comes_about(error: Exception, said: str) -> None:
     found = unreachable(LOGIN, error)
     assert said in str(found)
     assert found.cure
-    assert isinstance(found, NoGreeting) == ("says a word" in said)
+    assert isinstance(found, NoGreeting) == ("its banner" in said)
 
 
 # With a salt by chance each process would know these cases by other names.

@@ -126,10 +126,10 @@ def test_what_sudo_says_is_no_part_of_the_answer(ask: Ask, tmp_path: Path, progr
         ("sudo: a password is required", "without a password", "NOPASSWD: ALL' | sudo tee"),
         ("sudo: unable to resolve host n1 sudo: a password is required", "password", "NOPASSWD"),
         ("sudo: sorry, you must have a tty to run sudo", "requiretty", "!requiretty"),
-        ("admin is not in the sudoers file.", "no root rights", "sudoers.d/bob"),
-        ("bob: there is neither sudo nor doas", "no root rights", "apt install sudo"),
+        ("admin is not in the sudoers file.", "cannot become root", "sudoers.d/bob"),
+        ("bob: there is neither sudo nor doas", "cannot become root", "apt install sudo"),
         ("doas: Authentication required", "without a password", "doas.conf"),
-        ("This account is currently not available.", "runs no commands", "/etc/passwd"),
+        ("This account is currently not available.", "but cannot run commands", "/etc/passwd"),
     ],
 )
 def test_why_there_are_no_root_rights(said: str, problem: str, cure: str) -> None:

@@ -86,7 +86,7 @@ def test_a_full_storage_is_told_of_at_once(used, reserve, refused):
     consul.kv.put(STORAGE_REPORT_KEY, report.model_dump_json())
     context = SimpleNamespace(consul=lambda: consul)
     if refused:
-        with pytest.raises(Permanent, match="the storage is full") as raised:
+        with pytest.raises(Permanent, match="Ceph is full") as raised:
             check_storage(context)
         assert "bob storage make-room" in raised.value.cure
     else:

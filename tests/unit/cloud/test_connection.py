@@ -36,7 +36,7 @@ def test_keystone_that_nobody_reaches_is_away_and_not_at_a_wrong_address(
         closed.bind(("127.0.0.1", 0))
         nowhere = FakeOpenStack(url=f"http://127.0.0.1:{closed.getsockname()[1]}")
         with (
-            pytest.raises(Temporary, match=r"Keystone does not answer: .*refused") as told,
+            pytest.raises(Temporary, match=r"Keystone is not responding: .*refused") as told,
             connection.connected(nowhere.login),
         ):
             pass

@@ -101,7 +101,7 @@ def test_the_network_is_made_by_what_inventory_and_hosts_say(
     monkeypatch.setattr(first_use, "_image_by_host", lambda context, cloud, say: None)
     with serving(FakeOpenStack()) as made, connection.connected(made.login) as client:
         know("")
-        with pytest.raises(UsageError, match="nobody said which addresses"):
+        with pytest.raises(UsageError, match="are set aside for VMs"):
             READY(context, client, print)
         assert made.there["networks"] == {}
         know("10.77.0.100-149")
@@ -180,7 +180,7 @@ def test_without_a_word_a_machine_starts_and_its_ssh_line_is_printed(
 ) -> None:
     text = said(capsys, "launch")
     assert "vm1: Debian 12, 1 core, 2 GB, 10 GB, your key id_ed25519.pub" in text
-    assert "vm1 runs on n1 and answers at 10.0.0.201." in text
+    assert "vm1 is running on n1 and is reachable at 10.0.0.201." in text
     assert text.endswith(" ssh debian@10.0.0.201")
     (server,) = cloud.there["servers"].values()
     assert server["config_drive"] is True
@@ -221,9 +221,9 @@ def test_machines_are_listed_shown_and_removed(
     assert "vm2 runs n2 10.0.0.202 1 core, 2 GB, 10 GB Debian 12" in said(capsys, "vm", "ls")
     assert "address 10.0.0.201" in said(capsys, "vm", "show", "vm1")
     assert said(capsys, "vm", "console", "vm1") == "login:"
-    assert "There are: vm1, vm2" in said(capsys, "vm", "rm", "vm3", "--yes", code=2)
+    assert "Available: vm1, vm2" in said(capsys, "vm", "rm", "vm3", "--yes", code=2)
     assert "Add --yes" in said(capsys, "vm", "rm", "vm1", code=2)
-    assert said(capsys, "vm", "rm", "vm1", "vm2", "--yes") == "vm1, vm2 removed."
+    assert said(capsys, "vm", "rm", "vm1", "vm2", "--yes") == "vm1, vm2 deleted."
     assert cloud.there["servers"] == {}
 
 
@@ -233,30 +233,32 @@ QUOTA = "Quota exceeded for cores: Requested 1, but already used 20 of 20 cores"
 @pytest.mark.parametrize(
     ("words", "change", "code", "message"),
     [
-        ("--memory 64GB", {}, 2, "no host is so large: 64 GB wanted, n1 has most with 8 GB"),
+        ("--memory 64GB", {}, 2,
+            "no host is large enough: 64 GB requested, and the largest, n1, has 8 GB"),
         ("--memory 8GB", {}, 1, "n1 has 7.0 GB of memory left; n2 has 7.0 GB of memory left"),
         ("", {"hosts": {"n1": HOST | {"state": "down"}}}, 1, "2 GB, 10 GB: n1 is down"),
-        ("", {"hosts": {}}, 1, "no host of the cloud runs virtual machines"),
-        ("", {"hosts": {"n1": HOST | {"arch": "aarch64"}}}, 2, "those of the hosts are aarch64"),
-        ("", {"used": 49}, 1, "no address is left for virtual machines"),
+        ("", {"hosts": {}}, 1, "the cloud has no compute host"),
+        ("", {"hosts": {"n1": HOST | {"arch": "aarch64"}}}, 2, "but the hosts are aarch64"),
+        ("", {"used": 49}, 1, "no address is left for VMs"),
         ("--count 2", {"used": 48}, 1, "only 1 of 49 addresses are left"),
         (
             "", {"refuse": {"servers": (403, {"forbidden": {"code": 403, "message": QUOTA}})}}, 1,
-            "the project may not have more cores: 20 of 20 are used",
+            "the project's quota for cores is exceeded: 20 of 20 are used",
         ),
         (
             "", {"refuse": {"servers": (500, {"computeFault": {"message":
                 "Unexpected API Error. <class 'neutronclient.common.exceptions.ServiceUnavailable'>"
-            }})}}, 1, "a part of the cloud does not answer another one at the moment",
+            }})}}, 1, "an OpenStack service cannot reach another one",
         ),
-        ("", {"fault": "No valid host was found."}, 1, "vm1 cannot start: no host could take it"),
-        ("--image nonesuch", {}, 2, "There are: Debian 12. Another one: bob images add FILE"),
-        ("--network nonesuch", {}, 2, "There are: lan."),
-        ("--memory much", {}, 2, "--memory 'much' is no size"),
-        ("Web_1", {}, 2, "'Web_1' cannot be the name of a virtual machine"),
-        ("--open 70000", {}, 2, "--open 70000 is no port"),
+        ("", {"fault": "No valid host was found."}, 1,
+            "vm1 failed to start: the scheduler found no valid host"),
+        ("--image nonesuch", {}, 2, "Available: Debian 12. To add one: bob images add FILE"),
+        ("--network nonesuch", {}, 2, "Available: lan."),
+        ("--memory much", {}, 2, "--memory 'much' is not a size"),
+        ("Web_1", {}, 2, "'Web_1' is not a valid VM name"),
+        ("--open 70000", {}, 2, "--open 70000 is not a port"),
         ("--key /nowhere/id", {}, 2, "cannot read the public key /nowhere/id.pub: No such file"),
-        ("--user-data /etc/hostname", {}, 2, "nothing that cloud-init carries out"),
+        ("--user-data /etc/hostname", {}, 2, "not cloud-init user data"),
     ],
 )  # fmt: skip
 def test_what_is_in_the_way_is_said_with_a_cure_and_nothing_is_left(
@@ -269,7 +271,7 @@ def test_what_is_in_the_way_is_said_with_a_cure_and_nothing_is_left(
         cloud.add("ports", fixed_ips=[{"ip_address": str(SITE.first + number)}])
     text = said(capsys, "launch", *words.split(), code=code)
     assert message in text
-    assert "do now:" in text
+    assert "hint:" in text
     assert cloud.there["servers"] == {}
 
 
@@ -298,7 +300,7 @@ def test_a_host_makes_the_first_image_when_this_machine_cannot(
 def test_a_name_that_is_taken_is_refused() -> None:
     assert launch.free_names("", 2, {"vm1", "vm3"}) == ("vm2", "vm4")
     assert launch.free_names("web", 1, {"vm1"}) == ("web",)
-    with pytest.raises(UsageError, match="there is a virtual machine vm1 already"):
+    with pytest.raises(UsageError, match="the VM vm1 already exists"):
         launch.free_names("vm1", 1, {"vm1"})
 
 
@@ -307,7 +309,7 @@ def test_somebody_without_a_key_gets_one(tmp_path: Path, monkeypatch: pytest.Mon
     notes: list[str] = []
     key = own_key(None, tmp_path, notes.append)
     assert key.file == tmp_path / ".ssh/id_ed25519"
-    assert notes == [f"making a key for you: {key.file}"]
+    assert notes == [f"generating an SSH key: {key.file}"]
     assert own_key(None, tmp_path, notes.append) == key
     assert len(notes) == 1
 
@@ -340,12 +342,12 @@ def test_an_image_of_somebody_else_is_sent_and_used(
     monkeypatch.setattr("bob.commands.launch.login", lambda context: cloud.login)
     disk = tmp_path / "ubuntu-24.04-arm64.img"
     disk.write_bytes(b"QFI\xfb" + bytes(5000))
-    assert "The cloud has the image ubuntu-24.04-arm64 (qcow2, user ubuntu)." in add(
+    assert "Added the image ubuntu-24.04-arm64 (qcow2, user ubuntu)." in add(
         cloud, capsys, str(disk)
     )
-    assert "has an image ubuntu-24.04-arm64 already" in add(cloud, capsys, str(disk), code=2)
+    assert "image ubuntu-24.04-arm64 already exists" in add(cloud, capsys, str(disk), code=2)
     text = said(capsys, "launch", "--image", "ubuntu-24.04-arm64", code=2)
-    assert "for processors of the kind aarch64, those of the hosts are x86_64" in text
+    assert "for aarch64, but the hosts are x86_64" in text
     assert "its sha256 is" in add(
         cloud, capsys, str(disk), "--name", "other", "--sum", "0" * 64, code=1
     )
@@ -355,9 +357,9 @@ def test_an_image_of_somebody_else_is_sent_and_used(
     ("content", "message"),
     [
         (b"", "is empty"),
-        (b"\xfd7zXZ\0", "is packed"),
+        (b"\xfd7zXZ\0", "is compressed"),
         (b"<!DOCTYPE html>", "is a web page"),
-        (b"hello", "is no disk"),
+        (b"hello", "is not a bootable disk"),
     ],
 )
 def test_what_is_no_disk_is_refused_before_the_cloud_is_asked(
@@ -372,8 +374,8 @@ def test_an_image_is_fetched_from_an_address(
 ) -> None:
     monkeypatch.setattr("bob.commands.launch.login", lambda context: cloud.login)
     missing: Sequence[str] = (f"{cloud.url}/nothing/disk.qcow2",)
-    assert "the server says 404" in add(cloud, capsys, *missing, code=2)
-    assert "is not fetched from here" in add(cloud, capsys, "ftp://127.0.0.1/disk", code=2)
+    assert "the server returned 404" in add(cloud, capsys, *missing, code=2)
+    assert "is not a supported URL" in add(cloud, capsys, "ftp://127.0.0.1/disk", code=2)
 
 
 def test_image_and_network_are_made_while_the_cloud_starts(

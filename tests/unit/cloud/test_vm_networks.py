@@ -41,12 +41,12 @@ def test_a_free_vlan_is_taken():
 @pytest.mark.parametrize(
     ("changed", "reason"),
     [
-        ({"name": "office"}, "there is a network office already"),
+        ({"name": "office"}, "the network office already exists"),
         ({"vlan": 20}, "VLAN 20 is in use by the network office"),
         ({"vlan": 40}, "VLAN 40 is in use by the host n11"),
         ({"subnet": "192.168.0.0/16"}, "overlaps 192.168.20.0/24 of the network office"),
         ({"subnet": "198.18.4.0/24"}, "of the overlay"),
-        ({"range": "192.168.30.1-192.168.30.9"}, "the address of the router"),
+        ({"range": "192.168.30.1-192.168.30.9"}, "the gateway"),
         ({"range": "192.168.30.9-192.168.30.255"}, "broadcast address"),
         ({"range": "192.168.31.9-192.168.31.20"}, "is not inside 192.168.30.0/24"),
         ({"gateway": "192.168.31.1"}, "is not a host address"),
@@ -67,7 +67,7 @@ def test_a_range_that_was_extended_at_its_start_leaves_out_the_vip():
 
 
 def test_free_addresses_may_not_hold_the_router():
-    with pytest.raises(UsageError, match="the address of the router"):
+    with pytest.raises(UsageError, match="the gateway"):
         site_of(CLUSTER, router="10.1.0.222")
 
 

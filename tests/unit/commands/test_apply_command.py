@@ -78,7 +78,7 @@ def test_a_cluster_as_the_file_says(
     tmp_path: Path, world: World, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert run(["plan", *inventory(tmp_path, 1, 2, 3)]) == 0
-    assert "Cluster c1 is as" in capsys.readouterr().out
+    assert "Cluster c1 matches" in capsys.readouterr().out
     assert run(["apply", *inventory(tmp_path, 1, 2, 3)]) == 0
     assert "Nothing to do." in capsys.readouterr().out
 

@@ -42,13 +42,13 @@ def test_a_database_that_is_well(db: World, capsys: pytest.CaptureFixture[str]) 
     assert run(["db", "status", "-o", "json"]) == 0
     found = json.loads(capsys.readouterr().out)
     assert (found["schema"], found["healthy"], found["writer"]) == ("bob/db/1", True, "n1")
-    assert found["sentence"] == "n1 takes the writes; any one node may fail."
+    assert found["sentence"] == "n1 is the writer; any one node may fail."
     assert found["nodes"][1] == {
         "node": "n2", "server": "primary", "holds": "all", "behind": 0, "size": 1 << 30,
-        "free": 5 << 30, "does": "run", "why": "the cluster runs",
+        "free": 5 << 30, "does": "run", "why": "the cluster is running",
     }  # fmt: skip
     assert run(["db", "status"]) == 0
-    assert "primary, takes writes" in capsys.readouterr().out
+    assert "primary, writer" in capsys.readouterr().out
 
 
 def test_a_node_is_missing(db: World, capsys: pytest.CaptureFixture[str]) -> None:
@@ -57,7 +57,7 @@ def test_a_node_is_missing(db: World, capsys: pytest.CaptureFixture[str]) -> Non
     assert run(["db", "status"]) == 9
     out, err = capsys.readouterr()
     assert "If n1 fails, the database stops until n1 is back." in out
-    assert "n3 says nothing" in err
+    assert "n3 is not reporting" in err
 
 
 def test_backups_are_told(db: World, capsys: pytest.CaptureFixture[str]) -> None:
@@ -115,16 +115,16 @@ def test_a_file_is_sent_though_its_backup_is_on_record(db, tmp_path, monkeypatch
 
 
 def test_everything_is_explained(db: World, capsys: pytest.CaptureFixture[str]) -> None:
-    say(db, n2=DOWN, n3=replace(DOWN, note="the server ended with 1"))
+    say(db, n2=DOWN, n3=replace(DOWN, note="the server exited with status 1"))
     assert run(["db", "explain", "-o", "json"]) == 0
     found = json.loads(capsys.readouterr().out)
     assert found["silent"] == ["n1"]
     assert found["nodes"]["n2"]["position"]["number"] == 70
     assert found["decisions"]["n2"] == {
-        "do": "wait", "why": "n1 may have newer data and says nothing", "after": 0.0,
+        "do": "wait", "why": "n1 may have newer data and is not reporting", "after": 0.0,
     }  # fmt: skip
     assert run(["db", "explain"]) == 0
-    assert "the server ended with 1" in capsys.readouterr().out
+    assert "the server exited with status 1" in capsys.readouterr().out
 
 
 def test_a_person_decides(db: World, capsys: pytest.CaptureFixture[str]) -> None:
@@ -146,7 +146,7 @@ def test_an_empty_database_is_another_question(
 ) -> None:
     say(db, n1=EMPTY, n2=EMPTY, n3=EMPTY)
     assert run(["db", "accept", "n2", "--yes"]) == 6
-    assert "it would begin empty" in capsys.readouterr().err
+    assert "the cloud would start empty" in capsys.readouterr().err
     db.robot += [db.change(State.DONE, record=StepState.DONE, begin=StepState.DONE)]
     assert run(["db", "accept", "n2", "--accept", "data-loss", "--yes"]) == 0
     assert db.latest().params == {"empty": True}
@@ -155,7 +155,7 @@ def test_an_empty_database_is_another_question(
 def test_nobody_has_to_decide(db: World, capsys: pytest.CaptureFixture[str]) -> None:
     say(db, n1=WRITER, n2=RUNS, n3=RUNS)
     assert run(["db", "accept", "n2", "--accept", "data-loss", "--yes"]) == 3
-    assert "nobody waits" in capsys.readouterr().err
+    assert "no decision is needed" in capsys.readouterr().err
     assert run(["db", "accept", "n9", "--accept", "data-loss", "--yes"]) == 2
 
 
@@ -176,6 +176,6 @@ def test_a_backup_of_the_cluster_names_what_it_does_not_hold(
     asked = ["backup", str(tmp_path / "one"), "--passphrase-file", str(word)]
     assert run(asked) == 0
     said = capsys.readouterr().out
-    assert "Not in it: the data of mariadb, rabbitmq. For the database: bob db backup" in said
+    assert "Not included: the data of mariadb, rabbitmq. For the database: bob db backup" in said
     assert run([*asked, "-o", "json"]) == 0
     assert json.loads(capsys.readouterr().out)["left_out"] == ["mariadb", "rabbitmq"]

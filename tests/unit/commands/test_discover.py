@@ -36,13 +36,13 @@ def test_the_same_hosts_go_on_with_the_file_as_it_was_edited(file: Path) -> None
     [
         ([*HOSTS[:2], "10.101.0.14"], "not in the file: 10.101.0.14; only in the file: n3"),
         ([*HOSTS, "10.101.0.14"], "(not in the file: 10.101.0.14)"),
-        ([*HOSTS, "--cluster", "c2"], "describes the cluster c1, and is left as it is"),
-        ([*HOSTS, "--key", "none"], "there is no SSH key none"),
-        ([*HOSTS, "-f", "new.yaml"], "There is no terminal to ask on"),
-        ([*HOSTS, "-f", "none/new.yaml", "--yes"], "there is no folder"),
+        ([*HOSTS, "--cluster", "c2"], "describes the cluster c1; it was not changed"),
+        ([*HOSTS, "--key", "none"], "the SSH key none does not exist"),
+        ([*HOSTS, "-f", "new.yaml"], "Cannot prompt: there is no terminal"),
+        ([*HOSTS, "-f", "none/new.yaml", "--yes"], "the directory"),
         ([*HOSTS, "-f", "new.yaml", "--cluster", "A"], "'A' is not a DNS label"),
         ([*HOSTS[:2], HOSTS[0]], "are the same host"),
-        (["--cluster", "c2"], "are for hosts that are named"),
+        (["--cluster", "c2"], "apply only with HOST arguments"),
     ],
 )
 def test_what_cannot_be_is_refused_and_nothing_is_written(
@@ -63,8 +63,8 @@ def test_a_newcomer_is_told_how_to_begin(file: Path, capsys: pytest.CaptureFixtu
 @pytest.mark.parametrize(
     ("claims", "said"),
     [
-        (["c1 01A", "c1 01A"], "these hosts are in the cluster c1 already"),
-        (["c1 01A", ""], "in the cluster c1 already: h1"),
+        (["c1 01A", "c1 01A"], "these hosts are already in the cluster c1"),
+        (["c1 01A", ""], "already in the cluster c1: h1"),
         (["c1 01B", "c9 01A", ""], ""),
     ],
 )

@@ -90,7 +90,7 @@ def test_a_new_leader_of_consul_that_is_behind_is_not_believed(
 
 def test_the_wait_ends(world: World) -> None:
     made = requested(world)
-    with pytest.raises(DeadlinePassed, match="move n1 is not finished after 5 s"):
+    with pytest.raises(DeadlinePassed, match="move n1 has not finished after 5 s"):
         list(follow(world.consul, made, watching(world, 5.0)))
 
 
@@ -108,7 +108,7 @@ def test_the_loss_and_the_pause_of_the_robot_are_seen(world: World) -> None:
     ]
     notes = [note(s, 0.0) for s in follow(world.consul, made, watching(world))]
     assert any("paused by ann@desk: new switches" in said for said in notes)
-    assert any("no agent leads at the moment" in said for said in notes)
+    assert any("no leader" in said for said in notes)
 
 
 def test_lines_tell_what_changed_and_nothing_twice(world: World) -> None:
@@ -140,7 +140,7 @@ def test_lines_of_a_failure_and_of_taking_back(world: World) -> None:
     told = [lines(one, two, 0.0) for one, two in pairwise(sights)]
     assert told[1:] == [
         ["    failed: Pack the boxes: the road is closed", "aborting"],
-        ["    taken back: Pack the boxes", "aborted"],
+        ["    rolled back: Pack the boxes", "aborted"],
     ]
 
 
@@ -151,6 +151,6 @@ def test_lines_of_a_further_attempt_say_why(world: World) -> None:
     again = first.model_copy(update={"attempts": 2, "error": "the boxes are wet"})
     sights = [Sight(record.with_step(step), leader="n1") for step in (first, again)]
     assert lines(*sights, 0.0) == [
-        "    the last attempt: the boxes are wet",
+        "    last attempt: the boxes are wet",
         "==> Pack the boxes (attempt 2)",
     ]

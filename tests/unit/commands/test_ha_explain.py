@@ -126,7 +126,7 @@ def explained(ha: HaWorld, capsys: pytest.CaptureFixture[str], host: str = "n4")
 def test_the_chain_of_a_host_that_is_fenced(
     ha: HaWorld, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    ha.decides(record(held="nothing proves yet that its VMs are dead"), phase=Phase.FENCING)
+    ha.decides(record(held="there is no proof yet that its VMs are dead"), phase=Phase.FENCING)
     ha.orders(fence_order())
     found = explained(ha, capsys)
     assert found["stage"] == "fencing"
@@ -136,10 +136,10 @@ def test_the_chain_of_a_host_that_is_fenced(
         "number": 2, "epoch": 5, "reason": CUT.why, "wish": "fence",
         "stands_on": ["mgmt", "storage", "tenant"], "obeyed": False,
     }  # fmt: skip
-    assert found["waits_for"] == "nothing proves yet that its VMs are dead"
+    assert found["waits_for"] == "there is no proof yet that its VMs are dead"
     assert len(found["proofs"]) == 3
     assert [event["stage"] for event in found["events"]] == ["fencing"]
-    assert "check storage of n4: its NIC, the cable, the port of the switch" in found["you_can"]
+    assert "check storage of n4: the NIC, the cable, the switch port" in found["you_can"]
     assert found["you_can"][-1].endswith("bob ha fence n4 --dead")
 
 
@@ -164,11 +164,11 @@ def test_how_long_a_loss_has_to_last(
 ) -> None:
     ha.settle({"confirm": 4})
     ha.decides(Record("n4"), replace(CUT, certain=certain))
-    assert explained(ha, capsys)["waits_for"] == f"it has to stay so for {seconds} s"
+    assert explained(ha, capsys)["waits_for"] == f"the failure must persist for {seconds} s"
     assert run(["ha", "explain", "n4"]) == 0
     said = " ".join(capsys.readouterr().out.split())
     limits = "unless more than 1 or 50 % of all hosts are lost at once"
-    assert f"if it stays so for {seconds} s, {limits}" in said
+    assert f"if this persists for {seconds} s, {limits}" in said
 
 
 def test_what_became_of_its_vms(ha: HaWorld, capsys: pytest.CaptureFixture[str]) -> None:
@@ -199,14 +199,14 @@ def test_what_became_of_its_vms(ha: HaWorld, capsys: pytest.CaptureFixture[str])
 
 
 def test_the_chain_as_text(ha: HaWorld, capsys: pytest.CaptureFixture[str]) -> None:
-    fenced = record(at=1.7e9, held="lost 3 times", stage=Stage.FENCED, fences=(1.0, 2.0, 3.0))
+    fenced = record(at=1.7e9, held="failed 3 times", stage=Stage.FENCED, fences=(1.0, 2.0, 3.0))
     ha.decides(fenced, phase=Phase.FENCED)
     ha.kv.put(keys.HA_LEASES + "n4", dump(lease("n4", links={"storage": Own.CUT})))
     assert run(["ha", "explain", "n4"]) == 0
     said = capsys.readouterr().out
     assert "n4: fenced since 2023-11-14 22:13:20" in said
-    assert "NETWORK n1 n2 n3 n4 ITSELF LEADER SAYS" in " ".join(said.split())
-    assert "n4 is not heard. Last: open, 12 VMs, watchdog armed" in said
+    assert "NETWORK n1 n2 n3 n4 ITSELF VERDICT" in " ".join(said.split())
+    assert "n4 sends no heartbeat. Last state: open, 12 VMs, watchdog armed" in said
     assert "  up down up -> fence: storage: the host says that its NIC has no link" in said
     assert "bob ha unfence n4" in said
 
@@ -227,22 +227,22 @@ def test_an_observer_that_is_cut_off_itself_has_no_say(
     assert run(["ha", "explain", "n4"]) == 0
     rows = [re.split("  +", line.strip()) for line in capsys.readouterr().out.splitlines()[3:6]]
     assert rows == [
-        ["mgmt", "failed", "not heard", "not a member", "silent", "up"],
-        ["storage", "is cut", "not heard", "not a member", "not heard", "up"],
-        ["tenant", "is deaf", "not heard", "not a member", "not heard", "up"],
+        ["mgmt", "failed", "no heartbeat", "not a member", "silent", "up"],
+        ["storage", "has no link", "no heartbeat", "not a member", "no heartbeat", "up"],
+        ["tenant", "cannot tell", "no heartbeat", "not a member", "no heartbeat", "up"],
     ]
 
 
 def test_somebody_who_is_no_compute_host(ha: HaWorld, capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["ha", "explain", "n9"]) == 2
     said = capsys.readouterr().err
-    assert "n9 is no compute host of c1" in said
-    assert f"Known: {', '.join(HOSTS)}" in said
+    assert "n9 is not a compute host of c1" in said
+    assert f"Available: {', '.join(HOSTS)}" in said
 
 
 def test_without_a_leader_it_is_waited_for(ha: HaWorld, capsys: pytest.CaptureFixture[str]) -> None:
     ha.decides(Record("n4"))
     ha.resign()
     found = explained(ha, capsys)
-    assert found["waits_for"] == "a server that leads"
-    assert "see what is wrong with the servers: bob status" in found["you_can"]
+    assert found["waits_for"] == "a leader"
+    assert "check the servers: bob status" in found["you_can"]

@@ -108,10 +108,10 @@ def test_a_login_that_is_refused_is_not_stored(ha: HaWorld, cloud: Cloud) -> Non
 def test_one_that_cannot_be_tried_from_here_is(
     ha: HaWorld, cloud: Cloud, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    cloud.error = Unreachable("no answer in time", sent=False)
+    cloud.error = Unreachable("timed out", sent=False)
     assert run(THEIRS) == 0
     assert stored(ha) is not None
-    assert "not tried: no answer in time" in capsys.readouterr().err
+    assert "not tested: timed out" in capsys.readouterr().err
     assert run(["ha", "nova", "--check"]) == 1
 
 

@@ -54,7 +54,7 @@ def test_a_host_is_fenced_and_looked_at(ha: HaWorld, capsys: pytest.CaptureFixtu
     assert run(["ha", "fence", "n4", "--yes"]) == 0
     assert asked(ha) == Asked(fence=True, by="ann@desk")
     out, err = capsys.readouterr()
-    assert out == "n4 is fenced. To open it again: bob ha unfence n4.\n"
+    assert out == "n4 is fenced. To return it to service: bob ha unfence n4.\n"
     assert err.splitlines() == [
         "n4: in service",
         "n4: fencing: ann@desk wants it",
@@ -82,11 +82,11 @@ def decides_for_real(ha: HaWorld, **known: Any) -> None:
 def test_the_leader_does_what_is_wished(ha: HaWorld) -> None:
     ha.later(
         lambda: decides_for_real(ha),
-        lambda: decides_for_real(ha, proof="the host has killed them and says so"),
+        lambda: decides_for_real(ha, proof="the host has confirmed that it killed them"),
         lambda: decides_for_real(ha, evacuated=True),
     )
     assert run(["ha", "fence", "n4", "--yes"]) == 0
-    assert ha.situations["n4"].record.reason == "ann@desk wants it"
+    assert ha.situations["n4"].record.reason == "requested by ann@desk"
     ha.later(lambda: decides_for_real(ha), lambda: decides_for_real(ha, evacuated=True))
     assert run(["ha", "unfence", "n4", "--yes"]) == 0
     assert ha.situations["n4"].record.stage is Stage.IN_SERVICE
@@ -117,7 +117,7 @@ def test_who_leaves_leaves_the_wish(ha: HaWorld) -> None:
 def test_time_to_look_on_ends(ha: HaWorld, capsys: pytest.CaptureFixture[str]) -> None:
     ha.resign()
     assert run(["ha", "fence", "n4", "--yes", "--timeout", "0"]) == 7
-    assert "nobody leads at the moment" in capsys.readouterr().err
+    assert "there is no leader" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("verb", ["fence", "unfence"])
@@ -125,7 +125,7 @@ def test_an_unknown_host_is_wrong_usage(
     ha: HaWorld, verb: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert run(["ha", verb, "n9", "--yes"]) == 2
-    assert "n9 is no compute host of c1" in capsys.readouterr().err
+    assert "n9 is not a compute host of c1" in capsys.readouterr().err
 
 
 def test_who_only_observes_fences_nobody(ha: HaWorld) -> None:
@@ -193,11 +193,11 @@ def test_a_storm_opens_a_host_again(ha: HaWorld, capsys: pytest.CaptureFixture[s
     ha.later(
         lambda: ha.decides(manual(Stage.FENCING)),
         lambda: ha.decides(
-            record(stage=Stage.UNFENCING, number=3, reason="the host is well again")
+            record(stage=Stage.UNFENCING, number=3, reason="the host is healthy again")
         ),
     )
     assert run(["ha", "fence", "n4", "--yes"]) == 1
-    assert "n4: it was opened again: the host is well again" in capsys.readouterr().err
+    assert "n4: it was unfenced again: the host is healthy again" in capsys.readouterr().err
 
 
 def test_a_host_is_opened_and_looked_at(ha: HaWorld) -> None:
@@ -217,7 +217,7 @@ def test_a_host_that_falls_again_is_told(ha: HaWorld, capsys: pytest.CaptureFixt
         lambda: ha.decides(record(stage=Stage.FENCING, number=4)),
     )
     assert run(["ha", "unfence", "n4", "--yes"]) == 1
-    assert "n4: it is lost again: storage: the host says" in capsys.readouterr().err
+    assert "n4: it has failed again: storage: the host says" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("stage", [Stage.FENCING, Stage.EVACUATING])

@@ -43,16 +43,18 @@ def test_a_cluster_that_is_well(ha: HaWorld, capsys: pytest.CaptureFixture[str])
 @pytest.mark.parametrize(
     ("breaks", "told"),
     [
-        (lambda ha: ha.decides(record(held="nothing proves yet that its VMs are dead")),
-         f"n4: {CUT.why}; nothing proves yet that its VMs are dead"),
-        (lambda ha: ha.decides(Record("n4", held="2 of 4 hosts are lost (with n3): hands off")),
-         "n4: 2 of 4 hosts are lost (with n3): hands off"),
+        (lambda ha: ha.decides(record(held="there is no proof yet that its VMs are dead")),
+         f"n4: {CUT.why}; there is no proof yet that its VMs are dead"),
+        (lambda ha: ha.decides(Record("n4", held="2 of 4 hosts are down (with n3): fencing is "
+            "suspended")),
+         "n4: 2 of 4 hosts are down (with n3): fencing is suspended"),
         (lambda ha: ha.decides(Record("n4")), f"n4: {CUT.why}"),
         (lambda ha: ha.loses("n4"),
-         "n4: its computeha was never heard: is it on? See there: journalctl -u computeha"),
-        (lambda ha: ha.resign(), "nobody leads: what is lost now stays lost until a server does"),
+         ("n4: its computeha has never sent a heartbeat. Is the host on? See journalctl -u "
+         "computeha there")),
+        (lambda ha: ha.resign(), "no leader: failed hosts are not evacuated until one is elected"),
         (lambda ha: ha.kv.put(keys.HA_PAUSE_KEY, '{"who": "ann", "why": "switches"}'),
-         "paused by ann: switches. To end that: bob ha resume"),
+         "paused by ann: switches. To resume: bob ha resume"),
         (lambda ha: ha.kv.put(keys.HA_HOSTS + "n4", "{"), "n4: its record cannot be read"),
     ],
 )  # fmt: skip
@@ -63,7 +65,7 @@ def test_what_needs_attention(
     assert run(["ha", "status", "-o", "json"]) == 9
     out, err = capsys.readouterr()
     assert json.loads(out)["complaints"] == [told]
-    assert f"compute HA of c1 needs attention: {told}" in err
+    assert f"compute HA of c1 is degraded: {told}" in err
 
 
 @pytest.mark.parametrize(
@@ -95,7 +97,7 @@ def test_a_bmc_that_was_not_asked_yet_is_neither_proven_nor_a_fault(
     ha.report()
     assert run(["ha", "status"]) == 0
     said = capsys.readouterr().out.splitlines()
-    assert said[-1].startswith("n4") and said[-1].endswith("not asked")
+    assert said[-1].startswith("n4") and said[-1].endswith("not queried")
 
 
 def test_what_the_leader_misses_is_told(ha: HaWorld, capsys: pytest.CaptureFixture[str]) -> None:
@@ -115,7 +117,7 @@ def test_status_as_text(ha: HaWorld, capsys: pytest.CaptureFixture[str]) -> None
     ha.decides(record())
     assert run(["ha", "status"]) == 9
     said = capsys.readouterr().out.splitlines()
-    assert said[:2] == ["Compute HA of c1: needs attention", "Leader: n2"]
+    assert said[:2] == ["Compute HA of c1: degraded", "Leader: n2"]
     assert said[2].split() == [
         "HOST", "MGMT", "STORAGE", "TENANT", "STAGE", "VMS", "WATCHDOG", "BMC"
     ]  # fmt: skip
@@ -142,7 +144,7 @@ def test_without_the_section_the_cure_is_told(
     for words in (["status"], ["explain", "n4"], ["fence", "n4"], ["matrix"], ["pause"]):
         assert run(["ha", *words]) == 2
         said = capsys.readouterr().err
-        assert "cluster c1 has no compute HA" in said
+        assert "compute HA is not enabled" in said
         assert "compute_ha: {}" in said
 
 
@@ -164,8 +166,8 @@ def test_the_matrix_is_what_an_inventory_takes(
 
 def test_history(ha: HaWorld, capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["ha", "history"]) == 0
-    assert "Nothing was done yet." in capsys.readouterr().out
-    proof = "the host has killed them and says so"
+    assert "No action has been taken yet." in capsys.readouterr().out
+    proof = "the host has confirmed that it killed them"
     ha.decides(record("n3", at=AT - 50))
     ha.decides(record(at=AT))
     ha.decides(record(stage=Stage.EVACUATING, proof=proof, at=AT + 1.5))
@@ -175,5 +177,5 @@ def test_history(ha: HaWorld, capsys: pytest.CaptureFixture[str]) -> None:
     ]  # fmt: skip
     assert run(["ha", "history", "--limit", "2"]) == 0
     said = capsys.readouterr().out
-    assert "2023-11-14 22:13:21  n4: evacuating: the host has killed them" in said
+    assert "2023-11-14 22:13:21  n4: evacuating: the host has confirmed that it killed them" in said
     assert "n3" not in said

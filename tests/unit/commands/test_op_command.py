@@ -95,7 +95,7 @@ def test_a_word_that_fits_several_is_wrong_usage(
 ) -> None:
     requested(world, "n1"), requested(world, "n2")
     assert run(["op", "show", "0"]) == 2
-    assert "may mean 2 operations" in capsys.readouterr().err
+    assert "matches 2 operations" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(
@@ -172,7 +172,7 @@ def test_taking_back_says_which_services_stay(
     assert run(["op", "abort", "--yes", "-o", "json"]) == 0
     said = capsys.readouterr()
     assert json.loads(said.out)["stay"] == ["keystone", "mariadb"]
-    assert "What was up already stays: keystone, mariadb." in said.err
+    assert "Services that were already up keep running: keystone, mariadb." in said.err
 
 
 def test_taking_back_asks_first(world: World) -> None:
@@ -189,7 +189,7 @@ def test_after_the_point_of_no_return_nothing_is_taken_back(
     assert run(["op", "abort", "--yes"]) == 6
     assert world.latest().state is State.FAILED
     said = capsys.readouterr().err
-    assert "past the point of no return (“Drive away” has begun)" in said
+    assert "past the point of no return (“Drive away” has started)" in said
     assert "bob op retry" in said
 
 

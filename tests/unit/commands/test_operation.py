@@ -157,7 +157,7 @@ def test_a_named_guard_is_passed_and_shown(
 
 
 def test_without_a_terminal_the_question_demands_yes(world: World) -> None:
-    with pytest.raises(UsageError, match=r"Move it\? There is no terminal"):
+    with pytest.raises(UsageError, match=r"Move it\? Cannot prompt: there is no terminal"):
         move(yes=False, question="Move it?")
     assert world.store.list() == []
 
@@ -169,7 +169,7 @@ def test_detached_it_is_recorded_and_unfinished(
         move(detach=True)
     made = world.latest()
     assert made.state is State.PENDING
-    assert left.value.cure == f"Look on with: bob op watch {made.id}"
+    assert left.value.cure == f"Follow it with: bob op watch {made.id}"
     assert "move n1: pending" in capsys.readouterr().out
 
 
@@ -213,7 +213,7 @@ def test_whoever_repeats_a_failed_request_has_it_go_on(
     capsys.readouterr()
     world.works()
     move(yes=False)
-    assert "has failed before" in capsys.readouterr().err
+    assert "failed before" in capsys.readouterr().err
     assert [each.state for each in world.store.list()] == [State.DONE]
 
 
@@ -239,7 +239,7 @@ def test_ctrl_c_leaves_it_to_the_robot(world: World) -> None:
         raise KeyboardInterrupt
 
     world.robot.append(interrupt)
-    with pytest.raises(Unfinished, match="the robot goes on"):
+    with pytest.raises(Unfinished, match="the robot continues"):
         move()
     assert world.latest().state is State.PENDING
 
@@ -248,9 +248,9 @@ def test_nobody_leads_is_said(
     world: World, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(_watch, "WATCH_SECONDS", 0.0)
-    with pytest.raises(DeadlinePassed, match="move n1 is not finished"):
+    with pytest.raises(DeadlinePassed, match="move n1 has not finished"):
         move()
-    assert "no agent leads at the moment" in capsys.readouterr().err
+    assert "no leader" in capsys.readouterr().err
 
 
 def test_on_a_terminal_each_step_has_its_line(

@@ -161,21 +161,21 @@ def test_settings_are_taken_over_alone() -> None:
     assert changed.server_grace == 60
     assert changed.nodes == cluster().nodes
     done = KIND.done(Request("settings", "c1", {"server_grace": 120}), view())
-    assert done == "c1 has these settings already"
+    assert done == "c1 already has these settings"
     assert not KIND.done(Request("settings", "c1", {"server_grace": 60}), view())
 
 
 @pytest.mark.parametrize(
     ("params", "words"),
     [
-        ({"servers": 5}, "5 servers need as many nodes, there are 3"),
+        ({"servers": 5}, "5 servers need as many nodes, but there are 3"),
         ({"servers": 2}, "servers: Input should be 1, 3 or 5"),
-        ({"servers": 1}, "one server is no redundancy"),
-        ({"nodes": []}, "no settings: nodes"),
+        ({"servers": 1}, "one server has no redundancy"),
+        ({"nodes": []}, "unknown settings: nodes"),
         ({"server_grace": 1}, "server_grace"),
         ({"free_addresses": "10.9.0.2-9"}, "free_addresses: .* is not inside"),
-        ({"free_addresses": "10.77.0.2-10.77.0.99"}, "holds 10.77.0.2 of n2"),
-        ({"hardware": {"n9": {"disks": []}}}, "no nodes of this cluster: n9"),
+        ({"free_addresses": "10.77.0.2-10.77.0.99"}, "contains 10.77.0.2 of n2"),
+        ({"hardware": {"n9": {"disks": []}}}, "not nodes of this cluster: n9"),
     ],
 )
 def test_settings_that_cannot_be_used(params: dict[str, Any], words: str) -> None:

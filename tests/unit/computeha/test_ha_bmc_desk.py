@@ -166,7 +166,7 @@ def test_a_bmc_that_hangs_holds_up_nobody(site: Site, monkeypatch: pytest.Monkey
     bmc.hang()
     desk.want("n1", None)
     assert ask(desk, "n2").power is Power.ON
-    until(lambda: "does not answer" in desk.faults().get("n1", ""), "given up")
+    until(lambda: "is not responding" in desk.faults().get("n1", ""), "given up")
     bmc.hang(False)
     site.clock.ahead += 3.0
     assert ask(desk, "n1").power is Power.ON
@@ -223,10 +223,10 @@ def test_a_check_finds_what_is_wrong_before_a_host_is_lost(
     until(lambda: NOT_ASKED not in desk.faults().values(), "all looked at")
     said = desk.faults()
     assert said.keys() == {"n1", "n2", "n3", "n5"}
-    assert "is that of n2" in said["n1"]
-    assert "is that of n1" in said["n2"]
-    assert "refuses: Incorrect password" in said["n3"]
-    assert "does not answer" in said["n5"]
+    assert "belongs to n2" in said["n1"]
+    assert "belongs to n1" in said["n2"]
+    assert "refused: Incorrect password" in said["n3"]
+    assert "is not responding" in said["n5"]
     assert "status" not in good.asked
 
 
@@ -235,7 +235,7 @@ def test_a_check_is_repeated_sooner_where_something_was_wrong(site: Site) -> Non
     desk = site.desk()
     ask(desk, "n1")
     desk.want("n2", None)
-    until(lambda: "refuses" in desk.faults().get("n2", ""), "n2 refuses")
+    until(lambda: "refused" in desk.faults().get("n2", ""), "n2 refuses")
     assert desk._findings.due() == []
     site.clock.ahead += 600.0
     assert desk._findings.due() == ["n2"]

@@ -55,19 +55,19 @@ REPORTED = {"n1": SENT, "n2": OTHER}
         (
             {"n1": OTHER, "n2": SENT},
             REPORTED,
-            {"n1": "the BMC at 10.0.0.1 is that of n2", "n2": "the BMC at 10.0.0.2 is that of n1"},
+            {"n1": "the BMC at 10.0.0.1 belongs to n2", "n2": "the BMC at 10.0.0.2 belongs to n1"},
         ),
         (
             {"n1": SENT, "n2": OTHER},
             {"n1": "", "n2": OTHER},
-            {"n1": "does not tell the GUID of its BMC"},
+            {"n1": "does not report the GUID of its BMC"},
         ),
         (
             {"n1": SENT},
             {"n1": SENT, "n2": SENT},
             {"n1": "the same GUID as that of n2", "n2": NOT_ASKED},
         ),
-        ({"n1": "5" + SENT[1:], "n2": OTHER}, REPORTED, {"n1": "not the host's own"}),
+        ({"n1": "5" + SENT[1:], "n2": OTHER}, REPORTED, {"n1": "belongs to another host"}),
     ],
 )
 def test_what_is_wrong_with_whose_bmc(
@@ -83,8 +83,8 @@ def test_what_is_wrong_with_whose_bmc(
 def test_two_hosts_with_one_address_are_told_before_anybody_logs_in() -> None:
     said = faults({"n1": account(1), "n2": account(2), "n3": account(1)}, {}, {})
     assert said["n2"] == NOT_ASKED
-    assert "address of that of n3 (10.0.0.1)" in said["n1"]
-    assert "address of that of n1 (10.0.0.1)" in said["n3"]
+    assert "address as that of n3 (10.0.0.1)" in said["n1"]
+    assert "address as that of n1 (10.0.0.1)" in said["n3"]
 
 
 def test_what_a_login_met_is_told_as_it_is() -> None:

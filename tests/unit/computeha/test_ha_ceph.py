@@ -128,7 +128,7 @@ def test_an_answer_is_kept_and_a_refusal_is_told(site: Site) -> None:
     assert site.storage.ready
     site.says(B)
     site.storage.ask(Shutout(block=(A,)))
-    assert "cannot shut out" in site.storage.trouble
+    assert "cannot blocklist" in site.storage.trouble
     assert site.storage.blocklist().addresses == {B}, "what it said besides is known"
 
 

@@ -118,7 +118,7 @@ def test_the_program_says_what_is_missing_and_what_to_do(tmp_path: Path) -> None
     argv = [sys.executable, "-m", "computeha", "--config", str(tmp_path / "none.json")]
     ended = subprocess.run(argv, capture_output=True, text=True, timeout=60)
     assert ended.returncode == 1
-    assert "there is no" in ended.stderr and "bob init" in ended.stderr
+    assert "does not exist" in ended.stderr and "bob init" in ended.stderr
 
 
 @pytest.mark.parametrize(

@@ -92,7 +92,7 @@ def test_who_cannot_survive_stays_and_is_told_of(lost):
 def test_whose_start_waits_for_the_host_starts_nowhere_else(task):
     progress, calls = asked([vm(state=VmState.STOPPED, task=task)])
     assert (calls, progress.done) == ([], True)
-    assert "told to start there" in progress.left["a"]
+    assert "evacuated to that host" in progress.left["a"]
 
 
 FAILED, OVER = MoveState.FAILED, MoveState.OVER
@@ -159,7 +159,7 @@ def test_an_evacuation_that_never_ends_is_asked_for_again_at_the_same_host():
     again = tried(2, 9, target="h2", life="c1", failed=True)
     assert asked([vm()], [stuck, failed], again, {"a": 601.0})[1] == calls
     given_up = tried(4, 9, target="h2", life="c1", failed=True)
-    assert "come to an end" in asked([vm()], [stuck], given_up, {"a": 601.0})[0].left["a"]
+    assert "is stuck" in asked([vm()], [stuck], given_up, {"a": 601.0})[0].left["a"]
 
 
 def test_who_has_arrived_where_nobody_is_heard_any_more_starts_nowhere_else():
@@ -213,7 +213,7 @@ def test_a_vm_that_a_host_runs_is_started_nowhere_else(moves, progress):
     assert (calls, found.done) == ([(Verb.LOCK, "a", "")], False)  # for its owner would start it
     found, calls = asked([vm(lock="bob: why")], moves, progress, {"a": 60.0}, others)
     assert (calls, found.done) == ([], True)
-    assert found.left == {"a": "a: it runs on h2; Nova does not know"}
+    assert found.left == {"a": "a: it is running on h2, but Nova does not know that"}
     assert asked([vm()], moves, progress, {"a": 60.0})[1] == [(Verb.EVACUATE, "a", "")]
 
 
@@ -222,7 +222,7 @@ def test_a_vm_that_a_host_runs_is_started_nowhere_else(moves, progress):
 def test_nobody_knows_what_a_silent_host_runs(moves, progress, others):
     found, calls = asked([vm()], moves, progress, {"a": 60.0}, others)
     assert (calls, found.done) == ([], False)
-    assert "not heard" in asked([vm()], moves, progress, {"a": 601.0}, others)[0].left["a"]
+    assert "no heartbeat" in asked([vm()], moves, progress, {"a": 601.0}, others)[0].left["a"]
     dead = Others(frozenset({"h2"}), {})
     assert asked([vm()], moves, progress, {"a": 60.0}, dead)[1] == [(Verb.EVACUATE, "a", "")]
 
@@ -238,7 +238,7 @@ def test_who_finds_no_place_starts_with_its_own_host():
     last, calls = asked(vms, moves, refused, later, back)
     assert last.done
     assert not calls
-    assert last.left["off"].endswith("it was off, and no other host takes it")
+    assert last.left["off"].endswith("it was shut off, and no other host accepts it")
     assert not asked(vms, [move(), moves[1]], first, later, back)[0].done  # one is under way
     assert take(last, HostFacts(DOWN, tuple(vms)), is_open=False).progress.restart == ("a",)
 
@@ -312,7 +312,7 @@ def test_who_may_run_on_a_host_that_is_not_heard_does_not_start_with_its_own():
     alone = replace(task(is_open=False), leases={})
     found = plan(alone, tried(target="h2", failed=True), facts, {"a": 601.0}).progress
     assert (found.listed, found.restart) == (True, ())
-    assert "not heard" in found.left["a"]
+    assert "no heartbeat" in found.left["a"]
 
 
 def test_an_old_evacuation_on_the_books_is_told_of():
@@ -398,7 +398,7 @@ def test_a_vm_that_nova_refuses_to_start_is_asked_for_again():
     tired = replace(kept[-1], tries={"a": Try(REFUSALS, 0)})
     last = take(tired, Busy().look("h1"), is_open=True, runs=("b",)).progress
     assert last.done
-    assert last.left == {"a": "a: Nova does not start it"}
+    assert last.left == {"a": "a: Nova failed to start it"}
 
 
 def test_only_vms_that_cannot_write_leave_a_host_that_may_be_alive():
@@ -407,7 +407,7 @@ def test_only_vms_that_cannot_write_leave_a_host_that_may_be_alive():
     alive = replace(task(Stage.EVACUATING, is_open=False), cut_off=frozenset({"000000000001"}))
     found = plan(alive, BEGUN, facts, {})
     assert [call.subject for call in found.calls] == ids[:1]
-    assert "1 wait for a proof that the host is dead" in found.progress.said
+    assert "1 wait for proof that the host is dead" in found.progress.said
     assert not found.progress.done
     dead = plan(replace(alive, proven=True), BEGUN, facts, {})
     assert [call.subject for call in dead.calls] == ids

@@ -122,7 +122,7 @@ def test_a_record_from_a_backup_does_not_count(stage):
 def test_a_person_who_fences_has_to_open_again():
     found = after(asked=Asked(fence=True, by="ops"))
     assert found.manual
-    assert "ops wants it" in found.reason
+    assert "requested by ops" in found.reason
     assert after(record=record(), asked=Asked(fence=True, by="ops")).manual
 
 

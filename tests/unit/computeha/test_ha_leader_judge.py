@@ -14,14 +14,14 @@ ALL = ("s1", "s2", "s3")
 @pytest.mark.parametrize(
     ("lost_by", "own", "link", "certain", "why"),
     [
-        ((), Own.WELL, Link.UP, False, "servers see the host"),
-        (ALL, Own.UNSURE, Link.DOWN, False, "most servers have lost the host"),
-        (ALL, Own.SILENT, Link.DOWN, False, "most servers have lost the host"),
-        (("s1", "s3"), Own.UNSURE, Link.DOWN, False, "most servers have lost the host"),
-        (("s2",), Own.UNSURE, Link.UP, False, "servers see the host"),  # no majority
-        (ALL, Own.WELL, Link.UNKNOWN, False, "only its Consul agent is lost"),
-        ((), Own.CUT, Link.DOWN, True, "the host says that its NIC has no link"),
-        ((), Own.SILENT, Link.UNKNOWN, False, "it hears nobody"),
+        ((), Own.WELL, Link.UP, False, "the servers see the host"),
+        (ALL, Own.UNSURE, Link.DOWN, False, "most servers see the host as failed"),
+        (ALL, Own.SILENT, Link.DOWN, False, "most servers see the host as failed"),
+        (("s1", "s3"), Own.UNSURE, Link.DOWN, False, "most servers see the host as failed"),
+        (("s2",), Own.UNSURE, Link.UP, False, "the servers see the host"),  # no majority
+        (ALL, Own.WELL, Link.UNKNOWN, False, "only its Consul agent is down"),
+        ((), Own.CUT, Link.DOWN, True, "the host reports that its NIC has no link"),
+        ((), Own.SILENT, Link.UNKNOWN, False, "it hears no peers"),
     ],
 )
 def test_a_host_on_a_network(lost_by, own, link, certain, why):

@@ -23,10 +23,13 @@ def shown(heard_last=None, reading=None, read=FRESH):
 @pytest.mark.parametrize(
     ("found", "what"),
     [
-        ({"heard_last": heard(phase=Phase.FENCED, number=5)}, "says so"),
-        ({"heard_last": heard(phase=Phase.FENCED, number=7)}, "says so"),
-        ({"heard_last": heard(phase=Phase.FENCED, number=0, boot_id="b2")}, "started anew"),
-        ({"reading": Reading(Power.OFF, NOW - 9.0, own=True)}, "BMC says that it is off"),
+        ({"heard_last": heard(phase=Phase.FENCED, number=5)}, "has confirmed that it killed them"),
+        ({"heard_last": heard(phase=Phase.FENCED, number=7)}, "has confirmed that it killed them"),
+        ({"heard_last": heard(phase=Phase.FENCED, number=0, boot_id="b2")}, "has rebooted"),
+        (
+            {"reading": Reading(Power.OFF, NOW - 9.0, own=True)},
+            "BMC reports power off",
+        ),
         ({"heard_last": heard(age=28.5)}, "watchdog has reset it"),
     ],
 )
@@ -61,7 +64,7 @@ def test_no_proofs(found):
 
 def test_a_person_may_make_sure():
     known = replace(record(), confirmed="ann")
-    assert "ann has made sure" in proof(known, Evidence(ORDERED, None, None, ()), TIMES, NOW)
+    assert "ann has confirmed" in proof(known, Evidence(ORDERED, None, None, ()), TIMES, NOW)
 
 
 def test_the_longer_time_counts():

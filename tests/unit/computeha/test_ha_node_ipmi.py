@@ -57,7 +57,7 @@ def test_a_timer_that_somebody_else_feeds_is_left_alone(timer: str, ours: bool, 
     if free:
         ipmi.BmcTimer(10.0, bmc).arm(ours)
     else:
-        with pytest.raises(Temporary, match="another program feeds"):
+        with pytest.raises(Temporary, match="another process feeds"):
             ipmi.BmcTimer(10.0, bmc).arm(ours)
     assert (ipmi.SET_WATCHDOG in [command for _, command, _ in bmc.asked]) == free
 
@@ -66,7 +66,7 @@ def test_a_timer_that_somebody_else_feeds_is_left_alone(timer: str, ours: bool, 
 def test_a_refusal_is_an_error(answer: bytes) -> None:
     timer = ipmi.BmcTimer(10.0, Bmc(answer))
     for call in (timer.arm, timer.feed, timer.disarm):
-        with pytest.raises(BobError, match="refuses"):
+        with pytest.raises(BobError, match="refused"):
             call()
 
 
@@ -92,7 +92,7 @@ def test_the_socket_of_an_emulated_host(tmp_path: Path, line: bytes, answer: byt
         thread = threading.Thread(target=serve)
         thread.start()
         if answer is None:
-            with pytest.raises(Temporary, match="does not answer"):
+            with pytest.raises(Temporary, match="is not responding"):
                 ipmi.ask_socket(path, 6, 0x24, b"\x44\x01")
         else:
             assert ipmi.ask_socket(path, 6, 0x24, b"\x44\x01") == answer

@@ -169,7 +169,7 @@ def test_a_damaged_state_starts_with_a_fence(tmp_path: Path) -> None:
     (tmp_path / "state").write_text("?")
     file = Kept(FENCED, tmp_path / "state")
     state = first_state(file, anew=False, promised=False, serves=lambda: True, now=100.0)
-    assert state.phase is Phase.FENCING and "cut short" in state.reason
+    assert state.phase is Phase.FENCING and "truncated" in state.reason
 
 
 @pytest.mark.parametrize("damaged", [False, True])

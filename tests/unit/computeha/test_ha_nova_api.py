@@ -55,7 +55,7 @@ def test_what_nova_knows_of_a_host(cloud: FakeCloud) -> None:
     ]
 
 
-@pytest.mark.parametrize(("shared", "unfit"), [([], "its disk is on the host"), (["n1"], "")])
+@pytest.mark.parametrize(("shared", "unfit"), [([], "it has a local disk"), (["n1"], "")])
 def test_vms_may_leave_a_host_whose_disks_are_on_the_storage(
     cloud: FakeCloud, shared: list[str], unfit: str
 ) -> None:
@@ -91,16 +91,16 @@ def test_what_was_deleted_is_not_started_again(cloud: FakeCloud) -> None:
 
 def test_a_host_whose_database_is_away_is_not_taken_for_unknown(cloud: FakeCloud) -> None:
     cloud.services[0] = {"binary": "nova-compute", "host": N1, "status": "UNKNOWN"}
-    with pytest.raises(Unreachable, match="does not reach its database for n1"):
+    with pytest.raises(Unreachable, match="cannot reach its database for n1"):
         NovaApi(cloud.login).look("n1")
 
 
 def test_who_may_not_see_enough_is_told_so(cloud: FakeCloud) -> None:
     cloud.servers = [a_server("a", N1)]
     del cloud.servers[0]["OS-EXT-STS:vm_state"]
-    with pytest.raises(Permanent, match="does not tell 'OS-EXT-STS:vm_state'") as caught:
+    with pytest.raises(Permanent, match="Nova's response lacks 'OS-EXT-STS:vm_state'") as caught:
         NovaApi(cloud.login).look("n1")
-    assert "role admin" in caught.value.cure
+    assert "admin role" in caught.value.cure
 
 
 SERVICE, SERVER = "/os-services/id-1", "/servers/id-1/action"
@@ -181,7 +181,7 @@ def test_who_is_never_let_in_does_not_try_for_ever(cloud: FakeCloud) -> None:
 
 
 def test_a_wrong_password_is_tried_once_and_never_shown(cloud: FakeCloud) -> None:
-    with pytest.raises(Refused, match="does not let admin in") as caught:
+    with pytest.raises(Refused, match="rejected the user admin") as caught:
         NovaApi(cloud.login | {"password": "mistaken"}).look("n1")
     assert cloud.logins == 1
     assert "bob ha nova" in caught.value.cure
@@ -194,7 +194,7 @@ def test_keystone_locks_no_account_because_of_an_old_password(cloud: FakeCloud) 
     entrance = nova.Entrance(login, 10.0, lambda: now[0])
     for moment, logins in ((0.0, 1), (5.0, 1), (299.0, 1), (300.0, 2)):
         now[0] = moment
-        with pytest.raises(Refused, match="does not let admin in"):
+        with pytest.raises(Refused, match="rejected the user admin"):
             entrance.ask("GET", "/os-services")
         assert cloud.logins == logins
 
@@ -206,7 +206,7 @@ def test_the_address_of_keystone_needs_no_version(cloud: FakeCloud) -> None:
 
 
 def test_a_region_without_nova_is_told(cloud: FakeCloud) -> None:
-    with pytest.raises(Permanent, match="no internal endpoint of the service compute in Mars"):
+    with pytest.raises(Permanent, match="no internal endpoint for the service compute in Mars"):
         NovaApi(cloud.login | {"region": "Mars"}).look("n1")
 
 

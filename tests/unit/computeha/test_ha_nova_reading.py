@@ -24,7 +24,7 @@ def test_states_of_vms(state: str, read: VmState) -> None:
 
 
 FLAVOR = a_server("web", "n1")["flavor"]
-ON_THE_HOST = "its disk is on the host"
+ON_THE_HOST = "it has a local disk"
 
 
 @pytest.mark.parametrize(
@@ -36,8 +36,8 @@ ON_THE_HOST = "its disk is on the host"
         ({"flavor": FLAVOR | {"ephemeral": 20}}, False, ON_THE_HOST),
         ({"flavor": FLAVOR | {"ephemeral": 20}}, True, ""),
         ({"flavor": FLAVOR | {"extra_specs": {"hw:tpm_version": "2.0"}}}, True, "TPM"),
-        ({"metadata": {"ha": "off"}}, True, "wants none"),
-        ({"metadata": {"HA_Enabled": "False"}}, True, "wants none"),
+        ({"metadata": {"ha": "off"}}, True, "opts out of HA"),
+        ({"metadata": {"HA_Enabled": "False"}}, True, "opts out of HA"),
         ({"metadata": {"HA_Enabled": "true", "ha": "on"}}, True, ""),
     ],
 )

@@ -99,11 +99,11 @@ def test_the_check_is_as_bad_as_the_worst_host(case: Situation, status: str) -> 
 
 def test_the_sentence_says_what_a_person_should_know() -> None:
     assert said(known(situations={"h1": calm(Record("h1"), LEASE, NETWORKS)})).sentence == (
-        "all compute hosts are well"
+        "all compute hosts are healthy"
     )
-    lines = said(known(missing=("no login is stored",))).sentence.splitlines()
-    assert lines[:2] == ["1 of 2 hosts need attention", "no login is stored"]
-    assert lines[2].split() == ["HOST", "STAGE", "NETWORKS", "WHAT", "IS"]
+    lines = said(known(missing=("no credentials are stored",))).sentence.splitlines()
+    assert lines[:2] == ["1 of 2 hosts need attention", "no credentials are stored"]
+    assert lines[2].split() == ["HOST", "STAGE", "NETWORKS", "STATUS"]
     assert lines[3] == (
         "h2    evacuating  up down up  storage is lost; its BMC says off; 2 VMs are still to start"
     )

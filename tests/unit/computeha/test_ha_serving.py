@@ -185,7 +185,7 @@ def test_hosts_in_maintenance_are_left_alone_and_a_pause_counts_for_all(scene: S
 
 @pytest.mark.parametrize("content", [b"", b"[]", b"{}", b'{"who": "ann"}'])
 def test_a_pause_that_cannot_be_read_is_one(content: bytes) -> None:
-    assert reason(content) == "paused by somebody"
+    assert reason(content) == "paused by an operator"
 
 
 # What it survives

@@ -77,7 +77,7 @@ def test_storm(lost, total, limits, calm):
 def test_a_storm_names_a_few():
     lost = [f"h{number}" for number in range(100)]
     assert storm("h0", lost, 200, Limits()) == (
-        "100 of 200 hosts are lost (with h1, h2, h3, 96 more): hands off"
+        "100 of 200 hosts are down (with h1, h2, h3, 96 more): fencing is suspended"
     )
 
 
@@ -255,7 +255,7 @@ def test_two_hosts_that_are_lost_while_they_are_opened_have_a_common_cause():
     silent = {host: heard(node=host, age=9.0, phase=Phase.FENCED) for host in records}
     lost = sightings({name: ["h1", "h2"] for name in OBSERVERS})
     cases, _ = evaluate(snapshot(silent, records, lost), RULES, Memory())
-    assert all("hands off" in cases[host].storm for host in records)
+    assert all("fencing is suspended" in cases[host].storm for host in records)
     well = {host: heard(node=host, phase=Phase.FENCED) for host in records}
     cases, _ = evaluate(snapshot(well, records), RULES, Memory())
     assert {cases[host].storm for host in records} == {""}

@@ -51,7 +51,7 @@ def test_a_source_that_fails_leaves_no_end() -> None:
 
     with pytest.raises(OSError, match="gone"):
         archive.write(LABEL, io.BytesIO(DATA), sink, fail)
-    with pytest.raises(archive.Broken, match="cut short"):
+    with pytest.raises(archive.Broken, match="truncated"):
         list(archive.pieces(io.BytesIO(sink.getvalue()), lambda _: None))
 
 

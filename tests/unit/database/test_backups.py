@@ -51,9 +51,9 @@ def test_a_single_database_is_kept_elsewhere() -> None:
 
 def test_there_may_be_no_such_node() -> None:
     full = {name: replace(RUNS, free=1 << 30) for name in MEMBERS}
-    with pytest.raises(PreflightRefused, match="no node has room"):
+    with pytest.raises(PreflightRefused, match="no node has enough disk space"):
         choose(made(**full), ALL, DAY)
-    with pytest.raises(PreflightRefused, match="no server"):
+    with pytest.raises(PreflightRefused, match="no database server"):
         choose(made(n1=NodeFacts(Server.DOWN, Data.EMPTY)), ALL, DAY)
 
 

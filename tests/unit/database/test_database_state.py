@@ -41,7 +41,7 @@ def test_a_cluster_that_is_well() -> None:
 def test_what_may_fail_of_two() -> None:
     two = {"n1": replace(WRITER, group=("n1", "n2")), "n2": replace(RUNS, group=("n1", "n2"))}
     found = made(**two)
-    assert found.complaints() == ("n3 says nothing: its host or its instance is down",)
+    assert found.complaints() == ("n3 is not reporting: its host or its instance is down",)
     assert found.without("n2") == "the database stops for about a minute"
     assert found.without("n1") == "the database stops until n1 is back"
     assert made(n1=replace(WRITER, group=("n1",))).without("n1").endswith("until n1 is back")
@@ -50,29 +50,30 @@ def test_what_may_fail_of_two() -> None:
 
 
 def test_who_waits_says_why() -> None:
-    late = replace(DOWN, position=Position(ID, 50), note="the server ended with 1")
+    late = replace(DOWN, position=Position(ID, 50), note="the server exited with status 1")
     found = made(n2=late, n3=DOWN)
     assert found.writer == ""
     assert found.behind("n2") == 20
     assert found.complaints()[:2] == (
-        "nobody takes writes",
-        "n1 says nothing: its host or its instance is down",
+        "there is no writer",
+        "n1 is not reporting: its host or its instance is down",
     )
     assert (
-        "n1 may have newer data and says nothing; the server ended with 1" in found.complaints()[2]
+        "n1 may have newer data and is not reporting; the server exited with status 1"
+        in found.complaints()[2]
     )
 
 
 @pytest.mark.parametrize(
     ("database", "node", "told"),
     [
-        (WELL, "n2", "the database runs on n1, n2, n3: nobody waits"),
-        (made(n1=DOWN, n2=DOWN, n3=DOWN), "n2", "n1 begins by itself"),
+        (WELL, "n2", "the database is running on n1, n2, n3: no decision is needed"),
+        (made(n1=DOWN, n2=DOWN, n3=DOWN), "n2", "n1 bootstraps automatically"),
         (made(n2=DOWN, n3=EMPTY), "n3", "n3 has no data"),
         (made(n1=EMPTY, n2=DOWN, n3=EMPTY), "n3", "n3 has no data"),
-        (made(n2=EMPTY, n3=EMPTY), "n3", "n1 may have some and says nothing"),
-        (made(n2=DOWN), "n3", "n3 says nothing now"),
-        (made(n1=replace(DOWN, server=Server.STARTING)), "n2", "n1 begins by itself"),
+        (made(n2=EMPTY, n3=EMPTY), "n3", "n1 may have some but is not reporting"),
+        (made(n2=DOWN), "n3", "n3 is not reporting"),
+        (made(n1=replace(DOWN, server=Server.STARTING)), "n2", "n1 bootstraps automatically"),
         (replace(made(None), plain=("n1",)), "n1", "the only copy"),
     ],
 )
@@ -91,7 +92,7 @@ def test_a_person_may_decide() -> None:
     assert refusal(made(n1=EMPTY, n2=EMPTY, n3=EMPTY), "n1") is None, "all is gone"
     unknown = refusal(WELL, "n9")
     assert isinstance(unknown, UsageError)
-    assert unknown.cure == "Its nodes are: n1, n2, n3."
+    assert unknown.cure == "The database nodes are: n1, n2, n3."
 
 
 def test_what_consul_holds() -> None:
@@ -106,5 +107,6 @@ def test_what_consul_holds() -> None:
     assert found.members == MEMBERS
     assert found.writer == "n1"
     assert (
-        "n2: the record is of a newer version of Bob (9): upgrade this node" in found.complaints()
+        "n2: the record was written by a newer version of Bob (9): upgrade this node"
+        in found.complaints()
     )

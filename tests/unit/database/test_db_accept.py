@@ -46,7 +46,7 @@ def test_it_is_done_when_the_database_takes_writes(world: World) -> None:
 
 def test_it_is_refused_when_a_better_way_came_up_meanwhile(world: World) -> None:
     world.consul.kv.put(f"{RECORDS}nodes/n1", dump(DOWN))
-    with pytest.raises(PreflightRefused, match="begins by itself"):
+    with pytest.raises(PreflightRefused, match="bootstraps automatically"):
         world.carry_out(KIND, REQUEST)
     assert world.consul.kv.get(f"{RECORDS}accepted") is None
 
@@ -90,7 +90,7 @@ def test_no_empty_database_beside_data(world: World, late: bool) -> None:
 
 def test_what_an_empty_database_means_is_said_before(world: World) -> None:
     (guard,) = KIND.guards(ANEW, world.view())
-    assert (guard.name, "would begin empty" in guard.reason) == ("data-loss", True)
+    assert (guard.name, "would start empty" in guard.reason) == ("data-loss", True)
     for name in ("glance", "haproxy", "keystone"):
         world.consul.kv.put(f"{SERVICES}{name}", json.dumps({"count": 1}))
     (warning,) = KIND.warnings(ANEW, world.view())
@@ -99,7 +99,7 @@ def test_what_an_empty_database_means_is_said_before(world: World) -> None:
 
 def test_a_decision_is_taken_back(world: World) -> None:
     engine = world.engine(KIND, REQUEST)
-    with pytest.raises(DeadlinePassed, match="not done within 900 s"):
+    with pytest.raises(DeadlinePassed, match="timed out after 900 s"):
         engine.run("op1", world.context(REQUEST))
     assert world.consul.kv.get(f"{RECORDS}accepted")
     assert engine.abort("op1", world.context(REQUEST)).state is State.ABORTED

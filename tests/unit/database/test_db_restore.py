@@ -145,7 +145,7 @@ def test_it_is_refused(site: Site) -> None:
     with pytest.raises(GuardRefused, match="since the backup"):
         site.judge(db_restore.KIND, Request("db-restore", "mariadb", dict(RESTORE.params)))
     site.nomad.nodes.set_eligible(site.nomad.state.nodes()[2].id, False)
-    with pytest.raises(PreflightRefused, match="n3 keeps the backup"):
+    with pytest.raises(PreflightRefused, match="n3 holds the backup"):
         site.carry_out(db_restore.KIND, RESTORE, ID)
 
 

@@ -82,7 +82,7 @@ def test_nothing_is_left_when_one_fails(status: str, told: str) -> None:
 
 
 def test_a_node_that_never_begins_is_named() -> None:
-    with pytest.raises(Temporary, match="n2, n3 did not begin"):
+    with pytest.raises(Temporary, match="n2, n3 did not start"):
         carry_out(Nomad(()))
 
 

@@ -45,7 +45,7 @@ def test_a_crowded_network_gives_a_shorter_range() -> None:
     [
         ("10.0.0.20-30", ""),
         ("10.0.0.12-30", "10.0.0.12 is db2"),
-        ("10.0.0.1-5", "10.0.0.1 is used by somebody"),
+        ("10.0.0.1-5", "10.0.0.1 is in use"),
         ("10.0.0.60-70", "10.0.0.61 is the BMC of db1"),
     ],
 )

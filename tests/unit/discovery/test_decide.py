@@ -122,7 +122,7 @@ def alias(found: tuple[Target, Hardware], given: str) -> tuple[Target, Hardware]
 @pytest.mark.parametrize(
     ("last", "problem"),
     [
-        ((host(4)[0], host(3)[1]), "10.0.0.14 does not have that address itself, but 10.0.0.13"),
+        ((host(4)[0], host(3)[1]), "10.0.0.14 does not have that address itself; it has 10.0.0.13"),
         (
             alias(host(3, nics=(nic("eno1", "10.0.9.3/24"),)), "10.0.9.3"),
             "is in the network 10.0.9",
@@ -130,7 +130,7 @@ def alias(found: tuple[Target, Hardware], given: str) -> tuple[Target, Hardware]
         (alias(host(3, nics=(nic("eno1", "10.0.0.13/16"),)), "10.0.0.13"), "10.0.0.0/16"),
         (
             alias(host(3, nics=(nic("eno1", "10.0.0.13/32"),)), "10.0.0.13"),
-            "no network with others",
+            "has no subnet",
         ),
         (
             alias(host(1, nics=(nic("eno1", "10.0.0.11/24", "10.0.0.19/24"),)), "10.0.0.19"),
@@ -148,11 +148,11 @@ def test_hosts_that_make_no_cluster(last: tuple[Target, Hardware], problem: str)
 
 def test_what_people_should_know() -> None:
     plain = three().remarks
-    assert [line.partition(",")[0] for line in plain] == ["One network for all"]
+    assert [line.partition(",")[0] for line in plain] == ["One network"]
     leased = nic("eno1", "10.0.0.11/24", dynamic=True)
     told = propose(host(1, nics=(leased,), has_bmc=True), host(2), host(3, watchdog=False)).remarks
     assert told[1].startswith("db1: the address comes from DHCP")
-    assert told[2].startswith("db1: a BMC is there")
+    assert told[2].startswith("db1: has a BMC")
     assert told[3].startswith("db3: no watchdog")
 
 

@@ -67,7 +67,7 @@ def test_a_container_without_drives_has_a_file_for_a_disk() -> None:
     ["", "Welcome\n", ANSWER.partition("end")[0], ANSWER.replace("cores	8", "cores	many")],
 )
 def test_anything_else_is_refused(answer: str) -> None:
-    with pytest.raises(Permanent, match="n1: what it says about itself cannot be understood"):
+    with pytest.raises(Permanent, match="n1: cannot parse its hardware report"):
         parse("n1", answer.replace("{address}", "address	eth0 10.0.0.11/24 fixed"))
 
 

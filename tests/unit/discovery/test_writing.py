@@ -62,7 +62,7 @@ def test_names_that_yaml_takes_for_something_else(tmp_path: Path) -> None:
 def test_a_file_that_is_there_stays(tmp_path: Path) -> None:
     file = tmp_path / "cluster.yaml"
     file.write_text("mine")
-    with pytest.raises(UsageError, match="left as it is"):
+    with pytest.raises(UsageError, match="it was not changed"):
         write(file, render("c1", proposal(), Ssh(), None))
     assert file.read_text() == "mine"
     with pytest.raises(UsageError, match="cannot write"):

@@ -140,7 +140,7 @@ def test_a_dead_host_is_replaced_after_the_lock_delay(site: Site) -> None:
         first.commit(consul.txn().set("x", "1"))
     assert "x" not in site.state.entries
     assert not leads(first)
-    with pytest.raises(LockLost, match="does not lead"):
+    with pytest.raises(LockLost, match="is not the leader"):
         first.commit(consul.txn().set("x", "1"))
 
 

@@ -30,7 +30,7 @@ def test_the_id_is_found_by_the_next_process(tmp_path: Path) -> None:
 def test_two_agents_cannot_share_a_session(tmp_path: Path) -> None:
     path = tmp_path / "session"
     first = SessionFile(path)
-    with pytest.raises(Permanent, match="another agent runs on this node"):
+    with pytest.raises(Permanent, match="another agent is running on this node"):
         SessionFile(path)
     first.close()
     SessionFile(path).close()

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import json
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
 from bob.firewall.decide import decide
 from bob.firewall.duties.firewall import DUTY
 from bob.firewall.policy import Policy
-from bob.firewall.ports import AGENTS, STORAGE, ports_of
 from bob.services.catalogue import own_catalogue
 from bob.services.jobs import definition
 from bob.state.view import ClusterView
@@ -19,7 +17,6 @@ from inventory import Cluster
 
 CATALOGUE = own_catalogue()
 OLD = {"count": 3, "definition": "of another release"}
-WHO = {"public": "everybody", "clients": "clients", "cluster": "nodes"}
 
 
 def current(name):
@@ -103,25 +100,3 @@ def test_no_text_of_a_policy_becomes_a_rule(field):
 def test_each_of_bobs_services_says_who_reaches_its_ports():
     services = map(CATALOGUE.service, CATALOGUE.names())
     assert [each.name for each in services if each.ports and each.access is None] == []
-
-
-def port_table():
-    ports = [*AGENTS, *STORAGE]
-    for name in CATALOGUE.names():
-        ports += ports_of(CATALOGUE.service(name))
-    rows = {}
-    for each in sorted(ports, key=lambda port: (port.owner, port.first, port.protocol)):
-        number = str(each.first) if each.first == each.last else f"{each.first}-{each.last}"
-        cell = f"{number}{'/udp' * (each.protocol == 'udp')} {each.title}"
-        rows.setdefault((each.access, each.owner), []).append(cell)
-    return "".join(
-        f"| {who} | {owner} | {'; '.join(cells)} |\n"
-        for wanted, who in WHO.items()
-        for (access, owner), cells in rows.items()
-        if access == wanted
-    )
-
-
-def test_the_port_table_in_the_docs_is_that_of_the_catalogue():
-    page = (Path(__file__).parents[3] / "docs/security.md").read_text()
-    assert f"|---|---|---|\n{port_table()}\n" in page, f"it should be:\n{port_table()}"

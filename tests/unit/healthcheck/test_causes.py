@@ -205,5 +205,5 @@ def test_what_many_say_is_one_line() -> None:
     found = doctor(EVERYWHERE, answering=("n1", "n3", "n4"))
     (cause,) = set(found.causes.values())
     texts = merged(found.following(cause))
-    assert "n1, n3, n4: mgmt, storage, tenant: n2: not reached" in texts
+    assert "n1, n3, n4: mgmt, storage, tenant: n2: unreachable" in texts
     assert len(texts) < len(found.causes) / 2

@@ -73,13 +73,13 @@ def test_nothing_seen_yet_is_nothing_said() -> None:
     [
         (cluster(consul=consul(leader="")), CRITICAL, "Consul servers", "no leader"),
         (cluster(nomad=nomad(leader="")), CRITICAL, "Nomad servers", "no leader"),
-        (cluster(consul=consul(robot=False)), WARNING, "robot", "nobody leads"),
+        (cluster(consul=consul(robot=False)), WARNING, "robot", "no leader"),
         (cluster(pools={**dict.fromkeys(NETWORKS, members()), "storage": members(n4=FAILED)}),
          WARNING, "storage", "n4 is missing"),
         (desiring(n5=DesiredNode("client", "member")), WARNING, "mgmt", "n5 is missing"),
         (cluster(nomad=nomad(nodes=nomad().nodes[:3])), WARNING, "Nomad nodes", "n4 is not ready"),
         (cluster(consul=consul(voters=frozenset({"n1", "n2"}))), WARNING, "Consul servers",
-         "n3 has no vote"),
+         "n3 is not a voter"),
         (desiring(n4=DesiredNode("client", "maintenance")), NOTE, "maintenance", "n4: no service"),
         (cluster(nomad=nomad(jobs=(job(desired=3),))), WARNING, "service demo", "2 of 3 healthy"),
         (cluster(nomad=nomad(jobs=(job(allocations=()),))), CRITICAL, "service demo",
@@ -95,7 +95,7 @@ def test_nothing_seen_yet_is_nothing_said() -> None:
         (checked(master("n1", "critical"), master("n2", "critical")), CRITICAL,
          "service redis-master", "no instance has this role"),
         (checked(check("n2", "nodecheck", "critical", "1 critical")), CRITICAL, "nodecheck",
-         "n2 complains of itself"),
+         "n2 reports problems"),
         (cluster(answers=(Answer("keystone", "n1"), Answer("keystone", "n2", "refused"))), WARNING,
          "keystone", "n2: refused"),
         (cluster(answers=(Answer("mariadb", "n1", "no greeting"),)), CRITICAL, "mariadb",
@@ -103,7 +103,7 @@ def test_nothing_seen_yet_is_nothing_said() -> None:
         (cluster(ceph=Ceph("HEALTH_WARN", (Complaint("1 osds down", "look"),))), WARNING, "Ceph",
          "1 osds down"),
         (cluster(ceph=Ceph("HEALTH_ERR")), CRITICAL, "Ceph", "HEALTH_ERR"),
-        (cluster(missing={"Nomad": "does not come back"}), WARNING, "Nomad", "cannot be looked at"),
+        (cluster(missing={"Nomad": "hangs"}), WARNING, "Nomad", "cannot be checked"),
     ],
 )  # fmt: skip
 def test_what_is_wrong_is_told_with_a_cure(
@@ -141,8 +141,8 @@ def test_a_lost_host_has_no_role() -> None:
 @pytest.mark.parametrize(
     ("lost", "level", "what"),
     [
-        (("n3",), WARNING, "n3 is gone; one more loss stops the cluster"),
-        (("n2", "n3"), CRITICAL, "n2, n3 is gone; no majority is left"),
+        (("n3",), WARNING, "n3 is down; one more failure stops the cluster"),
+        (("n2", "n3"), CRITICAL, "n2, n3 is down; the quorum is lost"),
     ],
 )
 def test_lost_servers_are_weighed_by_what_may_still_be_lost(
@@ -160,7 +160,7 @@ def test_five_servers_bear_more() -> None:
         pools=dict.fromkeys(NETWORKS, pool), consul=consul(voters=five), nomad=nomad(voters=five)
     )
     found = {finding.subject: finding for finding in told(facts)}
-    assert found["Consul servers"].what == "n4 is gone; 1 more may be lost"
+    assert found["Consul servers"].what == "n4 is down; 1 more may fail"
 
 
 @pytest.mark.parametrize("output", ["TTL expired", "stopped", None])
@@ -168,7 +168,7 @@ def test_a_node_that_is_there_but_says_nothing_is_told(output: str | None) -> No
     others = tuple(c for c in CHECKS if (c.node, c.service_name) != ("n2", "nodecheck"))
     own = () if output is None else (check("n2", "nodecheck", "critical", output),)
     (finding,) = told(cluster(consul=consul(checks=(*others, *own))))
-    assert (finding.level, finding.what) == (WARNING, "n2 says nothing of itself")
+    assert (finding.level, finding.what) == (WARNING, "n2 sends no health report")
 
 
 @pytest.mark.parametrize(

@@ -65,7 +65,7 @@ def test_a_healthy_cluster_is_healthy() -> None:
 def test_a_service_whose_backups_are_old_needs_somebody() -> None:
     facts = seen(told=told(late={"mariadb": "2026-11-21", "web": ""}))
     assert found(facts) == [
-        ("cluster", "warning", "the last good one is of 2026-11-21"),
+        ("cluster", "warning", "the last good one is from 2026-11-21"),
         ("cluster", "warning", "there is none"),
     ]
 
@@ -101,13 +101,13 @@ def without(node: str, service: str) -> tuple[Any, ...]:
 @pytest.mark.parametrize(
     ("checks", "place", "what"),
     [
-        (without("n4", "nodecheck"), "n4", "says nothing of itself"),
+        (without("n4", "nodecheck"), "n4", "sends no health report"),
         ((*without("n4", "nodecheck"), check("n4", "nodecheck", "critical", "TTL expired")), "n4",
-         "says nothing of itself"),
+         "sends no health report"),
         ((*without("n4", "nodecheck"), check("n4", "nodecheck", "critical", "stopped")), "n4",
-         "says nothing of itself"),
-        ((*WATCHED, check("n4", "serfHealth", "critical")), "n4", "says nothing of itself"),
-        (without("n1", "clustercheck"), "cluster", "no server watches the cluster"),
+         "sends no health report"),
+        ((*WATCHED, check("n4", "serfHealth", "critical")), "n4", "sends no health report"),
+        (without("n1", "clustercheck"), "cluster", "no server monitors the cluster"),
     ],
 )  # fmt: skip
 def test_silence_is_told_instead_of_what_was_said_before(
@@ -129,10 +129,10 @@ def test_without_consul_the_doctor_tells_what_is_seen_from_here() -> None:
     broken = status(context(), silent("n1", "n2", "n3"))
     facts = seen(told=None, why="connection refused", status=broken, answering=frozenset({"n1"}))
     lines = found(facts)
-    assert lines[0] == ("cluster", "critical", "cannot be asked: connection refused")
-    assert ("n2", "critical", "the host does not answer us") in lines
-    assert ("n1", "note", "the host is up; what it found is not to be had") in lines
-    assert any("no server answers" in what for _, _, what in lines)
+    assert lines[0] == ("cluster", "critical", "cannot be queried: connection refused")
+    assert ("n2", "critical", "the host does not respond") in lines
+    assert ("n1", "note", "the host is up, but its findings are unavailable") in lines
+    assert any("no server responds" in what for _, _, what in lines)
     assert not decide(facts).healthy
 
 
@@ -192,7 +192,7 @@ def test_a_cluster_that_does_not_answer_at_all_is_told_of(
     assert run(["doctor", "-o", "json"]) == 9
     document = json.loads(capsys.readouterr().out)
     lines = [(one["place"], one["what"]) for one in document["findings"]]
-    assert lines[0][1].startswith("cannot be asked: ")
+    assert lines[0][1].startswith("cannot be queried: ")
     for node in NODES:
-        assert (node, "the host does not answer us") in lines
+        assert (node, "the host does not respond") in lines
     assert all(one["cure"] for one in document["findings"])

@@ -24,7 +24,7 @@ FINDINGS = st.lists(st.builds(Finding, st.sampled_from(Level), TEXT, TEXT, TEXT)
 
 def test_the_table_says_where_what_and_what_to_do_the_worst_first() -> None:
     assert table([WELL, POOR, BAD]).splitlines() == [
-        "LEVEL     WHERE    WHAT IS           WHAT TO DO",
+        "LEVEL     WHERE    STATUS            WHAT TO DO",
         "critical  storage  eth1 has no link  Check the cable of eth1.",
         "warning   /        is nearly full    Make room.",
         "ok        memory   enough is free    -",
@@ -42,8 +42,8 @@ def test_a_table_fits_into_consul_and_counts_what_it_leaves_out(findings: list[F
 @pytest.mark.parametrize(
     ("findings", "told"),
     [
-        ([], "all is well"),
-        ([WELL], "all is well"),
+        ([], "all checks pass"),
+        ([WELL], "all checks pass"),
         ([POOR, BAD, BAD, NOTED], "2 critical, 1 warning, 1 note"),
     ],
 )
@@ -71,7 +71,7 @@ def test_a_check_speaks_after_ten_minutes_or_a_first_full_pass(
 @pytest.mark.parametrize(
     ("speaks", "findings", "status", "first"),
     [
-        (True, [WELL], "passing", "all is well"),
+        (True, [WELL], "passing", "all checks pass"),
         (True, [NOTED], "passing", "1 note"),
         (True, [POOR, WELL], "warning", "1 warning"),
         (True, [POOR, BAD], "critical", "1 critical, 1 warning"),

@@ -57,11 +57,11 @@ def test_a_root_of_any_kind_is_watched() -> None:
         (8, {"smart_status": {"passed": False}}, Disk("sda", False)),
         (8, {}, Disk("sda", False)),
         (16, {"smart_status": {"passed": True}},
-         Disk("sda", True, "an attribute is below its limit")),
+         Disk("sda", True, "a SMART attribute is below its threshold")),
         (2, {}, Disk("sda", None)),  # it could not be opened: nothing is said of it
         (0, {"smart_status": {"passed": True},
              "nvme_smart_health_information_log": {"critical_warning": 4, "percentage_used": 120}},
-         Disk("sda", True, "critical warning 0x04, worn out by its maker's measure")),
+         Disk("sda", True, "critical warning 0x04, has reached its rated endurance")),
     ],
 )  # fmt: skip
 def test_what_a_disk_says_of_itself(code: int, document: dict[str, Any], disk: Disk) -> None:

@@ -49,14 +49,14 @@ def instance(port: int) -> ServiceInstance:
     ("ask", "words", "told"),
     [
         (services.keystone, http(KEYSTONE), ""),
-        (services.keystone, http(b"{}"), "something else than Keystone answers"),
-        (services.keystone, http(b"[]"), "something else than Keystone answers"),
-        (services.keystone, http(b"<html>"), "something else than Keystone answers"),
+        (services.keystone, http(b"{}"), "the response is not from Keystone"),
+        (services.keystone, http(b"[]"), "the response is not from Keystone"),
+        (services.keystone, http(b"<html>"), "the response is not from Keystone"),
         (services.keystone, http(b"", "503 Service Unavailable"), "503"),
         (services.database, HANDSHAKE, ""),
         (services.database, REFUSAL, "Too many connections"),
-        (services.database, b"SSH-2.0-OpenSSH", "it does not greet as a database"),
-        (services.database, b"", "it does not greet as a database"),
+        (services.database, b"SSH-2.0-OpenSSH", "it sends no MariaDB handshake"),
+        (services.database, b"", "it sends no MariaDB handshake"),
     ],
 )
 def test_only_the_right_program_counts_as_an_answer(

@@ -68,7 +68,7 @@ def test_a_hanging_probe_does_not_stop_the_others(stage: Stage) -> None:
         stage.step(5)
         worked(stage, number)
     assert stage.started == 1
-    assert missing(stage.prober.outcomes()) == {"hangs": "does not come back"}
+    assert missing(stage.prober.outcomes()) == {"hangs": "hangs"}
 
 
 def test_it_counts_as_hung_only_after_its_deadline(stage: Stage) -> None:

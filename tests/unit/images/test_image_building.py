@@ -100,7 +100,7 @@ def test_a_missing_program_is_told_with_the_command(monkeypatch: pytest.MonkeyPa
         ("E: Package 'old' has no installation candidate\n", "Debian has no package 'old'"),
         ("tar: write error: No space left on device\n", "the disk is full"),
         ("E: You don't have enough free space in /var: not enough free space\n", "disk is full"),
-        ("sh failed with exit code 100:\nthe end\n", "base was not built: .*100:\nthe end"),
+        ("sh failed with exit code 100:\nthe end\n", "base failed: .*100:\nthe end"),
     ],
 )
 def test_words_of_apt_become_what_is_wrong(output: str, said: str) -> None:
@@ -116,7 +116,7 @@ def test_what_dpkg_said_of_a_package_is_told_though_others_came_after_it() -> No
     )
     others = "Unpacking small ...\n" * 30
     tail = "sh failed with exit code 100:\nE: Sub-process /usr/bin/dpkg returned an error code (1)"
-    with pytest.raises(Permanent, match="more memory"):
+    with pytest.raises(Permanent, match="the build ran out of memory"):
         raise layering.explain(TREE[0], tail, f"{others}{fault}{others}")
     with pytest.raises(Permanent, match="unexpected end of archive") as caught:
         raise layering.explain(

@@ -59,7 +59,7 @@ def test_people_see_what_is_not_built(capsys: pytest.CaptureFixture[str]) -> Non
         (["push", "nonesuch", "--registry", "127.0.0.1:1"], 2, "there is no image 'nonesuch'"),
         (["push", "base"], 2, "there is no sandbox"),
         (["push", "base", "--registry", "host:1/path"], 2, "not the address of a registry"),
-        (["ls", "--registry", "127.0.0.1:1"], 1, "does not answer"),
+        (["ls", "--registry", "127.0.0.1:1"], 1, "is not responding"),
     ],
 )
 def test_what_is_refused(

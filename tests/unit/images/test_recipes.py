@@ -59,11 +59,11 @@ def test_all_images_are_meant_when_none_is_named(tmp_path: Path) -> None:
 def test_an_unknown_image_is_refused_with_those_there_are(tmp_path: Path) -> None:
     with pytest.raises(UsageError) as caught:
         recipes(tmp_path, base=BASE).recipe("bas")
-    assert caught.value.cure == "There are: base."
+    assert caught.value.cure == "Available: base."
 
 
 def test_a_base_that_is_no_image_is_told(tmp_path: Path) -> None:
-    with pytest.raises(Permanent, match="has the base 'nothing', which is none"):
+    with pytest.raises(Permanent, match="has the unknown base 'nothing'"):
         recipes(tmp_path, app="title: A\nbase: nothing\npackages: [a1]\n").chain("app")
 
 
@@ -72,7 +72,7 @@ def test_images_that_are_built_on_each_other_are_told(tmp_path: Path) -> None:
         "one": "title: A\nbase: two\npackages: [a1]\n",
         "two": "title: B\nbase: one\npackages: [a1]\n",
     }
-    with pytest.raises(Permanent, match="built on each other"):
+    with pytest.raises(Permanent, match="form a cycle"):
         recipes(tmp_path, **ring).chain("one")
 
 
@@ -95,7 +95,7 @@ def test_images_that_are_built_on_each_other_are_told(tmp_path: Path) -> None:
         (BASE + "users: {mysql: '27'}\n", "base.yaml:4"),
         (BASE + "user: a b\n", "base.yaml:4"),
         (BASE + "also: [Upper]\n", "base.yaml:4"),
-        ("- a list\n", "must hold keys with values"),
+        ("- a list\n", "must be a mapping of keys to values"),
         ("title: [\n", "base.yaml:"),
     ],
 )

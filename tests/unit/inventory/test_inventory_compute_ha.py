@@ -33,7 +33,7 @@ def matrix(**changes: str) -> str:
 
 
 BROKEN = [
-    ("{times: {lease: 3.9}}", f"{TIMES}.lease", "3.9 s < 4 s: a renewal has to be able to fail"),
+    ("{times: {lease: 3.9}}", f"{TIMES}.lease", "3.9 s < 4 s: a renewal must have time to fail"),
     ("{times: {kill: 0.5}}", f"{TIMES}.kill", "0.5 s < 1 s"),
     ("{times: {watchdog: 4}}", f"{TIMES}.watchdog", "4 s < 5 s"),
     ("{times: {margin: 2}}", f"{TIMES}.margin", "2 s < 2.15 s: 1 s and 5 % of lease + kill + "),
@@ -47,9 +47,9 @@ BROKEN = [
     ("{max_percent: 101}", "compute_ha.max_percent", "less than or equal to 100"),
     ("{watchdog: softdog}", "compute_ha.watchdog", "a device like /dev/watchdog"),
     ("{compute_unit: a b}", "compute_ha.compute_unit", "the name of a systemd unit"),
-    ("{ceph_keyring: keys}", "compute_ha.ceph_keyring", "write its whole path, or none"),
+    ("{ceph_keyring: keys}", "compute_ha.ceph_keyring", "write an absolute path, or none"),
     ("", "compute_ha", "has no value"),
-    ("yes", "compute_ha", "must hold keys with values"),
+    ("yes", "compute_ha", "must be a mapping of keys to values"),
     (matrix(up_down=""), "compute_ha.matrix", "rows are missing (mgmt, storage): up down"),
     (matrix(up_up="alert"), "compute_ha.matrix.up up", "alert, while all networks are up"),
     (matrix(up_up_up="none"), "compute_ha.matrix.up up up", "3 words for 2 networks: mgmt, sto"),
@@ -93,13 +93,13 @@ def test_on_one_network_a_lease_outlasts_the_agent(section):
     file.write_text(re.sub(r", storage: [0-9.]+", "", text))
     ((_, key, message),) = violations(file)
     assert (key, message[:9]) == (f"{TIMES}.lease", "5 s < 6 s")
-    assert "there is one network only" in message
+    assert "there is only one network" in message
 
 
 @pytest.mark.parametrize(
     ("text", "key", "message"),
     [
-        ("{watchdog: none}", "compute_ha.watchdog", "without a watchdog only a BMC shows"),
+        ("{watchdog: none}", "compute_ha.watchdog", "without a watchdog, only the BMC can prove"),
         ("{max_percent: 20}", "compute_ha.max_percent", "one of 3 is 33 % of all"),
     ],
 )
@@ -111,7 +111,7 @@ def test_warnings(section, text, key, message):
 def test_a_forgotten_role_is_a_caution(write):
     ((line, key, message),) = warnings(write(f"{GOOD}compute_ha: {{}}\n"))
     assert (line, key) == (LAST, "compute_ha")
-    assert "no node has the role compute" in message
+    assert "no node has the compute role" in message
 
 
 def test_without_it_a_cluster_is_as_before(write, section):

@@ -49,7 +49,7 @@ def test_violation_reads_like_a_compiler_message(write):
     with pytest.raises(InventoryError) as caught:
         load(file)
     first = str(caught.value).splitlines()[0]
-    assert first.startswith(f"{file}:2: colour: unknown key; known here: cluster, networks, ssh,")
+    assert first.startswith(f"{file}:2: colour: unknown key; valid keys: cluster, networks, ssh,")
 
 
 def test_misspelt_key_is_recognised(changed):
@@ -65,13 +65,13 @@ def test_name_of_the_field_is_not_a_key_of_the_file(changed):
 UNREADABLE = [
     ("", 1, "the file is empty"),
     ("# only a comment\n", 1, "the file is empty"),
-    ("a: 1\nb: [1\nc: 2\n", 3, "not valid YAML"),
+    ("a: 1\nb: [1\nc: 2\n", 2, "not valid YAML"),
     ("a: 1\n---\nb: 2\n", 2, "expected a single document"),
     ("a: \x01\n", 1, "not valid YAML"),
     ("a: *nowhere\n", 1, "undefined alias"),
     ("[" * 1000, 1, "not valid YAML"),
-    ("- a\n- b\n", 1, "must hold keys with values"),
-    ("just text", 1, "must hold keys with values"),
+    ("- a\n- b\n", 1, "must be a mapping of keys to values"),
+    ("just text", 1, "must be a mapping of keys to values"),
 ]
 
 
@@ -92,9 +92,9 @@ ODD = [
     ("zone: b", "zone: no", 13, "nodes[1].zone", "put it in quotes"),
     ("zone: b", "zone:", 13, "nodes[1].zone", "has no value"),
     ("zone: b", "roles: compute", 13, "nodes[1].roles", "must be a list"),
-    ("servers: 3", "servers: &x [*x]", 6, "servers[0]", "an alias of itself"),
+    ("servers: 3", "servers: &x [*x]", 6, "servers[0]", "an alias refers to itself"),
     ("servers: 3", "<<: 3", 2, "", "for merging"),
-    ("{user: root, port: 22}", "root@22", 5, "ssh", "must hold keys with values"),
+    ("{user: root, port: 22}", "root@22", 5, "ssh", "must be a mapping of keys to values"),
 ]
 
 

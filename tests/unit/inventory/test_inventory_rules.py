@@ -46,13 +46,13 @@ BROKEN = [
     ("{mgmt: 10.101.0.13,", "{tenant: 10.3.0.1, mgmt: 10.101.0.13,", 17,
      "nodes[2].addresses.tenant", "the network tenant is not declared under networks"),
     ("servers: 3", "servers: 1", 6, "servers", "single_server: accept-no-redundancy"),
-    ("servers: 3", "servers: 5", 6, "servers", "5 servers need 5 nodes, there are 3"),
+    ("servers: 3", "servers: 5", 6, "servers", "5 servers need 5 nodes, but there are 3"),
     ("servers: 3", "servers: 2", 6, "servers", "must be 1, 3 or 5"),
     ("servers: 3", "servers: yes", 6, "servers", "not a number"),
     ("servers: 3", "single_server: yes", 6, "single_server", "must be 'accept-no-redundancy'"),
     (", password_env: SECRET", "", 11, "nodes[0].bmc", "no password"),
     ("password_env: SECRET", "password_env: SECRET, password_file: p", 11,
-     "nodes[0].bmc.password_env", "password_file is given too"),
+     "nodes[0].bmc.password_env", "password_file is also set"),
     ("password_env: SECRET", "password_env: A-B", 11, "nodes[0].bmc.password_env", "pattern"),
     ("port: 22", "port: 65536", 5, "ssh.port", "less than or equal to 65535"),
     ("user: root", 'user: ""', 5, "ssh.user", "must not be empty"),
@@ -68,11 +68,11 @@ BROKEN = [
     ("servers: 3", "free_addresses: 10.101.0.20-300", 6, "free_addresses", "300"),
     ("servers: 3", "free_addresses: 10.0.0.0-10.9.0.0", 6, "free_addresses", "more than 65536"),
     ("servers: 3", "free_addresses: 10.9.0.20-30", 6, "free_addresses", "not inside 10.101.0.0/24"),
-    ("servers: 3", "free_addresses: 10.101.0.200-255", 6, "free_addresses", "the last address"),
-    ("servers: 3", "free_addresses: 10.101.0.200-200", 6, "free_addresses", "too short"),
+    ("servers: 3", "free_addresses: 10.101.0.200-255", 6, "free_addresses", "broadcast address"),
+    ("servers: 3", "free_addresses: 10.101.0.200-200", 6, "free_addresses", "too small"),
     ("servers: 3", "free_addresses: 10.101.0.10-11", 10, "nodes[0].addresses.mgmt",
-     "10.101.0.11 is one of free_addresses (first in line 6)"),
-    ("servers: 3", "free_addresses: 10.101.0.100-120", 11, "nodes[0].bmc.address", "is one of"),
+     "10.101.0.11 is inside free_addresses (first in line 6)"),
+    ("servers: 3", "free_addresses: 10.101.0.100-120", 11, "nodes[0].bmc.address", "is inside"),
     ("    zone: b", "    disks: [sdb]", 13, "nodes[1].disks[0]", "write its path"),
     ("    zone: b", "    vm_nic: a b", 13, "nodes[1].vm_nic", "not the name of a NIC"),
 ]  # fmt: skip
@@ -99,7 +99,7 @@ def test_mgmt_is_required(changed):
 def test_default_of_three_servers_needs_three_nodes(changed):
     third = GOOD[GOOD.index("  - name: n3") :]
     found = violations(changed(("servers: 3\n", ""), (third, "")))
-    assert found == [(6, "nodes", "3 servers need 3 nodes, there are 2")]
+    assert found == [(6, "nodes", "3 servers need 3 nodes, but there are 2")]
 
 
 def test_empty_list_of_nodes(changed):
@@ -126,12 +126,12 @@ def test_five_servers_that_cannot_be_spread_are_refused(changed):
 
 CAUTIONED = [
     ("zone: c", "zone: b", 7, "nodes", "the loss of b stops the cluster"),
-    ("    zone: c\n", "", 15, "nodes[2]", "no zone, while other nodes have one"),
+    ("    zone: c\n", "", 15, "nodes[2]", "no zone, although other nodes have one"),
     ("password_env: SECRET", "password: geheim", 11, "nodes[0].bmc.password", "use password_file"),
     ("password_env: SECRET", "password_file: gone", 11, "nodes[0].bmc.password_file",
      "does not exist"),
     ("port: 22", "port: 22, key: gone", 5, "ssh.key", "does not exist"),
-    ("servers: 3", "single_server: accept-no-redundancy", 6, "single_server", "without effect"),
+    ("servers: 3", "single_server: accept-no-redundancy", 6, "single_server", "has no effect"),
     ("servers: 3", "toolchain: {path: gone}", 6, "toolchain.path", "does not exist"),
 ]  # fmt: skip
 
@@ -153,7 +153,11 @@ def test_password_file_that_others_can_read_is_a_warning(changed, tmp_path):
     file = changed(("password_env: SECRET", "password_file: bmc.pass"))
     secret.chmod(0o640)
     assert warnings(file) == [
-        (11, "nodes[0].bmc.password_file", f"others may use {secret}: run chmod 600 {secret}")
+        (
+            11,
+            "nodes[0].bmc.password_file",
+            f"{secret} is accessible to other users: run chmod 600 {secret}",
+        )
     ]
     secret.chmod(0o600)
     assert warnings(file) == []

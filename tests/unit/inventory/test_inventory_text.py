@@ -79,9 +79,7 @@ def test_a_letter_that_looks_like_another_is_named_with_its_line(
 def test_a_tab_in_front_of_a_line_is_named(tmp_path: Path) -> None:
     file = tmp_path / "cluster.yaml"
     file.write_text("ssh:\n\tuser: root\n")
-    assert refused(file) == [
-        "2: not valid YAML: a tab is in front of the line; indent it with spaces"
-    ]
+    assert refused(file) == ["2: not valid YAML: the line is indented with a tab; use spaces"]
 
 
 def test_too_much_is_refused_at_once(tmp_path: Path) -> None:
@@ -91,7 +89,7 @@ def test_too_much_is_refused_at_once(tmp_path: Path) -> None:
     assert "larger than 2 MB" in refused(Path("/dev/zero"))[0]
     lines = [f"a{n}: &a{n} [{', '.join([f'*a{n - 1}'] * 9)}]" for n in range(1, 12)]
     bomb.write_text("\n".join(["a0: &a0 [x]", *lines]))
-    assert "aliases multiply" in refused(bomb)[0]
+    assert "aliases expand" in refused(bomb)[0]
 
 
 def test_a_pipe_is_read_once_and_used_as_often_as_needed(

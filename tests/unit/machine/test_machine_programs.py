@@ -18,14 +18,14 @@ def test_a_program_reads_text_and_its_two_streams_are_told_apart() -> None:
 
 
 def test_a_failure_tells_what_the_program_said() -> None:
-    with pytest.raises(Permanent, match="failed with code 3: it is broken") as error:
+    with pytest.raises(Permanent, match="exited with status 3: it is broken") as error:
         run("sh", "-c", "echo it is broken >&2; exit 3", cure="Mend it.")
     assert error.value.cure == "Mend it."
     assert run("sh", "-c", "echo half; exit 3", check=False) == "half\n"
 
 
 def test_a_program_that_is_missing_is_named() -> None:
-    with pytest.raises(NoProgram, match="no program nonesuch"):
+    with pytest.raises(NoProgram, match="command not found: nonesuch"):
         run("nonesuch")
 
 

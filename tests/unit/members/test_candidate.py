@@ -142,15 +142,15 @@ def test_a_sound_new_node_may_join_any_zone(view: ClusterView) -> None:
 
 
 def test_a_sound_member_needs_nothing(view: ClusterView) -> None:
-    assert KIND.done(request(node("n4", 4)), view) == "n4 is a member already"
-    assert KIND.done(request(node("n1", 1)), view) == "n1 is a member already"
+    assert KIND.done(request(node("n4", 4)), view) == "n4 is already a member"
+    assert KIND.done(request(node("n1", 1)), view) == "n1 is already a member"
 
 
 @pytest.mark.parametrize(
     ("name", "again", "error", "message"),
     [
         ("n4", False, PreflightRefused, "n4 is a member that is down"),
-        ("n1", True, PreflightRefused, "n1 is still meant to be a server"),
+        ("n1", True, PreflightRefused, "n1 is still recorded as a server"),
     ],
 )
 def test_a_member_that_is_down_is_not_touched(
@@ -168,7 +168,7 @@ def test_a_member_whose_host_was_installed_anew_may_come_back(view: ClusterView)
 def test_a_member_that_is_not_well_is_no_new_node(view: ClusterView) -> None:
     sick = dataclasses.replace(view, nodes={**view.nodes, "n4": nomad_node("n4", "down")})
     refused = refusal(sick, request(node("n4", 4), again=True))
-    assert "alive, but not healthy" in str(refused)
+    assert "alive but not healthy" in str(refused)
 
 
 def test_a_members_name_with_other_addresses_is_taken(view: ClusterView) -> None:
@@ -200,7 +200,7 @@ def test_parameters_that_make_no_sense_are_named(params: dict[str, Any], message
 
 
 def test_the_node_is_the_target() -> None:
-    with pytest.raises(UsageError, match="the node is called n9, not n8"):
+    with pytest.raises(UsageError, match="the node is named n9, not n8"):
         KIND.steps(request(node("n9", 9), target="n8"))
 
 

@@ -49,10 +49,10 @@ def test_leases_and_records_of_the_daemon_are_understood(consul: FakeConsul) -> 
 @pytest.mark.parametrize(
     ("host", "down", "says"),
     [
-        (ComputeHost(2), [], "virtual machines run on n4 (2)"),
-        (ComputeHost(2), ["n4"], "were not started elsewhere yet"),
-        (ComputeHost(2, "evacuating"), ["n4"], "were not started elsewhere yet"),
-        (ComputeHost(0, "evacuating"), [], "were not started elsewhere yet"),
+        (ComputeHost(2), [], "VMs are running on n4 (2)"),
+        (ComputeHost(2), ["n4"], "have not been evacuated yet"),
+        (ComputeHost(2, "evacuating"), ["n4"], "have not been evacuated yet"),
+        (ComputeHost(0, "evacuating"), [], "have not been evacuated yet"),
         (ComputeHost(0, "fencing", empty=True), ["n4"], ""),
         (ComputeHost(2, "fenced"), ["n4"], ""),
         (ComputeHost(0), [], ""),

@@ -160,7 +160,7 @@ def test_the_only_node_that_can_hold_a_service_is_guarded(world: World) -> None:
     others = [name for name in ("n1", "n2", "n3", "n4") if name != node]
     for name in others:
         world.fleet.host(name).drivers = frozenset({"docker"})
-    with pytest.raises(GuardRefused, match=f"haproxy runs on {node} alone") as refusal:
+    with pytest.raises(GuardRefused, match=f"haproxy runs only on {node}") as refusal:
         world.judge(Maintain(world.catalogue), on(node))
     assert "--accept last-instance" in refusal.value.cure
     world.judge(Maintain(world.catalogue), on(node, "last-instance"))

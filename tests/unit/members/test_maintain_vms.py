@@ -70,7 +70,7 @@ def test_vms_move_alive_one_by_one_before_the_node_is_marked(site: Site) -> None
     assert site.migrated() == ["web", "db"]
     put, *_ = site.cloud.asked
     assert put == ("PUT", f"/os-services/id-{N4}", CLOSED)  # nothing new comes meanwhile
-    assert "2 virtual machines moved, 0 to go" in site.said
+    assert "2 VMs migrated, 0 to go" in site.said
     assert site.view().specs["n4"].state == "maintenance"
 
 
@@ -95,7 +95,7 @@ def test_what_a_person_has_closed_stays_closed(site: Site) -> None:
 
 def test_vms_that_cannot_move_keep_the_node_in_service(site: Site) -> None:
     site.stubborn = {"db"}
-    with pytest.raises(Permanent, match="1 virtual machines cannot move away alive: db") as error:
+    with pytest.raises(Permanent, match="live migration failed for 1 VMs: db") as error:
         site.maintain()
     assert "--leave-vms" in error.value.cure
     assert site.migrated() == ["web", "db", "db", "db"]
@@ -134,7 +134,7 @@ def test_vms_may_stay(site: Site) -> None:
 def test_without_a_login_vms_are_not_forgotten(site: Site) -> None:
     site.consul.kv.delete(HA_NOVA_LOGIN_KEY)
     site.consul.kv.put(HA_LEASES + "n4", json.dumps({"vms": ["a", "b"]}))
-    with pytest.raises(Permanent, match="2 virtual machines run on n4, and Bob has no login"):
+    with pytest.raises(Permanent, match="2 VMs are running on n4, and Bob has no Nova credentials"):
         site.maintain()
 
 
@@ -150,7 +150,7 @@ def test_what_compute_ha_is_at_work_on_is_waited_for(site: Site) -> None:
     """In maintenance nobody would start its VMs any more."""
     request = Request("maintain", "n4", {"leave_vms": True})
     view = replace(site.view(), compute={"n4": ComputeHost(0, "evacuating")})
-    with pytest.raises(NotYet, match="about to start: it is evacuating"):
+    with pytest.raises(NotYet, match="being evacuated: it is evacuating"):
         site.kind.check(request, view)
 
 
@@ -161,5 +161,5 @@ def test_a_node_whose_vms_stayed_is_not_done_when_they_have_to_go(site: Site) ->
     assert site.kind.done(Request("maintain", "n4", left), view) == "n4 is in maintenance"
     assert site.kind.done(Request("maintain", "n4", moved), view) == ""
     assert [*site.kind.warnings(Request("maintain", "n4", left), view)] == [
-        "2 virtual machines stay on n4, and are down when it is"
+        "2 VMs stay on n4 and go down with it"
     ]

@@ -67,12 +67,16 @@ def test_one_node_comes_from_options_and_its_block_is_told(context: Any, tmp_pat
 @pytest.mark.parametrize(
     ("names", "options", "message"),
     [
-        (["n9", "n9"], Options(), "named twice"),
-        (["n9"], Options(), "where are the new nodes described"),
-        (["n8", "n9"], Options(address=["mgmt=10.1.0.9"]), "where are the new nodes described"),
-        (["n9"], Options(zone="b"), "where are the new nodes described"),
+        (["n9", "n9"], Options(), "listed twice"),
+        (["n9"], Options(), "the new nodes are not described"),
+        (["n8", "n9"], Options(address=["mgmt=10.1.0.9"]), "the new nodes are not described"),
+        (["n9"], Options(zone="b"), "the new nodes are not described"),
         (["n9"], Options(address=["10.1.0.9"]), "'10.1.0.9' names no network"),
-        (["n9"], Options(address=["mgmt=10.1.0.900"]), "addresses.mgmt: '10.1.0.900' is not"),
+        (
+            ["n9"],
+            Options(address=["mgmt=10.1.0.900"]),
+            "addresses.mgmt: '10.1.0.900' is not",
+        ),
         (["n9"], Options(address=["lan=10.1.0.9"]), "addresses.lan"),
         (["N_9"], Options(address=["mgmt=10.1.0.9"]), "name: 'N_9' is not a DNS label"),
         (["n9"], Options(address=["mgmt=10.1.0.9"], zone="B 2"), "zone: 'B 2' is not"),
@@ -104,5 +108,5 @@ def test_a_file_of_another_cluster_or_without_the_node_is_refused(context: Any, 
 
 
 def test_a_file_and_options_do_not_mix(context: Any, file: Path) -> None:
-    with pytest.raises(UsageError, match="not from both"):
+    with pytest.raises(UsageError, match="not both"):
         new_nodes(context, ["n4"], file, Options(zone="b"))

@@ -68,8 +68,8 @@ def test_one_change_at_a_time(found: ClusterView, spec: str | None) -> None:
     ("found", "words"),
     [
         (changed(view(["n1", "n2"]), nomad=Quorum()), "Nomad has no leader"),
-        (changed(view(["n1", "n2"]), nomad_known=False), "Nomad gives no answer"),
-        (changed(view(["n1", "n2"]), members={}), "mgmt gives no answer"),
+        (changed(view(["n1", "n2"]), nomad_known=False), "Nomad is not responding"),
+        (changed(view(["n1", "n2"]), members={}), "mgmt is not responding"),
         (view(["n1", "n2"], down=["n2"]), "1 healthy servers of 2"),
     ],
 )
@@ -88,7 +88,7 @@ def test_a_lost_server_has_its_grace() -> None:
     found = view(down=["n3"], server_grace=60)
     assert after(found, 59) == (
         [],
-        ["server n3 is not alive on mgmt for 59 s; replaced after 60 s"],
+        ["server n3 has been down on mgmt for 59 s; replaced after 60 s"],
     )
     assert after(found, 60)[0] == ["replace-server n3 n4"]
 
@@ -96,7 +96,7 @@ def test_a_lost_server_has_its_grace() -> None:
 def test_nobody_is_left_to_replace_it() -> None:
     specs, said = after(view(down=["n3", "n4", "n5"]))
     assert not specs
-    assert "no other node can take its place" in said[0]
+    assert "no other node can replace it" in said[0]
 
 
 def test_a_server_that_comes_and_goes_is_lost() -> None:

@@ -157,7 +157,7 @@ def test_a_request_that_nobody_thinks_of_any_more_is_void(world: World, bmc: Bmc
     old = str(ULID.from_timestamp(1.7e9))
     engine = world.engine(Rehearse(world.catalogue), REQUEST, old)
     late = replace(world.context(REQUEST), operation=world.store.read(old)[0])
-    with pytest.raises(Permanent, match="nobody may look on now") as refusal:
+    with pytest.raises(Permanent, match="the rehearsal may be unattended now") as refusal:
         engine.run(old, late)
     assert "bob op abort" in refusal.value.cure
     assert bmc.orders == []
@@ -181,7 +181,7 @@ def resting(view: ClusterView) -> ClusterView:
     ("make", "error", "code", "words"),
     [
         (lambda view: changed(view, held={"service/demo": "op9"}), ScopeHeld, 5, "op9"),
-        (sick, GuardRefused, 6, "two hosts would be lost"),
+        (sick, GuardRefused, 6, "two hosts would be down"),
         (resting, PreflightRefused, 3, "maintenance"),
     ],
 )
@@ -208,12 +208,12 @@ def test_nobody_accepts_the_end_of_a_cluster_with_two_servers() -> None:
 @pytest.mark.parametrize(
     ("service", "wanted", "running", "reason"),
     [
-        ("mariadb", 1, 1, "mariadb has its data on n2 alone"),
-        ("redis", 3, 1, "redis has its data on n2 alone"),
+        ("mariadb", 1, 1, "mariadb has its data only on n2"),
+        ("redis", 3, 1, "redis has its data only on n2"),
         ("redis", 3, 2, "redis would run on 1 of 3 nodes"),
         ("redis", 3, 3, ""),
         ("registry", 2, 2, ""),  # each instance has everything
-        ("registry", 3, 1, "registry has its data on n2 alone"),
+        ("registry", 3, 1, "registry has its data only on n2"),
         ("memcached", 1, 1, ""),  # it starts elsewhere
     ],
 )

@@ -63,7 +63,7 @@ def test_who_is_off_or_in_somebodys_hands_is_left_alone(world: World) -> None:
         replace(view, nomad_known=False),
     ):
         assert specs(other, other, PATIENCE) == []
-    with pytest.raises(NotYet, match="op works on n4"):
+    with pytest.raises(NotYet, match="op is working on n4"):
         Rejoin().check(REQUEST, replace(view, held={"node/n4": "op"}))
 
 
@@ -71,4 +71,4 @@ def test_its_agent_restarts_and_is_heard(world: World) -> None:
     agents = Agents(world)
     agents.begins = lambda node, args: world.fleet.set_status(node, "ready")
     assert world.carry_out(Rejoin(), REQUEST).state == "done"
-    assert Rejoin().done(REQUEST, world.view()) == "Nomad hears n4"
+    assert Rejoin().done(REQUEST, world.view()) == "Nomad gets heartbeats from n4"

@@ -97,10 +97,10 @@ def cut_off_from_mgmt() -> ClusterView:
         (view(["n1"]), "n1", UsageError, "the last server"),
         (view(["n1"], zones={"n1": "a"}), "n1", UsageError, "the last server"),
         (cut_off_from_mgmt(), "n4", PreflightRefused, "alive on storage"),
-        (replace(view(), nomad_known=False), "n4", NotYet, "no answer"),
+        (replace(view(), nomad_known=False), "n4", NotYet, "is not responding"),
         (replace(view(), nomad=quorum(leader="")), "n1", NotYet, "has no leader"),
         # n2 is lost: without n1 the one left would be no majority of two
-        (view(zones=THREE, down=["n2"]), "n1", GuardRefused, "no majority"),
+        (view(zones=THREE, down=["n2"]), "n1", GuardRefused, "no quorum"),
     ],
 )
 def test_what_nobody_can_accept(
@@ -113,7 +113,7 @@ def test_what_nobody_can_accept(
 def test_an_unknown_node_is_told_the_known_ones() -> None:
     with pytest.raises(UsageError) as refused:
         judge.refuse(view(), "n9")
-    assert refused.value.cure == "Its nodes: n1, n2, n3, n4, n5."
+    assert refused.value.cure == "Available: n1, n2, n3, n4, n5."
     assert refused.value.exit_code == 2
 
 

@@ -53,10 +53,10 @@ def test_how_many_may_fail_after_a_change(
     ("raft", "lack"),
     [
         (quorum(), ""),
-        (quorum(("n1", "n2"), waiting=("n3",)), "n3 has no vote in Consul mgmt"),
+        (quorum(("n1", "n2"), waiting=("n3",)), "n3 is not a voter in Consul mgmt"),
         (quorum(sick=("n3",)), "n3 is not healthy in Consul mgmt"),
         (quorum(stable=5.0), "n3 is not yet stable in Consul mgmt"),
-        (Quorum(), "the servers of Consul mgmt are not known"),
+        (Quorum(), "the servers of Consul mgmt are unknown"),
     ],
 )
 def test_what_a_new_server_lacks(raft: Quorum, lack: str) -> None:
@@ -87,10 +87,15 @@ def test_a_server_is_stable_after_ten_seconds(since: str, expected: bool) -> Non
         (Request("demote", "n1"), changed(view(), nomad=Quorum()), NotYet, "no leader"),
         (Request("demote", "n9"), view(), UsageError, "no node 'n9'"),
         (Request("demote", "n1"), view(["n1"]), GuardRefused, "the last server"),
-        (Request("demote", "n1"), view(down=["n2"]), GuardRefused, "no majority"),
+        (Request("demote", "n1"), view(down=["n2"]), GuardRefused, "no quorum"),
         (Request("replace-server", "n3", {"by": "n9"}), view(), UsageError, "no node 'n9'"),
         (Request("replace-server", "n9", {"by": "n4"}), view(), UsageError, "no node 'n9'"),
-        (Request("replace-server", "n3", {"by": "n2"}), view(), UsageError, "n2 is a server"),
+        (
+            Request("replace-server", "n3", {"by": "n2"}),
+            view(),
+            UsageError,
+            "n2 is already a server",
+        ),
         (
             Request("replace-server", "n3", {"by": "n5"}),
             view(FOUR, down=["n4", "n2"], raft=quorum(FOUR, sick=["n2", "n4"])),
@@ -109,10 +114,10 @@ def test_what_makes_no_sense_is_refused(
 @pytest.mark.parametrize(
     ("request_", "found", "expected"),
     [
-        (Request("promote", "n1"), view(), "n1 is a server already"),
+        (Request("promote", "n1"), view(), "n1 is already a server"),
         (Request("promote", "n4"), view(), ""),
         (Request("promote", "n3"), view(runs=["n1", "n2"]), ""),  # it should be, and is none
-        (Request("demote", "n4"), view(), "n4 is a client already"),
+        (Request("demote", "n4"), view(), "n4 is already a client"),
         (Request("demote", "n4"), view(runs=FOUR), ""),  # it should be none, and is one
         (Request("replace-server", "n3", {"by": "n4"}), view(), ""),
         (Request("replace-server", "n9", {"by": "n2"}), view(), ""),  # its check says more
@@ -140,9 +145,13 @@ def test_guards(request_: Request, found: ClusterView, names: list[str]) -> None
     [
         (Request("promote", "n3"), view(["n1", "n2"], servers=3), None),
         (Request("promote", "n4"), view(["n1"], servers=3), "promote n2 instead"),
-        (Request("promote", "n4"), view(), "one more than the 3 wanted"),
-        (Request("promote", "n2"), view(["n1"], servers=3), "2 servers bear no more losses than 1"),
-        (Request("demote", "n1"), view(), "maybe of this one"),
+        (Request("promote", "n4"), view(), "one more than the desired 3"),
+        (
+            Request("promote", "n2"),
+            view(["n1"], servers=3),
+            "2 servers tolerate no more failures than 1",
+        ),
+        (Request("demote", "n1"), view(), "possibly this one"),
     ],
 )
 def test_warnings(request_: Request, found: ClusterView, words: str | None) -> None:

@@ -122,7 +122,7 @@ def test_a_peer_leaves(found: Quorum, removed: list[str]) -> None:
 
 def test_a_peer_stays_while_the_others_are_no_majority() -> None:
     raft, asked = operator(quorum(sick=["n2"]))
-    with pytest.raises(Temporary, match="Nomad would be without a majority when n3 leaves"):
+    with pytest.raises(Temporary, match="Nomad would lose its quorum if n3 left"):
         leave(asked, "n3", "Nomad")
     assert raft.asked == []
 
@@ -188,7 +188,7 @@ def test_what_a_node_has_spoilt_stops_nobody() -> None:
 def test_an_agent_that_does_not_answer_holds_nobody_up(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(settle, "wanted_files", lambda *_: ())
     context, step = replacing(view(down=["n3", "n4", "n5"])), settle.Refresh("n1")
-    assert step.probe(context).reason == "n1, n2 not told yet"
+    assert step.probe(context).reason == "n1, n2 not updated yet"
     step.apply(context, Deadline(step.timeout, context.clock))
     assert step.probe(context).need is Need.DONE
 

@@ -31,7 +31,7 @@ def _text(action: Action) -> str:
 def test_one_that_is_on_is_kept_out_and_told_of() -> None:
     kept, told = second_look(with_stranger(MemberStatus.ALIVE))
     assert kept == "keep n9 out"
-    assert told.startswith("n9 was taken out, but its host is on")
+    assert told.startswith("n9 was removed, but its host is on")
 
 
 def test_one_that_is_off_again_is_forgotten() -> None:

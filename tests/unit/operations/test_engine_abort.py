@@ -136,13 +136,13 @@ def test_after_a_failed_abort_another_one_is_advised_and_no_retry() -> None:
     failed, _ = bench.store.read("1")
     told = failure(failed)
     assert told
-    assert told.cure == "Put it right, then: bob op abort 1."
+    assert told.cure == "Fix the cause, then: bob op abort 1."
     with pytest.raises(UsageError) as refused:
         ordered(failed, Order.PAUSE)
-    assert refused.value.cure == "It goes on with: bob op abort 1"
+    assert refused.value.cure == "To continue it: bob op abort 1"
     told = failure(ordered(failed, Order.RETRY).with_state(State.FAILED))
     assert told
-    assert told.cure.startswith("Put it right, then: bob op retry 1")
+    assert told.cure.startswith("Fix the cause, then: bob op retry 1")
 
 
 def test_another_leader_goes_on_with_an_abort() -> None:

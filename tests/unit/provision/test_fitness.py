@@ -69,29 +69,38 @@ def test_healthy_hosts_are_fit(cluster: Cluster) -> None:
 @pytest.mark.parametrize(
     ("changed", "problem"),
     [
-        ({"uid": 1000}, "no root rights"),
-        ({"wiping": True, "claim": CLAIM}, "is just being made bare"),
-        ({"claim": "other 01XYZ"}, "already belongs to cluster 'other' (take it out of"),
-        ({"claim": "c1 01OTHER"}, "already belongs to cluster 'c1' (if that one still runs"),
+        ({"uid": 1000}, "cannot become root"),
+        ({"wiping": True, "claim": CLAIM}, "is being wiped"),
+        ({"claim": "other 01XYZ"}, "already belongs to cluster 'other' (remove it from"),
+        (
+            {"claim": "c1 01OTHER"},
+            "already belongs to cluster 'c1' (if that cluster is still running",
+        ),
         ({"os": "debian 11"}, "runs debian 11"),
         ({"os": "fedora 41"}, "runs fedora 41"),
-        ({"arch": "riscv64"}, "is a riscv64"),
-        ({"arch": OTHER}, f"is an {OTHER}, and the programs are for {fitness.OURS} (run Bob on"),
+        ({"arch": "riscv64"}, "has the architecture riscv64"),
+        (
+            {"arch": OTHER},
+            f"has the architecture {OTHER}, but the binaries are for {fitness.OURS} (run Bob on",
+        ),
         ({"pid1": "runit"}, "PID 1 is runit"),
-        ({"python": ""}, "has no complete Python, 3.11 or newer is needed (apt install python3)"),
-        ({"python": "3.9"}, "has Python 3.9, 3.11 or newer is needed"),
+        (
+            {"python": ""},
+            "has an incomplete Python; 3.11 or newer is required (apt install python3)",
+        ),
+        ({"python": "3.9"}, "has Python 3.9; 3.11 or newer is required"),
         ({"commands": frozenset(host_report.COMMANDS) - {"tar"}}, "lacks tar"),
-        ({"clock_offset": 60.0}, "its clock is +60 s off the others"),
-        ({"clock_offset": -61.0}, "its clock is -61 s off the others"),
+        ({"clock_offset": 60.0}, "its clock differs from the others' by +60 s"),
+        ({"clock_offset": -61.0}, "its clock differs from the others' by -61 s"),
         ({"machine_id": "id-n1"}, "has the same /etc/machine-id as n1"),
         ({"nics": {}}, "has no NIC with its mgmt address 10.1.0.2"),
         ({"disks": {"/opt": 10**6, "/var/lib": 10**11, "/etc": 10**11}}, "/opt has 0.00 GB free"),
-        ({"writable": frozenset({"/opt", "/etc"})}, "/var/lib cannot be written"),
-        ({"noexec": (("/var/lib", "/var"),)}, "programs in /var/lib cannot be started: /var is"),
+        ({"writable": frozenset({"/opt", "/etc"})}, "/var/lib is not writable"),
+        ({"noexec": (("/var/lib", "/var"),)}, "binaries in /var/lib cannot run: /var is"),
         ({"listeners": frozenset({Listener("tcp", None, 8300)})}, "port 8300/tcp of consul-mgmt"),
         (
             {"listeners": frozenset({Listener("udp", IPv4Address("127.0.0.1"), 53, "dnsmasq")})},
-            "port 53/udp of consul-mgmt is taken by dnsmasq (stop the program that listens on",
+            "port 53/udp of consul-mgmt is in use by dnsmasq (stop the process that listens on",
         ),
     ],
 )
@@ -128,12 +137,17 @@ def test_networks_that_share_one_cable_are_told_once(cluster: Cluster) -> None:
     }
     (found,) = judge(cluster, reports, CLAIM, {node.name: () for node in cluster.nodes})
     assert not found.fatal
-    assert found.problem.startswith("all its networks go through p1, p2, as on 2 other hosts")
+    assert found.problem.startswith("all its networks use p1, p2, as on 2 other hosts")
 
 
 @pytest.mark.parametrize(
     ("hours", "said"),
-    [(1, ""), (-11, ""), (100, "this machine: its clock is -100 h off"), (-24 * 365, "+8760 h")],
+    [
+        (1, ""),
+        (-11, ""),
+        (100, "this workstation: its clock differs from the hosts' by -100 h"),
+        (-24 * 365, "+8760 h"),
+    ],
 )
 def test_an_operators_clock_matters_only_when_certificates_do(
     cluster: Cluster, hours: int, said: str
@@ -154,8 +168,8 @@ def test_hosts_that_all_gave_no_answer_are_no_reason(cluster: Cluster) -> None:
 
 def test_a_program_in_the_way_of_several_units_is_named_once(cluster: Cluster) -> None:
     found = findings(cluster, listeners=frozenset({Listener("tcp", None, 8301)}))
-    cure = "(stop the program that listens on *:8301)"
-    assert found == [f"n2: port 8301/tcp of consul-mgmt, consul-storage is taken {cure}"]
+    cure = "(stop the process that listens on *:8301)"
+    assert found == [f"n2: port 8301/tcp of consul-mgmt, consul-storage is in use {cure}"]
 
 
 def test_a_report_is_read_from_the_output_of_the_script() -> None:

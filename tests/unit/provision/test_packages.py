@@ -57,24 +57,32 @@ def test_what_apt_offers_names_packages_mirrors_and_size() -> None:
     [
         (
             "W: Failed to fetch http://m/x  Temporary failure resolving 'm'\nE: Unable to locate\n",
-            "it gets nothing from its package mirror: W: Failed to fetch http://m/x",
+            "its package mirror is unreachable: W: Failed to fetch http://m/x",
             "or install by hand: curl",
         ),
-        ("E: timed out\nE: Unable to locate package curl", "gets nothing from its", "by hand"),
-        ("E: Unable to locate package curl", "no package source of the host has them", "main"),
-        ("E: Package 'curl' has no installation candidate", "no package source of", "main"),
+        ("E: timed out\nE: Unable to locate package curl", "mirror is unreachable", "by hand"),
+        ("E: Unable to locate package curl", "none of the host's package sources has them", "main"),
+        (
+            "E: Package 'curl' has no installation candidate",
+            "none of the host's package sources",
+            "main",
+        ),
         (
             "W: Failed to fetch http://x  404\nE: Unable to correct problems, held packages",
-            "another package is held, or in the way: E: Unable to correct problems",
+            "a held or conflicting package blocks it: E: Unable to correct problems",
             "apt-mark showhold",
         ),
-        ("E: Packages need to be removed but remove is disabled.", "in the way", "-s install curl"),
+        ("E: Packages need to be removed but remove is disabled.", "blocks it", "-s install curl"),
         ("E: You don't have enough free space in /var/cache/apt/archives/.", "disk is full", "df"),
         ("dpkg: error: x: Read-only file system", "file system is read-only", "remount"),
-        ("E: Release file for http://m/x is not valid yet", "its clock is behind", "date -s"),
+        (
+            "E: Release file for http://m/x is not valid yet",
+            "its clock is behind",
+            "date -s",
+        ),
         ("E: Sub-process /usr/bin/dpkg returned an error code (1)", "is broken", "--configure -a"),
         ("E: Something new", "cannot install curl: E: Something new", "apt-get install curl"),
-        ("", "apt-get ended with 100", "apt-get install curl"),
+        ("", "apt-get exited with status 100", "apt-get install curl"),
     ],
 )
 def test_a_refusal_of_apt_has_a_cause_and_a_cure(said: str, cause: str, cure: str) -> None:
@@ -92,14 +100,14 @@ def test_whoever_uses_the_package_manager_is_named_once_and_waited_for() -> None
     person = Result(1, "43 apt install vim ", LOCKED)
     host = Apt(upgrade, upgrade, person, DONE)
     assert install(host) == [
-        "n1: waits until unattended-upgrade (42) has finished with the package manager",
-        "n1: waits until apt (43) has finished with the package manager",
+        "n1: waiting for unattended-upgrade (42) to release the package manager",
+        "n1: waiting for apt (43) to release the package manager",
     ]
     assert len(host.scripts) == 4
 
 
 def test_the_wait_for_a_package_manager_ends_with_the_name_of_who_has_it() -> None:
-    with pytest.raises(DeadlinePassed, match=r"in use for too long, by apt \(43\)"):
+    with pytest.raises(DeadlinePassed, match=r"has been locked for too long, by apt \(43\)"):
         install(Apt(Result(1, "43 apt install vim ", LOCKED)), seconds=60)
 
 

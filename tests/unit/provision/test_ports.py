@@ -74,13 +74,13 @@ def findings(
 
 def test_a_firewall_is_named_with_ports_direction_and_command(cluster: Cluster) -> None:
     shut = {endpoint("n2", 8300): SILENT, endpoint("n2", 8301, "udp"): REFUSED}
-    where = "in on the mgmt network at TCP 8300 and UDP 8301"
+    where = "on the mgmt network at TCP 8300 and UDP 8301"
     (found,) = findings(cluster, {"n1": shut, "n3": shut}, "nft inet filter input")
     assert found.startswith(
-        f"n2: lets nobody {where} (as root on n2: nft insert rule inet filter input "
+        f"n2: accepts no connections {where} (as root on n2: nft insert rule inet filter input "
     )
     (found,) = findings(cluster, {"n1": shut}, "ufw")
-    assert found == f"n2: n1 cannot get {where} (as root on n2: ufw allow from 10.1.0.0/24)"
+    assert found == f"n2: n1 cannot connect {where} (as root on n2: ufw allow from 10.1.0.0/24)"
 
 
 def test_one_command_opens_all_networks(cluster: Cluster) -> None:
@@ -89,7 +89,7 @@ def test_one_command_opens_all_networks(cluster: Cluster) -> None:
     shut = {"n1": every, "n3": every}
     (found,) = judge(cluster, listeners, shut, shut)
     assert found.problem == (
-        "lets nobody in on the mgmt network at TCP 8300, on the storage network at TCP 8300"
+        "accepts no connections on the mgmt network at TCP 8300, on the storage network at TCP 8300"
     )
     assert "input ip saddr { 10.1.0.0/24, 10.2.0.0/24 } accept, and add it" in found.cure
 
@@ -109,7 +109,7 @@ def test_each_firewall_has_its_own_command(cluster: Cluster, firewall: str, cure
 
 def test_a_firewall_for_what_goes_out_is_looked_for_too(cluster: Cluster) -> None:
     (found,) = findings(cluster, {"n1": {endpoint("n2", 8300): SILENT}}, "iptables", by="n1")
-    assert "look at the rules for what goes out on n1" in found
+    assert "check the outbound rules on n1" in found
 
 
 def test_a_network_where_not_even_ssh_answers_is_cut(cluster: Cluster) -> None:
@@ -125,7 +125,7 @@ def test_a_network_where_not_even_ssh_answers_is_cut(cluster: Cluster) -> None:
 def test_ssh_may_be_for_people_alone(cluster: Cluster) -> None:
     assert findings(cluster, {"n1": {endpoint("n2", 22): SILENT}}) == []
     (found,) = findings(cluster, {"n1": {endpoint("n2", 22): SILENT, endpoint("n2", 8300): SILENT}})
-    assert found.startswith("n2: n1 cannot get in on the mgmt network at TCP 8300 (")
+    assert found.startswith("n2: n1 cannot connect on the mgmt network at TCP 8300 (")
 
 
 def test_a_port_where_nobody_listens_is_not_shut(cluster: Cluster) -> None:
@@ -137,7 +137,7 @@ def test_a_port_where_nobody_listens_is_not_shut(cluster: Cluster) -> None:
 
 def test_the_operators_machine_has_to_get_in_too(cluster: Cluster) -> None:
     (found,) = findings(cluster, {HERE: {endpoint("n2", 8300): SILENT}}, "ufw")
-    assert found.startswith("n2: this machine cannot get in on the mgmt network at TCP 8300 (let")
+    assert found.startswith("n2: this workstation cannot connect on the mgmt network at TCP 8300 (")
 
 
 def test_a_way_that_ends_large_packets_alone_is_named_once(cluster: Cluster) -> None:

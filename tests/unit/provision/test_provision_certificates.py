@@ -123,7 +123,7 @@ def test_a_crash_between_key_and_certificate_is_mended(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("days", "reason"), [(0, None), (334, None), (335, "near its end"), (400, "near its end")]
+    ("days", "reason"), [(0, None), (334, None), (335, "about to expire"), (400, "about to expire")]
 )
 def test_a_leaf_is_renewed_thirty_days_before_its_end(
     authorities: Authorities, days: int, reason: str | None
@@ -140,9 +140,9 @@ def test_other_reasons_to_renew(authorities: Authorities) -> None:
     mixed = KeyPair(leaf.certificate, foreign.key)
     early = NOW - timedelta(days=2)
     consul = authorities.consul
-    assert renewal_reason(leaf, consul, moved, NOW) == "names other hosts"
-    assert renewal_reason(foreign, consul, REQUEST, NOW) == "issued by another authority"
-    assert "another one" in str(renewal_reason(mixed, consul, REQUEST, NOW))
+    assert renewal_reason(leaf, consul, moved, NOW) == "issued for other hosts"
+    assert renewal_reason(foreign, consul, REQUEST, NOW) == "issued by another CA"
+    assert "does not match" in str(renewal_reason(mixed, consul, REQUEST, NOW))
     assert "unreadable" in str(renewal_reason(KeyPair(b"", b""), consul, REQUEST, NOW))
     assert renewal_reason(leaf, consul, REQUEST, early) == "not valid yet"
 

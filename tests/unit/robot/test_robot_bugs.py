@@ -46,7 +46,7 @@ def test_a_leader_that_cannot_begin_is_not_healthy(leader: Elector) -> None:
     thread = threading.Thread(target=robot.run, args=(stop,), daemon=True)
     thread.start()
     wait_for(lambda: not robot.healthy(), what="it is unhealthy", deadline=10)
-    assert "n1 leads, and does nothing: BUG: ImportError" in robot.sentence()
+    assert "n1 is the leader but idle: BUG: ImportError" in robot.sentence()
     stop.set()
     thread.join(10)
 

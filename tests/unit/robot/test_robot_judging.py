@@ -35,7 +35,7 @@ def test_what_passes_is_waited_for_and_told(refusal: type[BobError]) -> None:
     judge = Judge(7.0, refusal)
     judge.outlast()
     assert 7.0 <= judge.calls[-1] < 10.0
-    assert set(judge.said) == {"waits: n3 is not healthy in Nomad"}
+    assert set(judge.said) == {"waiting: n3 is not healthy in Nomad"}
 
 
 def test_nothing_is_waited_for_when_no_guard_refuses() -> None:

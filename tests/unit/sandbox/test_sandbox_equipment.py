@@ -85,7 +85,7 @@ def test_a_sandbox_keeps_what_it_was_made_with(
     monkeypatch.setattr("bob.sandbox.requirements.check", lambda: None)
     for part in ("simulator", "image", "registry"):
         monkeypatch.setattr(f"bob.sandbox.{part}.ensure", lambda *_: Path("/"))
-    with pytest.raises(UsageError, match="other hosts"):
+    with pytest.raises(UsageError, match="other options"):
         lifecycle.up("demo", None, lambda _: None, Equipment(shared=("/srv",)))
     assert Sandbox.load("demo").equipment == sandbox.equipment
 

@@ -71,7 +71,7 @@ def test_it_goes_on_when_the_host_that_builds_is_lost(world: World, known: bool)
     )  # fmt: skip
     apply(world, nomad)
     assert world.said[:3] == [
-        "n1: running on n1", "waiting for a host that builds them", "n2: running on n2",
+        "n1: running on n1", "waiting for a host to build them", "n2: running on n2",
     ]  # fmt: skip
     assert len(nomad.registered) == (0 if known else 1)
     assert nomad.job is None
@@ -79,6 +79,6 @@ def test_it_goes_on_when_the_host_that_builds_is_lost(world: World, known: bool)
 
 def test_a_host_that_cannot_build_says_why_and_another_attempt_begins_anew(world: World) -> None:
     nomad = Nomad((builder("n1", "failed"),))
-    with pytest.raises(Permanent, match=r"keystone cannot be built: n1: failed on n1.*images push"):
+    with pytest.raises(Permanent, match=r"cannot build keystone: n1: failed on n1.*images push"):
         apply(world, nomad)
     assert nomad.job is None

@@ -49,9 +49,9 @@ def test_what_goes_to_the_robot_is_text_and_not_the_image(folder: Path) -> None:
 
 
 def test_a_folder_that_is_none_or_empty_is_refused(tmp_path: Path) -> None:
-    with pytest.raises(UsageError, match="is no folder"):
+    with pytest.raises(UsageError, match="is not a directory"):
         with_folder(Catalogue(), tmp_path / "nix")
-    with pytest.raises(UsageError, match="holds no service"):
+    with pytest.raises(UsageError, match="contains no service"):
         with_folder(Catalogue(), tmp_path)
 
 
@@ -63,7 +63,7 @@ def test_a_port_of_bobs_own_services_is_refused(folder: Path) -> None:
 
 def test_a_name_of_bobs_own_is_refused(folder: Path) -> None:
     put(folder, "haproxy", "service.yaml", WEB.encode())
-    with pytest.raises(UsageError, match="haproxy is a service of Bob's own"):
+    with pytest.raises(UsageError, match="haproxy is one of Bob's own"):
         with_folder(Catalogue(), folder)
 
 
@@ -79,8 +79,8 @@ def test_every_mistake_in_the_folder_is_told_with_file_and_line(folder: Path) ->
 @pytest.mark.parametrize(
     ("file", "content", "words"),
     [
-        ("a file", b"x", "cannot be a key"),
-        ("notes", b"\x89PNG", "no readable text"),
+        ("a file", b"x", "is not a valid Consul key"),
+        ("notes", b"\x89PNG", "not a readable text"),
         ("notes", b"x" * LARGEST_BYTES, "bytes of text"),
     ],
 )

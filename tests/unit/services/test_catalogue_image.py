@@ -95,10 +95,10 @@ def test_an_arm_program_makes_an_arm_image(busybox: Path) -> None:
     ("content", "words"),
     [
         (None, "cannot be read"),
-        (b"#!/bin/sh\n", "not a 64-bit Linux program"),
-        (elf(PT_LOAD)[:60], "cut off"),
+        (b"#!/bin/sh\n", "not a 64-bit Linux binary"),
+        (elf(PT_LOAD)[:60], "truncated"),
         (elf(PT_LOAD, PT_INTERP), "dynamically linked"),
-        (elf(PT_LOAD, machine=0x15), "unknown processor"),
+        (elf(PT_LOAD, machine=0x15), "unknown architecture"),
     ],
     ids=["absent", "script", "cut-off", "dynamic", "powerpc"],
 )

@@ -56,7 +56,7 @@ def test_an_unknown_service_is_a_usage_error_that_lists_the_known_ones(tmp_path:
     with pytest.raises(UsageError) as caught:
         Catalogue(tmp_path).service("nix")
     assert "nix" in caught.value.message
-    assert caught.value.cure == "There are: base, other."
+    assert caught.value.cure == "Available: base, other."
 
 
 def test_a_folder_without_service_yaml_is_no_service(tmp_path: Path) -> None:
@@ -85,18 +85,18 @@ def test_the_folder_is_read_once(tmp_path: Path) -> None:
         (GOOD.replace("raw_exec", "java"), 2, "driver: "),
         (GOOD.replace("port: http", "port: https"), 1, "check.port 'https'"),
         (GOOD.replace("path: /", "path: up"), 5, "check.path: "),
-        (GOOD.replace("raw_exec", "docker"), 1, "an image is needed"),
-        (GOOD + "image: thing\n", 1, "an image is needed"),
-        (GOOD + "routed_by: haproxy\n", 1, "must be one of depends"),
+        (GOOD.replace("raw_exec", "docker"), 1, "the docker driver needs image or pull"),
+        (GOOD + "image: thing\n", 1, "the docker driver needs image or pull"),
+        (GOOD + "routed_by: haproxy\n", 1, "must be in depends"),
         (GOOD + "parameters: {size: {type: integer, default: big}}\n", 6, "not of the type"),
         (GOOD + "parameters: {size: {type: integer, default: true}}\n", 6, "not of the type"),
-        (GOOD.replace("count: 1", "count: {per_node: 2}"), 3, "per_node is 1"),
-        (GOOD.replace("count: 1", "count: {}"), 3, "say either per_node or by_size"),
-        (GOOD.replace("count: 1", "count: {by_size: {'3': 1}}"), 3, "say what 1 node gets"),
+        (GOOD.replace("count: 1", "count: {per_node: 2}"), 3, "per_node must be 1"),
+        (GOOD.replace("count: 1", "count: {}"), 3, "set either per_node or by_size"),
+        (GOOD.replace("count: 1", "count: {by_size: {'3': 1}}"), 3, "add the count for 1 node"),
         (GOOD.replace("count: 1", "count: {by_size: {'1': 3, '9': 2}}"), 3, "get fewer instances"),
         (GOOD.replace("count: 1", "count: {by_size: {'1': x}}"), 3, "count.by_size.1: "),
         (GOOD.replace("count: 1", "count: {by_sze: {'1': 1}}"), 3, "count.by_sze: unknown key"),
-        (GOOD + "name: other\n", 6, "the folder is the name"),
+        (GOOD + "name: other\n", 6, "the directory name is the service name"),
         (GOOD + "parameters: {SIZE: {type: integer, default: 1}}\n", 6, "parameters.SIZE: "),
         (GOOD + "parameters: {size: {type: integer, default: 1, unti: s}}\n", 6, "unknown key"),
         (GOOD + "parameters: {size: {type: integer}}\n", 6, "default is missing"),
@@ -111,28 +111,32 @@ def test_the_folder_is_read_once(tmp_path: Path) -> None:
             6,
             "minimum 2 is above maximum 1",
         ),
-        (GOOD + "parameters: {a: {type: text, default: x, minimum: 2}}\n", 6, "has no minimum"),
+        (GOOD + "parameters: {a: {type: text, default: x, minimum: 2}}\n", 6, "takes no minimum"),
         (GOOD + "parameters: {a: {type: text, default: x, choices: [y]}}\n", 6, "not one of y"),
         (GOOD + "parameters: {a: {type: text, default: x, pattern: '('}}\n", 6, "regular expr"),
         (GOOD + "parameters: {a: {type: text, default: x, pattern: 'y+'}}\n", 6, "not match y+"),
         (GOOD + "parameters: {a: {type: integer, default: 1, choices: ['1']}}\n", 6, "only a text"),
         (GOOD + "parameters: {a: {type: text, secret: true, default: x}}\n", 6, "has no default"),
-        (GOOD + "parameters: {a: {type: integer, secret: true}}\n", 6, "a secret is a text"),
-        (GOOD + "parameters: {a: {type: text, secret: true, live: true}}\n", 6, "not live"),
+        (GOOD + "parameters: {a: {type: integer, secret: true}}\n", 6, "a secret must be a text"),
+        (GOOD + "parameters: {a: {type: text, secret: true, live: true}}\n", 6, "cannot be live"),
         (GOOD + "parameters: {a: {type: text, default: x, generate: uuid}}\n", 6, "for secrets"),
         (GOOD.replace("ports: {http: 80}", "ports: {}"), 1, "check.port 'http' is not one of"),
-        (GOOD.replace("check: {port: http, path: /}\n", ""), 1, "has ports and no check"),
+        (GOOD.replace("check: {port: http, path: /}\n", ""), 1, "has ports but no health check"),
         (GOOD.replace("path: /", "path: /, command: [x]"), 5, "a path or a command, not both"),
-        (GOOD.replace("{port: http, path: /}", "{path: /}"), 5, "names no port"),
-        (GOOD + "colocation: [other]\n", 1, "colocation other must be among depends"),
-        (GOOD + "affinity: [a]\nanti_affinity: [a]\n", 1, "cannot be sought and avoided"),
+        (GOOD.replace("{port: http, path: /}", "{path: /}"), 5, "needs a port"),
+        (GOOD + "colocation: [other]\n", 1, "colocation other must be in depends"),
+        (
+            GOOD + "affinity: [a]\nanti_affinity: [a]\n",
+            1,
+            "cannot be in both affinity and anti_affinity",
+        ),
         (GOOD + "update: {order: canary}\n", 1, "a canary cannot share port 80"),
         (GOOD + "update: {parallel: 0}\n", 6, "update.parallel"),
         (GOOD + "update: {order: random}\n", 6, "update.order"),
         (GOOD + "config_update: never\n", 6, "config_update"),
         (GOOD + "templates: ['../x']\n", 6, "templates[0]"),
-        (GOOD + "consul_rules: 'x'\n", 1, "consul_token go together"),
-        (GOOD + "pull: thing\n", 1, "an image is needed"),
+        (GOOD + "consul_rules: 'x'\n", 1, "consul_token must be set together"),
+        (GOOD + "pull: thing\n", 1, "the docker driver needs image or pull"),
         (
             "title: x\ndriver: exec\ncount: 1\ndepends: [a]\nrouted_by: a\n",
             1,
@@ -141,9 +145,9 @@ def test_the_folder_is_read_once(tmp_path: Path) -> None:
         (
             GOOD + "expose: {by: a, port: 90, mode: tcp}\n",
             1,
-            "expose.by 'a' must be one of depends",
+            "expose.by 'a' must be in depends",
         ),
-        (ROUTED + "expose: {by: a, port: 90, mode: tcp}\n", 1, "what is not HTTP has no path"),
+        (ROUTED + "expose: {by: a, port: 90, mode: tcp}\n", 1, "routed_by works only for HTTP"),
         (
             GOOD + "depends: [a]\nexpose: {by: a, port: 90}\n",
             1,
@@ -152,14 +156,14 @@ def test_the_folder_is_read_once(tmp_path: Path) -> None:
         (
             GOOD + "expose: {by: a, port: 90, mode: tcp, check: /}\n",
             6,
-            "a path to check is for http",
+            "a check path needs mode http",
         ),
         (GOOD + "expose: {by: a, port: 0}\n", 6, "expose.port: "),
         (GOOD + "door: {by: a, port: 0}\n", 6, "door.port: "),
         (
             ROUTED + "expose: {by: a, port: 90}\ndoor: {by: a, port: 91}\n",
             9,
-            "door: is another name of expose, which is given, too: remove door",
+            "door: is an alias of expose, which is also set: remove door",
         ),
         (GOOD + "expose: {by: a, port: 90, check: '/a#b'}\n", 6, "expose.check: "),
         (GOOD + "expose: {by: a, port: 90, mode: udp}\n", 6, "expose.mode: "),
@@ -175,7 +179,7 @@ def test_the_folder_is_read_once(tmp_path: Path) -> None:
         (GOOD + "depends: [Upper]\n", 6, "depends[0]: "),
         (GOOD + "packages: [{program: x}]\n", 6, "packages[0]"),
         (GOOD + "parameters: {a: {type: size, default: 1}}\n", 6, "parameters.a.type: "),
-        ("- a list\n", 1, "must hold keys"),
+        ("- a list\n", 1, "must be a mapping of keys"),
         ("", 1, "empty"),
         ("title: [\n", 2, "not valid YAML"),
     ],
@@ -225,7 +229,7 @@ def test_the_whole_catalogue_is_checked_and_every_mistake_told(tmp_path: Path) -
         ),
         (STATIC + "depends: [nix]\n", 6, "depends[0]: there is no service 'nix'"),
         (STATIC + "affinity: [base, nix]\n", 6, "affinity[1]: there is no service 'nix'"),
-        (STATIC + "anti_affinity: [thing]\n", 6, "a service cannot name itself"),
+        (STATIC + "anti_affinity: [thing]\n", 6, "a service cannot refer to itself"),
         (
             STATIC
             + "parameters:\n  a: {type: text, secret: true, shared_with: {nix: a, base: b}}\n",
@@ -235,7 +239,7 @@ def test_the_whole_catalogue_is_checked_and_every_mistake_told(tmp_path: Path) -
         (
             STATIC + "parameters:\n  a: {type: text, secret: true, shared_with: {base: b}}\n",
             7,
-            "'base' must be among depends",
+            "'base' must be in depends",
         ),
     ],
 )

@@ -53,8 +53,8 @@ def test_a_text_becomes_a_value_of_the_type(
         (MODE, "slow", "'slow' is not one of fast, safe"),
         (NAME, "A", "'A' does not match"),
         (NAME, "abc\n", "does not match"),
-        (NAME, "a" * 5000, "may have 4096 characters, this one has 5000"),
-        (MODE, "\0", "no configuration file can take"),
+        (NAME, "a" * 5000, "is limited to 4096 characters; this one has 5000"),
+        (MODE, "\0", "is not allowed in configuration files"),
         (LOUD, "yes", "'yes' is not of the type boolean"),
     ],
 )
@@ -83,7 +83,7 @@ def test_a_password_has_no_character_that_any_file_would_have_to_quote(text: str
 def test_the_number_of_instances_follows_the_size_of_the_cluster(nodes: int, count: int) -> None:
     rule = CountRule.model_validate({"by_size": {10: 3, 1: 1, 3: 2}})
     assert instances(rule, nodes) == count
-    assert str(rule) == "1 from 1 nodes on, 2 from 3 nodes on, 3 from 10 nodes on"
+    assert str(rule) == "1 from 1 nodes, 2 from 3 nodes, 3 from 10 nodes"
 
 
 def test_one_on_each_node_and_a_fixed_number() -> None:

@@ -65,6 +65,23 @@ def test_changed_fields_are_told_with_their_place() -> None:
     )
 
 
+def test_an_added_task_or_a_removed_template_is_one_line() -> None:
+    fields = [
+        {"Type": "Deleted", "Name": "DestPath", "Old": "local/a.py", "New": ""},
+        {"Type": "Deleted", "Name": "Perms", "Old": "0644", "New": ""},
+    ]
+    template = {"Type": "Deleted", "Name": "Template", "Fields": fields}
+    tasks = [
+        {"Type": "Edited", "Name": "page", "Objects": [template]},
+        {"Type": "Added", "Name": "sync", "Fields": fields[1:]},
+    ]
+    diff = {"Type": "Edited", "TaskGroups": [{"Type": "Edited", "Name": "web", "Tasks": tasks}]}
+    assert describe(plan(diff_type="Edited", diff=diff)) == (
+        "group web task page Template local/a.py: removed",
+        "group web task sync: added",
+    )
+
+
 def test_a_long_value_is_cut_to_one_line() -> None:
     field = {"Type": "Edited", "Name": "data", "Old": "x\ny", "New": "z " * 500}
     (line,) = describe(plan(diff_type="Edited", diff={"Type": "Edited", "Fields": [field]}))
@@ -83,15 +100,15 @@ def test_a_long_value_is_cut_to_one_line() -> None:
                 "ConstraintFiltered": {"distinct_hosts": 2, "a b": 1},
             },
             (
-                "group web: no host for 2 instance(s): 3 hosts looked at, "
-                "1 excluded by a b, 2 excluded by distinct_hosts"
+                "group web: no host for 2 instance(s): 3 hosts evaluated, 1 excluded by a b, 2 "
+                "excluded by distinct_hosts"
             ),
         ),
         (
             {"NodesEvaluated": 1, "ConstraintFiltered": None, "DimensionExhausted": {"memory": 1}},
-            "group web: no host for 1 instance(s): 1 hosts looked at, 1 without enough memory",
+            "group web: no host for 1 instance(s): 1 hosts evaluated, 1 without enough memory",
         ),
-        ({}, "group web: no host for 1 instance(s): 0 hosts looked at"),
+        ({}, "group web: no host for 1 instance(s): 0 hosts evaluated"),
     ],
 )
 def test_instances_without_a_host_are_told_with_the_reasons_of_nomad(

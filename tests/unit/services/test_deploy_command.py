@@ -14,7 +14,7 @@ def test_an_unknown_service_is_exit_2_with_the_known_ones(
 ) -> None:
     monkeypatch.setenv("BOB_STATE", str(tmp_path))
     assert run(["deploy", "nix"]) == 2
-    assert "There are: barbican, cinder, compute" in capsys.readouterr().err
+    assert "Available: barbican, cinder, compute" in capsys.readouterr().err
 
 
 def test_no_cluster_is_exit_2(

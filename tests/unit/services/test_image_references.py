@@ -100,7 +100,7 @@ def test_an_image_that_nobody_has_comes_from_this_machine_or_is_built(
 @pytest.mark.parametrize(
     ("named", "words"),
     [
-        (None, "nobody said where to find"),
+        (None, "there is no image for"),
         (NAMED_EMPTY, "the registry 10.0.0.1:5000 has no image"),
     ],
 )

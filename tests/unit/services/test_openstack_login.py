@@ -79,7 +79,7 @@ def test_what_is_settled_comes_first_then_the_shared_address_then_a_passing_entr
 
 @pytest.mark.parametrize("consul", [Consuls(), Consuls(haproxy("10.0.0.1", "critical"), **SHARED)])
 def test_without_an_entry_that_passes_nobody_gets_in(consul: Consuls) -> None:
-    with pytest.raises(UsageError, match="no haproxy passes"):
+    with pytest.raises(UsageError, match="no HAProxy instance is healthy"):
         endpoint.public_url(cast(Consul, consul))
 
 

@@ -17,5 +17,7 @@ from bob.state.view import ClusterView
 def test_more_instances_than_can_share_their_data_are_refused() -> None:
     name = "glance"
     view = cast("ClusterView", SimpleNamespace(catalogue={}, services={name: {}}))
-    with pytest.raises(UsageError, match=f"3 instances of {name} were asked for, 1 is the most"):
+    with pytest.raises(
+        UsageError, match=f"3 instances of {name} were requested, but it supports at most 1"
+    ):
         Scale(Catalogue()).check(Request("scale", name, {"count": 3}), view)

@@ -124,7 +124,7 @@ def test_the_plan_tells_changes_and_missing_places_and_ends_with_4(
     assert run(["service", "plan"]) == 4
     shown = capsys.readouterr().out
     assert "Memory for all instances:" in shown
-    assert "haproxy: as it is deployed" in shown
+    assert "haproxy: up to date" in shown
     assert "memcached: new job" in shown
 
 
@@ -180,7 +180,7 @@ def test_without_the_right_no_secret_is_shown_and_all_else_is(
 
     monkeypatch.setattr(world.nomad.variables, "get", refuse)
     rows = {row["name"]: row for row in asked(capsys, "config", "get", "redis")["parameters"]}
-    assert rows["password"]["value"] == "(you may not know)"
+    assert rows["password"]["value"] == "(no access)"
     assert rows["memory"]["value"] == "64"
     assert run(["config", "get", "redis", "--reveal", "password"]) == 1
     assert "Permission denied" in capsys.readouterr().err
@@ -190,14 +190,14 @@ def test_without_the_right_no_secret_is_shown_and_all_else_is(
     ("words", "reason"),
     [
         (["memory=8"], "memory: 8 is below the minimum 16 MiB"),
-        (["memory"], "'memory' is given no value"),
+        (["memory"], "'memory' has no value"),
         (["memory=64", "memory=65"], "memory is given twice"),
-        (["colour=red"], "there is no such parameter"),
+        (["colour=red"], "unknown parameter"),
         (["password=x"], "set it with --secret password"),
-        (["--secret", "memory"], "memory: there is no such secret"),
-        (["--template", "start.py=/nowhere"], "/nowhere is no readable text"),
-        (["--template", "start.py"], "names no file"),
-        ([], "no change was named"),
+        (["--secret", "memory"], "memory: unknown secret"),
+        (["--template", "start.py=/nowhere"], "/nowhere is not a readable text"),
+        (["--template", "start.py"], "has no path"),
+        ([], "no change was given"),
     ],
 )
 def test_a_wrong_change_is_exit_2_and_nothing_is_recorded(
@@ -262,7 +262,7 @@ def test_what_differs_from_the_newest_and_what_was_before(
     assert run(["config", "rollback", "mariadb", "--yes", "--detach"]) == 8
     assert recorded(world).params == {"to": 1}
     assert run(["config", "rollback", "mariadb", "--to", "9", "--yes"]) == 1
-    assert "has no configuration 9" in capsys.readouterr().err
+    assert "has no generation 9" in capsys.readouterr().err
 
 
 def test_the_difference_of_a_pinned_service_ends_with_4(
@@ -284,9 +284,9 @@ def test_restart_rollback_and_scale_are_recorded(
     assert run(["service", "restart", "haproxy", "--yes", "--detach"]) == 8
     assert recorded(world).kind == "restart"
     assert run(["service", "rollback", "haproxy", "--yes", "--detach"]) == 2
-    assert "no version before this one" in capsys.readouterr().err
+    assert "no previous version" in capsys.readouterr().err
     assert run(["service", "scale", "memcached", "many", "--yes"]) == 2
-    assert "'many' is no number of instances" in capsys.readouterr().err
+    assert "'many' is not a number of instances" in capsys.readouterr().err
 
 
 def test_a_value_is_judged_and_the_job_rendered_once_by_the_verb_and_once_by_the_leader(
@@ -335,7 +335,7 @@ def test_a_deployment_is_recorded_as_other_requests_are(
     assert recorded(world).id == ident
     assert (recorded(world).kind, recorded(world).params) == ("deploy", {"images": intent.images})
     assert deploy._have_it_run(context, "haproxy", intent, {}) == ident
-    assert "under way already" in capsys.readouterr().err
+    assert "already running" in capsys.readouterr().err
     for entry in world.consul.kv.list("bob/active/"):
         world.consul.kv.delete(entry.key)
     world.deploy("haproxy")

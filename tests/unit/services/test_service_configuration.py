@@ -124,12 +124,12 @@ def test_a_replaced_template_goes_into_the_job(world: World) -> None:
 @pytest.mark.parametrize(
     ("params", "words"),
     [
-        ({}, "no change was named"),
+        ({}, "no change was given"),
         ({"values": {"size": "10"}}, "size: 10 is above the maximum 9"),
-        ({"values": {"size": "x", "colour": "red"}}, r"colour: there is no such(.|\n)*size: 'x'"),
+        ({"values": {"size": "x", "colour": "red"}}, r"colour: unknown parameter(.|\n)*size: 'x'"),
         ({"values": {"password": "x"}}, "password: is secret"),
-        ({"secrets": ["size"]}, "size: there is no such secret"),
-        ({"texts": {"other.conf": "x"}}, "other.conf: there is no such template"),
+        ({"secrets": ["size"]}, "size: unknown secret"),
+        ({"texts": {"other.conf": "x"}}, "other.conf: unknown template"),
         ({"texts": {"thing.conf": "x" * 70_000}}, "has 70000 bytes"),
         ({"texts": {"thing.conf": "\n[[ nix ]]"}}, r"templates/thing.conf:2: 'nix' is undefined"),
     ],
@@ -165,7 +165,7 @@ def test_an_unhealthy_instance_brings_the_version_before_back(world: World) -> N
     world.fleet.sick["thing"] = {1}
     kind, request = Configure(world.catalogue), configured(values={"size": "5"})
     engine = world.engine(kind, request, "op1")
-    with pytest.raises(Permanent, match=r"is not healthy(.|\n)*version before is back"):
+    with pytest.raises(Permanent, match=r"is not healthy(.|\n)*previous version"):
         engine.run("op1", world.context(request, "op1"))
     spec = world.spec("thing")
     assert (spec.generation, spec.job_version) == (0, 2)
@@ -258,7 +258,7 @@ def test_a_restart_replaces_instances_and_keeps_an_older_job(world: World, tmp_p
 
 def test_what_never_changed_cannot_be_rolled_back(world: World) -> None:
     world.deploy("pinned")
-    with pytest.raises(UsageError, match="no version before"):
+    with pytest.raises(UsageError, match="no previous version"):
         world.judge(Rollback(world.catalogue), Request("rollback", "pinned"))
     with pytest.raises(UsageError, match="thing is not deployed"):
         world.judge(Restart(world.catalogue), Request("restart", "thing"))
@@ -296,7 +296,7 @@ def test_a_secret_that_only_an_operator_knows_is_asked_for(world: World) -> None
     service = world.catalogue.service("thing")
     known = service.parameters["password"].model_copy(update={"generate": None})
     needy = service.model_copy(update={"parameters": {"password": known}})
-    with pytest.raises(PreflightRefused, match="nobody has set: password"):
+    with pytest.raises(PreflightRefused, match="are not set: password"):
         provide(world.nomad.variables, world.consul, needy)
     with pytest.raises(UsageError, match="password of thing is not set"):
         reveal(world.nomad.variables, needy, "password")
@@ -332,7 +332,7 @@ def test_more_parameters_than_consul_takes_at_once_are_refused_when_it_is_planne
     catalogue = catalogue_world.Catalogue(tmp_path)
     service, values = catalogue.service("big"), {f"p{n}": "1" for n in range(62)}
     changed(catalogue, service, Generation(), Change(values))
-    with pytest.raises(UsageError, match="129 entries of Consul would change, 127 are possible"):
+    with pytest.raises(UsageError, match="129 Consul keys would change; the limit is 127"):
         changed(catalogue, service, Generation(), Change({**values, "p62": "1"}))
 
 
@@ -351,5 +351,5 @@ def test_a_deployment_whose_record_consul_would_not_take_is_refused(world: World
         world.judge(Deploy(world.catalogue), bring(one=most, two=most, three=most + 8000))
     many = bring(one=1)
     many.params["catalogue"]["one"] |= {f"one/{number}": "" for number in range(126)}
-    with pytest.raises(UsageError, match="one has too many files: 128 entries"):
+    with pytest.raises(UsageError, match="one has too many files: 128 Consul keys"):
         world.judge(Deploy(world.catalogue), many)

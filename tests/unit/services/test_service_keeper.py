@@ -109,7 +109,7 @@ def test_repairs_that_do_not_help_become_rare(world: World) -> None:
     times = [now for now in range(200) if titles(look(world, memory, float(now)))]
     assert times == [0, 10, 30, 70, 150]
     (told,) = look(world, memory, 151.0)
-    assert told == Say("haproxy: its job was stopped; again in 159 s")
+    assert told == Say("haproxy: its job was stopped; retrying in 159 s")
     assert FIRST_DELAY == 10.0
 
 
@@ -152,7 +152,9 @@ def test_instances_that_stay_missing_are_told(world: World) -> None:
     memory: Memory = {}
     assert look(world, memory, 0.0) == ()
     world.clock.sleep(5)
-    assert look(world, memory, 40.0) == (Say("haproxy: 1 of 2 instances run for 40 s"),)
+    assert look(world, memory, 40.0) == (
+        Say("haproxy: only 1 of 2 instances have been running for 40 s"),
+    )
     world.fleet.set_status("n1", "ready")
     world.clock.sleep(5)
     world.view()
@@ -179,7 +181,7 @@ def test_a_service_of_a_newer_bob_is_only_told(world: World) -> None:
 def test_the_former_self_of_a_node_is_forgotten_once_the_new_one_is_ready(world: World) -> None:
     old, new = world.fleet.host("n4"), world.fleet.reinstall("n4")
     found = Registrar().decide(world.view(), 0.0, {})
-    assert titles(found) == ["forget what n4 was before it was installed anew"]
+    assert titles(found) == ["remove the registration that n4 had before it was reinstalled"]
     act(world, found)
     assert new.id in world.fleet.hosts
     assert old.id not in world.fleet.hosts
@@ -198,7 +200,7 @@ def test_a_node_in_maintenance_stays_without_instances(world: World) -> None:
     context = world.context(Request("duty", ""))
     context.records.change_node("n4", state="maintenance")
     found = Registrar().decide(world.view(), 0.0, {})
-    assert titles(found) == ["keep instances off n4, which is in maintenance"]
+    assert titles(found) == ["keep n4 ineligible: it is in maintenance"]
     act(world, found)
     assert not world.view().nodes["n4"].eligible
     world.nomad.nodes.set_eligible(world.fleet.host("n4").id, True)
@@ -223,7 +225,7 @@ def test_former_servers_are_struck_off_the_catalog_once_things_are_quiet(world: 
     world.consul.catalog = Listing()  # type: ignore[assignment]
     world.consul.agent = SimpleNamespace(members=lambda: members.values())  # type: ignore[assignment]
     memory: Memory = {}
-    what = "look for registrations of former servers"
+    what = "look for stale server registrations"
     view = world.view()
     times = [t for t in range(0, 300, 10) if titles(Registrar().decide(view, float(t), memory))]
     assert times == [30]

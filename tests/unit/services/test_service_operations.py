@@ -69,14 +69,14 @@ def test_a_host_that_has_just_come_back_is_waited_for(world: World) -> None:
     world.time.later(20, lambda: lame(world, drivers))
     world.carry_out(Scale(world.catalogue), scaled(3))
     assert len(world.running_on("haproxy")) == 3
-    assert any("waiting for a place: group haproxy" in sentence for sentence in world.said)
+    assert any("waiting for a placement: group haproxy" in sentence for sentence in world.said)
 
 
 def test_a_service_that_fits_nowhere_is_given_up_and_its_job_left(world: World) -> None:
     world.deploy()
     before = world.job("haproxy")
     lame(world)
-    with pytest.raises(PreflightRefused, match="no place for it; its job was not changed"):
+    with pytest.raises(PreflightRefused, match="cannot place it; its job was not changed"):
         world.carry_out(Scale(world.catalogue), scaled(3))
     assert world.job("haproxy") == before
 
@@ -88,7 +88,7 @@ def test_a_deployment_holds_the_service_and_what_it_depends_on(world: World) -> 
 
 def test_an_image_must_be_named_by_somebody_once(world: World) -> None:
     kind, bare = Deploy(world.catalogue), Request("deploy", "demo")
-    with pytest.raises(UsageError, match="which image"):
+    with pytest.raises(UsageError, match="no image"):
         world.judge(kind, bare)
     world.carry_out(kind, DEPLOY_DEMO)
     world.judge(kind, bare)
@@ -123,11 +123,11 @@ def test_scaling_adds_and_removes_instances_and_replaces_none(world: World, coun
     ("request_", "error", "reason"),
     [
         (scaled(5), PreflightRefused, "fits on 4 nodes .*5 instances"),
-        (scaled(-1), UsageError, "-1 is no number"),
-        (scaled("two"), UsageError, "'two' is no number"),
+        (scaled(-1), UsageError, "-1 is not a number"),
+        (scaled("two"), UsageError, "'two' is not a number"),
         (scaled(3, "demo"), UsageError, "not deployed"),
         (scaled(3, "nix"), UsageError, "no service 'nix'"),
-        (scaled(0), GuardRefused, "serves nobody"),
+        (scaled(0), GuardRefused, "is unavailable"),
     ],
 )
 def test_a_count_that_cannot_be_is_refused_and_changes_nothing(
@@ -143,7 +143,7 @@ def test_a_service_has_its_smallest_number_of_instances(world: World) -> None:
     kind = Scale(world.catalogue)
     needy = world.catalogue.service("haproxy").model_copy(update={"minimum": 2})
     world.catalogue._read["haproxy"] = needy
-    with pytest.raises(UsageError, match="at least 2 instances, 1 were asked for"):
+    with pytest.raises(UsageError, match="at least 2 instances, but 1 were requested"):
         world.judge(kind, scaled(1))
     world.judge(kind, scaled(3))
 
@@ -151,9 +151,9 @@ def test_a_service_has_its_smallest_number_of_instances(world: World) -> None:
 @pytest.mark.parametrize(
     ("running", "count", "reason"),
     [
-        (3, 1, "at least 3 instances in a cluster of 4 nodes, 1 were asked for"),
-        (3, 2, "at least 3 instances in a cluster of 4 nodes, 2 were asked for"),
-        (7, 3, "stops when fewer than 4 of them run, 3 were asked for"),
+        (3, 1, "at least 3 instances in a cluster of 4 nodes, but 1 were requested"),
+        (3, 2, "at least 3 instances in a cluster of 4 nodes, but 2 were requested"),
+        (7, 3, "loses its quorum with fewer than 4, but 3 were requested"),
     ],
 )
 def test_no_scaling_takes_the_majority_from_a_service(
@@ -229,7 +229,7 @@ def test_an_undeployed_service_is_gone_everywhere(world: World) -> None:
 
 def test_what_others_depend_on_is_not_undeployed(world: World) -> None:
     world.deploy("demo")
-    with pytest.raises(GuardRefused, match="demo cannot do without haproxy"):
+    with pytest.raises(GuardRefused, match="haproxy is needed by demo"):
         world.judge(Undeploy(world.catalogue), Request("undeploy", "haproxy"))
     world.deploy("registry", "op2")
     request = Request("undeploy", "registry")
@@ -237,7 +237,7 @@ def test_what_others_depend_on_is_not_undeployed(world: World) -> None:
     image = f"{REGISTRY}/bob/demo@sha256:1"
     spec = world.spec("demo").model_copy(update={"image": image})
     world.consul.kv.put("bob/services/demo", spec.model_dump_json())
-    with pytest.raises(GuardRefused, match="demo cannot do without registry"):
+    with pytest.raises(GuardRefused, match="registry is needed by demo"):
         world.judge(Undeploy(world.catalogue), request)
 
 

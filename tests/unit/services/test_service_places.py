@@ -77,7 +77,7 @@ def test_data_does_not_move_away_from_a_node_in_maintenance_but_from_one_that_ha
     world.deploy("base", "op1")
     assert (world.spec("base").nodes, keep(world, {})) == (("n1", "n2"), [])
     world.context(Request("x", "x")).records.set_node("n1", None)
-    assert keep(world, {}) == ["base: of n1, n2 some have left, so it is registered again"]
+    assert keep(world, {}) == ["base: some of n1, n2 have left, so it is registered again"]
     assert world.spec("base").nodes == ("n2", "n3")
 
 
@@ -122,12 +122,14 @@ def test_data_of_another_release_is_taken_over_before_instances_come_beside_it(
         update={"count": CountRule(by_size={"1": 1, "4": 3})}
     )
     assert keep(world, {}) == []
-    with pytest.raises(UsageError, match="as another release of Bob made it"):
+    with pytest.raises(
+        UsageError, match="was deployed by another release of Bob and may not support"
+    ):
         world.carry_out(Scale(world.catalogue), Request("scale", "base", {"count": 2}), "op1")
     world.deploy("base", "op2")
     assert (world.spec("base").count, world.spec("base").nodes) == (1, ("n2",))
     assert keep(world, {}) == [
-        "base: 1 instances, by now 3 fit the cluster, so it is registered again"
+        "base: 1 instances; the cluster's size now calls for 3, so it is registered again"
     ]
     assert world.spec("base").nodes == ("n2", "n1", "n3")
 
@@ -173,7 +175,7 @@ def test_the_number_of_instances_follows_the_cluster(world: World) -> None:
     assert keep(world, {}) == []
     world.context(Request("x", "x")).records.change_node("n4", state="member")
     assert keep(world, {}) == [
-        "thing: 2 instances, by now 3 fit the cluster, so it is registered again"
+        "thing: 2 instances; the cluster's size now calls for 3, so it is registered again"
     ]
     assert world.spec("thing").count == 3
     assert world.job("thing")["TaskGroups"][0]["Count"] == 3
@@ -208,10 +210,10 @@ def test_a_service_beside_another_follows_it_but_not_in_the_middle_of_its_update
     world.deploy("beside")
     spec = world.spec("base").model_copy(update={"nodes": ("n3", "n4")})
     world.consul.kv.put("bob/services/base", spec.model_dump_json())
-    assert keep(world, {}) == ["beside: base is on n3, n4 by now, so it is registered again"]
+    assert keep(world, {}) == ["beside: base is now on n3, n4, so it is registered again"]
     assert world.spec("beside").nodes == ("n3", "n4")
     world.context(Request("x", "x")).records.change_node("n3", state="maintenance")
-    assert keep(world, {}) == ["beside: base is on n4 by now, so it is registered again"]
+    assert keep(world, {}) == ["beside: base is now on n4, so it is registered again"]
     world.context(Request("x", "x")).records.change_node("n4", state="maintenance")
     assert keep(world, {}) == []
     assert world.spec("beside").nodes == ("n4",)
@@ -229,7 +231,7 @@ def test_a_job_that_an_older_catalogue_made_follows_its_nodes_too(world: World) 
 
 def test_a_service_on_each_node_has_no_number(world: World) -> None:
     world.deploy("each")
-    with pytest.raises(UsageError, match="each runs on each node"):
+    with pytest.raises(UsageError, match="each runs on every node"):
         world.judge(Scale(world.catalogue), Request("scale", "each", {"count": 2}))
 
 

@@ -116,10 +116,10 @@ def test_each_node_knows_what_to_do(case: str) -> None:
 
 
 def test_a_person_is_told_what_is_missing() -> None:
-    assert "10.0.0.2, 10.0.0.3 may have gone on" in decide(A, now(a=WAITING)).why
+    assert "10.0.0.2, 10.0.0.3 may have continued" in decide(A, now(a=WAITING)).why
     assert "its data may be on 10.0.0.3" in decide(A, now(a=EMPTY, b=EMPTY)).why
     two = now(a=runs(A, members=(A,)), b=runs(B, C, members=(B, C)))
-    assert "10.0.0.2 is a cluster of its own" in decide(A, two).why
+    assert "10.0.0.2 formed a separate cluster" in decide(A, two).why
 
 
 def test_a_feature_is_enabled_when_nobody_goes_back_to_the_version_before() -> None:

@@ -118,7 +118,7 @@ def test_the_check_tells_who_serves_and_who_makes_senders_wait(
     runs = Node(Phase.RUNNING, (ME,), (ME,))
     mine = program(monkeypatch, ME, runs, Keys())
     mine.cycle()
-    assert mine.health("/") == (200, "runs with 10.0.0.1")
+    assert mine.health("/") == (200, "running with 10.0.0.1")
     mine._server.node = Node(Phase.RUNNING, (ME,), (ME,), alarms=("disk",))
     mine.cycle()
     code, why = mine.health("/")

@@ -65,7 +65,7 @@ def test_without_a_cluster_the_way_to_one_is_named(
     assert run([command]) == 2
     said = capsys.readouterr()
     assert said.out == ""
-    assert "no cluster is known here" in said.err
+    assert "no cluster is known on this workstation" in said.err
     for way in ("copy ~/.local/state/bob/clusters/", "bob restore", "bob init -f cluster.yaml"):
         assert way in said.err
 
@@ -103,7 +103,7 @@ def test_another_cluster_can_be_chosen(
 def test_an_unknown_cluster_is_named(capsys: pytest.CaptureFixture[str]) -> None:
     initialise("c1")
     assert run(["ui", "--cluster", "c9"]) == 2
-    assert "cluster 'c9' is not known here" in capsys.readouterr().err
+    assert "cluster 'c9' is not known on this workstation" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("content", ["", "{}", '{"schema": "bob/context/1"}'])
@@ -138,9 +138,9 @@ def test_status_of_a_silent_cluster_is_degraded_not_a_traceback(
     assert view["healthy"] is False
     assert [node["networks"] for node in view["nodes"]] == [{"mgmt": "unknown"}] * 4
     assert [node["nomad"] for node in view["nodes"]] == ["unknown"] * 4
-    assert any("Consul mgmt: no server answers" in reason for reason in view["reasons"])
+    assert any("Consul mgmt: no server responds" in reason for reason in view["reasons"])
     assert "is degraded" in said.err
-    assert "bob doctor tells the causes" in said.err
+    assert "bob doctor shows the causes" in said.err
 
 
 def test_status_as_text_shows_every_node_and_reason(capsys: pytest.CaptureFixture[str]) -> None:
@@ -148,7 +148,7 @@ def test_status_as_text_shows_every_node_and_reason(capsys: pytest.CaptureFixtur
     assert run(["status"]) == 9
     text = capsys.readouterr().out
     assert "Cluster c1: degraded" in text
-    for word in ("n1", "n4", "rack4", "MGMT", "server", "client", "no server answers"):
+    for word in ("n1", "n4", "rack4", "MGMT", "server", "client", "no server responds"):
         assert word in text
 
 
@@ -158,7 +158,7 @@ def test_status_without_secrets_says_what_is_missing(
     initialise("c1")
     (state / "clusters/c1/secrets.json").unlink()
     assert run(["status"]) == 1
-    assert "there is no" in capsys.readouterr().err
+    assert "does not exist" in capsys.readouterr().err
 
 
 def test_ui_names_addresses_and_authorities_but_no_secret(

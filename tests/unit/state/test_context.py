@@ -34,7 +34,7 @@ def known(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Context:
 def test_a_cluster_of_removed_hosts_is_forgotten() -> None:
     assert forget("c1", HOSTS)
     assert not paths.cluster_dir("c1").exists()
-    with pytest.raises(UsageError, match="no cluster is known here"):
+    with pytest.raises(UsageError, match="no cluster is known on this workstation"):
         Context.load()
 
 
@@ -64,9 +64,9 @@ def test_the_only_folder_is_the_current_cluster(known: Context, tmp_path: Path) 
 def test_after_a_cluster_is_gone_commands_do_not_go_to_another_one(known: Context) -> None:
     replace(known, cluster="c2").write()
     assert forget("c1", HOSTS)
-    with pytest.raises(UsageError, match="'c1' is not known here") as refused:
+    with pytest.raises(UsageError, match="'c1' is not known on this workstation") as refused:
         Context.load()
-    assert "Known are: c2. Name it: --cluster" in refused.value.cure
+    assert "Available: c2. Choose one: --cluster" in refused.value.cure
 
 
 def test_an_unknown_cluster_is_no_error() -> None:

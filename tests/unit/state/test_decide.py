@@ -81,12 +81,12 @@ REASONS: list[tuple[str, Snapshot, list[str]]] = [
     (
         "a server is no voter",
         with_consul(TENANT, raft=raft(voters=("n1", "n2"))),
-        ["n3: a server, but no voter of Consul tenant"],
+        ["n3: a server, but not a voter of Consul tenant"],
     ),
     (
         "a server is no voter of Nomad",
         with_nomad(raft=raft(voters=("n1", "n2"))),
-        ["n3: a server, but no voter of Nomad"],
+        ["n3: a server, but not a voter of Nomad"],
     ),
     ("a Nomad client is down", with_nomad(nodes=nodes(n2="down")), ["n2: Nomad client is down"]),
     (
@@ -102,26 +102,26 @@ REASONS: list[tuple[str, Snapshot, list[str]]] = [
     (
         "autopilot finds a live server unfit",
         with_consul(MGMT, autopilot=autopilot("n2")),
-        ["n2: unhealthy to the autopilot of Consul mgmt"],
+        ["n2: unhealthy according to the autopilot of Consul mgmt"],
     ),
     (
         "the API of a live server is silent",
         silent("n3"),
         [
-            "n3: Consul mgmt does not answer (n3 is silent)",
-            "n3: Consul storage does not answer (n3 is silent)",
-            "n3: Consul tenant does not answer (n3 is silent)",
-            "n3: Nomad does not answer (n3 is silent)",
+            "n3: Consul mgmt is not responding (n3 is silent)",
+            "n3: Consul storage is not responding (n3 is silent)",
+            "n3: Consul tenant is not responding (n3 is silent)",
+            "n3: Nomad is not responding (n3 is silent)",
         ],
     ),
     (
         "nobody answers",
         silent(*SERVERS),
         [
-            "Consul mgmt: no server answers (n1 is silent)",
-            "Consul storage: no server answers (n1 is silent)",
-            "Consul tenant: no server answers (n1 is silent)",
-            "Nomad: no server answers (n1 is silent)",
+            "Consul mgmt: no server responds (n1 is silent)",
+            "Consul storage: no server responds (n1 is silent)",
+            "Consul tenant: no server responds (n1 is silent)",
+            "Nomad: no server responds (n1 is silent)",
         ],
     ),
     (

@@ -54,10 +54,13 @@ def test_the_word_of_another_agent_is_not_the_leaders() -> None:
 @pytest.mark.parametrize(
     ("seen", "complaint"),
     [
-        (with_robot(leader=""), "no agent leads: nothing is repaired, and no operation goes on"),
         (
-            replace(snapshot(), robot=Unknown("no answer in time")),
-            "what the robot does is not known (no answer in time)",
+            with_robot(leader=""),
+            "the robot has no leader: nothing is repaired, and operations are stalled",
+        ),
+        (
+            replace(snapshot(), robot=Unknown("timed out")),
+            "the robot's state is unknown (timed out)",
         ),
         (
             with_robot(operations=(OperationLine("01A", "move", "n4", "failed", "no road"),)),

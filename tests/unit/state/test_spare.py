@@ -32,7 +32,7 @@ from tests.unit.state.status_builders import (
 )
 
 FAILED = MemberStatus.FAILED
-ONE_LESS = "and stops with one less"
+ONE_LESS = "and stops if one fails"
 
 
 def lost(*names: str, **robot: object) -> Snapshot:
@@ -64,8 +64,8 @@ SENTENCES: list[tuple[str, Snapshot, str, str]] = [
     (
         "a server is lost, and a client can take its place",
         lost("n2"),
-        f"no other may fail now but n4, n5: the cluster has 2 of 3 servers, {ONE_LESS}",
-        "n2 is back, or the robot has made another node a server",
+        f"no other may fail now except n4, n5: the cluster has 2 of 3 servers, {ONE_LESS}",
+        "n2 is back, or the robot has promoted another node",
     ),
     (
         "nobody can take its place",
@@ -76,25 +76,25 @@ SENTENCES: list[tuple[str, Snapshot, str, str]] = [
     (
         "the robot rests",
         lost("n2", pause=Pause(who="me")),
-        f"no other may fail now but n4, n5: the cluster has 2 of 3 servers, {ONE_LESS}",
+        f"no other may fail now except n4, n5: the cluster has 2 of 3 servers, {ONE_LESS}",
         "n2 is back",
     ),
     (
         "the server is being replaced",
         lost("n2", operations=(BROKEN, REPAIR)),
-        f"no other may fail now but n4, n5: the cluster has 2 of 3 servers, {ONE_LESS}",
+        f"no other may fail now except n4, n5: the cluster has 2 of 3 servers, {ONE_LESS}",
         "replace-server n2 is done",
     ),
     (
         "a server is cut off on one network",
         with_consul(NetworkName.STORAGE, members=members(n3=FAILED)),
-        f"no other may fail now but n4, n5: Consul storage has 2 of 3 servers, {ONE_LESS}",
-        "n3 is back, or the robot has made another node a server",
+        f"no other may fail now except n4, n5: Consul storage has 2 of 3 servers, {ONE_LESS}",
+        "n3 is back, or the robot has promoted another node",
     ),
     (
         "a leader finds a server unfit",
         with_consul(NetworkName.MGMT, autopilot=autopilot("n2")),
-        f"any one may fail but n1, n3: Consul mgmt has 2 of 3 servers, {ONE_LESS}",
+        f"any one may fail except n1, n3: Consul mgmt has 2 of 3 servers, {ONE_LESS}",
         "",
     ),
     (
@@ -106,13 +106,13 @@ SENTENCES: list[tuple[str, Snapshot, str, str]] = [
     (
         "the only copy of data",
         holding({"demo": ("n4",)}, desired=1, allocations=(allocation(0),)),
-        "any one may fail but n4: demo has its data on n4 alone",
+        "any one may fail except n4: demo has its data only on n4",
         "",
     ),
     (
         "data in a group that would lose its majority",
         holding({"demo": ("n3", "n4", "n5")}, desired=3),
-        f"any one may fail but n4, n5: demo runs on 2 of 3 nodes, {ONE_LESS}",
+        f"any one may fail except n4, n5: demo runs on 2 of 3 nodes, {ONE_LESS}",
         "",
     ),
     (

@@ -45,7 +45,7 @@ def test_disks_are_chosen(wanted, own, wipe, names):
 def test_a_disk_with_data_or_a_missing_one_is_refused():
     choice = choose(["/dev/sda", "/dev/sdb", "/dev/sdz"], ALL, {})
     assert [disk.name for disk in choice.disks] == ["sdb"]
-    assert choice.refused == ("sda is not empty (data)", "there is no /dev/sdz")
+    assert choice.refused == ("sda is not empty (data)", "/dev/sdz does not exist")
 
 
 def test_two_files_of_one_size_are_two_files_and_each_is_taken_once():

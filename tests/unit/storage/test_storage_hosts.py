@@ -41,7 +41,8 @@ def test_a_host_may_leave_when_enough_others_have_disks() -> None:
 
 
 @pytest.mark.parametrize(
-    ("osd", "down", "why"), [("nobody", (), "is not in use"), ("n2", ("n2",), "does not answer")]
+    ("osd", "down", "why"),
+    [("nobody", (), "Ceph does not use"), ("n2", ("n2",), "is not responding")],
 )
 def test_only_a_disk_in_use_of_a_living_host_is_replaced(
     osd: str, down: tuple[str, ...], why: str

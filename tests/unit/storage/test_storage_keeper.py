@@ -27,7 +27,7 @@ def asked(seen: ClusterView, memory: dict[str, Any] | None = None, now: float = 
 
 def test_storage_is_made_when_the_inventory_asks_for_it() -> None:
     assert not asked(view())
-    assert asked(view(storage="ceph")) == "the inventory asks for storage"
+    assert asked(view(storage="ceph")) == "the inventory asks for Ceph"
     assert not asked(view(storage="ceph", down=["n5"]))
 
 
@@ -37,7 +37,7 @@ def test_what_is_as_it_should_be_is_left_alone() -> None:
 
 def test_a_monitor_follows_the_server_that_took_the_place_of_a_lost_one() -> None:
     after = with_storage(view(("n1", "n2", "n5"), down=["n3"]))
-    assert asked(after) == "n3 is no server and has a monitor"
+    assert asked(after) == "n3 is a client with a monitor"
     assert not asked(with_storage(view(down=["n3"])))  # it may still come back
 
 

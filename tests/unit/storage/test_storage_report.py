@@ -56,9 +56,9 @@ def test_a_storage_in_order() -> None:
 
 def test_a_lost_host_is_told_once() -> None:
     found = judge(ONE_OFF, Storage(), NOW)
-    assert [each.what for each in found.troubles] == ["n3: no disk of the storage works"]
-    assert found.fails == "without n1 or n2 some data could be neither read nor written now"
-    assert found.repairs.startswith("33.3% of all copies are missing; they wait for their host")
+    assert [each.what for each in found.troubles] == ["n3: no OSD up"]
+    assert found.fails == "without n1 or n2, some data would be unavailable"
+    assert found.repairs.startswith("33.3% of all replicas are missing; waiting for their host")
 
 
 def test_who_may_fail_is_named() -> None:
@@ -70,39 +70,43 @@ def test_who_may_fail_is_named() -> None:
 def test_repairs_tell_how_long() -> None:
     changes = {"states": {"active+recovering": 3}, "speed": 100 * 10**6}
     found = judge(ONE_OFF.model_copy(update=changes), Storage(), NOW)
-    assert found.repairs.endswith("they are made anew, for about 2 min more")
+    assert found.repairs.endswith("recovering, about 2 min left")
 
 
 @pytest.mark.parametrize(
     ("changes", "what", "cure"),
     [
-        ({"silent": "no answer"}, "its monitors have no majority", "Bring back"),
-        ({"at": NOW - 1000}, "nobody has looked for 1000 s", "bob status"),
-        ({"states": {"down": 3, "active+clean": 70}}, "3 of 73 parts of the data can", "off"),
+        ({"silent": "timed out"}, "the monitors have no quorum", "Bring back"),
+        ({"at": NOW - 1000}, "the report is 1000 s old", "bob status"),
+        (
+            {"states": {"down": 3, "active+clean": 70}},
+            "3 of 73 placement groups are inactive",
+            "hosts that are down",
+        ),
         (
             {"disks": (disk(0, "n1", used=0.87), *OTHERS)},
             "a disk of n1 is 87% full",
             "in the pool vms",
         ),
-        ({"disks": (disk(0, "n1", used=0.96), *OTHERS)}, "nobody can write", "make-room"),
+        ({"disks": (disk(0, "n1", used=0.96), *OTHERS)}, "writes are blocked", "make-room"),
         (
             {"disks": (disk(0, "n1", used=0.96), *OTHERS), "reserve_open": True},
-            "96% full; the reserve is open",
-            "delete what nobody needs now",
+            "96% full; the full ratio is raised",
+            "delete unused data now",
         ),
         (
             {"disks": (disk(0, "n1", used=0.97), *OTHERS), "reserve_open": True},
-            "nobody can write",
+            "writes are blocked",
             "Add disks",
         ),
         (
             {"disks": (disk(0, "n1"), disk(3, "n1", up=False), *OTHERS)},
-            "n1: only 1 of 2 disks",
+            "n1: only 1 of 2 OSDs",
             "bob disk ls",
         ),
         ({"disks": OTHERS}, "only 2 hosts have disks", "bob add-node"),
-        ({"managers": ()}, "there is no manager", "bob deploy ceph"),
-        ({"quorum": ("n1", "n2")}, "the monitor of n3 does not take part", ""),
+        ({"managers": ()}, "no manager", "bob deploy ceph"),
+        ({"quorum": ("n1", "n2")}, "the monitor on n3 is out of quorum", ""),
         ({"checks": {"SLOW_OPS": "3 slow ops"}}, "3 slow ops (SLOW_OPS)", "explain"),
     ],
 )

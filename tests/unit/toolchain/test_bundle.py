@@ -172,7 +172,7 @@ def test_a_node_packs_the_folder_it_runs_from(
 def test_a_node_cannot_pack_for_another_python(folder: Path, tmp_path: Path) -> None:
     with pytest.raises(subprocess.CalledProcessError) as caught:
         run_plain(PACK_AGAIN, folder, "3.99", platform.machine(), BOB_CACHE=str(tmp_path))
-    assert "this node cannot make Bob for Python 3.99" in caught.value.stderr
+    assert "this node cannot package Bob for Python 3.99" in caught.value.stderr
 
 
 def test_the_lock_has_the_sums_of_every_library() -> None:
@@ -185,7 +185,7 @@ def test_the_lock_has_the_sums_of_every_library() -> None:
 
 
 def test_a_library_that_the_lock_does_not_name_is_refused() -> None:
-    with pytest.raises(Permanent, match="does not name nonesuch"):
+    with pytest.raises(Permanent, match="does not list nonesuch"):
         content.pins(["nonesuch"])
 
 

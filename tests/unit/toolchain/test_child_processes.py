@@ -51,7 +51,7 @@ def test_failure_shows_the_last_lines() -> None:
 
 
 def test_late_child_is_ended_with_its_group(tmp_path: Path) -> None:
-    with pytest.raises(ChildFailed, match="longer than"):
+    with pytest.raises(ChildFailed, match="timed out after"):
         Children().run(["sh", "-c", FOREVER], seconds=0.5, cwd=tmp_path)
     wait_for(lambda: all(map(gone, pids_of(tmp_path))), what="both ended", deadline=10)
 

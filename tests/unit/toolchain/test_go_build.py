@@ -122,7 +122,9 @@ def test_failed_build_installs_nothing_and_shows_the_compiler(
 
 def test_build_of_another_version_is_refused(machine: Machine, recorder: Recorder) -> None:
     machine.script("go", machine.compiler("1.26.8", "1.22.2"))
-    with pytest.raises(Permanent, match=r"the build of consul 1\.14\.11 says it is 1\.22\.2"):
+    with pytest.raises(
+        Permanent, match=r"the build of consul 1\.14\.11 reports the version 1\.22\.2"
+    ):
         build("consul", recorder)
 
 
@@ -132,7 +134,9 @@ def test_only_the_known_version_can_be_built(machine: Machine, recorder: Recorde
 
 
 def test_missing_go_that_cannot_be_installed_is_named(machine: Machine, recorder: Recorder) -> None:
-    with pytest.raises(Permanent, match="no Go new enough, and installing one failed") as caught:
+    with pytest.raises(
+        Permanent, match="Go is missing or too old, and installing it failed"
+    ) as caught:
         build("consul", recorder)
     assert caught.value.cure.endswith("Install a newer Go and put it on PATH.")
 

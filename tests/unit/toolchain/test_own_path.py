@@ -31,7 +31,7 @@ def test_second_run_does_not_run_the_binary_again(
 def test_changed_binary_is_checked_again(home: Path, own_binaries: Path) -> None:
     ensure(["consul"], path=own_binaries)
     (own_binaries / "consul").write_bytes(program("consul", "1.20.10"))
-    with pytest.raises(UsageError, match=r"version 1\.20\.10, wanted is 1\.22\.3"):
+    with pytest.raises(UsageError, match=r"version 1\.20\.10, but 1\.22\.3 is required"):
         ensure(["consul"], path=own_binaries)
 
 
@@ -48,7 +48,7 @@ def test_tool_that_is_not_there_comes_from_the_next_source(
 
 
 def test_folder_without_any_tool_is_a_mistake(home: Path, tmp_path: Path) -> None:
-    with pytest.raises(UsageError, match="holds none of consul, nomad, consul-template"):
+    with pytest.raises(UsageError, match="contains none of consul, nomad, consul-template"):
         ensure(path=tmp_path)
 
 
@@ -63,7 +63,7 @@ def test_file_that_is_not_executable_is_named(home: Path, own_binaries: Path) ->
     ("content", "said"),
     [
         (b"#!/bin/sh\nexit 3\n", "exit code 3"),
-        (b"#!/bin/sh\necho hello\n", "does not tell a version"),
+        (b"#!/bin/sh\necho hello\n", "printed no version"),
         (b"\x7fELF-of-another-machine", "failed with exit code"),
     ],
 )

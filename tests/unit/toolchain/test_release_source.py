@@ -96,7 +96,7 @@ def test_right_pin_is_accepted_and_a_new_pin_distrusts_the_cache(
     tool = fetch(site, run, fake_build, pin.upper()).consul
     assert tool.source == "release"
 
-    with pytest.raises(Permanent, match=r"pinned sum b{64}"):
+    with pytest.raises(Permanent, match=r"pinned checksum b{64}"):
         fetch(site, run, fake_build, "b" * 64)
 
 
@@ -122,7 +122,7 @@ def test_broken_download_is_tried_again(
 
     assert tool.source == "release"
     assert site.requests.count(site.archive_name("consul", CONSUL)) == 2
-    assert any("broke off (attempt 1 of 3)" in stage for stage in recorder.stages)
+    assert any("was interrupted (attempt 1 of 3)" in stage for stage in recorder.stages)
 
 
 def test_download_that_always_breaks_leads_to_the_build(
@@ -134,7 +134,7 @@ def test_download_that_always_breaks_leads_to_the_build(
 
     assert fetch(site, run, fake_build).consul.source == "build"
     assert site.requests.count(site.archive_name("consul", CONSUL)) == 3
-    assert any("broke off 3 times" in stage for stage in recorder.stages)
+    assert any("was interrupted 3 times" in stage for stage in recorder.stages)
 
 
 def test_missing_archive_leads_to_the_build(
@@ -144,7 +144,7 @@ def test_missing_archive_leads_to_the_build(
 
     assert tool.source == "build"
     assert fake_build.built == ["consul"]
-    assert any("answers 404" in stage for stage in recorder.stages)
+    assert any("returned 404" in stage for stage in recorder.stages)
 
 
 def test_unreachable_site_leads_to_the_build(
@@ -162,7 +162,7 @@ def test_no_source_at_all_names_every_reason_and_cure(
 ) -> None:
     build = FakeBuild(Unavailable("no compiler", cure="Install one."))
 
-    with pytest.raises(Permanent, match=r"answers 404.*; no compiler") as caught:
+    with pytest.raises(Permanent, match=r"returned 404.*; no compiler") as caught:
         fetch(site, run, build)
     assert caught.value.cure.endswith("toolchain.mirror). Install one.")
 
@@ -172,7 +172,7 @@ def test_archive_with_another_version_is_refused(
 ) -> None:
     site.publish("consul", CONSUL, program("consul", "1.22.2"))
 
-    with pytest.raises(Permanent, match=r"consul 1\.22\.3 holds version 1\.22\.2"):
+    with pytest.raises(Permanent, match=r"consul 1\.22\.3 contains version 1\.22\.2"):
         fetch(site, run, fake_build)
     assert nothing_installed(home)
 
@@ -185,7 +185,7 @@ def test_archive_without_the_program_is_refused(
     site.serve_archive("consul", CONSUL, body(archive))
     site.serve_sums("consul", CONSUL, f"{digest}  {site.archive_name('consul', CONSUL)}\n")
 
-    with pytest.raises(Permanent, match="holds no usable consul"):
+    with pytest.raises(Permanent, match="contains no usable consul"):
         fetch(site, run, fake_build)
     assert nothing_installed(home)
 

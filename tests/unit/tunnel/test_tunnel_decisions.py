@@ -108,10 +108,10 @@ def test_an_invitation_comes_through_a_mail_that_breaks_its_line() -> None:
 @pytest.mark.parametrize(
     ("text", "why"),
     [
-        ("", "begins with"),
-        ("ssh-ed25519 AAAA", "begins with"),
-        (str(INVITATION)[:-9], "a part of it is missing"),
-        (str(INVITATION)[:40] + "x" + str(INVITATION)[41:], "a part of it is missing"),
+        ("", "starts with"),
+        ("ssh-ed25519 AAAA", "starts with"),
+        (str(INVITATION)[:-9], "it is incomplete"),
+        (str(INVITATION)[:40] + "x" + str(INVITATION)[41:], "it is incomplete"),
         (str(INVITATION) + "§", "characters"),
     ],
 )
@@ -145,17 +145,17 @@ def test_an_invitation_works_once_and_an_answer_that_was_lost_may_be_asked_for_a
     joined = accept(INVITED, KEY, 10.0)
     assert joined.key == KEY
     assert accept(joined, KEY, 9999.0) == joined
-    with pytest.raises(Refused, match="used already"):
+    with pytest.raises(Refused, match="already been used"):
         accept(joined, OTHER, 11.0)
 
 
 @pytest.mark.parametrize(
     ("cluster", "key", "now", "why"),
     [
-        (INVITED, KEY, 3600.0, "has ended"),
-        (None, KEY, 0.0, "taken this invitation back"),
-        (INVITED, f'{KEY}" command="sh', 0.0, "no key"),
-        (INVITED, "", 0.0, "no key"),
+        (INVITED, KEY, 3600.0, "has expired"),
+        (None, KEY, 0.0, "revoked this invitation"),
+        (INVITED, f'{KEY}" command="sh', 0.0, "not a cluster's key"),
+        (INVITED, "", 0.0, "not a cluster's key"),
     ],
 )
 def test_who_may_not_join(cluster: Cluster | None, key: str, now: float, why: str) -> None:
@@ -175,13 +175,13 @@ def test_each_cluster_has_a_port_and_a_name_of_its_own() -> None:
     with pytest.raises(Refused, match="another cluster has the address"):
         invite(known, SETTINGS, "three", KEY, 0.0, host="two.example.net")
     for name in ("", "-x", "a.b", "A", "x" * 60, "a\nb", "nobody\n"):
-        with pytest.raises(Refused, match="is no name"):
+        with pytest.raises(Refused, match="is not a valid name"):
             invite(known, SETTINGS, name, KEY, 0.0)
 
 
 def test_a_cluster_that_has_joined_is_invited_again_only_when_that_is_meant() -> None:
     known = {"one": accept(INVITED, KEY, 1.0)}
-    with pytest.raises(Refused, match="has joined already"):
+    with pytest.raises(Refused, match="has already joined"):
         invite(known, SETTINGS, "one", OTHER, 2.0)
     again = invite(known, SETTINGS, "one", OTHER, 2.0, again=True)
     assert (again.port, again.key) == (20001, KEY)  # the old key holds until the new one comes

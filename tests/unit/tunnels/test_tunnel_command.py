@@ -83,7 +83,7 @@ def test_where_a_cluster_is_managed_it_invites_like_one_of_its_hosts(
     assert view["address"] == "m.example.net:2222"
     (row,) = view["clusters"]
     assert (row["name"], row["public"]) == ("prod", "http://prod.m.example.net")
-    assert "is no name" in said(capsys, "invite", "No Name", code=2)
+    assert "is not a valid name" in said(capsys, "invite", "No Name", code=2)
     said(capsys, "remove", "prod", "--yes")
     assert "there is no cluster prod" in said(capsys, "remove", "prod", "--yes", code=2)
     assert json.loads(said(capsys, "status", "-o", "json"))["clusters"] == []
@@ -104,10 +104,10 @@ def test_without_a_managers_end_it_says_how_to_get_one(
 ) -> None:
     for words in (("invite", "prod"), ("remove", "prod", "--yes"), ("status",)):
         told = said(capsys, *words, code=2)
-        assert "no cluster is known here" in told
+        assert "no cluster is known on this workstation" in told
         assert "bob tunnel serve" in told and "bob deploy tunnel-end" in told
     managed_here(World(), here.parent / "state", monkeypatch)
-    assert "has no service tunnel-end" in said(capsys, "invite", "prod", code=2)
+    assert "has no tunnel-end service" in said(capsys, "invite", "prod", code=2)
     assert "This cluster has no manager" in said(capsys, "status")
 
 
@@ -133,4 +133,4 @@ def test_a_cluster_takes_the_place_of_a_manager_on_one_host(
     assert replace(after, user=before.user, login=before.login) == before
     told = said(capsys, "import", str(former), "--yes", code=2)
     assert "bob undeploy tunnel-end" in told
-    assert "is no folder of a manager's end" in said(capsys, "import", "/nix", "--yes", code=2)
+    assert "is not a manager's state directory" in said(capsys, "import", "/nix", "--yes", code=2)

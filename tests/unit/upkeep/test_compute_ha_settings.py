@@ -160,9 +160,9 @@ def test_a_request_against_the_laws_is_refused(world: World, section: object, sa
 
 def test_it_does_not_go_while_a_host_is_shut(world: World) -> None:
     view = replace(world.view(), compute={"n1": ComputeHost(), "n4": ComputeHost(0, "fenced")})
-    with pytest.raises(PreflightRefused, match="nobody would open n4 any more"):
+    with pytest.raises(PreflightRefused, match="n4 could never be unfenced"):
         KIND.check(spec(None), view)
-    with pytest.raises(PreflightRefused, match="nobody would open n4 any more"):
+    with pytest.raises(PreflightRefused, match="n4 could never be unfenced"):
         KIND.check(spec({"mode": "observe"}), view)
     KIND.check(spec({}), view)
 
@@ -172,7 +172,7 @@ def test_it_does_not_go_while_a_host_would_kill_its_vms(world: World) -> None:
     Agents(world)
     world.carry_out(KIND, spec({}))
     view = cut_off(world, "n4")
-    with pytest.raises(PreflightRefused, match="n4 is cut off from mgmt"):
+    with pytest.raises(PreflightRefused, match="n4 is unreachable on mgmt"):
         KIND.check(spec(None), view)
     KIND.check(spec({}), view)
 
@@ -192,7 +192,7 @@ def test_a_node_that_is_away_is_told(world: World) -> None:
     view = world.view()
     members = {net: {n: m for n, m in seen.items() if n != "n4"}
                for net, seen in view.members.items()}  # fmt: skip
-    with pytest.raises(GuardRefused, match="n4 not there"):
+    with pytest.raises(GuardRefused, match="n4 down"):
         refuse_guarded(KIND.guards(spec({}), replace(view, members=members)), ())
     assert not list(KIND.guards(Request("settings", "c1", {"server_grace": 60}), view))
 

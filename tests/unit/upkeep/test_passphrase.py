@@ -41,7 +41,7 @@ def test_too_short_is_refused_and_not_repeated(tmp_path: Path) -> None:
 
 def test_nobody_to_ask(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys.stdin, "isatty", lambda: False)
-    with pytest.raises(UsageError, match="nobody to ask") as error:
+    with pytest.raises(UsageError, match="cannot prompt") as error:
         passphrase(None, twice=False)
     assert "--passphrase-file" in error.value.cure
 

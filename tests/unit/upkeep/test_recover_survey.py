@@ -56,8 +56,8 @@ def test_only_what_is_broken_counts() -> None:
     [
         (survey(), PreflightRefused, "none of the servers"),
         (survey("n4"), PreflightRefused, "none of the servers"),
-        (survey("n1", "n2"), PreflightRefused, "a majority, which elects a leader of consul-mgmt"),
-        (survey("n1"), GuardRefused, "only n1 of the servers would count"),
+        (survey("n1", "n2"), PreflightRefused, "this majority elects a leader of consul-mgmt"),
+        (survey("n1"), GuardRefused, "only n1 would remain as servers"),
     ],
 )
 def test_what_is_refused(found: Survey, error: type[BobError], words: str) -> None:

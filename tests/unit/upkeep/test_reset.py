@@ -134,7 +134,7 @@ def test_what_is_typed_after_it_does_not_go_to_another_cluster(folder: Path) -> 
     (folder.parent / "c2").mkdir()
     (folder.parent / "c2" / CONTEXT_FILE).write_text("{}")
     put_aside("c1", datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC))
-    with pytest.raises(UsageError, match="'c1' is not known here"):
+    with pytest.raises(UsageError, match="'c1' is not known on this workstation"):
         Context.load()
 
 
@@ -144,7 +144,7 @@ def test_what_is_typed_after_it_does_not_go_to_another_cluster(folder: Path) -> 
         ([], "--name c1"),
         (["--yes"], "--name c1"),  # a question is skipped, the name is not
         (["--name", "c2"], "the cluster is c1, not c2"),
-        (["--cluster", "c9", "--name", "c9"], "cluster 'c9' is not known here"),
+        (["--cluster", "c9", "--name", "c9"], "cluster 'c9' is not known on this workstation"),
     ],
 )
 def test_only_the_name_lets_it_begin(

@@ -153,7 +153,7 @@ def test_a_backup_with_a_torn_snapshot_is_refused_before_anything_is_put_back(
     context = Context.of(cluster(), ("n1",))
     write_private(context.folder / "cluster-id", LABEL.cluster_id.encode())
     file = backup(tmp_path / "b", cluster(), nomad=snapshot()[:-9])
-    with pytest.raises(UsageError, match=r"nomad\.snap is not whole"):
+    with pytest.raises(UsageError, match=r"nomad\.snap is incomplete"):
         run.restore(context, file, KEY, ["data-loss"], lambda _: None)
 
 

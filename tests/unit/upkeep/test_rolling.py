@@ -127,10 +127,10 @@ def test_tokens_are_brought_to_a_node_that_comes_back_or_was_given_up(world: Wor
     away = {"n7"}
     look = without(world, away)
     agents, context = Agents(world), replace(context_of(world, **PROGRAMS), look=look)
-    with pytest.raises(DeadlinePassed, match="every node there"):
+    with pytest.raises(DeadlinePassed, match="every node up"):
         carry_out(ToEverybody(), context)
     assert agents.done == []
-    assert "waiting: n7 not there: it would be locked out" in world.said
+    assert "waiting: n7 down: it would be locked out" in world.said
     given_up = context.operation.model_copy(update={"accepted": (ABSENT_NODES,)})
     carry_out(ToEverybody(), replace(context, operation=given_up, clock=world.clock))
     assert "n7" in ToEverybody().lack(context, context.view())
@@ -150,7 +150,7 @@ def test_no_server_is_touched_while_another_one_is_unwell(world: World) -> None:
         )
 
     agents, context = Agents(world), replace(context_of(world, **PROGRAMS), look=look)
-    with pytest.raises(DeadlinePassed, match="every server sound"):
+    with pytest.raises(DeadlinePassed, match="every server healthy"):
         carry_out(RollOut(), context)
     assert agents.done == []
     assert "waiting: n3 is not healthy in Nomad" in world.said

@@ -223,7 +223,7 @@ def test_a_node_that_loses_power_meanwhile_is_not_locked_out(world: World, done:
     world.say = back
     world.run()
     rotated(world, before)
-    assert told == ["waiting: n3 not there: it would be locked out"]
+    assert told == ["waiting: n3 down: it would be locked out"]
 
 
 def test_an_agent_that_starts_is_waited_for_although_its_host_is_there(world: World) -> None:

@@ -43,8 +43,8 @@ def test_what_is_not_known_is_not_rotated() -> None:
     ("found", "reason"),
     [
         (view(down=["n3"]), "n3 is not healthy in Consul mgmt"),
-        (view(runs=["n1", "n2"]), "n3 has no vote"),
-        (changed(view(), nodes={}), "Nomad does not find n1 ready"),
+        (view(runs=["n1", "n2"]), "n3 is not a voter"),
+        (changed(view(), nodes={}), "n1 is not ready in Nomad"),
     ],
 )
 def test_every_server_has_to_be_sound(found: ClusterView, reason: str) -> None:
@@ -74,7 +74,7 @@ def test_a_node_that_is_away_would_be_locked_out(what: str, guards: int, warning
     standing = list(KIND.guards(request, found))
     assert [guard.name for guard in standing] == [ABSENT_NODES] * guards
     assert len(list(KIND.warnings(request, found))) == warnings
-    assert all("n5 not there" in guard.reason for guard in standing)
+    assert all("n5 down" in guard.reason for guard in standing)
 
 
 def cut_off(role: str = "compute", **fields: object) -> ClusterView:
@@ -94,7 +94,7 @@ def cut_off(role: str = "compute", **fields: object) -> ClusterView:
 
 def test_a_host_whose_vms_would_be_killed_is_not_given_up() -> None:
     request = Request("rotate", "tokens", accepted=(ABSENT_NODES,))
-    with pytest.raises(PreflightRefused, match=r"n5 is cut off from mgmt .* kill them") as error:
+    with pytest.raises(PreflightRefused, match=r"n5 is unreachable on mgmt .* kill them") as error:
         KIND.check(request, cut_off())
     assert "alive on storage," in error.value.message
     assert "power it off" in error.value.cure
@@ -177,8 +177,8 @@ def test_nomad_has_to_hear_a_node_that_is_back() -> None:
 @pytest.mark.parametrize(
     ("days", "says"),
     [
-        (20, "n5 has to be back on mgmt within 20 days"),
-        (-1, "certificates of n5 ended while it was away: bring it back, then run bob init"),
+        (20, "n5 must be back on mgmt within 20 days"),
+        (-1, "certificates of n5 expired while it was down: bring it back, then run bob init"),
     ],
 )
 def test_people_are_told_while_it_is_away(days: float, says: str) -> None:

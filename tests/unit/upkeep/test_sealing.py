@@ -48,7 +48,7 @@ def test_anybody_can_read_whose_it_is_and_nothing_else() -> None:
 
 
 def test_another_passphrase_does_not_open_it() -> None:
-    with pytest.raises(UsageError, match="another passphrase"):
+    with pytest.raises(UsageError, match="the passphrase is wrong"):
         opened(sealed(b"x" * 250), b"wrong horse")
 
 

@@ -85,7 +85,7 @@ def test_every_node_gets_the_files_and_servers_restart_one_by_one_the_leader_las
     assert made.state == "done"
     assert {node for node, restart in agents.done if not restart} == {"n1", "n2", "n3", "n4"}
     assert [node for node, restart in agents.done if restart] == ["n2", "n3", "n1"]
-    assert Tune().done(REQUEST, world.view()) == "these settings are in force"
+    assert Tune().done(REQUEST, world.view()) == "these settings are already active"
 
 
 def test_servers_that_are_not_sound_are_left_alone(world: World) -> None:

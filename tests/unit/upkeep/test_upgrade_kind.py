@@ -49,7 +49,7 @@ def test_the_next_versions_are_fine(versions: dict[str, str]) -> None:
     "versions", [{"nomad": "1.11.2"}, {"nomad": "1.10.9"}, {"consul": "0.99.0"}, {"nomad": "1.9.9"}]
 )
 def test_there_is_no_way_back(versions: dict[str, str]) -> None:
-    with pytest.raises(UsageError, match="cannot go back"):
+    with pytest.raises(UsageError, match="cannot be downgraded"):
         KIND.check(request(**versions), RUNNING)
 
 
@@ -83,7 +83,7 @@ def test_programs_have_to_be_there_first(params: dict[str, Any]) -> None:
     ("found", "reason"),
     [
         (view(down=["n3"]), "n3 is not healthy"),
-        (changed(view(), nodes={}), "Nomad does not find n1 ready"),
+        (changed(view(), nodes={}), "n1 is not ready in Nomad"),
     ],
 )
 def test_every_server_has_to_be_sound(found: ClusterView, reason: str) -> None:
@@ -94,9 +94,9 @@ def test_every_server_has_to_be_sound(found: ClusterView, reason: str) -> None:
 def test_a_client_that_is_away_or_came_too_late_for_the_programs_is_told_of() -> None:
     found = view(down=["n5"])
     KIND.check(request(), found)
-    assert "n5 not there" in next(iter(KIND.warnings(request(), found)))
+    assert "n5: down or not staged" in next(iter(KIND.warnings(request(), found)))
     late = Request("upgrade", "c1", {"programs": PLACE, "nodes": ["n1", "n2", "n3", "n4"]})
-    assert "n5 not there" in next(iter(KIND.warnings(late, view())))
+    assert "n5: down or not staged" in next(iter(KIND.warnings(late, view())))
 
 
 def test_programs_go_to_every_node_of_the_cluster_also_to_one_that_the_file_lacks(

@@ -27,7 +27,7 @@ class Defect(enum.StrEnum):
 
 
 class Bmc(Fault):
-    """Make a BMC unreachable (dead) or silent (hang); its host goes on."""
+    """Make a BMC unreachable (dead) or unresponsive (hang)."""
 
     kind: ClassVar[str] = "bmc"
 
@@ -43,7 +43,8 @@ class Bmc(Fault):
         """The host must exist and have a running BMC."""
         if bmc.pid(sandbox.node(self.node)) is None:
             raise UsageError(
-                f"the BMC of {self.node} does not run", cure=f"bob sandbox up --name {sandbox.name}"
+                f"the BMC of {self.node} is not running",
+                cure=f"bob sandbox up --name {sandbox.name}",
             )
 
     def apply(self, sandbox: Sandbox) -> None:

@@ -20,7 +20,7 @@ START_SECONDS = 15.0  # the wire is a Python program: 0.1 s on an idle machine
 
 
 class Delay(NicFault):
-    """Delay all frames of a NIC, in each direction, by a wire between it and the switch."""
+    """Add latency to a NIC, in both directions."""
 
     kind: ClassVar[str] = "delay"
 
@@ -28,11 +28,9 @@ class Delay(NicFault):
     network: Annotated[str, typer.Argument(help="mgmt, storage or tenant.")]
     ms: Annotated[float, Field(ge=0, le=60_000), typer.Argument(help="Delay in milliseconds.")]
     jitter: Annotated[
-        float, Field(ge=0, le=60_000), typer.Option(help="The delay varies by ± this, in ms.")
+        float, Field(ge=0, le=60_000), typer.Option(help="Jitter in milliseconds.")
     ] = 0.0
-    loss: Annotated[
-        float, Field(ge=0, le=100), typer.Option(help="Percent of the frames that are lost.")
-    ] = 0.0
+    loss: Annotated[float, Field(ge=0, le=100), typer.Option(help="Packet loss in percent.")] = 0.0
 
     def apply(self, sandbox: Sandbox) -> None:
         """Take the port off the bridge and put the wire in between."""
@@ -94,4 +92,4 @@ def _start(command: list[str]) -> None:
         said = output.readline() if spoke else b""
         if said != b"ready\n":
             process.kill()
-            raise BobError(f"the wire did not start: {said.decode().strip() or 'it said nothing'}")
+            raise BobError(f"the delay relay did not start: {said.decode().strip() or 'no output'}")

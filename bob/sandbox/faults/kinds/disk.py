@@ -33,20 +33,17 @@ mount -t overlay -o "lowerdir=$2,upperdir=$4/upper,workdir=$4/work" "$1" "$2"
 
 
 class Disk(Fault):
-    """Fill the disk under a directory: all is still there, nothing more can be written.
+    """Fill the disk under a directory.
 
-    A file system of the given size is laid over the directory. Clearing takes it away, with what
-    was written or deleted meanwhile: the old content is as it was. Programs that hold a file open
-    go on writing to it, so restart what shall feel the full disk. Ends when the host powers off.
+    An overlay of the given size is mounted on it. Clearing the fault, or a power-off, discards the
+    overlay with all changes. Open files are not affected, so restart the process under test.
     """
 
     kind: ClassVar[str] = "disk"
 
     node: Annotated[str, typer.Argument(help="Host whose disk is full.")]
-    path: Annotated[str, typer.Argument(help="Directory in the host, as an absolute path.")]
-    size: Annotated[str, typer.Option(help="How much can still be written: 0, 512k, 10M, 1G.")] = (
-        "0"
-    )
+    path: Annotated[str, typer.Argument(help="An absolute path in the host.")]
+    size: Annotated[str, typer.Option(help="The space left: 0, 512k, 10M, 1G.")] = "0"
 
     @field_validator("path")
     @classmethod
@@ -59,7 +56,7 @@ class Disk(Fault):
     @classmethod
     def _known_size(cls, size: str) -> str:
         if not _SIZE.fullmatch(size):
-            raise ValueError("give a number with k, M, G or nothing behind it")
+            raise ValueError("give a number, optionally followed by k, M or G")
         return size
 
     @property
@@ -81,7 +78,7 @@ class Disk(Fault):
             processes.execute(node, ["test", "-d", self.path])
         except BobError as error:
             raise UsageError(
-                f"{self.node} has no directory {self.path}", cure="Name a directory of that host."
+                f"{self.node} has no directory {self.path}", cure="Give a directory of that host."
             ) from error
 
     def apply(self, sandbox: Sandbox) -> None:

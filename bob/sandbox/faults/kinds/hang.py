@@ -16,10 +16,9 @@ FREEZE_SECONDS = 10.0  # takes 2 ms; a process in a disk write freezes when that
 
 
 class Hang(Fault):
-    """Freeze a host: nothing in it runs, and its watchdog is no longer fed.
+    """Freeze a host, so that its watchdog is no longer fed.
 
-    Its network stack belongs to the machine's kernel and still answers ping and accepts TCP
-    connections; no process behind it answers.
+    It still answers ping and accepts TCP connections: it shares this machine's kernel.
     """
 
     kind: ClassVar[str] = "hang"

@@ -13,15 +13,13 @@ from bob.sandbox.record import Sandbox
 
 
 class Loss(NicFault):
-    """Lose a share of a NIC's frames at random, in each direction by itself."""
+    """Drop a share of a NIC's frames at random, in both directions."""
 
     kind: ClassVar[str] = "loss"
 
     node: Annotated[str, typer.Argument(help="Host whose frames are lost.")]
     network: Annotated[str, typer.Argument(help="mgmt, storage or tenant.")]
-    percent: Annotated[
-        int, Field(ge=1, le=100), typer.Argument(help="Share of the frames that is lost.")
-    ]
+    percent: Annotated[int, Field(ge=1, le=100), typer.Argument(help="Packet loss in percent.")]
 
     def apply(self, sandbox: Sandbox) -> None:
         """Throw a die for each frame."""

@@ -13,13 +13,13 @@ from bob.sandbox.record import Sandbox
 
 
 class Network(Fault):
-    """Take a whole network down: every host loses its carrier there."""
+    """Take a whole network down: every host loses its carrier."""
 
     kind: ClassVar[str] = "network"
 
     network: Annotated[str, typer.Argument(help="mgmt, storage or tenant.")]
     keep_carrier: Annotated[
-        bool, typer.Option("--keep-carrier", help="Links stay up: the switch does not forward.")
+        bool, typer.Option("--keep-carrier", help="Keep the links up; the switch stops forwarding.")
     ] = False
 
     @property

@@ -28,11 +28,11 @@ class Nic(NicFault):
     node: Annotated[str, typer.Argument(help="Host whose NIC is cut.")]
     network: Annotated[str, typer.Argument(help="mgmt, storage or tenant.")]
     keep_carrier: Annotated[
-        bool, typer.Option("--keep-carrier", help="The link stays up: a dead switch port.")
+        bool, typer.Option("--keep-carrier", help="Keep the link up, like a dead switch port.")
     ] = False
     direction: Annotated[
         Direction | None,
-        typer.Option(help="Drop only what the host receives (in) or sends (out). Link stays up."),
+        typer.Option(help="Drop only inbound (in) or outbound (out) frames; the link stays up."),
     ] = None
 
     def apply(self, sandbox: Sandbox) -> None:

@@ -14,15 +14,13 @@ from bob.sandbox.record import Sandbox
 
 
 class Pair(Fault):
-    """Part two hosts from each other; both still reach everybody else."""
+    """Partition two hosts from each other."""
 
     kind: ClassVar[str] = "pair"
 
     first: Annotated[str, typer.Argument(metavar="NODE", help="One host.")]
     second: Annotated[str, typer.Argument(metavar="NODE", help="The other host.")]
-    network: Annotated[
-        str | None, typer.Option(help="Only on this network. Without it: on all of them.")
-    ] = None
+    network: Annotated[str | None, typer.Option(help="Only on this network. Default: all.")] = None
 
     @property
     def target(self) -> tuple[str, ...]:
@@ -35,7 +33,9 @@ class Pair(Fault):
         sandbox.node(self.first)
         sandbox.node(self.second)
         if self.first == self.second:
-            raise UsageError(f"{self.first} cannot be parted from itself", cure="Name two hosts.")
+            raise UsageError(
+                f"{self.first} cannot be partitioned from itself", cure="Give two hosts."
+            )
         if self.network is not None:
             check_network(self.network)
 

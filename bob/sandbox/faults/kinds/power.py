@@ -27,12 +27,12 @@ class Action(enum.StrEnum):
 
 
 class Power(Fault):
-    """Power a host off, on, or off and on again, through its BMC. Off is in force until on."""
+    """Power a host off or on, or power-cycle it, through its BMC."""
 
     kind: ClassVar[str] = "power"
 
-    node: Annotated[str, typer.Argument(help="Host to be powered.")]
-    action: Annotated[Action, typer.Argument(help="What the BMC shall do.")]
+    node: Annotated[str, typer.Argument(help="The host.")]
+    action: Annotated[Action, typer.Argument(help="The power action.")]
 
     @property
     def target(self) -> tuple[str, ...]:
@@ -80,6 +80,6 @@ def _is_on(node: NodeLayout) -> bool:
         return bmc.of(node).is_on()
     except Temporary as error:
         raise Temporary(
-            f"the BMC of {node.name} gives no answer, so its power cannot be switched: {error}",
+            f"the BMC of {node.name} is not responding, so its power cannot be switched: {error}",
             cure=f"Is it faulted? bob sandbox fault clear bmc:{node.name} --name {node.sandbox}",
         ) from error

@@ -27,15 +27,15 @@ class Blow(enum.StrEnum):
 
 
 class Process(Fault):
-    """Kill or freeze a systemd unit (all its processes) or the processes of one name in a host.
+    """Kill or freeze a systemd unit, or the processes of one name.
 
-    What was killed is over when it runs again. Undoing starts a killed unit and wakes what was
-    frozen; a killed process that is no unit is not started again.
+    Clearing the fault starts a killed unit and thaws what was frozen. It does not restart a killed
+    process.
     """
 
     kind: ClassVar[str] = "process"
 
-    node: Annotated[str, typer.Argument(help="Host in which it runs.")]
+    node: Annotated[str, typer.Argument(help="The host that runs it.")]
     pattern: Annotated[
         str, typer.Argument(help="A unit (consul.service) or the exact name of a process (consul).")
     ]
@@ -52,14 +52,14 @@ class Process(Fault):
         processes.require_init(node)
         if sandbox.hierarchies.frozen(node.cgroup):
             raise UsageError(
-                f"{self.node} hangs: nothing in it can obey a signal",
+                f"{self.node} is hung: its processes cannot handle signals",
                 cure=f"bob sandbox fault clear hang:{self.node} --name {sandbox.name}",
             )
         if not processes.matching(node, self.pattern):
             raise UsageError(
-                f"nothing called {self.pattern!r} runs in {self.node}",
-                cure="Give a unit with its ending (ssh.service), or a process name as "
-                f"`bob sandbox shell {self.node} -- ps -e` shows it.",
+                f"nothing named {self.pattern!r} is running in {self.node}",
+                cure=f"Give a unit with its suffix (ssh.service), or a process name as in `bob "
+                f"sandbox shell {self.node} -- ps -e`.",
             )
 
     def apply(self, sandbox: Sandbox) -> None:
@@ -69,7 +69,7 @@ class Process(Fault):
         processes.send(hit, signal.SIGKILL if self.blow is Blow.KILL else signal.SIGSTOP)
         wait_for(
             lambda: not self._untouched(node, {process.pid for process in hit}),
-            what=f"{self.pattern} in {self.node} obeys the signal",
+            what=f"{self.pattern} in {self.node} has handled the signal",
             deadline=OBEY_SECONDS,
             interval=0.01,
         )

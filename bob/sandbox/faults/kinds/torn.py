@@ -25,7 +25,7 @@ class Torn(Fault):
 
     kind: ClassVar[str] = "torn"
 
-    node: Annotated[str, typer.Argument(help="Host that loses its power.")]
+    node: Annotated[str, typer.Argument(help="Host that loses power.")]
     seed: Annotated[int, typer.Option(help="The same seed does the same damage.")] = 0
 
     @property

@@ -82,7 +82,7 @@ def test_everybody_reaches_everybody(spaces: dict[str, str], source: str, target
 @pytest.mark.parametrize(
     ("change", "told"),
     [
-        ("ip link set eth0 mtu 1400", "eth0 has another MTU"),
+        ("ip link set eth0 mtu 1400", "the MTU of eth0 has changed"),
         ("ip link set eth0 promisc off", "not promiscuous"),
         ("tc qdisc del dev eth0 clsact", "eth0 has lost a tc filter"),
     ],

@@ -139,7 +139,7 @@ def test_all_are_cleared_the_newest_first(sandbox):
 
 def test_an_unknown_id_undoes_nothing(sandbox):
     inject(sandbox, "a")
-    with pytest.raises(UsageError, match="no fault trouble:x is in force") as caught:
+    with pytest.raises(UsageError, match="no fault trouble:x is active") as caught:
         actions.clear(sandbox, ["trouble:a", "trouble:x"])
     assert "trouble:a" in caught.value.cure
     assert ids(sandbox) == ["trouble:a"]
