@@ -183,7 +183,7 @@ class Supervisor(Daemon):
         """
         session, own = self._session.id, self.own
         if not session:
-            raise Unreachable("there is no session yet")
+            raise Unreachable(self._session.error)
         if self._told and self._told[0] == session:
             _, known, at = self._told
             recent = lazily and time.monotonic() - at < LAZY_SECONDS

@@ -39,7 +39,7 @@ class Records:
     def take(self, key: str) -> bool:
         """Get the lock, unless somebody else has it. Raises `Unreachable`."""
         if not self._session.id:
-            raise Unreachable("there is no session yet")
+            raise Unreachable(self._session.error)
         return self._consul.take(key, self._node.encode(), self._session.id)
 
     def leave(self, key: str) -> None:

@@ -142,7 +142,7 @@ class Supervisor(Daemon):
     def _look(self) -> tuple[Situation, dict[str, Entry]]:
         """What all say. Raises `Unreachable`."""
         if not self._session.id:
-            raise Unreachable("there is no session yet")
+            raise Unreachable(self._session.error)
         told = (self._session.id, dump(self._own))
         if told != self._told:
             key = NODES + self._name

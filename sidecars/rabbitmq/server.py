@@ -20,9 +20,8 @@ from sidecars.runtime.log import LOG
 ASK_SECONDS = 5.0
 COMMAND_SECONDS = 120.0
 STOP_SECONDS = 25.0
-# So often a node that joins looks for the others. After the last time it would found a cluster of
-# its own, so there is no last time.
-TRIES = 100_000_000
+# After its last retry, a joining node would bootstrap a cluster of its own.
+KEEP_JOINING = "\ncluster_formation.discovery_retry_limit = 100000000\n"
 
 HOME = Path("/var/lib/rabbitmq")
 DATA = HOME / "mnesia"
@@ -121,9 +120,9 @@ class Server:
         """Start it. A node without data joins the cluster of this member, or founds one."""
         if not (DATA / self._name / "schema.DAT").exists():
             write_durably(UNFINISHED, "")
-        if joins:
-            with CONFIG.open("a") as file:
-                file.write(f"\ncluster_formation.discovery_retry_limit = {TRIES}\n")
+        # A node that bootstraps after an earlier join must not keep waiting for dead peers.
+        config = CONFIG.read_text(encoding="utf-8").replace(KEEP_JOINING, "")
+        CONFIG.write_text(config + (KEEP_JOINING if joins else ""), encoding="utf-8")
         self._ran, self._joins, self._imported = False, joins, read(BOOT_DEFINITIONS)
         STATUS_SOCKET.unlink(missing_ok=True)
         status = {"ERL_AFLAGS": f"-run file eval {STATUS_SCRIPT}", "BOB_STATUS": str(STATUS_SOCKET)}

@@ -146,6 +146,8 @@ class Session:
         self.id = ""
         self.heard = time.monotonic()
         """When Consul answered last."""
+        self.error = "there is no session yet"
+        """Why there is no `id`."""
         self._ended = threading.Event()
         self._thread = threading.Thread(target=self._keep, daemon=True)
 
@@ -169,8 +171,8 @@ class Session:
                 if not self.id or self._consul.call("PUT", f"session/renew/{self.id}") is None:
                     self.id = self._create()
                 self.heard = time.monotonic()
-            except Unreachable:
-                pass  # whoever uses the session sees it by `heard`
+            except Unreachable as error:
+                self.error = f"there is no session: {error}"
             self._ended.wait(RENEW_SECONDS if self.id else 1.0)
 
     def _create(self) -> str:

@@ -28,7 +28,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
         shown = certificate()
         for node in made.nodes.values():
             for folder in ("backups", "restored", "secrets", "host"):
-                (node.root / folder).mkdir()
+                (node.root / folder).mkdir(exist_ok=True)
             for name, text in shown.items():
                 (node.root / f"secrets/{name}.pem").write_text(text)
         made.power_on()

@@ -61,6 +61,7 @@ class Site(hosts.Site[Node]):
         certificates.for_peers(node.root / "secrets", self.service, "erlang")
         wanted = {"count": 3, "hosts": [n.address for n in self.nodes.values()], "node": node.name}
         files = {
+            "secrets/kolla/consul_token": "",  # this Consul has no ACLs
             "local/start.sh": START,
             "local/env": _environment(node),
             "local/wanted.json": json.dumps(wanted),
@@ -71,6 +72,7 @@ class Site(hosts.Site[Node]):
             "var/lib/rabbitmq/.erlang.cookie": "cookie",
         }
         for path, text in files.items():
+            (node.root / path).parent.mkdir(exist_ok=True)
             (node.root / path).write_text(text)
         (node.home / ".erlang.cookie").chmod(0o400)
         run(

@@ -30,7 +30,6 @@ def test_a_new_vhost_is_imported_and_runs_on_every_node(tmp_path):
         site.power_on()
         site.wait_for()
         first, _, last = site.nodes.values()
-        (first.root / "secrets/kolla").mkdir()
         definitions = {"vhosts": [{"name": "nova"}]}
         (first.root / "secrets/kolla/definitions.json").write_text(json.dumps(definitions))
         wait_for(lambda: evaluate(last, ALIVE) == "true", what="the vhost runs", deadline=120)
