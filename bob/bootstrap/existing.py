@@ -41,7 +41,7 @@ def look(cluster: str, patience: float) -> Existing | None:
     limit = Deadline(patience)
     while True:
         try:
-            return _ask(Context.load(cluster))
+            return _ask(Context.read(cluster))
         except BobError as error:
             if not isinstance(error, Temporary) or limit.passed():
                 logs.get().info("no cluster yet", reason=str(error))

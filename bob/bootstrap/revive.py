@@ -116,7 +116,7 @@ def _bring(host: Host, cluster: Cluster, issued: NodeCertificates) -> None:
 
 def _remember(cluster: str, issued: Mapping[str, NodeCertificates]) -> None:
     """Else the robot would replace them at once."""
-    consul = Context.load(cluster).management(NetworkName.MGMT)
+    consul = Context.read(cluster).management(NetworkName.MGMT)
     records = ClusterRecords(consul)
     with suppress(BobError):
         for name, certificates in issued.items():

@@ -73,6 +73,7 @@ def init(
                 mended=mended, look=seen,
             )  # fmt: skip
             if untouched:
+                _remember_proxy(cluster, folder)
                 context.warnings.append(
                     "the robot has changed this cluster since bob init, so the hosts are left "
                     "unchanged; bob plan shows the differences from the inventory"
@@ -135,6 +136,13 @@ def _in_known_order(cluster: Cluster, folder: Path) -> Cluster:
 def _remember(cluster: Cluster, folder: Path) -> None:
     """What the next run goes by, also when this one does not get far."""
     write_private(folder / INVENTORY_FILE, inventory_content(cluster))
+
+
+def _remember_proxy(cluster: Cluster, folder: Path) -> None:
+    """The route to the hosts belongs to this workstation, so the robot never records it."""
+    if kept := kept_inventory(folder):
+        route = {key: getattr(cluster.ssh, key) for key in ("proxy_jump", "proxy_command")}
+        _remember(kept.model_copy(update={"ssh": kept.ssh.model_copy(update=route)}), folder)
 
 
 def _looked_after(store: FileStore, cluster: Cluster) -> Operation | None:

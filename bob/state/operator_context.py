@@ -112,6 +112,13 @@ class Context:
 
     @classmethod
     def load(cls, cluster: str | None = None) -> Context:
+        """Like `read`; this process then connects through the cluster's SSH proxy."""
+        context = cls.read(cluster)
+        routes.use(context.proxy)
+        return context
+
+    @classmethod
+    def read(cls, cluster: str | None = None) -> Context:
         """The context of `cluster`, or of `current_cluster()`. Raises `UsageError`."""
         name = cluster or current_cluster()
         path = paths.cluster_dir(name) / CONTEXT_FILE
@@ -133,7 +140,6 @@ class Context:
             ) from None
         except (ValueError, KeyError, TypeError, AttributeError) as error:  # no JSON, a bad field
             raise UsageError(f"{path} is damaged: {error}", cure=cure) from error
-        routes.use(context.proxy)
         return context
 
     def proxy(self) -> Proxy:

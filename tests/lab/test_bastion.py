@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import subprocess
 from pathlib import Path
 
@@ -39,4 +40,10 @@ def test_a_cluster_behind_a_jump_host(sandbox_factory: Factory, tmp_path: Path) 
     assert load(tmp_path / "cluster.yaml").cluster.ssh.proxy_jump == "gate"
     bob("deploy", "demo")
     assert "demo" in {each["name"] for each in json.loads(bob("status", "-o", "json"))["services"]}
+
+    # The bastion is replaced, after the robot has changed the cluster.
+    for file in (tmp_path / ".ssh/config", tmp_path / "cluster.yaml"):
+        file.write_text(re.sub(r"(Host|ProxyJump|proxy_jump:) gate", r"\1 new", file.read_text()))
+    bob("init", "-f", "cluster.yaml", "--yes")
+    bob("status")
     bob("reset", "--name", load(tmp_path / "cluster.yaml").cluster.name)

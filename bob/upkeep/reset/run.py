@@ -175,7 +175,7 @@ def forget(cluster: str, hosts: Mapping[str, str]) -> bool:
     secrets are the only way into it.
     """
     try:
-        known = Context.load(cluster)
+        known = Context.read(cluster)
     except UsageError:
         return False
     nodes = {node.name: str(node.addresses[NetworkName.MGMT]) for node in known.nodes}
