@@ -127,7 +127,9 @@ def backups_view(cluster: str, known: Backups) -> dict[str, Any]:
 def draw_backups(view: dict[str, Any]) -> None:
     """A line for each, and how often there is one."""
     if view["backups"]:
-        table = console.table("BACKUP", "MADE", "ON", "OF", "SIZE", "TABLES", overflow="fold")
+        table = console.table(
+            "BACKUP", "CREATED", "NODE", "SOURCE", "SIZE", "TABLES", overflow="fold"
+        )
         for each in view["backups"]:
             size = console.size(each["bytes"])
             table.add_row(

@@ -94,7 +94,8 @@ def _robot(status: ClusterStatus) -> str:
     lines = f"Robot: {escape(robot.leader or '') or '[red]no leader[/]'}"
     if robot.leader:
         lines += f" (epoch {robot.epoch})"
-        lines += f": {escape(robot.sentence)}" if robot.sentence else ""
+        doing = (robot.sentence or "").removeprefix(f"leader epoch {robot.epoch}: ")
+        lines += f": {escape(doing)}" if doing else ""
     if robot.pause:
         lines += f"\n[yellow]{escape(robot.pause.sentence)}[/]; to resume: bob resume"
     return lines

@@ -163,7 +163,7 @@ def _draw_status(view: dict[str, Any]) -> None:
         console.out.print(f"Recovery: {escape(view['repairs'] or 'none')}")
         table = console.table("HOST", "MONITOR", "MANAGER", "DISKS", "USED", "SIZE")
         for each in view["hosts"]:
-            monitor = {None: "-", True: "works", False: "[red]down[/]"}[each["monitor"]]
+            monitor = {None: "-", True: "up", False: "[red]down[/]"}[each["monitor"]]
             disks = f"{each['working']} of {each['disks']}"
             disks = f"[red]{disks}[/]" if each["working"] < each["disks"] else disks
             sizes = [console.size(each[key]) for key in ("used", "size")]
@@ -188,7 +188,7 @@ def _draw_explanation(report: Report) -> None:
     console.out.print(f"Placement groups: {groups}")
     for pool, stored in report.pools.items():
         console.out.print(f"Pool {pool}: {console.size(stored)}")
-    table = console.table("OSD", "HOST", "DISK", "CLASS", "WORKS", "IN", "USED", "SIZE")
+    table = console.table("OSD", "HOST", "DISK", "CLASS", "UP", "IN", "USED", "SIZE")
     for disk in report.disks:
         works, taken = ("yes" if each else "[red]no[/]" for each in (disk.up, disk.taken))
         sizes = (console.size(disk.used), console.size(disk.size))

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from bob.cloud.defaults import Cloud
     from bob.cloud.launch import Machine
 
+STATES = {"runs": "running", "starts": "building", "is off": "stopped"}  # JSON keeps the keys
 SCHEMA = "bob/vm/1"
 LINES = 40
 
@@ -54,7 +55,8 @@ def show(
 
     def draw() -> None:
         console.out.print(f"{found.name}: {found.image}, {found.size}", markup=False)
-        for title in ("state", "host", "address", "user", "created", "id", "fault"):
+        console.out.print(f"  state    {STATES.get(found.state, found.state)}", markup=False)
+        for title in ("host", "address", "user", "created", "id", "fault"):
             if row[title]:
                 console.out.print(f"  {title:8} {row[title]}", markup=False)
 
@@ -130,7 +132,8 @@ def _draw(found: list[Machine]) -> None:
     if not found:
         console.out.print("There are no VMs. Start one: bob launch")
         return
-    table = console.table("name", "state", "host", "address", "size", "image")
+    table = console.table("NAME", "STATE", "HOST", "ADDRESS", "SIZE", "IMAGE")
     for each in found:
-        table.add_row(each.name, each.state, each.host, each.address, str(each.size), each.image)
+        state = STATES.get(each.state, each.state)
+        table.add_row(each.name, state, each.host, each.address, str(each.size), each.image)
     console.out.print(table)

@@ -133,7 +133,9 @@ def lines(before: Sight | None, after: Sight, now: float) -> list[str]:
     said = note(after, now)
     over = tuple(f"{step.title}:" for step in after.operation.steps if step.finished)
     if said and not said.startswith(over) and (before is None or said != note(before, now)):
-        told.append(f"    {said}")
+        running = [step.title for step in steps if step.state is StepState.RUNNING]
+        heading = f"{running[0]}: " if len(running) == 1 else ""
+        told.append(f"    {said.removeprefix(heading)}")
     return told
 
 

@@ -228,19 +228,7 @@ TABLE: list[tuple[Trouble, list[tuple[str, str]]]] = [
             ("n3: cannot reach n2 on the storage network", "check cables"),
         ],
     ),
-    (
-        firewall,
-        [
-            (
-                (
-                    "n2: accepts no connections on the mgmt network at TCP .*8301.*, on the "
-                    "storage "
-                    ".*8301"
-                ),
-                "nft insert",
-            )
-        ],
-    ),
+    (firewall, [("n2: accepts no connections on the mgmt .*8301.*storage .*8301", "nft insert")]),
     (
         narrow_way,
         [

@@ -60,7 +60,7 @@ def test_a_node_that_fails_is_told(lab: Lab) -> None:
     lab.sandbox.bmc(other).power("off")
     try:
         await_true(
-            lambda: "no report" in lab.bob("db", "status", code=DEGRADED).stderr,
+            lambda: "is not reporting" in lab.bob("db", "status", code=DEGRADED).stderr,
             what=f"{other} is missed", deadline=LONG, interval=2.0,
         )  # fmt: skip
         refused = lab.bob("db", "accept", writer, "--accept", "data-loss", "--yes", code=3)

@@ -114,7 +114,7 @@ def a_host_that_no_other_replaces_does_not_return(run: Run) -> None:
 
 @scenario(44)
 def a_vm_cannot_survive(run: Run) -> None:
-    run.world.nova.rows["vm1"].unfit = "its disk is on the host"
+    run.world.nova.rows["vm1"].unfit = "it has a local disk"
     hands = Hands(run)
     hands.wire("cut", "h1", "storage")
     run.until(lambda: hands.stage("h1") is Stage.FENCED, 30.0)

@@ -218,7 +218,7 @@ def test_machines_are_listed_shown_and_removed(
 ) -> None:
     assert "Start one: bob launch" in said(capsys, "vm", "ls")
     said(capsys, "launch", "--count", "2")
-    assert "vm2 runs n2 10.0.0.202 1 core, 2 GB, 10 GB Debian 12" in said(capsys, "vm", "ls")
+    assert "vm2 running n2 10.0.0.202 1 core, 2 GB, 10 GB Debian 12" in said(capsys, "vm", "ls")
     assert "address 10.0.0.201" in said(capsys, "vm", "show", "vm1")
     assert said(capsys, "vm", "console", "vm1") == "login:"
     assert "Available: vm1, vm2" in said(capsys, "vm", "rm", "vm3", "--yes", code=2)

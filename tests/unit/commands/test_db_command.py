@@ -68,7 +68,7 @@ def test_backups_are_told(db: World, capsys: pytest.CaptureFixture[str]) -> None
     record = {"every": 24, "kept": 7, "since": 1, "backups": [one]}
     db.consul.kv.put("bob/backups/mariadb", json.dumps(record))
     assert run(["db", "backups"]) == 0
-    assert "20261121-030000  2026-11-21 03:00 UTC  n3  n2  2 MB" in capsys.readouterr().out
+    assert "20261121-030000  2026-11-21 03:00 UTC  n3    n2      2 MB" in capsys.readouterr().out
     assert run(["db", "status"]) == 9, "it is of long ago"
     out, err = capsys.readouterr()
     assert "Last backup: 2026-11-21 03:00 UTC, on n3" in out

@@ -154,3 +154,15 @@ def test_lines_of_a_further_attempt_say_why(world: World) -> None:
         "    last attempt: the boxes are wet",
         "==> Pack the boxes (attempt 2)",
     ]
+
+
+def test_lines_do_not_repeat_the_title_of_the_only_running_step(world: World) -> None:
+    record = world.store.read(requested(world))[0]
+    step = record.step("pack").model_copy(update={"state": StepState.RUNNING, "attempts": 1})
+    running = record.with_step(step).model_copy(
+        update={"state": State.RUNNING, "said": "Pack the boxes: 3 are empty"}
+    )
+    assert lines(None, Sight(running, leader="n1"), 0.0) == [
+        "==> Pack the boxes",
+        "    3 are empty",
+    ]
