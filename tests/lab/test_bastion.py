@@ -38,7 +38,7 @@ def test_a_cluster_behind_a_jump_host(sandbox_factory: Factory, tmp_path: Path) 
 
     bob("init", "rack1", "--yes")
     assert load(tmp_path / "cluster.yaml").cluster.ssh.proxy_jump == "gate"
-    bob("deploy", "demo")
+    bob("deploy", "demo", "--yes")
     assert "demo" in {each["name"] for each in json.loads(bob("status", "-o", "json"))["services"]}
 
     # The bastion is replaced, after the robot has changed the cluster.

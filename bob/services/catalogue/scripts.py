@@ -7,7 +7,9 @@ another text with each version of Python.
 
 from __future__ import annotations
 
+import io
 import re
+import tokenize
 from collections.abc import Iterator, Mapping
 from functools import cache
 from importlib.resources import files
@@ -51,28 +53,46 @@ def uncommented(text: str, mark: str = "#") -> str:
 
 def stripped(source: str) -> str:
     """Python source without comments, docstrings and blank lines."""
-    import ast
-    import io
-    import tokenize
-
     lines = dict(enumerate(source.split("\n"), start=1))
-    for token in tokenize.generate_tokens(io.StringIO(source).readline):
+    for token in _tokens(source):
         row, column = token.start
         if token.type in (tokenize.COMMENT, tokenize.NL) and row in lines:
             lines[row] = lines[row][:column].rstrip()
             if not lines[row]:
                 del lines[row]
-    for node in ast.walk(ast.parse(source)):
-        body = getattr(node, "body", None)
-        for each in body if isinstance(body, list) else ():
-            if isinstance(each, ast.Expr) and isinstance(getattr(each.value, "value", 0), str):
-                for row in range(each.lineno + 1, (each.end_lineno or 0) + 1):
-                    del lines[row]
-                if body == [each] and each.col_offset:
-                    lines[each.lineno] = lines[each.lineno][: each.col_offset] + "pass"
-                else:
-                    del lines[each.lineno]
+    for statement, alone in _statements(source):
+        if all(token.type == tokenize.STRING for token in statement):
+            first, column = statement[0].start
+            for row in range(first + 1, statement[-1].end[0] + 1):
+                lines.pop(row, None)
+            if alone:
+                lines[first] = lines[first][:column] + "pass"
+            else:
+                del lines[first]
     return "\n".join(lines.values())
+
+
+def _tokens(source: str) -> Iterator[tokenize.TokenInfo]:
+    """Tokens, not a syntax tree: parsing every sidecar would leave the robot megabytes larger."""
+    return tokenize.generate_tokens(io.StringIO(source).readline)
+
+
+def _statements(source: str) -> Iterator[tuple[list[tokenize.TokenInfo], bool]]:
+    """Each logical line, and whether it is the only one in its block."""
+    statement: list[tokenize.TokenInfo] = []
+    opens = ended = False
+    for token in _tokens(source):
+        if token.type in (tokenize.COMMENT, tokenize.NL):
+            continue
+        if ended:
+            yield statement, opens and token.type == tokenize.DEDENT
+            statement, opens, ended = [], False, False
+        if token.type == tokenize.NEWLINE:
+            ended = bool(statement)
+        elif token.type == tokenize.INDENT:
+            opens = True
+        elif token.type != tokenize.DEDENT:
+            statement.append(token)
 
 
 def _standalone(name: str, source: str) -> str:
@@ -92,13 +112,13 @@ def _standalone(name: str, source: str) -> str:
 
 def _imports(source: str) -> Iterator[str]:
     """Bob's modules that a source imports, with their parent packages."""
-    import ast
-
-    for node in ast.walk(ast.parse(source)):
-        if isinstance(node, ast.Import | ast.ImportFrom):
-            base = f"{node.module}." if isinstance(node, ast.ImportFrom) else ""
-            for alias in node.names:
-                parts = f"{base}{alias.name}".split(".")
+    for statement, _ in _statements(source):
+        if statement[0].string in ("from", "import"):
+            words = " ".join(token.string for token in statement if token.string not in "()")
+            origin, _, imported = words.replace(" . ", ".").partition("import ")
+            base = f"{origin.split()[1]}." if origin else ""
+            for alias in filter(str.strip, imported.split(",")):
+                parts = f"{base}{alias.split()[0]}".split(".")
                 names = (".".join(parts[:end]) for end in range(1, len(parts) + 1))
                 yield from filter(_file, names)
 

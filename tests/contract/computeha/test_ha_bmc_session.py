@@ -69,13 +69,13 @@ def test_it_reads_and_switches_the_power(world: World, start: Callable[[], Sessi
 
 def test_a_wrong_password_is_refused(world: World, start: Callable[[], Session]) -> None:
     wrong = dataclasses.replace(world.account, password="mistaken")
-    with pytest.raises(Permanent, match="refuses: Incorrect password"):
+    with pytest.raises(Permanent, match="refused: Incorrect password"):
         start().login(wrong)
 
 
 def test_nobody_there_is_no_refusal(world: World, start: Callable[[], Session]) -> None:
     nowhere = dataclasses.replace(world.account, address="127.0.0.9")
-    with pytest.raises(Temporary, match="does not answer"):
+    with pytest.raises(Temporary, match="is not responding"):
         start().login(nowhere)
 
 
@@ -87,7 +87,7 @@ def test_a_bmc_that_hangs_is_given_up_in_time(
     session.login(world.account)
     world.hang()
     began = time.monotonic()
-    with pytest.raises(Temporary, match="does not answer"):
+    with pytest.raises(Temporary, match="is not responding"):
         session.ask("status")
     assert time.monotonic() - began < 10.0  # the library itself gives up after half a minute
     assert not session.alive

@@ -133,7 +133,7 @@ def test_a_host_may_do_nothing_but_renew(second_consul: Consul, settings: HaConf
     board = ConsulHostStore.of(replace(settings, token=secret, node="host14"))
     lease = replace(Host(settings).lease, node="host14")
     assert board.renew("mgmt", lease) is None
-    with pytest.raises(Permanent, match="refuses"):
+    with pytest.raises(Permanent, match="refused the lease"):
         board.renew("mgmt", replace(lease, node="host15"))
     mine = Consul(second_consul.http.address, secret)
     for key in (

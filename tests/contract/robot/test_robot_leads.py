@@ -34,7 +34,7 @@ def wall(seconds: float) -> str:
 def test_another_leader_goes_on_in_the_middle_of_a_step(site: Site) -> None:
     first = site.leader("n1")
     second = site.agent("n2")
-    site.until(lambda: second.robot.sentence() == "n1 leads")
+    site.until(lambda: second.robot.sentence() == "n1 is the leader")
     site.world.held.add("n1/two")
     made = site.submit()
     site.until(lambda: "n1/two" in site.world.begun)

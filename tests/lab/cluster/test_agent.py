@@ -101,7 +101,7 @@ def test_every_node_says_in_consul_how_it_is(cluster: Lab, consul: Consul) -> No
 
         def said(name: str = node.name) -> bool:
             leader = named(held(consul))
-            beginning = "leader epoch" if name == leader else f"follows, {leader} leads"
+            beginning = "leader epoch" if name == leader else f"follower, {leader} is the leader"
             check = check_of(consul, name)
             told = check and check.status == "passing" and check.output.startswith(beginning)
             return bool(told) and metric(cluster, name, "bob_agent_leader") == (name == leader)
@@ -135,7 +135,7 @@ def test_a_stopped_leader_makes_room_at_once(cluster: Lab, consul: Consul) -> No
         await_true(lambda: named(held(consul)) != leader, what="another leader", deadline=LONG)
     finally:
         cluster.on(leader, f"systemctl start {UNIT}")
-    await_check(consul, leader, "passing", "follows")
+    await_check(consul, leader, "passing", "follower")
 
 
 def test_a_thawed_leader_has_no_effect(cluster: Lab, consul: Consul) -> None:
@@ -152,7 +152,7 @@ def test_a_thawed_leader_has_no_effect(cluster: Lab, consul: Consul) -> None:
         after = held(consul)
     finally:
         cluster.on(leader, f"kill -CONT {frozen}")
-    await_check(consul, leader, "passing", f"follows, {named(after)} leads")
+    await_check(consul, leader, "passing", f"follower, {named(after)} is the leader")
     assert process(cluster, leader) == frozen
     assert metric(cluster, leader, "bob_agent_leader") == 0
     now = held(consul)

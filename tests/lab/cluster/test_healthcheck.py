@@ -66,7 +66,7 @@ def await_well(cluster: Lab, what: str = "a healthy cluster") -> None:
 def test_a_healthy_cluster_is_said_to_be_healthy(cluster: Lab, consul: Consul) -> None:
     await_well(cluster)
     for node in ("n1", "n2", "n3"):
-        await_check(consul, "nodecheck", "2 neighbours reached", node=node, status="passing")
+        await_check(consul, "nodecheck", "2 neighbours reachable", node=node, status="passing")
     seen = ("3 of 3 are online", "all 3 nodes are alive", "Nomad servers")
     await_check(consul, "clustercheck", *seen)
 

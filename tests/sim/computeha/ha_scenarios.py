@@ -9,6 +9,6 @@ from tests.sim.computeha.ha_script import SCENARIOS, play
 KINDS = ("networks", "hosts", "many", "leader", "nova", "proofs", "ceph")
 
 for kind in KINDS:  # each of its functions registers itself
-    import_module(f"tests.sim.ha.ha_scenarios_{kind}")
+    import_module(f"tests.sim.computeha.ha_scenarios_{kind}")
 
 __all__ = ["SCENARIOS", "play"]

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -16,6 +17,7 @@ import pytest
 from sidecars.compute import wire
 from sidecars.compute.units import MACS, Host
 from tests.contract.sidecars.compute.test_vm_wire import ASK, SERVE
+from tests.scripts import install
 
 SCHEMA = "/usr/share/openvswitch/vswitch.ovsschema"
 HOSTS = {"a": "10.99.0.1", "b": "10.99.0.2"}
@@ -72,7 +74,12 @@ class Switch:
         self.daemon("ovsdb-server", base, f"--remote=punix:{socket}")
         wire.run(*self.inside, "ovs-vsctl", "--no-wait", "--retry", "--timeout=20", "init")
         self.daemon("ovs-vswitchd", f"unix:{socket}")
-        wire.run(*self.inside, "python3", wire.__file__, *self.host.wire.split())
+        wire.run(
+            *self.inside,
+            "python3",
+            install(wire.__name__, self.folder / "wire.py"),
+            *self.host.wire.split(),
+        )
 
     def daemon(self, *argv: str) -> None:
         """One that ends with this test."""
@@ -89,7 +96,7 @@ class Switch:
         address = f"{VMS[self.host.name]}/24"
         wire.run("ip", "-n", self.vm, "address", "add", address, "dev", "eth0")
         finish = "from sidecars.compute import wire; wire.finish_packets('eth0')"
-        wire.run("ip", "netns", "exec", self.vm, "python3", "-c", finish)
+        wire.run("ip", "netns", "exec", self.vm, sys.executable, "-c", finish)
         words = TUNNEL.format(here=self.host.tunnel.ip, there=other.host.tunnel.ip).split()
         wire.run(*self.inside, "ovs-vsctl", "--timeout=20", *words)
 
