@@ -15,6 +15,7 @@ pytestmark = pytest.mark.install
 NETWORKS = ("mgmt", "storage", "tenant")
 # MB. An idle agent has 45; a leader that has just rolled services out holds the catalogue as well.
 MOST_MEMORY = 50
+CRYPTOGRAPHY = 11  # MB more in an agent that has issued certificates as the leader
 
 
 def test_every_agent_is_a_member_and_every_server_a_voter(cluster: Lab) -> None:
@@ -43,7 +44,8 @@ def test_bob_agent_runs_on_every_node_and_takes_little_memory(cluster: Lab) -> N
         assert cluster.on(node.name, "ls /run/bob/stale", check=False) == ""
         used = cluster.on(node.name, f"grep ^Pss: /proc/{process}/smaps_rollup").split()
         print(f"{node.name}: bob-agent takes {int(used[1]) / 1024:.1f} MB (PSS)")
-        assert int(used[1]) / 1024 <= MOST_MEMORY
+        issued = "/cryptography/" in cluster.on(node.name, f"cat /proc/{process}/maps")
+        assert int(used[1]) / 1024 <= MOST_MEMORY + issued * CRYPTOGRAPHY
 
 
 def test_bob_agent_is_sent_again_when_it_is_damaged(cluster: Lab) -> None:
