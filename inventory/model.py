@@ -208,6 +208,10 @@ class Ssh(Part):
         keys = {"proxy_jump": self.proxy_jump, "proxy_command": self.proxy_command}
         return {key: value for key, value in keys.items() if value}
 
+    def with_proxy(self, keys: dict[str, str]) -> Ssh:
+        """This login with other `proxy_keys`, in place of its own."""
+        return self.model_copy(update=dict.fromkeys(self.proxy_keys()) | keys)
+
 
 class Bmc(Part):
     """A node's BMC (IPMI over LAN). Set exactly one of the password keys."""

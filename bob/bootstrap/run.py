@@ -141,8 +141,8 @@ def _remember(cluster: Cluster, folder: Path) -> None:
 def _remember_proxy(cluster: Cluster, folder: Path) -> None:
     """The route to the hosts belongs to this workstation, so the robot never records it."""
     if kept := kept_inventory(folder):
-        route = {key: getattr(cluster.ssh, key) for key in ("proxy_jump", "proxy_command")}
-        _remember(kept.model_copy(update={"ssh": kept.ssh.model_copy(update=route)}), folder)
+        ssh = kept.ssh.with_proxy(cluster.ssh.proxy_keys())
+        _remember(kept.model_copy(update={"ssh": ssh}), folder)
 
 
 def _looked_after(store: FileStore, cluster: Cluster) -> Operation | None:

@@ -131,7 +131,7 @@ class Context:
                     f"{path} has the format {schema!r}, but this version reads {SCHEMA!r}",
                     cure=cure,
                 )
-            context = _parsed(content)
+            return _parsed(content)
         except FileNotFoundError:
             known = ", ".join(known_clusters())
             raise UsageError(
@@ -140,7 +140,6 @@ class Context:
             ) from None
         except (ValueError, KeyError, TypeError, AttributeError) as error:  # no JSON, a bad field
             raise UsageError(f"{path} is damaged: {error}", cure=cure) from error
-        return context
 
     def proxy(self) -> Proxy:
         """The SSH proxy to the cluster, read without the inventory's slow model."""
@@ -358,8 +357,7 @@ def merged_inventory(kept: Cluster | None, recorded: Cluster) -> Cluster:
     The way to hosts and to programs, and passwords of BMCs, are matters of the machine.
     """
     if kept is None:  # a command from the cluster must not run on the workstation
-        ssh = recorded.ssh.model_copy(update={"proxy_jump": None, "proxy_command": None})
-        return recorded.model_copy(update={"ssh": ssh})
+        return recorded.model_copy(update={"ssh": recorded.ssh.with_proxy({})})
     known = {node.name: node for node in kept.nodes}
     nodes = tuple(_with_login(node, known.get(node.name)) for node in recorded.nodes)
     own = {"ssh": kept.ssh, "toolchain": kept.toolchain, "nodes": nodes}
