@@ -19,7 +19,8 @@ GRASTATE, GVWSTATE, GCACHE = "grastate.dat", "gvwstate.dat", "galera.cache"
 VIEW_KEPT = "bob-view.dat"
 EPOCH_KEPT = "bob-epoch"
 JOINED_KEPT = "bob-joined"
-MADE_FOR = "mysql_upgrade_info"  # MariaDB's own: the version that its system tables are of
+# MariaDB's own, from version 11 on and before: the version that its system tables are of.
+MADE_FOR = ("mariadb_upgrade_info", "mysql_upgrade_info")
 UNFINISHED = "unfinished"  # a database that is just being made
 
 PROGRAM = (
@@ -226,10 +227,10 @@ class Files:
         With a copy of the data came the tables of the node that gave it, but not the file that
         names their version: it is `copied_from`.
         """
-        mark = self._folder / MADE_FOR
-        if copied_from and not mark.exists():
-            write_durably(mark, copied_from)
-        return _read(mark) or ""
+        new, old = (self._folder / name for name in MADE_FOR)
+        if copied_from and not (new.exists() or old.exists()):
+            write_durably(old if copied_from.startswith("10.") else new, copied_from)
+        return _read(new) or _read(old) or ""
 
     def forget(self) -> None:
         """The data changes: what was known of it holds no longer."""

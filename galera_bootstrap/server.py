@@ -22,6 +22,13 @@ STOP_SECONDS = 50  # less than Nomad waits
 STATUS_SECONDS = 3.0
 LOST_SECONDS = 60.0  # a server without a group for so long does not find one any more
 
+# Defaults that changed in MariaDB 11: OpenStack does not retry on error 1020, and a foreign key
+# needs the collation of the tables that 10.11 created.
+COMPATIBLE = (
+    "--loose-innodb-snapshot-isolation=OFF",
+    "--loose-character-set-collations=utf8mb3=utf8mb3_general_ci,utf8mb4=utf8mb4_general_ci",
+)
+
 _STATUS = """\
 SELECT variable_name, variable_value FROM information_schema.global_status WHERE variable_name IN (
 'wsrep_cluster_status', 'wsrep_local_state_comment', 'wsrep_ready', 'wsrep_connected',
@@ -164,7 +171,7 @@ class Database:
             f"--wsrep-node-address={place.address}",
             f"--wsrep-node-incoming-address={place.address}:{place.port}",
             f"--wsrep-provider-options={';'.join(self._provider())}",
-            "--wsrep-sst-auth=mysql:",
+            "--wsrep-sst-auth=mysql:", *COMPATIBLE,
         ]  # fmt: skip
         position = self._files.position
         if position is not None and position.known:

@@ -1,5 +1,5 @@
 title: Debian with Python and Kolla's start-up scripts
-debian: bookworm
+debian: release
 packages: [python3, curl, dumb-init, sudo, perl] # perl: most images need it
 version_of: base-files
 users: {kolla: 42400}

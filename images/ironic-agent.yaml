@@ -34,8 +34,7 @@ packages:
   - psmisc
   - qemu-utils
   - smartmontools
-wheels: # Debian does not have it
-  ironic-python-agent==9.1.1: 90f3dbfb904d47e0ca60a098a6f7946385e6f48a0d940ed191c25ba7176fd04f
+  - ironic-python-agent
 # Of the kernel's drivers only those that a server needs to be found and written to.
 remove:
   - boot/initrd.img*

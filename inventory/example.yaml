@@ -50,6 +50,8 @@ ssh:                           # how the workstation logs in to hosts
 
 # registry: registry.example.net:5000   # where hosts pull images from; https://… for one with TLS
 
+# size: small                  # keep workers and buffers at their minimum, whatever the hosts' size
+
 # compute_ha:                  # fences failed hosts and evacuates their VMs; {} takes all defaults
 #   mode: act                      # observe: only log what it would do
 #   times: {lease: 8, kill: 5, watchdog: 10, margin: 5}   # the self-fencing timeline, in seconds

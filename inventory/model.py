@@ -340,6 +340,8 @@ class Cluster(Part):
     """Allows one server: with `servers: 1`, or without `servers` until there are three nodes."""
     registry: Registry | None = None
     """The registry that hosts pull images from. Default: the cluster's own."""
+    size: Literal["small"] | None = None
+    """`small` keeps workers and buffers at their minimum. Default: they follow the hosts' size."""
     free_addresses: Addresses | None = None
     """An unused range on mgmt for the VIP and VMs, like 10.0.0.200-10.0.0.249."""
     vm_network: VmNetwork | None = None
@@ -359,7 +361,7 @@ class Cluster(Part):
     def _without_what_is_not_there(
         self, serialize: SerializerFunctionWrapHandler
     ) -> dict[str, Any]:
-        optional = ("compute_ha", "free_addresses", "storage", "vm_network", "firewall")
+        optional = ("compute_ha", "free_addresses", "storage", "vm_network", "firewall", "size")
         return _without(serialize(self), *optional)
 
     def node(self, name: str) -> Node:
@@ -412,6 +414,7 @@ class Cluster(Part):
                 "ssh": True,
                 "toolchain": True,
                 "registry": True,
+                "size": True,
                 "nodes": {"__all__": {"bmc": credentials}},
             },
         )

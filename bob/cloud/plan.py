@@ -19,7 +19,7 @@ CLOUD, COMPUTE = "cloud", "compute"
 
 
 class CloudPlan(BaseModel):
-    """`images`, `build` and `catalogue` are as for `deploy`, `wipe` as for `deploy-storage`.
+    """`wipe` is as for `deploy-storage`, and the fields from `images` on are as for `deploy`.
 
     `upload` are those of `build` that the workstation is going to send. `first`: no host runs VMs
     yet and the services are Bob's own, so they may start in parallel. `vip` is the address to set,
@@ -40,6 +40,9 @@ class CloudPlan(BaseModel):
     build: dict[str, str] = {}
     upload: dict[str, str] = {}
     catalogue: dict[str, dict[str, str]] = {}
+    release: str = ""
+    built: float | None = None
+    size: dict[str, int] = {}
 
     @classmethod
     def of(cls, request: Request) -> CloudPlan:
@@ -55,6 +58,7 @@ class CloudPlan(BaseModel):
         images = {name: image for name, image in self.images.items() if name not in begun.build}
         return (
             (self.services, self.wipe) == (begun.services, begun.wipe)
+            and begun.release in ("", self.release)
             and self.ceph <= begun.ceph
             and images.items() <= begun.images.items()
             and all(begun.catalogue.get(name) == files for name, files in self.catalogue.items())

@@ -25,18 +25,21 @@ def find_images(
     given: Mapping[str, str],
     *,
     lost: bool = False,
+    release: str | None = None,
 ) -> Found:
     """Where the image of each service comes from. Raises `UsageError` for those without any.
 
-    `lost`: the images that the services ran are gone.
+    `lost`: the images that the services ran are gone. `release`: default is the cluster's.
     """
     from bob.images import building, store
     from bob.images.recipes import Recipes
     from bob.images.registry import Registry
     from bob.services.deploy.images import find
     from bob.services.jobs import read_spec
+    from bob.services.release import release_of
 
-    services, consul, recipes = tuple(services), context.consul(), Recipes()
+    services, consul = tuple(services), context.consul()
+    recipes = Recipes(release=release or release_of(consul))
     known = {s.name: spec for s in services if s.pull and (spec := read_spec(consul, s.name))}
     own: list[Registry | None] = []
 
@@ -56,7 +59,7 @@ def find_images(
         services, {} if lost else known, given, Registry(registry) if registry else None,
         cluster_registry, recipes.names(),
         lambda name: store.built(recipes.chain(name)) is not None,
-        recipes.packages, nearly,
+        recipes.packages, nearly, recipes.release.name,
     )  # fmt: skip
 
 
@@ -66,7 +69,7 @@ def planned(found: Found) -> dict[str, str]:
     from bob.images.recipes import Recipes
     from bob.provision.agents import REGISTRY
 
-    recipes = Recipes()
+    recipes = Recipes(release=found.release)
     here = {
         service: f"{REGISTRY}/{pushing.NAMESPACE}/{name}@{pushing.image(recipes, name).digest}"
         for service, name in found.here.items()
@@ -76,6 +79,18 @@ def planned(found: Found) -> dict[str, str]:
         for service, name in (found.nearly | found.missing).items()
     }
     return {**found.ready, **here, **missing}
+
+
+def built_at(found: Found) -> float:
+    """When the oldest of the images took its packages, as far as this machine knows (Unix time)."""
+    import time
+
+    from bob.images import store
+    from bob.images.recipes import Recipes
+
+    recipes = Recipes(release=found.release)
+    layers = (layer for name in found.here.values() for layer in store.needed(recipes.chain(name)))
+    return min((layer.built for layer in layers), default=time.time())
 
 
 def send(
@@ -104,7 +119,8 @@ def send_found(context: Context, found: Found, say: Callable[[str], None]) -> No
     from bob.images import building
     from bob.images.recipes import Recipes
 
-    recipes, names, new = Recipes(), {*found.here.values()}, {*found.nearly.values()}
+    recipes = Recipes(release=found.release)
+    names, new = {*found.here.values()}, {*found.nearly.values()}
     try:
         if new:
             building.build(recipes, new, fresh=False, say=say)

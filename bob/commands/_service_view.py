@@ -203,7 +203,7 @@ def draw_service(found: dict[str, Any], model: dict[str, Any] | None) -> None:
         )
 
 
-def draw_plans(plans: tuple[ServicePlan, ...]) -> None:
+def draw_plans(plans: tuple[ServicePlan, ...], size: str) -> None:
     """A line for each change, and for each reason why there is no place."""
     for each in plans:
         if each.error:
@@ -214,6 +214,11 @@ def draw_plans(plans: tuple[ServicePlan, ...]) -> None:
             console.out.print(f"  [yellow]~[/] {each.service}: {escape(line)}")
         for line in each.unplaced:
             console.out.print(f"  [red]![/] {each.service}: {escape(line)}")
+    if sized := [each for each in plans if each.sized]:
+        console.out.print(f"Sized for {size}; bob config set overrides:", markup=False)
+        for each in sized:
+            values = ", ".join(f"{name}={value}" for name, value in each.sized.items())
+            console.out.print(f"  {each.service:12} {values}; reserves {each.memory} MiB in all")
     console.out.print(f"Memory for all instances: {sum(p.memory for p in plans) / 1024:.1f} GB")
 
 

@@ -42,6 +42,7 @@ def get(
     from bob.commands._service_view import draw_parameters, parameters
     from bob.services.configuration.store import known_secrets, newest
     from bob.services.configuration.store import reveal as secret_of
+    from bob.services.jobs import read_spec
 
     context, _, found = find_service(cluster, service)
     variables = context.nomad().variables
@@ -53,7 +54,8 @@ def get(
     except Refused:  # the rest may be looked at all the same
         known = None
     configuration = newest(context.consul(), service)
-    rows = parameters(found, configuration, known)
+    spec = read_spec(context.consul(), service)
+    rows = parameters(found.with_defaults(spec.defaults if spec else {}), configuration, known)
     view = {
         "schema": GET_SCHEMA,
         "cluster": context.cluster,

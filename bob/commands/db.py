@@ -154,23 +154,27 @@ def restore(
     from bob.database.operations.db_backup import address, image_of, refuse_plain
     from bob.database.state import SERVICE
     from bob.errors import UsageError
+    from bob.releases import UNRECORDED
+    from bob.services.release import release_of
     from bob.state import backups
 
     context, database = _look(options.cluster)
     refuse_plain(database.plain)
     known, prepare, file = backups.read(context.consul(), SERVICE), None, Path(backup)
     if file.is_file():  # sent even if it is on record: that copy may be lost or damaged
-        name, others = str(look_at(file)["backup"]), [each.id for each in known.backups]
+        label, others = look_at(file), [each.id for each in known.backups]
+        name, release = str(label["backup"]), label.get("release", UNRECORDED)
         node = next((n for n in database.running if n != database.writer), database.members[0])
         where = (node, address(context.nodes, node), others)
         image = image_of(context.consul())
         prepare = partial(bring, context.nomad(), image, file, *where, console.err.print)
     elif found := known.find(backup):
-        name, node = found.id, found.node
+        name, node, release = found.id, found.node, found.release
     else:
         raise UsageError(f"there is no backup {backup}", cure="List them: bob db backups")
+    other = {} if release == release_of(context.consul()) else {"other_release": release}
     options.run(
-        "db-restore", SERVICE, params={"backup": name, "node": node}, prepare=prepare,
+        "db-restore", SERVICE, params={"backup": name, "node": node, **other}, prepare=prepare,
         question=f"Restore the database to {told(name)}?",
     )  # fmt: skip
 

@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from bob.state.operator_context import Context
 
 SCHEMA = "bob/deploy/2"
+DAY = 24 * 3600
 SHOWN = 200  # characters of an answer
 KEEPALIVED, HAPROXY = "keepalived", "haproxy"
 CEPH, STORAGE = "ceph", "deploy-storage"
@@ -57,6 +58,12 @@ ImageOption = Annotated[
         "Bob's.",
     ),
 ]  # fmt: skip
+ReleaseOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="NAME", help="The OpenStack release of a new cloud. Default: the latest.",
+    ),
+]  # fmt: skip
 WipeOption = Annotated[
     list[str] | None,
     typer.Option(
@@ -77,6 +84,7 @@ def deploy(
     registry: RegistryOption = None,
     image: ImageOption = None,
     wipe: WipeOption = None,
+    release: ReleaseOption = None,
     cluster: ClusterOption = None,
     yes: YesOption = False,
     output: OutputOption = Format.TEXT,
@@ -93,6 +101,7 @@ def deploy(
     from bob.services.deploy.images import parse_images
     from bob.services.deploy.intent import intend
     from bob.services.deploy.run import await_answer, prepare_hosts
+    from bob.services.release import release_of
     from bob.services.tls.switch import other_https_port
 
     if wipe and CEPH not in services:
@@ -121,12 +130,22 @@ def deploy(
     needed, target = known.in_order(*asked), CLOUD if cloud else " ".join(asked)
     brought = brought_along(consul, needed, catalogue)
     inventory = context.inventory()
-    found = find_images(context, needed, registry or inventory.registry, given)
+    release = release_of(consul, release)
+    found = find_images(context, needed, registry or inventory.registry, given, release=release)
     fleet = make_fleet(inventory, context.folder)
     try:
         with console.err.status("checking the hosts"):
             first = _registry_for(context, found, known, nomad, consul, fleet)
-            intent = intend(known, asked, nomad, consul, fleet, planned(found), with_storage=ceph)
+            intent = intend(
+                known,
+                asked,
+                nomad,
+                consul,
+                fleet,
+                planned(found),
+                with_storage=ceph,
+                release=release,
+            )
         address = _entry_address(consul) if any(s.name == KEEPALIVED for s in needed) else ""
         more = _deploy_cloud.ceph_lines(disks) if cloud and ceph else []
         more += [f"{KEEPALIVED}: VIP {address}, from the free addresses"] if address else []
@@ -147,7 +166,7 @@ def deploy(
     if cloud:
         plan = _deploy_cloud.plan_of(
             context, asked, intent, found, catalogue=brought, vip=address, ceph=ceph, wipe=disks,
-            registry=first is not None,
+            registry=first is not None, **_basis(consul, intent, found),
         )  # fmt: skip
         operation = _deploy_cloud.run(context, plan, found)
     else:
@@ -157,7 +176,8 @@ def deploy(
             _bring_up_registry(context, first)
         with console.err.status("") as status:
             send_found(context, found, _speaker(status))
-        operation = _have_it_run(context, target, intent, brought, found.nearly | found.missing)
+        build, basis = found.nearly | found.missing, _basis(consul, intent, found)
+        operation = _have_it_run(context, target, intent, brought, build, **basis)
     with console.err.status("") as status:
         outcome = await_answer(intent, asked, nomad, consul, _speaker(status), context.folder)
         if cloud:
@@ -217,6 +237,20 @@ def _registry_for(
     return intent if intent.lines() else None
 
 
+def _basis(consul: Consul, intent: Intent, found: Found) -> dict[str, Any]:
+    """The release and the host size as parameters, where the services depend on them."""
+    from bob.commands._registry import built_at
+    from bob.services.release import STATEFUL, recorded
+
+    services = [item.service for item in intent.items]
+    basis: dict[str, Any] = {"size": intent.size.params()} if intent.size else {}
+    if any(service.pull for service in services):
+        basis["release"] = found.release
+    if any(service.name in STATEFUL for service in services) and not recorded(consul):
+        basis["built"] = built_at(found) // DAY * DAY  # a rerun makes the same request
+    return basis
+
+
 def _bring_up_registry(context: Context, intent: Intent) -> None:
     try:
         _have_it_run(context, REGISTRY_SERVICE, intent)
@@ -235,6 +269,7 @@ def _have_it_run(
     intent: Intent,
     brought: Mapping[str, object] | None = None,
     missing: Mapping[str, str] | None = None,
+    **basis: Any,
 ) -> str | None:
     """Have the robot do it; the id of the operation, or None when all is as it should be.
 
@@ -244,7 +279,7 @@ def _have_it_run(
 
     missing = dict(missing or {})
     ready = {service: image for service, image in intent.images.items() if service not in missing}
-    params: dict[str, Any] = {"images": ready}
+    params: dict[str, Any] = {"images": ready, **basis}
     if missing:
         params["build"] = missing
     if brought:

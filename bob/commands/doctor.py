@@ -41,15 +41,19 @@ def doctor(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) ->
 
 
 def _advice(context: Context) -> list[Finding]:
+    from bob.cloud.upgrade import advice as upgrades
     from bob.services.catalogue import own_catalogue
+    from bob.services.release import recorded
     from bob.upkeep import advice
 
     try:
         found = advice.sense(context.consul(), own_catalogue())
+        release = recorded(context.consul())
     except BobError as error:
         logs.get().warning("no hint", error=error.message)
         return []
-    return list(advice.decide(found, datetime.now(UTC)))
+    now = datetime.now(UTC)
+    return [*advice.decide(found, now), *upgrades.decide(release, now)]
 
 
 def _needs() -> dict[str, set[str]]:

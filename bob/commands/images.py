@@ -28,6 +28,12 @@ RegistryOption = Annotated[
         help="HOST:PORT, or https://HOST:PORT with TLS. Default: the cluster's registry.",
     ),
 ]  # fmt: skip
+ReleaseOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="NAME", help="The OpenStack release. Default: the cluster's, else the latest.",
+    ),
+]  # fmt: skip
 SandboxOption = Annotated[
     str | None, typer.Option("--sandbox", metavar="NAME", help="Use the registry of a sandbox.")
 ]
@@ -46,13 +52,14 @@ def build(
     fresh: Annotated[
         bool, typer.Option("--fresh", help="Rebuild with the latest packages.")
     ] = False,
+    release: ReleaseOption = None,
     output: OutputOption = Format.TEXT,
 ) -> None:
     """Build service images and their bases (needs root)."""
     from bob.images import building
     from bob.images.recipes import Recipes
 
-    recipes = Recipes()
+    recipes = Recipes(release=release or _release(None))
     made = building.build(recipes, names or [], fresh=fresh, say=say)
     _show(recipes, [layer.name for layer in made], None, output)
 
@@ -61,6 +68,7 @@ def push(
     names: NamesArgument = None,
     registry: RegistryOption = None,
     sandbox: SandboxOption = None,
+    release: ReleaseOption = None,
     cluster: ClusterOption = None,
     output: OutputOption = Format.TEXT,
 ) -> None:
@@ -70,7 +78,7 @@ def push(
     from bob.images.recipes import Recipes
     from bob.state.operator_context import Context
 
-    recipes = Recipes()
+    recipes = Recipes(release=release or _release(cluster))
     place = _registry(registry, sandbox, cluster)
     if isinstance(place, Context):
         done = send(place, recipes, names or [], say)
@@ -96,6 +104,7 @@ def push(
 def ls(
     registry: RegistryOption = None,
     sandbox: SandboxOption = None,
+    release: ReleaseOption = None,
     cluster: ClusterOption = None,
     output: OutputOption = Format.TEXT,
 ) -> None:
@@ -105,7 +114,7 @@ def ls(
     from bob.images.recipes import Recipes
     from bob.state.operator_context import Context
 
-    recipes = Recipes()
+    recipes = Recipes(release=release or _release(cluster))
     try:
         place = _registry(registry, sandbox, cluster)
         found = own_registry(place) if isinstance(place, Context) else place
@@ -174,6 +183,18 @@ def add(
         console.out.print(f'  bob launch --image "{called}"', markup=False)
 
     console.emit(view, output, draw)
+
+
+def _release(cluster: str | None) -> str | None:
+    """The release of the current cluster; None without one that answers."""
+    from bob.errors import BobError
+    from bob.services.release import release_of
+    from bob.state.operator_context import Context
+
+    try:
+        return release_of(Context.load(cluster).consul())
+    except BobError:
+        return None
 
 
 def _registry(address: str | None, sandbox: str | None, cluster: str | None) -> Registry | Context:

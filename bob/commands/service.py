@@ -97,6 +97,8 @@ def plan(
     """Show what a deployment would change, and its memory. Exits 4 if there are changes."""
     from bob.commands._service_view import draw_plans
     from bob.services.plans import plan_services
+    from bob.services.release import release_of
+    from bob.services.sizing import host_size
 
     context = load_context(cluster)
     known, seen = _look(context, catalogue)
@@ -104,9 +106,10 @@ def plan(
     if CLOUD in names and CLOUD not in known.names():
         parts = [service.name for service in known.in_order(*CLOUD_SERVICES)]
         names = tuple(dict.fromkeys([*parts, *(name for name in names if name != CLOUD)]))
-    for name in names:
-        known.service(name)
-    plans = plan_services(context.nomad(), context.consul(), known, names, seen)
+    nomad, consul, planned = context.nomad(), context.consul(), [*map(known.service, names)]
+    size = host_size(lambda: seen.cluster, nomad, planned)
+    release = release_of(consul) if any(service.pull for service in planned) else ""
+    plans = plan_services(nomad, consul, known, names, seen, size, release)
     view = {
         "schema": PLAN_SCHEMA,
         "cluster": context.cluster,
@@ -116,12 +119,13 @@ def plan(
                 "changes": list(each.changes),
                 "unplaced": list(each.unplaced),
                 "memory": each.memory,
+                "sized": dict(each.sized),
                 "error": each.error or None,
             }
             for each in plans
         ],
     }
-    console.emit(view, output, lambda: draw_plans(plans))
+    console.emit(view, output, lambda: draw_plans(plans, str(size)))
     if any(each.changes or each.unplaced or each.error for each in plans):
         raise typer.Exit(CHANGES_PENDING)
 

@@ -1,4 +1,4 @@
-"""`bob upgrade`: the versions of an inventory, and Bob as it is here, on every node."""
+"""`bob upgrade`: this Bob and the inventory's versions on every node; or the cloud."""
 
 from __future__ import annotations
 
@@ -12,7 +12,8 @@ from rich.markup import escape
 from bob import console
 from bob.commands._cluster import DEFAULT_FILE, FileOption, load_cluster, load_context
 from bob.commands._operation import Options, operation
-from bob.errors import PreflightRefused
+from bob.commands.deploy import CLOUD, ImageOption
+from bob.errors import PreflightRefused, UsageError
 
 if TYPE_CHECKING:
     from bob.state.operator_context import Context
@@ -21,14 +22,43 @@ if TYPE_CHECKING:
 
 @operation(cluster_first=True)
 def upgrade(
+    what: Annotated[
+        str | None,
+        typer.Argument(metavar="[cloud]", help="Upgrade OpenStack instead of the nodes."),
+    ] = None,
     file: FileOption = DEFAULT_FILE,
     *,
     options: Options,
     stage_only: Annotated[
         bool, typer.Option("--stage-only", help="Only copy the binaries to the nodes.")
     ] = False,
+    patches: Annotated[
+        bool, typer.Option("--patches", help="For cloud: keep its release, and only patch it.")
+    ] = False,
+    no_build: Annotated[
+        bool, typer.Option("--no-build", help="For cloud: use the images in the registry.")
+    ] = False,
+    image: ImageOption = None,
 ) -> None:
-    """Copy new versions to all nodes and restart them in turn."""
+    """Upgrade Bob, Consul and Nomad one node at a time, or upgrade the cloud.
+
+    `bob upgrade cloud` moves to the next OpenStack release. On the latest one, it rebuilds the
+    images from current packages and rolls them out.
+    """
+    from bob.commands import _upgrade_cloud
+    from bob.services.deploy.images import parse_images
+
+    if what not in (None, CLOUD):
+        raise UsageError(f"cannot upgrade {what!r}", cure="Use bob upgrade, or bob upgrade cloud.")
+    if stage_only if what else patches or no_build or image:
+        raise UsageError(
+            "these options do not go together",
+            cure="--stage-only is for the nodes; --patches, --no-build and --image are for cloud.",
+        )
+    if what:
+        given = parse_images(image or ())
+        _upgrade_cloud.run(options, patches=patches, build=not no_build, given=given)
+        return
     wanted = load_cluster(file)
     context = load_context(options.cluster or wanted.name)
     params = staged(context, wanted, options.accept or ())

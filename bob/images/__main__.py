@@ -1,12 +1,13 @@
 """Builds images on a host of the cluster, and sends them to the cluster's registry.
 
-    bob-agent --part bob.images IMAGE…
+    bob-agent --part bob.images [--release=NAME] [--fresh] IMAGE…
 
 Nomad runs it for the robot, which reads what it says. Whatever was done before is not done again.
 """
 
 from __future__ import annotations
 
+import argparse
 import os
 import signal
 import sys
@@ -20,15 +21,21 @@ from bob.machine import apt
 from bob.provision.agents import REGISTRY, REGISTRY_HOST, REGISTRY_PUSH_PORT
 
 
-def main(names: list[str]) -> int:
+def main(words: list[str]) -> int:
     """Until all of them are in the registry."""
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--release")
+    parser.add_argument("--fresh", action="store_true")
+    parser.add_argument("names", nargs="*")
+    asked = parser.parse_args(words)
+    names = asked.names
     logs.start_daemon()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     os.environ["PATH"] = f"{os.environ.get('PATH', '')}:/usr/sbin:/usr/bin:/sbin:/bin"
-    recipes = Recipes()
     try:
+        recipes = Recipes(release=asked.release)
         apt.have({"debootstrap": "debootstrap"}, say)
-        building.build(recipes, names, fresh=False, say=say)
+        building.build(recipes, names, fresh=asked.fresh, say=say)
         url = f"https://{REGISTRY_HOST}:{REGISTRY_PUSH_PORT}"
         registry = Registry(url, REGISTRY, trust_of_host())
         for pushed in pushing.push(recipes, names, registry, say):

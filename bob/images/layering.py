@@ -74,7 +74,7 @@ class Layering:
             if self._fresh and target.exists():
                 shutil.rmtree(target)
             build_once(target, make, say)
-            for older in set(target.parent.glob("[0-9a-f]*")) - {target}:
+            for older in store.superseded(target, release):
                 shutil.rmtree(older)
         except OSError as error:
             raise Permanent(
@@ -106,11 +106,11 @@ class Layering:
         say(f"installing {', '.join(recipe.packages)}")
         versions = self._install(recipe, below, folder, lists)
         if recipe.wheels:
-            self._add_wheels(recipe, diff / PYTHON, folder / "wheels")
+            self._add_wheels(recipe, diff / (recipe.wheels_in or PYTHON), folder / "wheels")
         say("packing")
         archive.settle_times(diff, started_ns)
         packed = archive.pack(diff, folder / store.ARCHIVE)
-        store.save(folder, packed, versions)
+        store.save(folder, packed, versions, release)
         say(f"built in {time.monotonic() - began:.0f} s, {packed.size / 2**20:.0f} MiB")
 
     def _lists(self, release: str, say: Say) -> Path:
@@ -180,7 +180,8 @@ class Layering:
         command: list[str | Path] = [
             sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check",
             "--root-user-action=ignore", "--no-deps", "--no-compile", "--only-binary=:all:",
-            "--require-hashes", "--target", target, "--requirement", wanted,
+            "--ignore-requires-python", "--require-hashes", "--target", target,
+            "--requirement", wanted,
         ]  # fmt: skip
         try:
             self._children.run(command, seconds=WHEEL_SECONDS)
@@ -191,6 +192,7 @@ class Layering:
                 f"build {recipe.name}",
             ) from error
         wanted.unlink()
+        shutil.rmtree(target / "bin", ignore_errors=True)  # they name this machine's Python
 
     def _run(self, command: list[str], recipe: Recipe, settings: Mapping[str, str]) -> None:
         try:

@@ -35,6 +35,8 @@ class Recipe(BaseModel):
     wheels: Mapping[Wheel, Sha256] = {}
     """Programs in Python that Debian does not have, with their checksums; `packages` has what they
     need."""
+    wheels_in: Inside | None = None
+    """Where they go, if they are to hide Debian's modules of the same name."""
     version_of: Package | None = None
     """The package whose version is that of the image; the first one unless said."""
     users: Mapping[User, UserId] = {}

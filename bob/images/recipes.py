@@ -2,31 +2,43 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from importlib import resources
 from importlib.resources.abc import Traversable
+from typing import Any
 
 from pydantic import ValidationError
 
+from bob import releases
 from bob.errors import Permanent, UsageError
 from bob.images.model import Recipe
 from inventory.document import Document, read
 from inventory.names import InventoryError
 
 SUFFIX = ".yaml"
+OF_RELEASE = "release"  # as `debian`: the one that the OpenStack release names
 
 
 class Recipes:
-    """The recipes in the folder `root`, which is the data package `images` unless given."""
+    """The recipes in the directory `root`, by default the data package `images`, as they are for
+    an OpenStack release, by default the latest."""
 
-    def __init__(self, root: Traversable | None = None) -> None:
-        self._root = resources.files("images") if root is None else root
+    def __init__(self, root: Traversable | None = None, *, release: str | None = None) -> None:
+        self.release = releases.named(release) if release else releases.latest()
+        self._changes = self.release.recipes if root is None else {}
+        own = (resources.files("images"), resources.files("releases") / self.release.name)
+        self._files = {
+            entry.name.removesuffix(SUFFIX): entry
+            for directory in (own if root is None else (root,))
+            if directory.is_dir()
+            for entry in directory.iterdir()
+            if entry.name.endswith(SUFFIX)
+        }
         self._read: dict[str, Recipe] = {}
 
     def names(self) -> tuple[str, ...]:
         """All images, ordered by name."""
-        files = (entry.name for entry in self._root.iterdir())
-        return tuple(sorted(name.removesuffix(SUFFIX) for name in files if name.endswith(SUFFIX)))
+        return tuple(sorted(self._files))
 
     def recipe(self, name: str) -> Recipe:
         """One recipe. Raises `UsageError` for an unknown one, `Permanent` for a broken file."""
@@ -36,11 +48,14 @@ class Recipes:
             raise UsageError(
                 f"there is no image {name!r}", cure=f"Available: {', '.join(self.names())}."
             )
-        with resources.as_file(self._root / f"{name}{SUFFIX}") as file:
+        with resources.as_file(self._files[name]) as file:
             try:
-                return self._read.setdefault(name, _recipe(name, read(file)))
+                found = _recipe(name, read(file), self._changes.get(name, {}))
             except InventoryError as error:
                 raise Permanent(f"the image recipes are invalid:\n{error}") from error
+        if found.debian == OF_RELEASE:
+            found = found.model_copy(update={"debian": self.release.debian})
+        return self._read.setdefault(name, found)
 
     def chain(self, name: str) -> tuple[Recipe, ...]:
         """An image's recipe after those it is built on. Raises `Permanent` for a ring of them."""
@@ -68,13 +83,24 @@ class Recipes:
         return tuple(found.values())
 
 
-def _recipe(name: str, document: Document) -> Recipe:
+def _changed(data: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[str, Any]:
+    """A release adds `files`, drops the packages in `without`, and replaces other keys."""
+    found = {**data, **changes}
+    if "files" in changes:
+        found["files"] = {**data.get("files", {}), **changes["files"]}
+    if "without" in changes:
+        dropped = found.pop("without")
+        found["packages"] = [name for name in found["packages"] if name not in dropped]
+    return found
+
+
+def _recipe(name: str, document: Document, changes: Mapping[str, Any]) -> Recipe:
     """Raises `InventoryError`, the error of a YAML file with its lines."""
     if not isinstance(document.data, dict):
         raise InventoryError([document.violation((), "must be a mapping of keys to values")])
     violations = list(document.violations)
     try:
-        recipe = Recipe.model_validate({"name": name, **document.data})
+        recipe = Recipe.model_validate({"name": name, **_changed(document.data, changes)})
     except ValidationError as error:
         violations += (
             document.violation(

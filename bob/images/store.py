@@ -28,6 +28,8 @@ from bob.machine import apt
 FORMAT = 1  # part of every key: a new number for layers that are made in another way
 RECORD, ARCHIVE, DIFF = "layer.json", "layer.tar.gz", "diff"
 SCRIPT = "layer.sh"
+KEY_LENGTH = 16
+FIRST_DEBIAN = "bookworm"  # of records that name none
 # Program in every image that begins with nothing -> its source beside this file.
 PROGRAMS = {
     "usr/local/bin/kolla_set_configs": "kolla/set_configs.py",
@@ -50,6 +52,11 @@ class Layer:
         return self.folder / ARCHIVE
 
     @property
+    def built(self) -> float:
+        """When it was built (Unix time)."""
+        return (self.folder / RECORD).stat().st_mtime
+
+    @property
     def diff(self) -> Path:
         """The content."""
         return self.folder / DIFF
@@ -65,10 +72,23 @@ def folder_of(recipe: Recipe, below: Layer | None) -> Path:
     return home() / "layers" / recipe.name / _key(recipe, below)
 
 
-def save(folder: Path, packed: Packed, versions: Mapping[str, str]) -> None:
+def save(folder: Path, packed: Packed, versions: Mapping[str, str], debian: str) -> None:
     """Write the record of a layer that is being made."""
-    record = {"packed": asdict(packed), "versions": dict(versions)}
+    record = {"packed": asdict(packed), "versions": dict(versions), "debian": debian}
     (folder / RECORD).write_text(json.dumps(record, indent=1) + "\n")
+
+
+def superseded(target: Path, debian: str) -> list[Path]:
+    """The other builds of the layer `target` for this Debian release, and damaged ones."""
+
+    def release_of(folder: Path) -> str:
+        try:
+            return str(json.loads((folder / RECORD).read_text()).get("debian", FIRST_DEBIAN))
+        except (OSError, ValueError):
+            return debian
+
+    others = set(target.parent.glob("[0-9a-f]" * KEY_LENGTH)) - {target}
+    return [each for each in others if release_of(each) == debian]
 
 
 def find(recipe: Recipe, below: Layer | None) -> Layer | None:
@@ -116,9 +136,11 @@ def _key(recipe: Recipe, below: Layer | None) -> str:
     unseen = {"title", "also", "user", "version_of"}
     if not recipe.wheels:  # as before there were any: the same layer keeps its key
         unseen.add("wheels")
+    if not recipe.wheels_in:
+        unseen.add("wheels_in")
     made_of = recipe.model_dump(mode="json", exclude=unseen)
     parts = [made_of, below.packed.digest if below else None, apt.architecture(), _tools()]
-    return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).hexdigest()[:16]
+    return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).hexdigest()[:KEY_LENGTH]
 
 
 @cache

@@ -260,7 +260,12 @@ class Engine(Generic[C]):
         for name, error in self._errors.items():
             failed = {"state": StepState.FAILED, "error": str(error)}
             operation = operation.with_step(operation.step(name).model_copy(update=failed))
-        operation = operation.with_state(State.FAILED)
+        if operation.rolls_back and operation.abortable and not operation.taking_back:
+            failed_steps = (each for each in operation.steps if each.state is StepState.FAILED)
+            cause = "; ".join(f"“{each.title}”: {each.error}" for each in failed_steps)
+            operation = operation.model_copy(update={"cause": cause}).with_state(State.ABORTING)
+        else:
+            operation = operation.with_state(State.FAILED)
         self._save(operation.model_copy(update={"failures": operation.failures + 1}))
 
     def _save(self, operation: Operation) -> Operation:

@@ -46,6 +46,8 @@ class Kind(ABC):
     """
 
     name: ClassVar[str]
+    rolls_back: ClassVar[bool] = False
+    """A failure before the point of no return aborts it, without waiting for an operator."""
 
     @abstractmethod
     def scopes(self, request: Request, view: ClusterView) -> tuple[str, ...]:
@@ -161,6 +163,7 @@ def submit(
         bob_version=bob.__version__,
         accepted=tuple(guard.name for guard in guards),
         params=dict(request.params),
+        rolls_back=kind.rolls_back,
         steps=records_of(kind.steps(request)),
     )
     try:

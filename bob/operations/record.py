@@ -142,6 +142,7 @@ class Operation(BaseModel):
     inventory it was asked for. `params` is what was asked for besides the target; nothing secret.
     `accepted` names the guards that the operator passed. `said` is the last thing worth telling.
     `failures` counts the runs that ended in `failed`. `taking_back`: the last one was an abort.
+    `rolls_back`: see `Kind`; `cause` is the failure that made it do so.
     """
 
     model_config = ConfigDict(frozen=True, extra="ignore")
@@ -160,6 +161,8 @@ class Operation(BaseModel):
     said: str = ""
     failures: int = 0
     taking_back: bool = False
+    rolls_back: bool = False
+    cause: str = ""
     steps: tuple[StepRecord, ...] = ()
 
     def with_state(self, state: State) -> Operation:

@@ -149,6 +149,11 @@ def seconds(step: StepRecord, now: datetime.datetime) -> float | None:
 def failure(operation: Operation) -> BobError | None:
     """The error with which a watch ends; None after success, also that of taking it back."""
     what = f"{operation.kind} {operation.target}"
+    if operation.state is State.ABORTED and operation.cause:
+        return Permanent(
+            f"{what} was rolled back after a failure at {operation.cause}",
+            cure="Fix the cause, then run the command again.",
+        )
     if operation.state is State.ABORTED:
         return BobError(f"{what} was aborted", cure=f"See bob op show {operation.id}.")
     if operation.state is not State.FAILED:

@@ -54,6 +54,7 @@ def document(layout: Layout, equipment: Equipment = _STANDARD) -> dict[str, Any]
     registry = {} if equipment.bare else {"registry": layout.registry_address}
     return {
         "cluster": layout.name,
+        "size": "small",
         "networks": {network: {"cidr": layout.cidr(network)} for network in equipment.networks},
         "ssh": {
             "user": ADMIN if equipment.sudo else "root",

@@ -22,6 +22,7 @@ from bob.clients.nomad import Nomad, Plan
 from bob.clients.nomad.jobs import Job
 from bob.errors import PreflightRefused, Temporary
 from bob.keys import SERVICES
+from bob.releases import UNRECORDED
 from bob.services.catalogue import Catalogue, Settings, render
 from bob.services.catalogue.render import DEFAULTS
 from bob.services.journal import to_journal
@@ -60,7 +61,8 @@ class ServiceSpec(BaseModel):
     not follow the size of the cluster. `generation`: the configuration that the instances run with.
     `restarts`: raised to replace every instance. `nodes`: the only nodes that may hold one; empty:
     any. `near` and `far`: nodes that are sought and avoided. `routes`: what routers know of it also
-    while no instance runs. `tls`: the definition that was rolled out has certificates.
+    while no instance runs. `tls`: the definition that was rolled out has certificates. `release`:
+    the OpenStack release of a pulled image. `defaults`: those that follow the size of the hosts.
     """
 
     model_config = ConfigDict(frozen=True, extra="ignore")
@@ -76,6 +78,13 @@ class ServiceSpec(BaseModel):
     far: tuple[str, ...] = ()
     routes: tuple[str, ...] = ()
     tls: bool = False
+    release: str = ""
+    defaults: Mapping[str, int] = {}
+
+    @property
+    def openstack(self) -> str:
+        """The release that its job is rendered for."""
+        return self.release or UNRECORDED
 
 
 class RecordedSpec(ServiceSpec):
@@ -282,21 +291,26 @@ def marks_of(operation: str, epoch: int) -> dict[str, str]:
 
 
 @lru_cache(maxsize=1024)
-def definition(catalogue: Catalogue, name: str, image: str | None) -> str:
+def definition(
+    catalogue: Catalogue, name: str, image: str | None, release: str = UNRECORDED
+) -> str:
     """A digest of all that makes the job but for the number of instances and the configuration."""
     service = catalogue.service(name)
-    text = render(catalogue, service, image) + ("journal" if service.logs == "journal" else "")
+    text = render(catalogue, service, image, Settings(release=release))
+    text += "journal" if service.logs == "journal" else ""
     return hashlib.sha256(text.encode()).hexdigest()[:DIGEST_LENGTH]
 
 
 def is_current(catalogue: Catalogue, name: str, wanted: ServiceSpec) -> bool:
     """Whether what runs is of the definition in this catalogue, not of another release."""
-    return wanted.definition == definition(catalogue, name, wanted.image)
+    return wanted.definition == definition(catalogue, name, wanted.image, wanted.openstack)
 
 
 def job_text(catalogue: Catalogue, name: str, wanted: ServiceSpec, settings: Settings) -> str:
     """The job in HCL for a desired state and its configuration. See `render`."""
-    placed = replace(settings, nodes=wanted.nodes)
+    placed = replace(
+        settings, nodes=wanted.nodes, release=wanted.openstack, defaults=wanted.defaults
+    )
     return _job_text(catalogue, name, wanted.count, wanted.image, placed)
 
 

@@ -8,8 +8,10 @@ from dataclasses import dataclass, replace
 
 from bob.clients.nomad import JobState, Node
 from bob.errors import PreflightRefused
+from bob.releases import UNRECORDED
 from bob.services.catalogue import WITHOUT_STORAGE, Catalogue, CountRule, Service, instances
 from bob.services.jobs import RecordedSpec, ServiceSpec, definition
+from bob.services.sizing import HostSize, defaults_for
 from bob.state.view import LEAVING, MEMBER, ClusterView
 
 
@@ -209,11 +211,15 @@ def wanted_services(
     known: Mapping[str, RecordedSpec],
     places: Callable[[], Places] = lambda: NOWHERE,
     generations: Mapping[str, int] | None = None,
+    *,
+    release: str = "",
+    size: HostSize | None = None,
 ) -> dict[str, ServiceSpec]:
     """Of these services and what they depend on, by name, what is needed first coming first.
 
     An image that is not named stays what it was. `places` is asked only when a service needs it.
     `generations` is the newest configuration of each service: a deployment takes it over.
+    Without `release` and `size`, a service keeps its release and its defaults.
     """
     newest = generations or {}
     found: dict[str, ServiceSpec] = {}
@@ -223,7 +229,11 @@ def wanted_services(
         if service.image or service.pull:
             image = images.get(service.name) or (before.image if before else None)
         nodes = places() if needs_places(service) else NOWHERE
-        made = definition(catalogue, service.name, image)
+        runs = before.release if before else ""
+        if service.pull and release and not (before and before.openstack == release):
+            runs = release
+        made = definition(catalogue, service.name, image, runs or UNRECORDED)
+        defaults = before.defaults if before else {}
         current = before is not None and before.definition == made
         wanted = ServiceSpec(
             count=count_of(service, nodes, before, current=current),
@@ -234,6 +244,8 @@ def wanted_services(
             restarts=before.restarts if before else 0,
             routes=service.routes,
             tls=bool(service.certificates),
+            release=runs,
+            defaults=defaults_for(service, size) if size else defaults,
         )
         if needs_places(service):
             nodes = _with(nodes, found)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cache
 
 from bob.clients.consul import Consul
@@ -15,6 +15,7 @@ from bob.services.catalogue import Catalogue
 from bob.services.configuration.store import settings_of
 from bob.services.jobs import RecordedSpec, ServiceSpec, describe, draft, parse_spec, unplaced
 from bob.services.places import Places, places_of, wanted_services
+from bob.services.sizing import HostSize
 from bob.state.view import ClusterView
 
 AT_ONCE = 4  # each plan is some requests, and waits for the answers
@@ -25,7 +26,8 @@ UNKNOWN_TAG = "unknown"  # of an image that nobody named yet: it does not matter
 class ServicePlan:
     """`changes` of the job, and why instances have no place; `error`: it cannot be planned.
 
-    `memory`: MB that hosts keep free for all its instances together.
+    `memory`: MB that hosts keep free for all its instances together. `sized`: the parameters whose
+    defaults follow the size of the hosts, with the values that they would have.
     """
 
     service: str
@@ -33,10 +35,17 @@ class ServicePlan:
     unplaced: tuple[str, ...] = ()
     memory: int = 0
     error: str = ""
+    sized: Mapping[str, int] = field(default_factory=dict)
 
 
 def plan_services(
-    nomad: Nomad, consul: Consul, catalogue: Catalogue, names: Iterable[str], view: ClusterView
+    nomad: Nomad,
+    consul: Consul,
+    catalogue: Catalogue,
+    names: Iterable[str],
+    view: ClusterView,
+    size: HostSize | None = None,
+    release: str = "",
 ) -> tuple[ServicePlan, ...]:
     """The plan of each service as it would be deployed now, not of what it depends on.
 
@@ -47,7 +56,7 @@ def plan_services(
 
     def wanted(name: str) -> ServiceSpec | BobError:
         try:
-            return _wanted(catalogue, name, specs, view.generations, places)
+            return _wanted(catalogue, name, specs, view.generations, places, release, size)
         except BobError as error:
             return error
 
@@ -59,7 +68,14 @@ def plan_services(
             made = draft(nomad, catalogue, name, found, settings=settings)
         except BobError as error:
             return ServicePlan(name, error=error.message)
-        return ServicePlan(name, describe(made.plan), unplaced(made.plan), reserved(made.job))
+        parameters = catalogue.service(name).with_defaults(found.defaults).parameters
+        sized = {
+            key: int(settings.values.get(key) or each.default or 0)
+            for key, each in parameters.items()
+            if each.sized
+        }
+        changes = describe(made.plan)
+        return ServicePlan(name, changes, unplaced(made.plan), reserved(made.job), sized=sized)
 
     names = tuple(names)
     # First what only computes: threads would do it side by side, each for itself.
@@ -89,6 +105,8 @@ def _wanted(
     specs: Mapping[str, RecordedSpec],
     generations: Mapping[str, int],
     places: Callable[[], Places],
+    release: str,
+    size: HostSize | None,
 ) -> ServiceSpec:
     """What a deployment would ask of a service."""
     images = {
@@ -97,4 +115,6 @@ def _wanted(
         if (s.image or s.pull) and not (s.name in specs and specs[s.name].image)
     }
     newest = {name: generations.get(name, 0)}
-    return wanted_services(catalogue, [name], images, specs, places, newest)[name]
+    return wanted_services(
+        catalogue, [name], images, specs, places, newest, release=release, size=size
+    )[name]

@@ -11,6 +11,7 @@ from pydantic import BaseModel, ConfigDict
 
 from bob.clients.consul import Consul
 from bob.keys import BACKUPS
+from bob.releases import UNRECORDED
 from bob.state.cluster_records import ClusterRecords
 
 HOUR = 3600.0
@@ -19,7 +20,7 @@ FIRST_HOURS = 1.0  # a cluster that is just being set up has other things to do
 
 class Backup(BaseModel):
     """One backup, whose name is the time (UTC) at which it was asked for. `node` keeps it, `source`
-    is the node that it was made of."""
+    is the node that it was made of, and `release` the OpenStack release of its schemas."""
 
     model_config = ConfigDict(frozen=True, extra="ignore")
 
@@ -29,6 +30,7 @@ class Backup(BaseModel):
     made: float
     bytes: int = 0
     tables: int = 0
+    release: str = UNRECORDED
 
 
 class Restored(BaseModel):

@@ -267,7 +267,7 @@ def _pass_on(file: Path, sink: IO[bytes]) -> None:
 def _back_up(label: dict[str, Any], sink: IO[bytes]) -> None:
     command = [
         "mariadb-backup", "--backup", "--stream=mbstream", f"--user={OWNER}", f"--socket={SOCKET}",
-        f"--datadir={DATA}", "--target-dir=/tmp",
+        f"--datadir={DATA}", "--target-dir=/tmp", "--skip-ssl",
     ]  # fmt: skip
     LOG.info("copying the database")
     with _log() as log, _child(command, stdout=subprocess.PIPE, stderr=log) as process:
@@ -319,7 +319,7 @@ def _try() -> dict[str, Any]:
     )
     command = [
         "mariadbd", f"--defaults-file={RESTORED}/backup-my.cnf", f"--datadir={RESTORED}",
-        f"--socket={where}", "--skip-networking", "--innodb-buffer-pool-size=32M",
+        f"--socket={where}", "--skip-networking", "--skip-ssl", "--innodb-buffer-pool-size=32M",
         "--performance-schema=OFF", "--wsrep-on=ON", "--binlog-format=ROW",
         "--innodb-autoinc-lock-mode=2", "--wsrep-provider=/usr/lib/galera/libgalera_smm.so",
         "--wsrep-new-cluster", "--wsrep-cluster-address=gcomm://",
@@ -352,7 +352,9 @@ def _ask(where: Path) -> int:
         " WHERE variable_name = 'wsrep_ready') = 'ON'"
     )
     command = ["mariadb", f"--socket={where}", f"--user={OWNER}", "--batch", "--skip-column-names"]
-    done = subprocess.run([*command, "-e", sql], user=OWNER, capture_output=True, check=False)
+    done = subprocess.run(
+        [*command, "--skip-ssl", "-e", sql], user=OWNER, capture_output=True, check=False
+    )
     return int(done.stdout) if done.returncode == 0 else 0
 
 

@@ -12,8 +12,11 @@ certificates: {server: {}}
 # One process answers one request after another, and to make a key takes some seconds.
 check: {port: api, path: /healthcheck, interval: 5, timeout: 10, restart_after: 300}
 update: {healthy_after: 2, deadline: 180}
+upgrade:
+  migrate: [barbican-manage db upgrade]
+  check: barbican-status upgrade check
 parameters:
-  workers: {type: integer, default: 1, minimum: 1, maximum: 64, title: Worker processes per instance}
+  workers: {type: integer, default: 1, minimum: 1, maximum: 64, sized: workers, title: Worker processes per instance}
   database_password: {type: text, secret: true, generate: password, shared_with: {mariadb: barbican}}
   service_password: {type: text, secret: true, generate: password, shared_with: {keystone: barbican}}
   messaging_password: {type: text, secret: true, generate: password, shared_with: {rabbitmq: barbican}}

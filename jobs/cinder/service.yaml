@@ -15,8 +15,12 @@ checks:
   # It gives up when the storage does not answer while it starts.
   - {command: [/usr/bin/python3, /local/alive.py, cinder, scheduler, volume], interval: 30, timeout: 25, restart_after: 300}
 update: {healthy_after: 5, deadline: 600}
+upgrade:
+  migrate: [cinder-manage db sync --bump-versions]
+  online: [cinder-manage db online_data_migrations]
+  check: cinder-status upgrade check
 parameters:
-  workers: {type: integer, default: 1, minimum: 1, maximum: 64, title: Worker processes per instance}
+  workers: {type: integer, default: 1, minimum: 1, maximum: 64, sized: workers, title: Worker processes per instance}
   database_password: {type: text, secret: true, generate: password, shared_with: {mariadb: cinder}}
   service_password: {type: text, secret: true, generate: password, shared_with: {keystone: cinder}}
   messaging_password: {type: text, secret: true, generate: password, shared_with: {rabbitmq: cinder}}

@@ -20,10 +20,11 @@ certificates:
 check: {port: state, path: /health, interval: 5, timeout: 5}
 update: {healthy_after: 5, deadline: 600}
 parameters:
+  cpu_model: {type: text, default: shared, pattern: "[A-Za-z0-9_.-]+", title: "CPU of VMs: shared (the best that all hosts have), host-model, host-passthrough, or a libvirt model"}
   cpu_ratio: {type: number, default: 4, minimum: 1, maximum: 64, title: vCPUs per physical CPU}
   memory_ratio: {type: number, default: 1, minimum: 0.5, maximum: 4, title: Memory overcommit ratio}
   disk_ratio: {type: number, default: 2, minimum: 0.5, maximum: 20, title: "Overcommit ratio of thin disks on Ceph"}
-  reserved_memory: {type: integer, default: 4608, minimum: 512, maximum: 1048576, unit: MiB, title: "Reserved for the system and the services; the OSDs' memory is added"}
+  reserved_memory: {type: integer, default: 4608, minimum: 512, maximum: 1048576, unit: MiB, sized: reserved_memory, title: "Reserved for the system and the services; the OSDs' memory is added"}
   service_password: {type: text, secret: true, generate: password, shared_with: {keystone: compute}}
   messaging_password: {type: text, secret: true, generate: password, shared_with: {rabbitmq: compute}}
   metadata_secret: {type: text, secret: true, generate: password, shared_with: {nova: metadata}, title: Shared secret of the metadata proxy}

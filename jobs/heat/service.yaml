@@ -13,8 +13,11 @@ checks:
   - {port: api, path: /healthcheck, interval: 5, timeout: 10, restart_after: 300}
   - {command: [/usr/bin/python3, /local/alive.py, heat, engine], interval: 30, timeout: 25, restart_after: 300}
 update: {healthy_after: 5, deadline: 600}
+upgrade:
+  migrate: [heat-manage db_sync]
+  check: heat-status upgrade check
 parameters:
-  workers: {type: integer, default: 1, minimum: 1, maximum: 64, title: Worker processes per instance}
+  workers: {type: integer, default: 1, minimum: 1, maximum: 64, sized: workers, title: Worker processes per instance}
   database_password: {type: text, secret: true, generate: password, shared_with: {mariadb: heat}}
   service_password: {type: text, secret: true, generate: password, shared_with: {keystone: heat}}
   messaging_password: {type: text, secret: true, generate: password, shared_with: {rabbitmq: heat}}

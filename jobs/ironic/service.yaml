@@ -14,6 +14,10 @@ https: [api]
 certificates: {server: {}}
 check: {port: api, path: /, interval: 5, timeout: 10, restart_after: 300}
 update: {healthy_after: 5, deadline: 600}
+upgrade:
+  migrate: [ironic-dbsync upgrade]
+  online: [ironic-dbsync online_data_migrations]
+  check: ironic-status upgrade check
 parameters:
   workers: {type: integer, default: 1, minimum: 1, maximum: 2, title: API worker processes}
   network: {type: text, default: lan, pattern: "[A-Za-z0-9_.-]+", title: "Neutron network of the bare-metal nodes"}

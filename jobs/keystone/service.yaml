@@ -13,10 +13,13 @@ certificates: {server: {}}
 # Who is busy is not lost: without it the others would have its work too, and be the next to go.
 check: {port: api, path: /v3, interval: 5, timeout: 10, restart_after: 300}
 update: {healthy_after: 2, deadline: 180}
+upgrade:
+  migrate: [keystone-manage db_sync]
+  check: keystone-status upgrade check
 parameters:
   public_address: {type: text, default: "", pattern: "((https://)?[A-Za-z0-9.-]+(:[0-9]+)?)?", live: true, title: "Public host and port of all APIs, with https:// for TLS; empty: the VIP, or a node with HAProxy"}
   region: {type: text, default: RegionOne, pattern: "[A-Za-z0-9_-]+", title: Name of the region}
-  workers: {type: integer, default: 2, minimum: 1, maximum: 64, title: Worker processes per instance}
+  workers: {type: integer, default: 2, minimum: 1, maximum: 64, sized: workers, title: Worker processes per instance}
   token_seconds: {type: integer, default: 3600, minimum: 300, maximum: 604800, unit: s, title: Token lifetime}
   hash_rounds: {type: integer, default: 12, minimum: 4, maximum: 31, title: Cost factor of password hashes}
   database_password: {type: text, secret: true, generate: password, shared_with: {mariadb: keystone}}

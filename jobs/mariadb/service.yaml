@@ -22,9 +22,9 @@ checks:
 update: {healthy_after: 5, deadline: 1800}
 config_update: pinned
 parameters:
-  buffer_pool: {type: integer, default: 64, minimum: 16, maximum: 1048576, unit: MiB, title: InnoDB buffer pool size}
-  max_connections: {type: integer, default: 500, minimum: 50, maximum: 100000, title: Maximum client connections}
-  write_cache: {type: integer, default: 128, minimum: 32, maximum: 1048576, unit: MiB, title: "Galera's gcache, for incremental state transfers"}
+  buffer_pool: {type: integer, default: 64, minimum: 16, maximum: 1048576, unit: MiB, sized: buffer_pool, title: InnoDB buffer pool size}
+  max_connections: {type: integer, default: 500, minimum: 50, maximum: 100000, sized: connections, title: Maximum client connections}
+  write_cache: {type: integer, default: 128, minimum: 32, maximum: 1048576, unit: MiB, sized: write_cache, title: "Galera's gcache, for incremental state transfers"}
   wait_minutes: {type: number, default: 15, minimum: 0, maximum: 10080, unit: minutes, title: "After a power cut, wait for a node that may have newer data; 0: until an operator decides"}
   backup_hours: {type: number, default: 24, minimum: 0, maximum: 8760, unit: hours, live: true, title: "Backup interval; 0: no automatic backups"}
   backups_kept: {type: integer, default: 7, minimum: 1, maximum: 1000, live: true, title: Number of backups to keep}

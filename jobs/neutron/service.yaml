@@ -11,8 +11,11 @@ https: [api]
 certificates: {server: {}}
 check: {port: api, path: "/healthcheck", interval: 5, timeout: 10, restart_after: 300}
 update: {healthy_after: 5, deadline: 300}
+upgrade:
+  migrate: [neutron-db-manage --config-file /etc/neutron/neutron.conf upgrade heads]
+  check: neutron-status --config-file /etc/neutron/neutron.conf upgrade check
 parameters:
-  workers: {type: integer, default: 1, minimum: 1, maximum: 64, title: Worker processes per instance}
+  workers: {type: integer, default: 1, minimum: 1, maximum: 64, sized: workers, title: Worker processes per instance}
   mtu: {type: integer, default: 1500, minimum: 1280, maximum: 9216, unit: bytes, title: MTU of the physical network}
   database_password: {type: text, secret: true, generate: password, shared_with: {mariadb: neutron}}
   service_password: {type: text, secret: true, generate: password, shared_with: {keystone: neutron}}

@@ -16,8 +16,12 @@ checks:
   - {port: api, path: /, interval: 5, timeout: 10, restart_after: 300}
   - {command: [/usr/bin/python3, /local/alive.py, nova, conductor, scheduler], interval: 30, timeout: 25, restart_after: 300}
 update: {healthy_after: 5, deadline: 600}
+upgrade:
+  migrate: [nova-manage api_db sync, nova-manage db sync]
+  online: [nova-manage db online_data_migrations]
+  check: nova-status upgrade check
 parameters:
-  workers: {type: integer, default: 1, minimum: 1, maximum: 64, title: Worker processes per instance}
+  workers: {type: integer, default: 1, minimum: 1, maximum: 64, sized: workers, title: Worker processes per instance}
   database_password: {type: text, secret: true, generate: password, shared_with: {mariadb: nova}}
   api_database_password: {type: text, secret: true, generate: password, shared_with: {mariadb: nova_api}}
   service_password: {type: text, secret: true, generate: password, shared_with: {keystone: nova}}

@@ -14,7 +14,7 @@ check: {port: health, path: /, interval: 3, timeout: 3}
 update: {healthy_after: 10, deadline: 180}
 parameters:
   heartbeat: {type: integer, default: 60, minimum: 1, maximum: 60, unit: s, title: Client heartbeat timeout}
-  memory: {type: integer, default: 512, minimum: 128, maximum: 65536, unit: MiB, title: "Memory per instance; publishers are blocked above half of it"}
+  memory: {type: integer, default: 512, minimum: 128, maximum: 65536, unit: MiB, sized: queue_memory, title: "Memory per instance; publishers are blocked above half of it"}
   disk_free: {type: integer, default: 2, minimum: 1, maximum: 1000, unit: GB, title: "Publishers are blocked below this much free disk space"}
   cookie: {type: text, secret: true, generate: password, title: Erlang cookie}
   password: {type: text, secret: true, generate: password, title: "Password of the administrator bob"}

@@ -25,7 +25,7 @@ Status = fun() ->
         alarms => Texts([R || {{resource_limit, R, _}, _} <- rabbit_alarm:get_local_alarms()]),
         vhosts_down => Down(),
         leaderless => Try(Leaderless, fun() -> 0 end),
-        flags => maps:size(rabbit_feature_flags:list(disabled))}
+        flags => maps:size(rabbit_feature_flags:list(disabled, stable))}
   end
 end,
 Do = fun

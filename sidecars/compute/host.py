@@ -24,7 +24,7 @@ from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Any
 
-from sidecars.compute import capacity, uplink
+from sidecars.compute import capacity, cpus, uplink
 from sidecars.compute.units import (
     CA,
     CEPH,
@@ -32,6 +32,7 @@ from sidecars.compute.units import (
     EMULATED,
     HOME,
     ROUTER,
+    START,
     STARTED,
     Host,
     units,
@@ -61,6 +62,7 @@ PROGRAMS = ("wire.py", "enter.sh", EMULATED, HYPERVISOR)  # beside this one
 CERTIFICATE = Path("/etc/bob/nomad/agent.pem")
 INVOCATIONS = Path("/run/systemd/units")
 CALM_SECONDS = 60.0
+CPU_SECONDS = 600.0  # until a new host's CPU counts here; it joins far less often
 ROLE_SECONDS = 60.0  # until a new server has routers, too: those of the others go on meanwhile
 
 
@@ -88,6 +90,14 @@ class Records:
     def any_on_ceph(self) -> bool:
         """Whether some host keeps the disks of its VMs on Ceph."""
         return any(json.loads(each.value).get("storage") for each in self._consul.read().values())
+
+    def other_cpus(self, name: str) -> list[cpus.Cpu]:
+        """The CPUs of the other nodes."""
+        nodes = {node["name"] for node in self._read("bob/cluster?raw")["inventory"]["nodes"]}
+        hosts = self._consul.read().items()
+        return cpus.of_records(
+            json.loads(each.value) for key, each in hosts if key in nodes - {name}
+        )
 
     def tell(self, host: Host) -> None:
         """`bob launch` makes the network of the VMs by this."""
@@ -258,11 +268,14 @@ class ComputeHost(Daemon):
         self._certificates: tuple[int, ...] = ()
         self._reconciled: object = None
         self._published: Host | None = None
+        self._cpu_model = (self._task / "cpu-model").read_text().strip()
+        self._other_cpus: list[cpus.Cpu] = []
+        self._began, self._cpus_due = time.monotonic(), 0.0
 
     def start(self) -> None:
         for place, mode in ((CONFIG, 0o700), (VMS, 0o711), (PORTS, 0o711), (STARTED, 0o755)):
             place.mkdir(mode=mode, parents=True, exist_ok=True)
-        for file in (*self._secrets.glob("*.conf"), self._secrets / CA):
+        for file in (*self._secrets.glob("*.conf"), self._secrets / CA, self._task / START):
             self._install(CONFIG / file.name, file.read_text())
         for program in PROGRAMS:
             self._install(HOME / program, (self._task / program).read_text())
@@ -299,8 +312,20 @@ class ComputeHost(Daemon):
             run("python3", str(HOME / HYPERVISOR), self._host.address, str(self._secrets))
             self._certificates = issued
 
+    def _cpu_settings(self) -> str:
+        """In the first minutes the other hosts are still publishing theirs."""
+        own, now = self._host.cpu, time.monotonic()
+        if own is None:
+            return ""
+        if now >= self._cpus_due or now - self._began < CPU_SECONDS:
+            self._other_cpus = self._records.other_cpus(self._host.name)
+            self._cpus_due = now + CPU_SECONDS
+        return cpus.settings(self._cpu_model, [own, *self._other_cpus])
+
     def _reconcile(self) -> None:
         host = with_storage(self._host, self._ceph, self._records.any_on_ceph)
+        if host.kvm and host.cpu is None:
+            host = replace(host, cpu=cpus.parse(run("virsh", "domcapabilities", "--virttype=kvm")))
         self._host = host = uplink.with_vlans(host, uplink.links())
         if host != self._published:
             self._records.tell(host)
@@ -308,7 +333,7 @@ class ComputeHost(Daemon):
         offer = capacity.settings(
             self._capacity, capacity.osd_memory(), on_ceph=bool(host.storage), closed=host.closed
         )
-        for file, text in (host.settings() | {capacity.FILE: offer}).items():
+        for file, text in (host.settings(self._cpu_settings()) | {capacity.FILE: offer}).items():
             self._install(CONFIG / file, text)
         down = bring_up(units(host, self._root, self._config, routes=self._routes))
         self._fault = f"{down[0]} is not running: journalctl -u {down[0]}" if down else ""

@@ -8,6 +8,8 @@ from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from pathlib import Path
 
+from sidecars.compute.cpus import Cpu
+
 HOME = Path("/var/lib/bob/compute")
 CONFIG = HOME / "etc"  # of all units; they see it as /etc/bob
 STARTED = Path("/run/bob/compute")  # <unit>: the version that was started last
@@ -48,6 +50,7 @@ StartLimitIntervalSec=0
 ExecStart={command}
 Restart=always
 RestartSec=2
+SyslogIdentifier={program}
 Environment=REQUESTS_CA_BUNDLE=/etc/bob/{ca}
 TimeoutStopSec=10
 LimitNOFILE=65536
@@ -61,7 +64,7 @@ MountAPIVFS=yes
 BindPaths=/dev /run /var/lib/nova /var/lib/neutron
 BindReadOnlyPaths=/etc/hosts /etc/resolv.conf {config}:/etc/bob
 """
-EMULATED = "emulated.py"
+EMULATED, START = "emulated.py", "start.py"
 DRIVER = f"""\
 BindReadOnlyPaths={HOME}/{EMULATED}:/usr/lib/python3/dist-packages/nova/virt/{EMULATED}
 """
@@ -94,6 +97,8 @@ class Host:
     """The VLANs that the host itself uses on the guests' NIC."""
     trunk: bool = True
     """The guests' NIC can carry VLANs: it is not a VLAN interface itself."""
+    cpu: Cpu | None = None
+    """None without KVM."""
 
     @property
     def wire(self) -> str:
@@ -114,8 +119,9 @@ class Host:
         """The kernel's datapath sends from any address of the host, the other from a bridge."""
         return self.tenant if self.tenant and self.datapath == "system" else str(self.tunnel.ip)
 
-    def settings(self) -> dict[str, str]:
-        """Files of configuration beside those that all hosts have."""
+    def settings(self, cpu: str = "cpu_mode = host-model\n") -> dict[str, str]:
+        """Configuration files beside those that all hosts have; `cpu` is from `cpus.settings`."""
+        cpu = cpu if self.kvm else "cpu_mode = none\n"
         nova = f"""\
 [DEFAULT]
 host = {self.name}
@@ -123,14 +129,15 @@ my_ip = {self.address}
 compute_driver = {"libvirt.LibvirtDriver" if self.kvm else "emulated.EmulatedDriver"}
 [libvirt]
 virt_type = {"kvm" if self.kvm else "qemu"}
-cpu_mode = {"host-model" if self.kvm else "none"}
-live_migration_inbound_addr = {self.address}
+{cpu}live_migration_inbound_addr = {self.address}
 live_migration_uri = qemu+tls://%s/system?no_sanity=1&pkipath=/etc/bob/libvirt
 live_migration_with_native_tls = true
 live_migration_permit_auto_converge = true
 [vnc]
 server_listen = {self.address}
 server_proxyclient_address = {self.address}
+[workarounds]
+disable_compute_service_check_for_ffu = true
 """
         if self.storage:
             nova += f"""\
@@ -182,12 +189,15 @@ def units(
         if alone:
             words.insert(0, ENTER.format(home=HOME, root=root, config=CONFIG))
             files.append("enter.sh")
+        if unit == COMPUTE:
+            words.insert(0, f"/usr/bin/python3 /etc/bob/{START}")
+            files.append(START)
         if emulated:
             place += DRIVER
             files.append(EMULATED)
         texts = (config[name] for name in files)
         return DAEMON.format(
-            title=title, after=after, ca=CA, command=" ".join(words), place=place,
+            title=title, after=after, ca=CA, command=" ".join(words), place=place, program=program,
             version=version(unit, str(root), program, *texts),
         )  # fmt: skip
 

@@ -29,7 +29,7 @@ from sidecars.rabbitmq.decide import (
     load_node,
     written,
 )
-from sidecars.rabbitmq.server import COMMAND_SECONDS, EPOCH, UNFINISHED, Server
+from sidecars.rabbitmq.server import COMMAND_SECONDS, EPOCH, UNFINISHED, Server, retire_data
 from sidecars.runtime import settings
 from sidecars.runtime.consul import AGENT, Consul, Entry, Session, Unreachable
 from sidecars.runtime.daemon import Daemon, serve
@@ -69,6 +69,8 @@ class Supervisor(Daemon):
 
     def start(self) -> None:
         self._server.clean()
+        if major := os.environ.get("BOB_RABBITMQ_MAJOR"):
+            retire_data(int(major))
         self._session.start()
         self._consul.watch(self._changed)
 

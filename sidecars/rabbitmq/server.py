@@ -10,6 +10,7 @@ import signal
 import socket
 import subprocess
 import sys
+import time
 from pathlib import Path
 from typing import Any
 
@@ -27,6 +28,7 @@ HOME = Path("/var/lib/rabbitmq")
 DATA = HOME / "mnesia"
 FORGOTTEN = HOME / "forgotten"
 EPOCH = HOME / "epoch"
+MAJOR, FIRST_MAJOR = HOME / "major", 3  # the major version that wrote the data
 FAILED_STARTS = HOME / "failed-starts"  # on disk: this program exits with the server
 # From the first start until it has joined, or until Consul knows of the cluster that it founded.
 # Such data is worth nothing: meanwhile another node may have founded one.
@@ -58,6 +60,20 @@ def number(path: Path) -> int:
     """The number in a file; 0 when it is missing or torn."""
     text = read(path).strip()
     return int(text) if text.isdecimal() else 0
+
+
+def retire_data(major: int) -> None:
+    """Set aside the data of an older major version: this one cannot open it."""
+    wrote = number(MAJOR) or FIRST_MAJOR
+    if wrote >= major:
+        return
+    EPOCH.unlink(missing_ok=True)
+    FAILED_STARTS.unlink(missing_ok=True)
+    if DATA.exists():
+        kept = HOME / f"{DATA.name}-{wrote}-{time.time():.0f}"
+        LOG.info(f"moving the data of RabbitMQ {wrote} to {kept}")
+        DATA.rename(kept)
+    write_durably(MAJOR, str(major))
 
 
 class Server:

@@ -191,6 +191,9 @@ class FakeState(State):
                 for host in self._fleet.hosts.values()
             )  # fmt: skip
 
+    def capacities(self) -> tuple[tuple[int, int], ...]:
+        return tuple((2, 4096) for node in self.nodes() if node.status != "down")
+
     def host_volumes(self) -> tuple[tuple[str, str], ...]:
         return ()
 

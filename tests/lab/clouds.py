@@ -167,7 +167,7 @@ def given() -> Cloud | None:
     return Cloud(Lab(Sandbox.load(name), state_dir())) if name else None
 
 
-def of_bare_hosts(lab: Lab, home: Path, *, https_only: bool = False) -> Cloud:
+def of_bare_hosts(lab: Lab, home: Path, *words: str, https_only: bool = False) -> Cloud:
     """By the commands of the README; Bob tries it with a virtual machine of its own."""
     hosts = [f"root@{node.addresses['mgmt']}" for node in lab.sandbox.nodes]
     key = ("--key", str(lab.sandbox.layout.ssh_key), "--file", str(home / "cluster.yaml"))
@@ -175,7 +175,7 @@ def of_bare_hosts(lab: Lab, home: Path, *, https_only: bool = False) -> Cloud:
     made = Cloud(lab)
     if https_only:
         made.bob("config", "set", "haproxy", "plain_http=false", "--yes")
-    made.bob("deploy", "cloud", "--yes", seconds=2 * BUILD_SECONDS)
+    made.bob("deploy", "cloud", *words, "--yes", seconds=2 * BUILD_SECONDS)
     return made
 
 

@@ -63,6 +63,14 @@ class State:
             for node in self._get("/v1/nodes", stale=stale)
         )
 
+    def capacities(self) -> tuple[tuple[int, int], ...]:
+        """The logical CPUs and the MiB of memory of each node that is not down."""
+        nodes = self._http.request("GET", "/v1/nodes", params={"resources": "true"}).json() or ()
+        found = (node["NodeResources"] for node in nodes if node["Status"] != DOWN)
+        return tuple(
+            (each["Cpu"]["TotalCpuCores"], each["Memory"]["MemoryMB"]) for each in found if each
+        )
+
     def jobs(self, *, namespace: str = ALL_NAMESPACES, stale: bool = False) -> tuple[JobStub, ...]:
         """All jobs with the state of their groups."""
         return tuple(_stub(job) for job in self._get("/v1/jobs", stale=stale, namespace=namespace))

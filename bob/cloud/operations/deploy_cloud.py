@@ -23,6 +23,7 @@ from bob.services.catalogue import Catalogue
 from bob.services.jobs import ServiceSpec, read_spec, recorded_by
 from bob.services.operations.deploy import BuildImages, Deploy
 from bob.services.places import count_of, places_of
+from bob.services.release import RecordRelease
 from bob.services.steps import RecordSpecs, RunJobs, Settle, SpecsOf, StoreFiles, catalogue_in
 from bob.state.view import ClusterView
 from bob.storage import record
@@ -53,7 +54,7 @@ class DeployCloud(Kind):
         preparation: list[Step[OperationContext] | bool] = [
             plan.ceph and Phase("disks", "Choose empty disks for Ceph", *choice, after=()),
             Phase(
-                "settings", "Set the VIP and generate secrets", *files,
+                "settings", "Set the VIP and generate secrets", *files, RecordRelease(),
                 SetVip(self._catalogue, plan.vip), ProvideSecrets(self._catalogue, plan.services),
                 after=("disks",),
             ),

@@ -14,6 +14,7 @@ from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.services.jobs import read_spec
 from bob.services.places import may_hold
+from bob.services.release import release_of
 from bob.state import backups
 from bob.state.backups import Backup
 from bob.state.operator_context import KnownNode
@@ -44,6 +45,7 @@ class MakeBackup(Step[OperationContext]):
         source, keeper = choose(database, may_hold(view, DRIVER), known)
         to = f"{address(view.cluster.nodes, keeper)}:{PORT}"
         label = {"backup": name, "cluster": view.cluster.name, "service": SERVICE, "node": source}
+        label["release"] = release_of(context.consul)
         others = [each.id for each in known.backups[-max(known.kept - 1, 0) :]]
         parts = (
             Part(source, "send", {"to": to, "label": label}, SERVER),
@@ -56,7 +58,7 @@ class MakeBackup(Step[OperationContext]):
         done = work.carry_out(parts, deadline, context.say)["keep"]
         made = Backup(
             id=name, node=done["node"], source=done["label"]["node"], made=time_of(name),
-            bytes=done["bytes"], tables=done["tables"],
+            bytes=done["bytes"], tables=done["tables"], release=label["release"],
         )  # fmt: skip
         kept = max(known.kept, 1)
         backups.change(

@@ -259,6 +259,12 @@ class Restore(Kind):
             f"everything written since the backup {request.params['backup']} will be lost",
             cure="The current data is set aside in /var/lib/bob/mariadb-aside.",
         )
+        if (release := request.params.get("other_release")) and "keystone" in view.services:
+            yield SafetyCheck(
+                "other-release",
+                f"the backup has the schemas of OpenStack {release}, which this cloud does not run",
+                cure=f"Restore it to a cloud that was deployed with --release {release}.",
+            )
 
     def warnings(self, request: Request, view: ClusterView) -> Iterable[str]:
         yield "services that need the database fail for a minute or more"

@@ -187,6 +187,18 @@ class Update(Part):
     """When a new instance fails, the version before comes back by itself."""
 
 
+class Upgrade(Part):
+    """Shell commands for `bob upgrade cloud`. They run in a copy of the task `prepare`, as the user
+    that is called like the service."""
+
+    migrate: tuple[str, ...] = ()
+    """Schema migrations, while the service is stopped."""
+    online: tuple[str, ...] = ()
+    """Data migrations that are safe while it runs."""
+    check: str = ""
+    """Exits 0 if the service can be upgraded, 1 with warnings."""
+
+
 class Service(Part):
     """A service of the catalogue."""
 
@@ -238,6 +250,7 @@ class Service(Part):
     checks: tuple[Check, ...] = ()
     """More than one check; each has to pass."""
     update: Update = Update()
+    upgrade: Upgrade | None = None
     logs: Literal["nomad", "journal"] = "nomad"
     """`journal`: its Docker and raw_exec tasks log to the host's journal, not to Nomad's files."""
     config_update: Literal["auto", "pinned"] = "auto"
@@ -258,6 +271,14 @@ class Service(Part):
     def all_checks(self) -> tuple[Check, ...]:
         """Every check."""
         return ((self.check,) if self.check else ()) + self.checks
+
+    def with_defaults(self, defaults: Mapping[str, int]) -> Service:
+        """The service with other defaults for some parameters."""
+        parameters = {
+            name: each.model_copy(update={"default": defaults[name]}) if name in defaults else each
+            for name, each in self.parameters.items()
+        }
+        return self.model_copy(update={"parameters": parameters})
 
     def least(self, count: int) -> int:
         """Of `count` instances so many have to run, or it stops until they do. 0: what is lost

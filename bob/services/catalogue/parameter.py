@@ -27,6 +27,9 @@ class Part(BaseModel):
     model_config = ConfigDict(frozen=True, extra="forbid")
 
 
+Sized = Literal[
+    "workers", "connections", "buffer_pool", "write_cache", "queue_memory", "reserved_memory"
+]
 Value = str | int | float | bool
 ItemName = Annotated[str, Field(pattern=r"^[a-z][a-z0-9_]{0,62}$")]
 """Name of a parameter: also a key in Consul, an item of a Nomad variable, a word in a template."""
@@ -40,6 +43,8 @@ class Parameter(Part):
     """What it is, in a few words."""
     default: Value | None = None
     """Used until an operator sets another value. A secret has none."""
+    sized: Sized | None = None
+    """The default grows with the hosts, like this value of `bob.services.sizing`."""
     unit: str = ""
     """Of a number, for people: "MiB", "s"."""
     minimum: float | None = None
@@ -75,6 +80,8 @@ class Parameter(Part):
             raise ValueError(f"minimum {self.minimum:g} is above maximum {self.maximum:g}")
         if self.type != "text" and (self.choices or self.pattern):
             raise ValueError("only a text takes choices or a pattern")
+        if self.sized and (self.type != "integer" or self.live):
+            raise ValueError("only an integer that is not live can be sized")
         if self.secret:
             self._refuse_open_secret()
         elif self.generate or self.shared_with:

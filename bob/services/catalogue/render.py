@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 
+from bob import releases
 from bob.errors import BobError, Permanent
 from bob.keys import CA_CERTIFICATES, CONFIG
 from bob.services.catalogue import scripts
@@ -119,13 +120,16 @@ def _known(service: Service, name: str) -> Parameter:
 class Settings:
     """The configuration of a service: number, set parameters as text, and replaced templates.
 
-    `nodes` are the nodes that a service stays on, in an order that does not change.
+    `nodes` are the nodes that a service stays on, in an order that does not change. `release`
+    is that of its image, by default the latest; `defaults` are those for the size of the hosts.
     """
 
     generation: int = 0
     values: Mapping[str, str] = field(default_factory=dict)
     texts: Mapping[str, str] = field(default_factory=dict)
     nodes: tuple[str, ...] = ()
+    release: str = ""
+    defaults: Mapping[str, int] = field(default_factory=dict)
 
     def __hash__(self) -> int:
         """Mappings have none."""
@@ -147,6 +151,8 @@ def render(
     line.
     """
     environment = _environment(catalogue)
+    service = service.with_defaults(settings.defaults)
+    release = releases.named(settings.release) if settings.release else releases.latest()
 
     def template(name: str) -> str:
         if name not in service.templates:
@@ -161,6 +167,7 @@ def render(
     context: dict[str, Any] = {
         "service": service,
         "image": image,
+        "release": release.jobs,
         "file": lambda name: catalogue.text(service.name, name),
         "template": template,
         "parameter": lambda name: parameter(service, name, settings.generation),

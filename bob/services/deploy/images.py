@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Protocol
 
+from bob import releases
 from bob.clients.consul import Consul
 from bob.errors import Temporary, UsageError
 from bob.paths import read_private
@@ -57,6 +58,7 @@ class Found:
     """The images of services, by service: names that hosts can pull, and names of recipes of those
     that are in this machine's cache, but for one layer, or still to be built."""
 
+    release: str = field(default="", compare=False)
     ready: dict[str, str] = field(default_factory=dict)
     here: dict[str, str] = field(default_factory=dict)
     nearly: dict[str, str] = field(default_factory=dict)
@@ -73,6 +75,7 @@ def find(
     built: Callable[[str], bool] = lambda name: False,
     packages: Callable[[str], Collection[str]] = lambda name: (),
     nearly: Callable[[str], bool] = lambda name: False,
+    release: str = releases.UNRECORDED,
 ) -> Found:
     """See the module. `named` and `own` are the registries of 2 and 3.
 
@@ -80,17 +83,19 @@ def find(
     cache, and of others `nearly` says that only their last layer is missing. Raises `UsageError`
     with all services for which there is no image and no recipe.
     """
-    found, unknown = Found(), []
+    found, unknown = Found(release), []
     for service in services:
         if service.pull is None:
             continue
         before = known[service.name].image if service.name in known else None
+        if before and is_own(before) and known[service.name].openstack != release:
+            before = None
         repository = f"{NAMESPACE}/{service.pull}"
-        image = given.get(service.name) or (newest(named, repository) if named else None)
+        image = given.get(service.name) or (newest(named, repository, release) if named else None)
         # What an operator has chosen once stays, until there is something newer where it is from.
         if not image and (before is None or before.startswith(f"{REGISTRY}/")):
             place = own()
-            image = newest(place, repository) if place else None
+            image = newest(place, repository, release) if place else None
             wanted = packages(service.pull) if service.pull in recipes else ()
             if place and image and lacks(place, image, wanted):
                 image = before = None
@@ -125,9 +130,10 @@ def parse_images(texts: Iterable[str]) -> dict[str, str]:
     return found
 
 
-def newest(registry: Images, repository: str) -> str | None:
+def newest(registry: Images, repository: str, release: str) -> str | None:
     """By digest: a tag may mean another image when an instance starts elsewhere later."""
-    tags = registry.tags(repository)
+    others = {each.debian for each in releases.known().values()} - {releases.named(release).debian}
+    tags = [tag for tag in registry.tags(repository) if tag not in others]
     if not tags:
         return None
     digest = registry.digest(repository, max(tags))

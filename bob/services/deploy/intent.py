@@ -19,8 +19,9 @@ from bob.services.catalogue import Catalogue, Image, Package, Service, build_ima
 from bob.services.configuration.store import newest_number, settings_of
 from bob.services.jobs import ServiceSpec, describe, draft, needs_full_restart, read_spec, unplaced
 from bob.services.places import Places, places_of, refuse_without_storage, wanted_services
+from bob.services.sizing import HostSize, host_size
 from bob.services.tls.switch import refuse_old_templates
-from bob.state.cluster_records import sense
+from bob.state.cluster_records import ClusterRecords, sense
 from inventory import NetworkName
 
 LOAD_SECONDS = 60.0
@@ -47,6 +48,7 @@ class Intent:
     lacks: Mapping[str, Lack]
     silent: Mapping[str, BobError]
     images: Mapping[str, str]
+    size: HostSize | None = None
 
     def lines(self) -> tuple[str, ...]:
         """Everything that would change, one line each; none: there is nothing to do."""
@@ -70,6 +72,7 @@ def intend(
     pulled: Mapping[str, str] | None = None,
     *,
     with_storage: bool = False,
+    release: str = "",
 ) -> Intent:
     """Look at the hosts and let Nomad plan these services and what they depend on.
 
@@ -91,12 +94,15 @@ def intend(
         return replace(found, storage=found.storage or with_storage)
 
     refuse_without_storage(services, places)
-    wanted = wanted_services(catalogue, asked, names, known, places, newest)
+    size = host_size(ClusterRecords(consul).cluster, nomad, services)
+    wanted = wanted_services(
+        catalogue, asked, names, known, places, newest, release=release, size=size
+    )
     items = tuple(_item(catalogue, s, wanted[s.name], nomad, consul) for s in services)
     if not any(lack.packages for lack in lacks.values()):
         # A host that gets a program only now is not yet a place for Nomad.
         refuse_unplaced(items)
-    return Intent(items, lacks, silent, names)
+    return Intent(items, lacks, silent, names, size)
 
 
 def refuse_unplaced(items: tuple[Item, ...]) -> None:

@@ -205,11 +205,11 @@ def await_serving(
             where = ", ".join(verdict.sick)
             raise Permanent(
                 f"{service}: the new instance on {where} is not healthy; "
-                f"{last}{_details(nomad, service)}"
+                f"{last}{why_not_serving(nomad, service)}"
             )
         if verdict.failure:
             raise Permanent(
-                f"{service}: {verdict.failure}; {last}{_details(nomad, service)}",
+                f"{service}: {verdict.failure}; {last}{why_not_serving(nomad, service)}",
                 cure=f"Fix the cause, stop the job {service} in the Nomad UI (see bob ui), then "
                 "deploy again.",
             )
@@ -222,7 +222,7 @@ def await_serving(
         )  # fmt: skip
     except DeadlinePassed as error:
         raise DeadlinePassed(
-            f"{error}; {last}{_details(nomad, service)}",
+            f"{error}; {last}{why_not_serving(nomad, service)}",
             cure="Nomad keeps trying; run bob deploy again to wait for it. For its UI: bob ui.",
         ) from error
 
@@ -239,7 +239,7 @@ def _obstacle(nomad: Nomad, service: str, verdict: Verdict) -> str:
     return ""
 
 
-def _details(nomad: Nomad, service: str) -> str:
+def why_not_serving(nomad: Nomad, service: str) -> str:
     """What Nomad and the tasks say about instances that do not come up."""
     try:
         job = nomad.jobs.get(service)

@@ -77,7 +77,7 @@ class Configure(ServiceOperation):
             return None
         changes = {
             "generation": latest.number,
-            "definition": definition(catalogue, name, known.image),
+            "definition": definition(catalogue, name, known.image, known.openstack),
         }
         return known.spec.model_copy(update=changes)
 

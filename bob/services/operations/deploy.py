@@ -26,7 +26,9 @@ from bob.services.deploy.images import (
 )
 from bob.services.jobs import ServiceSpec, parse_spec, read_spec
 from bob.services.places import places_of, refuse_without_storage, wanted_services
+from bob.services.release import RecordRelease, requested
 from bob.services.service_operation import ServiceOperation
+from bob.services.sizing import HostSize
 from bob.services.steps import StoreFiles, catalogue_in
 from bob.state.cluster_records import too_much_at_once
 from bob.state.view import ClusterView
@@ -45,6 +47,7 @@ class Deploy(ServiceOperation):
     they can pull; `build` the recipe of each that nobody has, by service.
 
     `catalogue` has the texts of services that the operator brings along: by service, then by path.
+    `release` is the OpenStack release of the images, `size` that of the smallest host.
     """
 
     name = "deploy"
@@ -78,7 +81,8 @@ class Deploy(ServiceOperation):
         known = {name: parse_spec(document) for name, document in view.services.items()}
         for name, wanted in wanted_services(
             catalogue, _services(request), _images(request), known, lambda: places_of(view),
-            view.generations,
+            view.generations, release=request.params.get("release", ""),
+            size=HostSize.of(request.params),
         ).items():  # fmt: skip
             spec, job = known.get(name), view.jobs.get(name)
             if spec is None or spec.spec != wanted or spec.job_version is None:
@@ -93,7 +97,8 @@ class Deploy(ServiceOperation):
         """What the operator brings along is kept, and images that are missing are built."""
         files, images = _files(request), _to_build(request)
         kept = (StoreFiles(lambda _: files),) if files else ()
-        return (*kept, *((BuildImages(self.catalogue, images),) if images else ()))
+        build = (BuildImages(self.catalogue, images),) if images else ()
+        return (*kept, *build, *((RecordRelease(),) if request.params.get("built") else ()))
 
     def specs(self, context: OperationContext) -> Mapping[str, ServiceSpec]:
         """Of the services and all that they depend on."""
@@ -115,6 +120,8 @@ class Deploy(ServiceOperation):
             {name: spec for name, spec in known.items() if spec},
             cache(lambda: places_of(context.view())),
             {name: newest_number(context.consul, name) for name in names},
+            release=requested(context),
+            size=HostSize.of(request.params),
         )
         # What this operation recorded already holds, though nodes come and go meanwhile.
         return {
@@ -195,11 +202,11 @@ def built(context: OperationContext, images: Mapping[str, str]) -> dict[str, str
             "the cluster's registry is not responding",
             cure=f"bob service show {REGISTRY_SERVICE}",
         )
-    recipes = Recipes()
+    recipes = Recipes(release=requested(context))
     return {
         service: found
         for service, name in images.items()
-        if (found := newest(registry, f"{NAMESPACE}/{name}"))
+        if (found := newest(registry, f"{NAMESPACE}/{name}", recipes.release.name))
         and not lacks(registry, found, recipes.packages(name))
     }
 
@@ -211,7 +218,10 @@ class BuildImages(Step[OperationContext]):
     title = "Build images from Debian packages on a host (a few minutes)"
     timeout = BUILD_SECONDS
 
-    def __init__(self, catalogue: Catalogue, images: Mapping[str, str]) -> None:
+    def __init__(
+        self, catalogue: Catalogue, images: Mapping[str, str], *, fresh: bool = False
+    ) -> None:
+        self._fresh = fresh
         self._catalogue = catalogue
         self._images = images
 
@@ -224,10 +234,11 @@ class BuildImages(Step[OperationContext]):
         return sorted({image for service, image in self._images.items() if service not in there})
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
-        names = self._missing(context) or sorted({*self._images.values()})
+        names = ([] if self._fresh else self._missing(context)) or sorted({*self._images.values()})
         job = _job(context)
         if not job.begun:
-            variables = {"id": job.id, "images": names}
+            options = [f"--release={requested(context)}", *["--fresh"] * self._fresh]
+            variables = {"id": job.id, "images": [*options, *names]}
             job.begin(self._catalogue.text(REGISTRY_SERVICE, JOB), variables)
         try:
             _follow(context, job, deadline)

@@ -48,7 +48,7 @@ class RecordImages(Step[OperationContext]):
 
 def with_image(catalogue: Catalogue, name: str, spec: RecordedSpec, image: str) -> RecordedSpec:
     """The version before is forgotten: its image is lost, too."""
-    fields = {"image": image, "definition": definition(catalogue, name, image)}
+    fields = {"image": image, "definition": definition(catalogue, name, image, spec.openstack)}
     forgotten = dict.fromkeys(("job_version", "before", "before_version"))
     return spec.model_copy(update=fields | forgotten)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bob.operations.step import OperationContext
 from bob.services.configuration.store import newest_number
-from bob.services.jobs import RecordedSpec, ServiceSpec, definition
+from bob.services.jobs import RecordedSpec, ServiceSpec, is_current
 from bob.services.service_operation import ServiceOperation
 from bob.services.steps import catalogue_in
 
@@ -18,7 +18,7 @@ class Restart(ServiceOperation):
         """The same once more; with another definition than ours it keeps its configuration."""
         changes: dict[str, int] = {"restarts": known.restarts + 1}
         catalogue = catalogue_in(context, self.catalogue)
-        if known.definition == definition(catalogue, context.target, known.image):
+        if is_current(catalogue, context.target, known):
             changes["generation"] = newest_number(context.consul, context.target)
         return known.spec.model_copy(update=changes)
 

@@ -24,7 +24,7 @@ from bob.toolchain.children import ChildFailed, Children
 
 OWN = (
     "bob", "computeha", "galera_bootstrap", "healthcheck", "images", "inventory", "jobs",
-    "sidecars", "templates", "tunnel",
+    "releases", "sidecars", "templates", "tunnel",
 )  # fmt: skip
 # What people use on their own machine: the command line, and emulated hosts.
 NOT_ON_NODES = (

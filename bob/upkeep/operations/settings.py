@@ -31,7 +31,7 @@ FREE_ADDRESSES = "free_addresses"
 VM_NETWORK = "vm_network"
 FIELDS = (
     "servers", "five_servers_from", "server_grace", "single_server", "registry", COMPUTE_HA,
-    FREE_ADDRESSES, "storage", "firewall", VM_NETWORK,
+    FREE_ADDRESSES, "storage", "firewall", VM_NETWORK, "size",
 )  # fmt: skip
 HARDWARE = "hardware"
 """Of nodes by name: what storage and virtual machines may use of them."""

@@ -75,7 +75,7 @@ def put_layer(recipes: Recipes, name: str, text: str) -> Layer:
     (folder / "diff").mkdir(parents=True)
     (folder / "diff" / name).write_text(text)
     packed = archive.pack(folder / "diff", folder / "layer.tar.gz")
-    store.save(folder, packed, dict.fromkeys(chain[-1].packages, "1.0"))
+    store.save(folder, packed, dict.fromkeys(chain[-1].packages, "1.0"), "bookworm")
     return store.needed(chain)[-1]
 
 

@@ -112,3 +112,11 @@ def test_only_backups_older_than_all_kept_ones_are_deleted(tmp_path: Path, other
         (tmp_path / f"{name}{ENDING}").touch()
     prune(tmp_path, "0104", others)
     assert sorted(file.name.removesuffix(ENDING) for file in tmp_path.iterdir()) == (left or names)
+
+
+def test_the_version_of_the_system_tables_is_read_from_the_newer_file(
+    files: Files, folder: Path
+) -> None:
+    assert files.made_for("10.11.19-MariaDB") == "10.11.19-MariaDB"
+    (folder / "mariadb_upgrade_info").write_text("11.8.9-MariaDB")
+    assert files.made_for("10.11.19-MariaDB") == "11.8.9-MariaDB"

@@ -109,7 +109,7 @@ def test_a_built_layer_is_found_again(tmp_path: Path, monkeypatch: pytest.Monkey
     assert caught.value.cure == "bob images build base"
     folder = store.folder_of(BASE, None)
     folder.mkdir(parents=True)
-    store.save(folder, LAYERS[0].packed, LAYERS[0].versions)
+    store.save(folder, LAYERS[0].packed, LAYERS[0].versions, "bookworm")
     (found,) = store.needed([BASE])
     assert (found.packed, found.versions) == (LAYERS[0].packed, LAYERS[0].versions)
     assert found.archive == folder / "layer.tar.gz"

@@ -28,7 +28,7 @@ def put_base() -> None:
     folder.mkdir(parents=True)
     digest = f"sha256:{'1' * 64}"
     versions = dict.fromkeys((*recipe.packages, recipe.main_package), "1.0")
-    store.save(folder, Packed(digest, digest, 1000, 3000), versions)
+    store.save(folder, Packed(digest, digest, 1000, 3000), versions, "trixie")
 
 
 def test_without_a_sandbox_the_images_are_listed_and_no_registry(

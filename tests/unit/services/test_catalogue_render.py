@@ -241,8 +241,7 @@ def test_more_workers_get_more_memory(name: str) -> None:
 
     def memory(workers: str) -> int:
         text = render(catalogue, service, "x:1", Settings(1, {"workers": workers}))
-        own = text[text.index(f'task "{name}"') :]
-        return int(re.findall(r"memory = (\d+)", own)[0])
+        return sum(map(int, re.findall(r"memory = (\d+)", text)))
 
     assert memory("4") - memory("1") == 3 * (memory("2") - memory("1")) >= 300
 

@@ -16,3 +16,20 @@ def test_only_a_joining_node_retries_peer_discovery_without_limit(monkeypatch, t
 
     node.start()
     assert server.CONFIG.read_text() == "log.console = true\n"
+
+
+def test_data_of_an_older_major_version_is_set_aside_once(monkeypatch, tmp_path):
+    monkeypatch.setattr(server, "HOME", tmp_path)
+    for name in ("DATA", "EPOCH", "FAILED_STARTS", "MAJOR"):
+        monkeypatch.setattr(server, name, tmp_path / name)
+    server.DATA.mkdir()
+    server.retire_data(3)
+    assert server.DATA.exists()
+
+    server.retire_data(4)
+    assert not server.DATA.exists() and len([*tmp_path.glob("DATA-3-*")]) == 1
+
+    server.DATA.mkdir()
+    for major in (4, 3):
+        server.retire_data(major)
+        assert server.DATA.exists()

@@ -75,6 +75,11 @@ def node(nomad: Nomad) -> Node:
     return found
 
 
+def test_a_node_has_cpus_and_memory(nomad: Nomad) -> None:
+    ((cpus, memory),) = nomad.state.capacities()
+    assert cpus >= 1 and memory >= 256
+
+
 def test_a_node_shows_which_drivers_work(nomad: Nomad) -> None:
     assert "raw_exec" in node(nomad).drivers
 

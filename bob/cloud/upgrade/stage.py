@@ -1,0 +1,90 @@
+"""A step of the upgrade that runs once."""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from collections.abc import Iterable
+
+from bob.cloud.upgrade.plan import UpgradePlan, clients
+from bob.errors import Permanent, Temporary
+from bob.operations.record import StepState
+from bob.operations.step import DONE, OperationContext, Probe, Step, impossible, needed
+from bob.services.catalogue import Catalogue
+from bob.services.jobs import RecordedSpec, ServiceSpec, definition, read_spec
+from bob.services.operations.deploy import built
+from bob.services.steps import catalogue_in
+from bob.state import backups
+from bob.waiting import Deadline
+
+
+class Stage(Step[OperationContext]):
+    """Later steps reverse the effects of earlier ones, like stopping the APIs. So a stage is done
+    when the operation's record says so. An interrupted one runs again from its start."""
+
+    timeout = 1800.0
+
+    def __init__(self, catalogue: Catalogue, plan: UpgradePlan) -> None:
+        self._own = catalogue
+        self.plan = plan
+        self._over = False
+
+    @abstractmethod
+    def run(self, context: OperationContext, deadline: Deadline) -> None:
+        """Do it. Safe to repeat."""
+
+    def probe(self, context: OperationContext) -> Probe:
+        if rolling_back(context):
+            return impossible(
+                f"the rollback has begun; finish it: bob op abort {context.operation.id}"
+            )
+        done = self._over or context.operation.step(self.name).state is StepState.DONE
+        return DONE if done else needed("it has not run yet")
+
+    def apply(self, context: OperationContext, deadline: Deadline) -> None:
+        self.run(context, deadline)
+        self._over = True
+
+    def catalogue(self, context: OperationContext) -> Catalogue:
+        """With the operator's own services."""
+        return catalogue_in(context, self._own)
+
+    def clients(self, context: OperationContext) -> tuple[str, ...]:
+        """The services that are down while the schemas change."""
+        return clients(self.catalogue(context), self.plan.services)
+
+    def upgraded(self, context: OperationContext, names: Iterable[str]) -> dict[str, ServiceSpec]:
+        """The desired state of these services with their new images, dependencies first."""
+        plan, catalogue, wanted = self.plan, self.catalogue(context), {*names}
+        specs = {
+            each.name: spec_of(context, each.name)
+            for each in catalogue.in_order(*wanted)
+            if each.name in wanted
+        }
+        # What is recorded holds, also if the registry gets newer images meanwhile.
+        left = [name for name, spec in specs.items() if spec.operation != context.operation.id]
+        build = {name: plan.build[name] for name in left if name in plan.build}
+        images = {**plan.images, **built(context, build)}
+        if missing := [name for name in left if name not in images]:
+            raise Temporary(f"the registry has no new image for {', '.join(missing)}")
+
+        def changed(name: str) -> ServiceSpec:
+            digest = definition(catalogue, name, images[name], plan.release)
+            fields = {"image": images[name], "definition": digest, "release": plan.release}
+            return specs[name].spec.model_copy(update=fields)
+
+        return {name: changed(name) if name in left else specs[name].spec for name in specs}
+
+
+def spec_of(context: OperationContext, name: str) -> RecordedSpec:
+    """Raises `Permanent` for a service that is not deployed."""
+    if spec := read_spec(context.consul, name):
+        return spec
+    raise Permanent(f"the service {name} is no longer deployed")
+
+
+def rolling_back(context: OperationContext) -> bool:
+    """Whether a part of the upgrade was undone. Its backup cannot be used a second time."""
+    if any(step.state is StepState.UNDONE for step in context.operation.steps):
+        return True
+    restored = backups.read(context.consul, "mariadb").restored
+    return restored is not None and restored.operation == context.operation.id

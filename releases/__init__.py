@@ -1,0 +1,1 @@
+"""OpenStack releases, as data. See `bob.releases`."""

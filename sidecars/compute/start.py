@@ -1,0 +1,67 @@
+"""Starts nova-compute inside its image, after two things that Nova leaves to the operator.
+
+    start.py /usr/bin/nova-compute OPTION...
+
+A reinstalled host gets back the id under which Nova knows it: from 2023.1 on, nova-compute refuses
+to start without that. And libvirt's event loop is registered first: at the first start on a host,
+Nova connects before it does so, and would then miss the shutdown of a guest.
+"""
+
+from __future__ import annotations
+
+import configparser
+import os
+import sys
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Any
+
+from sidecars.runtime.files import write_durably
+
+IDENTITY = Path("/var/lib/nova/compute_id")
+READS_IDENTITY = Path("/usr/lib/python3/dist-packages/nova/virt/node.py")
+LOGIN = ("auth_url", "username", "password", "project_name", "user_domain_id", "project_domain_id")
+SECONDS = 60
+
+
+def id_of(host: str, hypervisors: Iterable[Mapping[str, Any]]) -> str:
+    """The id of this host's compute node; "" for a new host."""
+    found = [str(each["id"]) for each in hypervisors if each["service"]["host"] == host]
+    return found[0] if len(found) == 1 else ""
+
+
+def restore_identity(files: Iterable[str]) -> None:
+    """Raises what the client raises when Nova does not answer: systemd tries again."""
+    from keystoneauth1 import adapter, session
+    from keystoneauth1.identity import v3
+
+    config = configparser.ConfigParser(strict=False, interpolation=None)
+    config.read(files)
+    options: dict[str, Any] = {name: config["placement"][name] for name in LOGIN}
+    login = v3.Password(**options)
+    nova = adapter.Adapter(
+        session.Session(login, timeout=SECONDS), service_type="compute", interface="internal"
+    )
+    hypervisors = nova.get("/os-hypervisors/detail", microversion="2.53").json()["hypervisors"]
+    if known := id_of(config["DEFAULT"]["host"], hypervisors):
+        write_durably(IDENTITY, known)
+
+
+def main() -> None:
+    """The lookup runs in a child: Nova has to patch the standard library before it is used."""
+    sys.argv = sys.argv[1:]
+    if READS_IDENTITY.exists() and not IDENTITY.exists():
+        if not (child := os.fork()):
+            restore_identity(word for word in sys.argv if word.endswith(".conf"))
+            os._exit(0)
+        if os.waitpid(child, 0)[1]:
+            sys.exit("cannot ask Nova whether it knows this host")
+    from nova.cmd import compute  # isort: skip
+    import libvirt
+
+    libvirt.virEventRegisterDefaultImpl()
+    sys.exit(compute.main())
+
+
+if __name__ == "__main__":
+    main()

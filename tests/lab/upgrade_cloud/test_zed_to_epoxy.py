@@ -1,0 +1,135 @@
+"""A Zed cloud in use is upgraded: first with a failure that rolls back, then to the end.
+
+BOB_TESTS_CLOUD names a sandbox with a Zed cloud, like one that an older Bob deployed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any
+
+import pytest
+
+from bob.keys import HA_PAUSE_KEY
+from bob.services.release import release_of
+from tests.lab.clouds import (
+    BUILD_SECONDS,
+    Cloud,
+    behind_router,
+    given,
+    new_key,
+    of_bare_hosts,
+    said,
+)
+from tests.lab.end_state import consul, nomad
+from tests.lab.harness import LONG, Lab, await_true
+from tests.lab.sandboxes import sandboxes
+from tests.lab.upgrade_cloud.probes import WRITER, killing_leaders, longest_gap, watching
+
+UPGRADE_SECONDS = 4 * BUILD_SECONDS
+pytestmark = [
+    pytest.mark.services,
+    pytest.mark.alone,
+    pytest.mark.full,
+    pytest.mark.timeout(UPGRADE_SECONDS + 3 * BUILD_SECONDS),
+]
+BEFORE_COMMIT = frozenset(
+    {"images", "check", "stop", "backup", "migrate-2023.1", "migrate-2024.1", "migrate-2025.1"}
+)
+
+
+@dataclass(frozen=True)
+class Used:
+    cloud: Cloud
+    key: str
+    vm: dict[str, Any]
+    boot: str
+    volume: str
+    secret: str
+
+    def run(self, command: str) -> str:
+        return await_true(lambda: said(self.vm, self.key, command), what=command, deadline=LONG)
+
+    def assert_intact(self) -> None:
+        api = self.cloud.openstack()
+        assert self.run("cat /proc/sys/kernel/random/boot_id") == self.boot
+        assert self.run("systemctl is-active writer") == "active"
+        assert api.compute.find_server("inside").status == "ACTIVE"
+        assert api.block_storage.get_volume(self.volume).status == "in-use"
+        assert api.key_manager.get_secret(self.secret).payload == "kept"
+        assert consul(self.cloud.lab).kv.get(HA_PAUSE_KEY) is None
+        jobs = [job.id for job in nomad(self.cloud.lab).state.jobs()]
+        assert not [job for job in jobs if job.startswith(("upgrade-", "pull-", "database-"))]
+
+
+@pytest.fixture(scope="module")
+def cloud(without_orphans: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cloud]:
+    if ready := given():
+        yield ready
+        return
+    home = tmp_path_factory.mktemp("zed")
+    with sandboxes() as bring_up:
+        yield of_bare_hosts(Lab(bring_up("zed", 3), home / "state"), home, "--release", "zed")
+
+
+@pytest.fixture(scope="module")
+def used(cloud: Cloud, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Used]:
+    key = new_key(tmp_path_factory.mktemp("key"))
+    cloud.bob("deploy", "cinder", "barbican", "--yes", seconds=2 * BUILD_SECONDS)
+    with behind_router(cloud, key) as (vm, _):
+        api = cloud.openstack()
+        volume = api.create_volume(size=1, wait=True, timeout=LONG)
+        api.attach_volume(api.compute.find_server("inside"), volume, wait=True, timeout=LONG)
+        secret = api.key_manager.create_secret(payload="kept", payload_content_type="text/plain")
+        await_true(lambda: said(vm, key, "ls /dev/vdb"), what="the volume", deadline=LONG)
+        said(vm, key, WRITER)
+        boot = said(vm, key, "cat /proc/sys/kernel/random/boot_id")
+        yield Used(cloud, key, vm, boot, volume.id, secret.secret_id)
+
+
+def test_a_failed_migration_rolls_back_under_changing_leaders(used: Used) -> None:
+    cloud = used.cloud
+    wrong = cloud.asked("service", "show", "placement")["image"]  # it has no Neutron
+    with watching(cloud, used.vm["address"]) as seen, killing_leaders(cloud) as killed:
+        words = ("upgrade", "cloud", "--image", f"neutron={wrong}", "--yes")
+        told = cloud.lab.bob(*words, code=1, seconds=UPGRADE_SECONDS).stderr
+    print(f"rollback: {seen}; leader killed in {killed}")
+    assert "rolled back after a failure at “Migrate the databases to 2025.1”" in " ".join(
+        told.split()
+    )
+    assert {"migrate-2023.1", "migrate-2024.1", "rollback"} <= {*killed}
+    assert release_of(consul(cloud.lab)) == "zed"
+    used.assert_intact()
+    assert cloud.openstack().compute.get_endpoint_data().max_microversion == (2, 93)
+
+
+def test_the_upgrade_keeps_vms_running_and_old_resources_usable(used: Used) -> None:
+    cloud = used.cloud
+    with (
+        watching(cloud, used.vm["address"]) as seen,
+        killing_leaders(cloud, BEFORE_COMMIT) as killed,
+    ):
+        cloud.bob("upgrade", "cloud", "--yes", seconds=UPGRADE_SECONDS)
+    writes = longest_gap([float(each) for each in used.run("cat /var/tmp/writes").split()])
+    print(f"upgrade: {seen}; longest gap between writes {writes:.1f} s; leader killed in {killed}")
+    assert {"rabbitmq", "start", "rest"} <= {*killed}
+    assert release_of(consul(cloud.lab)) == "epoxy"
+    used.assert_intact()
+    for node in cloud.lab.sandbox.nodes:
+        assert cloud.lab.on(node.name, "cat /var/lib/bob/mariadb/mariadb_upgrade_info")[:3] == "11."
+
+    api = cloud.openstack()
+    assert api.compute.get_endpoint_data().max_microversion == (2, 100)
+    server = api.compute.find_server("inside")
+    api.detach_volume(server, api.get_volume(used.volume), wait=True, timeout=LONG)
+    api.delete_volume(used.volume, wait=True, timeout=LONG)
+    api.compute.live_migrate_server(server, block_migration="auto")
+    await_true(
+        lambda: api.compute.get_server(server).compute_host != server.compute_host,
+        what="the VM has migrated", deadline=2 * LONG, interval=3.0,
+    )  # fmt: skip
+    assert used.run("cat /proc/sys/kernel/random/boot_id") == used.boot
+    api.delete_volume(api.create_volume(size=1, wait=True, timeout=LONG).id)
+    new = cloud.launch(used.key)
+    cloud.bob("vm", "rm", new["name"], "--yes")
