@@ -5,7 +5,7 @@ SHELL := /bin/bash
 
 BIN := .venv/bin
 APT_RUN := ca-certificates curl gcc libc6-dev qemu-utils util-linux
-APT_TEST := chromium chromium-driver haproxy keepalived openssh-server openvswitch-switch qemu-system-x86 redis-tools
+APT_TEST := chromium chromium-driver haproxy iputils-ping keepalived openssh-server openvswitch-switch qemu-system-x86 redis-tools
 
 # Minutes that all tests may take on two busy cores.
 BUDGET := $(if $(BOB_TESTS),120,40)

@@ -45,6 +45,11 @@ class NovaReader:
         answer = self._nova.ask("GET", f"/servers/{ident}", VERSION, accept=(HTTPStatus.NOT_FOUND,))
         return _server(answer.json()["server"]) if answer.status == HTTPStatus.OK else None
 
+    def hosts_up(self) -> set[str]:
+        """The hosts whose nova-compute reports to Nova."""
+        found = self._pages("hypervisors", {}, "os-hypervisors", HYPERVISORS_VERSION)
+        return {host_name(each["service"]["host"]) for each in found if each["state"] == "up"}
+
     def capacities(self) -> dict[str, dict[str, int]]:
         """Of each host that takes VMs: how much of each resource class it offers in all."""
         found = {}

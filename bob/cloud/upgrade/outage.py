@@ -7,18 +7,21 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 
 from bob.clients.consul import KvEntry
 from bob.clients.http import Unreachable
 from bob.cloud.plan import COMPUTE
 from bob.cloud.upgrade.stage import Stage, spec_of
-from bob.errors import DeadlinePassed, Temporary
+from bob.errors import BobError, Conflict, DeadlinePassed, LockLost, Temporary
 from bob.keys import HA_PAUSE_KEY
 from bob.operations.step import OperationContext
 from bob.services.catalogue import Catalogue
 from bob.services.configuration.store import settings_of
 from bob.services.deploy.rollout import judge, sense, turns, why_not_serving
 from bob.services.jobs import ServiceSpec, draft, marks_of, register, remember_version
+from bob.services.nova import NovaReader
+from bob.services.openstack import environment, login_of
 from bob.services.pacing import paced
 from bob.services.places import may_hold
 from bob.services.steps import provide_all
@@ -26,6 +29,7 @@ from bob.waiting import Deadline, wait_for
 
 STOP_TASK = "stop-compute"
 LOOK_SECONDS = 2.0
+REPORT_SECONDS, REPORT_LOOK_SECONDS = 300.0, 10.0
 
 
 def _pause_of(context: OperationContext) -> bytes:
@@ -121,10 +125,12 @@ def start(
     specs: Mapping[str, ServiceSpec],
     deadline: Deadline,
 ) -> None:
-    """Register each job once an instance of its dependencies serves; wait for all instances."""
+    """Register each job once an instance of its dependencies serves, those that VMs need first.
+    Then wait for all instances."""
     services = [catalogue.service(name) for name in specs]
     provide_all(context, services)
-    for turn in turns(services, specs):
+    core = {each.name for each in catalogue.in_order(*{COMPUTE}.intersection(specs))}
+    for turn in sorted(turns(services, specs), key=lambda each: each.name not in core):
         for name in turn.after:
             least = max(catalogue.service(name).least(specs[name].count), 1)
             _await(context, name, specs[name], least, deadline.again())
@@ -137,6 +143,27 @@ def start(
                 remember_version(context.records, turn.name, register(context.nomad, made))
     for name, spec in specs.items():
         _await(context, name, spec, spec.count, deadline.again())
+    if COMPUTE in specs:
+        await_hypervisors(context, catalogue, Deadline(REPORT_SECONDS, deadline.clock))
+
+
+def await_hypervisors(context: OperationContext, catalogue: Catalogue, deadline: Deadline) -> None:
+    """A started unit takes no VM yet. A host that never reports must not keep compute HA paused."""
+
+    def all_up() -> bool:
+        try:
+            login = environment(catalogue, context.consul, context.nomad.variables)
+            up = NovaReader(login_of(context.consul, login)).hosts_up()
+        except (LockLost, Conflict):
+            raise
+        except BobError:
+            return False
+        if late := sorted({*may_hold(context.view())} - up):
+            context.say(f"waiting for nova-compute on {', '.join(late)}")
+        return not late
+
+    with suppress(DeadlinePassed):
+        wait_for(all_up, what="the hosts", deadline=deadline, interval=REPORT_LOOK_SECONDS)
 
 
 def _await(

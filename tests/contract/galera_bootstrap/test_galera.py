@@ -153,10 +153,10 @@ def test_a_cut_is_healed_without_a_second_group(site: Site) -> None:
 
 def test_an_updated_server_gets_its_system_tables_once(site: Site) -> None:
     name = next(name for name in NAMES if name != site.writer())
-    mark = site.nodes[name].data / "mysql_upgrade_info"
+    mark = site.nodes[name].data / "mariadb_upgrade_info"
     made_for = mark.read_text()
     site.power_off(name)
-    mark.write_text("10.6.1-MariaDB")
+    mark.write_text("10.11.1-MariaDB")
     site.power_on(name)
     site.wait_for()
     wait_for(

@@ -13,7 +13,7 @@ from types import SimpleNamespace
 import pytest
 
 from bob.cloud.operations.upgrade_cloud import UpgradeCloud
-from bob.cloud.upgrade import commands, preparing, schemas
+from bob.cloud.upgrade import commands, outage, preparing, schemas
 from bob.cloud.upgrade.plan import UpgradePlan
 from bob.errors import BobError, LockLost, Permanent, PreflightRefused
 from bob.keys import CLUSTER_KEY, HA_PAUSE_KEY
@@ -72,6 +72,7 @@ class Cloud(World):
         monkeypatch.setattr("bob.operations.kind.kind_of", lambda _: self.kind)
         monkeypatch.setattr(preparing, "MakeBackup", lambda: backup)
         monkeypatch.setattr(preparing.Images, "_pull", lambda *_: None)
+        monkeypatch.setattr(outage, "await_hypervisors", lambda *_: None)
         monkeypatch.setattr(schemas, "restore", self.restore)
         monkeypatch.setattr(commands.Commands, "carry_out", self.run_commands)
         monkeypatch.setattr(Tasks, "start", lambda *_: None)
