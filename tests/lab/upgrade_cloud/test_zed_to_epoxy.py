@@ -126,7 +126,7 @@ def test_the_upgrade_keeps_vms_running_and_old_resources_usable(used: Used) -> N
     api.delete_volume(used.volume, wait=True, timeout=LONG)
     api.compute.live_migrate_server(server, block_migration="auto")
     await_true(
-        lambda: api.compute.get_server(server).compute_host != server.compute_host,
+        lambda: api.compute.get_server(server.id).compute_host != server.compute_host,
         what="the VM has migrated", deadline=2 * LONG, interval=3.0,
     )  # fmt: skip
     assert used.run("cat /proc/sys/kernel/random/boot_id") == used.boot
