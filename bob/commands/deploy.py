@@ -246,8 +246,9 @@ def _basis(consul: Consul, intent: Intent, found: Found) -> dict[str, Any]:
     basis: dict[str, Any] = {"size": intent.size.params()} if intent.size else {}
     if any(service.pull for service in services):
         basis["release"] = found.release
-    if any(service.name in STATEFUL for service in services) and not recorded(consul):
-        basis["built"] = built_at(found) // DAY * DAY  # a rerun makes the same request
+    if any(service.name in STATEFUL for service in services):
+        known = recorded(consul)  # a rerun has to make the same request
+        basis["built"] = known.built if known else built_at(found) // DAY * DAY
     return basis
 
 

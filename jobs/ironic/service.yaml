@@ -17,7 +17,8 @@ update: {healthy_after: 5, deadline: 600}
 upgrade:
   migrate: [ironic-dbsync upgrade]
   online: [ironic-dbsync online_data_migrations]
-  check: ironic-status upgrade check
+  # The check loads the boot interface, which writes its files there.
+  check: mkdir -p /var/lib/ironic/http /var/lib/ironic/tftp && ironic-status upgrade check
 parameters:
   workers: {type: integer, default: 1, minimum: 1, maximum: 2, title: API worker processes}
   network: {type: text, default: lan, pattern: "[A-Za-z0-9_.-]+", title: "Neutron network of the bare-metal nodes"}

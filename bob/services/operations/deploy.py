@@ -47,7 +47,8 @@ class Deploy(ServiceOperation):
     they can pull; `build` the recipe of each that nobody has, by service.
 
     `catalogue` has the texts of services that the operator brings along: by service, then by path.
-    `release` is the OpenStack release of the images, `size` that of the smallest host.
+    `release` is the OpenStack release of the images, `built` when they took their packages, and
+    `size` that of the smallest host.
     """
 
     name = "deploy"
@@ -98,7 +99,7 @@ class Deploy(ServiceOperation):
         files, images = _files(request), _to_build(request)
         kept = (StoreFiles(lambda _: files),) if files else ()
         build = (BuildImages(self.catalogue, images),) if images else ()
-        return (*kept, *build, *((RecordRelease(),) if request.params.get("built") else ()))
+        return (*kept, *((RecordRelease(),) if request.params.get("built") else ()), *build)
 
     def specs(self, context: OperationContext) -> Mapping[str, ServiceSpec]:
         """Of the services and all that they depend on."""

@@ -7,11 +7,12 @@ import os
 import shutil
 import tarfile
 from collections.abc import Iterator
-from importlib import resources
 from pathlib import Path
 
 import pytest
+import yaml
 
+from bob import releases
 from bob.images import building, pushing, store
 from bob.images.layering import Layering
 from bob.images.recipes import Recipes
@@ -19,6 +20,7 @@ from bob.images.store import Layer
 from bob.machine import apt
 from bob.toolchain.children import Children
 
+DEBIAN = releases.latest().debian
 NAME = f"twice-{os.getpid()}"  # in the cache beside the base, which is built only once
 # A daemon with a user, a unit and a log; a program with a capability; compiled Python.
 RECIPE = """
@@ -33,8 +35,8 @@ remove: [var/lib/redis/*]
 @pytest.fixture
 def recipes(tmp_path: Path) -> Iterator[Recipes]:
     building.check()
-    base = (resources.files("images") / "base.yaml").read_text()
-    (tmp_path / "base.yaml").write_text(base)
+    base = Recipes().recipe("base").model_dump(mode="json", exclude={"name"})
+    (tmp_path / "base.yaml").write_text(yaml.safe_dump(base, sort_keys=False))
     (tmp_path / f"{NAME}.yaml").write_text(RECIPE)
     yield Recipes(tmp_path)
     for folder in (store.home() / "layers" / NAME, store.home() / "apt/packages" / NAME):
@@ -42,7 +44,7 @@ def recipes(tmp_path: Path) -> Iterator[Recipes]:
 
 
 def layering(*, fresh: bool) -> Layering:
-    return Layering({"bookworm": apt.source_lines("bookworm")}, Children(), fresh=fresh, say=print)
+    return Layering({DEBIAN: apt.source_lines(DEBIAN)}, Children(), fresh=fresh, say=print)
 
 
 def content(layer: Layer) -> dict[str, tuple[object, ...]]:
@@ -60,12 +62,12 @@ def content(layer: Layer) -> dict[str, tuple[object, ...]]:
 
 
 def test_two_builds_give_the_same_digest(recipes: Recipes) -> None:
-    base = layering(fresh=False).layer(recipes.recipe("base"), [], "bookworm")
+    base = layering(fresh=False).layer(recipes.recipe("base"), [], DEBIAN)
     recipe = recipes.recipe(NAME)
-    first = layering(fresh=False).layer(recipe, [base], "bookworm")
+    first = layering(fresh=False).layer(recipe, [base], DEBIAN)
     before, image = content(first), pushing.image(recipes, NAME)
     assert "usr/bin/redis-server" in before
-    again = layering(fresh=True).layer(recipe, [base], "bookworm")
+    again = layering(fresh=True).layer(recipe, [base], DEBIAN)
     after = content(again)
     different = {p for p in {*before, *after} if before.get(p) != after.get(p)}
     assert not different

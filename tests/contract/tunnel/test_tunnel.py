@@ -409,6 +409,13 @@ def test_the_manager_may_be_away(site: Site) -> None:
         wait_for(lambda: site.reaches("away"), what="its own way back", deadline=2 * SOON)
 
 
+def command_line(file: Path) -> bytes:
+    try:
+        return file.read_bytes()
+    except OSError:  # the process has just ended
+        return b""
+
+
 def test_a_connection_that_hangs_is_noticed_and_made_again(site: Site) -> None:
     """As when a firewall has forgotten it: neither end hears the other, and nobody says so."""
     hangs = site.invite("hangs")
@@ -417,7 +424,7 @@ def test_a_connection_that_hangs_is_noticed_and_made_again(site: Site) -> None:
         (watch,) = (
             int(found.parent.name)
             for found in Path("/proc").glob("[0-9]*/cmdline")
-            if found.read_bytes().endswith(f"watch\0{site.folder}\0hangs\0".encode())
+            if command_line(found).endswith(f"watch\0{site.folder}\0hangs\0".encode())
         )
         os.kill(manager.sshd_above(watch), signal.SIGSTOP)
         site.await_said(hangs, "port: the ", 15)
