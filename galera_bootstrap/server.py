@@ -152,7 +152,9 @@ class Database:
 
     def begin_alive(self) -> None:
         """Have a running server that is cut off go on as a group of its own."""
+        # Each version refuses one of them: 11.8 has a variable for every option of Galera.
         self.ask("SET GLOBAL wsrep_provider_options='pc.bootstrap=1'")
+        self.ask("SET GLOBAL wsrep_provider_pc_bootstrap=ON")
 
     def join(self, others: Iterable[str], method: str) -> None:
         """Start as a member of the group of others."""

@@ -97,7 +97,8 @@ def test_half_a_backup_is_none(site: Site) -> None:
     keeper = begin(site, "n3", "keep", at=AT, backup="20261121-040000", others=[NAME])
     sender = begin(site, "n2", "send", to=AT, label=LABEL)  # there is no server any more
     assert "mariadb-backup failed" in sender.communicate(timeout=300)[1]
-    assert "truncated" in keeper.communicate(timeout=300)[1]
+    told = keeper.communicate(timeout=300)[1]
+    assert "truncated" in told or "reset by peer" in told  # the sender left unread data
     assert kept(site, "n3") == [f"{NAME}.backup"]
 
 
