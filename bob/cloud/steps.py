@@ -134,6 +134,17 @@ class AwaitUpload(Step[OperationContext]):
         context.records.put(UPLOADS + context.operation.id, None)
 
 
+def run_on_every_host(
+    job: BatchJob, catalogue: Catalogue, image: str | None, script: str, deadline: Deadline
+) -> None:
+    """Pull the compute image and run a script in it. A host that fails is not reported."""
+    if not job.begun:
+        variables = {"id": job.id, "image": image, "script": script}
+        job.begin(catalogue.text(COMPUTE, UNPACK_JOB), variables)
+    job.await_all(deadline, Deadline(PLACED_SECONDS, deadline.clock))
+    job.end()
+
+
 class UnpackCompute(Step[OperationContext]):
     """Pulls and unpacks the largest image while the control plane starts. Its lower layers are
     those of all other services.
@@ -156,16 +167,11 @@ class UnpackCompute(Step[OperationContext]):
         return needed("the hosts do not have it")
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
-        job = self._job(context)
-        if not job.begun:
-            variables = {
-                "id": job.id,
-                "image": self._specs(context)[COMPUTE].image,
-                "script": self._catalogue.text(COMPUTE, "unpack.sh"),
-            }
-            job.begin(self._catalogue.text(COMPUTE, UNPACK_JOB), variables)
-        job.await_all(deadline, Deadline(PLACED_SECONDS, deadline.clock))
-        job.end()
+        image, script = (
+            self._specs(context)[COMPUTE].image,
+            self._catalogue.text(COMPUTE, "unpack.sh"),
+        )
+        run_on_every_host(self._job(context), self._catalogue, image, script, deadline)
         self._over = True
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:

@@ -50,7 +50,8 @@ def upgrade(
 
     if what not in (None, CLOUD):
         raise UsageError(f"cannot upgrade {what!r}", cure="Use bob upgrade, or bob upgrade cloud.")
-    if stage_only if what else patches or no_build or image:
+    for_cloud = patches or no_build or image
+    if (what and stage_only) or (for_cloud and not what):
         raise UsageError(
             "these options do not go together",
             cure="--stage-only is for the nodes; --patches, --no-build and --image are for cloud.",

@@ -77,13 +77,13 @@ def _leads(client: Consul, name: str) -> bool:
 
 
 @contextmanager
-def repeated(look: Callable[[], object]) -> Iterator[None]:
-    """Look at once, and then three times a second, until the block ends."""
+def repeated(look: Callable[[], object], seconds: float = 0.3) -> Iterator[None]:
+    """Look at once, and then at this interval, until the block ends."""
     over = threading.Event()
 
     def run() -> None:
         look()
-        while not over.wait(0.3):
+        while not over.wait(seconds):
             look()
 
     thread = threading.Thread(target=run, daemon=True)

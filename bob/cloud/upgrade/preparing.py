@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bob import releases
 from bob.cloud.plan import COMPUTE
-from bob.cloud.steps import PLACED_SECONDS, UNPACK_JOB
+from bob.cloud.steps import run_on_every_host
 from bob.cloud.upgrade.commands import Commands, Run
 from bob.cloud.upgrade.plan import MARIADB, UpgradePlan
 from bob.cloud.upgrade.stage import Stage, spec_of
@@ -56,14 +56,9 @@ class Images(Stage):
 
     def _pull(self, context: OperationContext, deadline: Deadline) -> None:
         """It only shortens the downtime: its lower layers are those of all other images."""
-        job = self._job(context)
         context.say("pulling the compute image on every host")
-        if not job.begun:
-            image = self.upgraded(context, [COMPUTE])[COMPUTE].image
-            variables = {"id": job.id, "image": image, "script": "true"}
-            job.begin(self._own.text(COMPUTE, UNPACK_JOB), variables)
-        job.await_all(deadline, Deadline(PLACED_SECONDS, deadline.clock))
-        job.end()
+        image = self.upgraded(context, [COMPUTE])[COMPUTE].image
+        run_on_every_host(self._job(context), self._own, image, "true", deadline)
 
     def _job(self, context: OperationContext) -> BatchJob:
         return BatchJob(context.nomad, f"pull-{context.operation.id.lower()}", "unpack")

@@ -37,10 +37,10 @@ class Migrate(Stage):
         }
         last = self._version == releases.named(self.plan.release).version
         new = self.upgraded(context, upgrades) if last else {}
+        hop = hop_image(context, self.plan, self._version) if upgrades and not last else ""
         for name, upgrade in upgrades.items():
             spec = new[name] if last else spec_of(context, name).spec
-            image = (spec.image or "") if last else hop_image(context, self.plan, self._version)
-            runs[name] = Run(spec, image, (*upgrade.migrate, *upgrade.online))
+            runs[name] = Run(spec, hop or spec.image or "", (*upgrade.migrate, *upgrade.online))
         Commands(context, self.name).carry_out(catalogue, runs, deadline)
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:

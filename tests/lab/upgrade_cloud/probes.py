@@ -5,9 +5,8 @@ from __future__ import annotations
 import itertools
 import re
 import subprocess
-import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -21,6 +20,7 @@ from bob.keys import LEADER_KEY
 from bob.operations.record import ConsulStore, State, StepState
 from tests.lab.clouds import Cloud
 from tests.lab.end_state import consul
+from tests.lab.leaders import repeated
 
 APIS = ("keystone/v3", "nova/", "neutron/", "glance/", "placement/")
 # Each second: a direct write to the volume, then its time into a file on the root disk.
@@ -47,23 +47,6 @@ class Seen:
 
 
 @contextmanager
-def repeating(work: Callable[[], None], seconds: float) -> Iterator[None]:
-    over = threading.Event()
-
-    def loop() -> None:
-        while not over.wait(seconds):
-            work()
-
-    thread = threading.Thread(target=loop, daemon=True)
-    thread.start()
-    try:
-        yield
-    finally:
-        over.set()
-        thread.join()
-
-
-@contextmanager
 def watching(cloud: Cloud, address: str) -> Iterator[Seen]:
     """The result is complete afterwards."""
     seen, given = Seen(), cloud.environment()
@@ -87,7 +70,7 @@ def watching(cloud: Cloud, address: str) -> Iterator[Seen]:
         began = time.time()
         ping = subprocess.Popen(["ping", "-D", "-n", "-i", "0.5", address], stdout=log)
         try:
-            with repeating(ask, 3.0):
+            with repeated(ask, 3.0):
                 yield seen
         finally:
             ping.send_signal(2)
@@ -116,5 +99,5 @@ def killing_leaders(cloud: Cloud, spared: frozenset[str] = frozenset()) -> Itera
                 killed.append(running[0])
                 cloud.lab.on(leader, "systemctl kill --signal KILL bob-agent")
 
-    with repeating(look, 4.0):
+    with repeated(look, 4.0):
         yield killed
