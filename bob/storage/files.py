@@ -38,7 +38,7 @@ CAPS: Mapping[str, Mapping[str, str]] = {
     },
     "client.nova": {
         "mon": RBD,
-        "osd": f"{RBD} pool=vms, {RBD} pool=volumes, profile rbd-read-only pool=images",
+        "osd": f"{RBD} pool=vms, {RBD} pool=volumes, {RBD} pool=images",
         "mgr": f"{RBD} pool=vms",
     },
     compute_ha.USER: compute_ha.CAPS,

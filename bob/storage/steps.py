@@ -7,7 +7,7 @@ from abc import abstractmethod
 from collections.abc import Mapping
 from typing import Any
 
-from bob.clients.ceph import Silent
+from bob.clients.ceph import Ask, Silent
 from bob.errors import Temporary
 from bob.keys import STORAGE_REPORT_KEY
 from bob.operations.record import ROBOT
@@ -138,6 +138,25 @@ class Ready(Step[OperationContext]):
             sleep(LOOK_SECONDS, deadline.clock)
 
 
+class Capabilities(Step[OperationContext]):
+    """Updates the caps of users that an older Bob created. Their keys stay."""
+
+    name = "caps"
+    title = "Set the caps of Ceph's clients"
+
+    def probe(self, context: OperationContext) -> Probe:
+        return needed(f"{', '.join(stale)} differs") if (stale := self._stale(context)) else DONE
+
+    def apply(self, context: OperationContext, deadline: Deadline) -> None:
+        for user in self._stale(context):
+            caps = [word for pair in files.CAPS[user].items() for word in pair]
+            record.ceph(context).ask(Ask("auth caps", {"entity": user, "caps": caps}))
+
+    def _stale(self, context: OperationContext) -> list[str]:
+        ceph, users = record.ceph(context), sorted({*files.CLIENTS.values()})
+        return [u for u in users if ceph.get("auth get", entity=u)[0]["caps"] != files.CAPS[u]]
+
+
 class Clients(Step[OperationContext]):
     """They read it from a variable of their own in Nomad, which nobody else can read."""
 
@@ -185,5 +204,6 @@ def choosing(*, wipe: bool) -> tuple[Step[OperationContext], ...]:
 
 
 DEPLOYING: tuple[Step[OperationContext], ...] = (
-    Install(), Configure(), Monitors(), Managers(), StartOsds(), Pools(), Ready(), Clients(),
+    Install(), Configure(), Monitors(), Managers(), StartOsds(), Pools(), Ready(),
+    Capabilities(), Clients(),
 )  # fmt: skip

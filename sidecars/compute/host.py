@@ -34,6 +34,7 @@ from sidecars.compute.units import (
     ROUTER,
     START,
     STARTED,
+    TRANSFER,
     Host,
     units,
     version_of,
@@ -275,7 +276,8 @@ class ComputeHost(Daemon):
     def start(self) -> None:
         for place, mode in ((CONFIG, 0o700), (VMS, 0o711), (PORTS, 0o711), (STARTED, 0o755)):
             place.mkdir(mode=mode, parents=True, exist_ok=True)
-        for file in (*self._secrets.glob("*.conf"), self._secrets / CA, self._task / START):
+        programs = self._task / START, self._task / TRANSFER
+        for file in (*self._secrets.glob("*.conf"), self._secrets / CA, *programs):
             self._install(CONFIG / file.name, file.read_text())
         for program in PROGRAMS:
             self._install(HOME / program, (self._task / program).read_text())

@@ -23,6 +23,7 @@ from sidecars.runtime.process import run
 
 CERTIFICATES = Path("/etc/bob/nomad")
 PKI = Path("/etc/bob/libvirt")  # the same under the names that libvirt looks for
+NOVA_PKI = Path("/var/lib/bob/compute/etc/libvirt")  # nova-compute sees it as PKI, for transfer.py
 CONFIG = Path("/etc/libvirt/libvirtd.conf")
 QEMU_CONFIG = Path("/etc/libvirt/qemu.conf")
 QEMU_PKI = Path("/etc/pki/qemu/bob")  # AppArmor lets QEMU read below /etc/pki/qemu
@@ -87,13 +88,15 @@ def with_block(config: str, block: str) -> str:
 
 
 def link_certificates() -> None:
-    """They are renewed where they are."""
-    PKI.mkdir(mode=0o700, exist_ok=True)
+    """Links for libvirt, and copies for nova-compute, which cannot follow them."""
+    for directory in (PKI, NOVA_PKI):
+        directory.mkdir(mode=0o700, exist_ok=True)
     names = {"cacert": "ca", "clientcert": "agent", "clientkey": "agent-key"}
     for theirs, ours in names.items():
         link = PKI / f"{theirs}.pem"
         if not link.is_symlink():
             link.symlink_to(CERTIFICATES / f"{ours}.pem")
+        write_if_changed(NOVA_PKI / link.name, link.read_text(), 0o600)
 
 
 def secure_qemu(secrets: Path) -> bool:

@@ -1,4 +1,4 @@
-"""Starts nova-compute inside its image, after two things that Nova leaves to the operator.
+"""Starts nova-compute inside its image, after what Nova leaves to the operator.
 
     start.py /usr/bin/nova-compute OPTION...
 
@@ -16,6 +16,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
+from sidecars.compute import remotefs
 from sidecars.runtime.files import write_durably
 
 IDENTITY = Path("/var/lib/nova/compute_id")
@@ -60,6 +61,7 @@ def main() -> None:
     import libvirt
 
     libvirt.virEventRegisterDefaultImpl()
+    remotefs.install()
     sys.exit(compute.main())
 
 

@@ -64,7 +64,7 @@ MountAPIVFS=yes
 BindPaths=/dev /run /var/lib/nova /var/lib/neutron
 BindReadOnlyPaths=/etc/hosts /etc/resolv.conf {config}:/etc/bob
 """
-EMULATED, START = "emulated.py", "start.py"
+EMULATED, START, TRANSFER = "emulated.py", "start.py", "transfer.py"
 DRIVER = f"""\
 BindReadOnlyPaths={HOME}/{EMULATED}:/usr/lib/python3/dist-packages/nova/virt/{EMULATED}
 """

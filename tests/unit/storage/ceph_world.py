@@ -15,7 +15,7 @@ from bob.operations.tasks import Tasks
 from bob.state.view import ClusterView
 from bob.storage import record
 from bob.storage.disks import GB
-from bob.storage.files import TUNED
+from bob.storage.files import CAPS, TUNED
 from bob.storage.record import Host, Osd, Storage
 from tests.unit.services.service_world import NODE_NAMES, SERVERS, World
 
@@ -30,6 +30,7 @@ class FakeCeph:
         self.uuids = {number: UUIDS[name] for number, name in enumerate(NODE_NAMES)}
         self.mons = [*SERVERS]
         self.flags: dict[str, list[str]] = {}
+        self.caps = {user: dict(caps) for user, caps in CAPS.items()}
         self.busy = 2
         self.safe = True
         self.pools: list[dict[str, Any]] = []
@@ -109,6 +110,11 @@ class FakeCeph:
                 }
             case "df":
                 return {"stats": {"total_bytes": 1, "total_used_raw_bytes": 0}, "pools": []}
+            case "auth get":
+                return [{"caps": self.caps[args["entity"]]}]
+            case "auth caps":
+                words = args["caps"]
+                self.caps[args["entity"]] = dict(zip(words[::2], words[1::2], strict=True))
             case "mgr dump":
                 return {"active_name": "n1", "standbys": []}
         return {}

@@ -14,7 +14,7 @@ from bob.services.catalogue.render import given
 from bob.storage import osds
 from bob.storage.duties import osds as osd_duty
 from bob.storage.duties import reserve
-from bob.storage.files import CLIENTS, TUNED
+from bob.storage.files import CAPS, CLIENTS, TUNED
 from bob.storage.hosts import GiveBack
 from bob.storage.monitors import Monitors
 from bob.storage.operations.make_room import KIND as MAKE_ROOM
@@ -24,7 +24,7 @@ from bob.storage.pools import untuned
 from bob.storage.record import change
 from bob.storage.report import FULL, RESERVE
 from bob.storage.sensing import look
-from bob.storage.steps import Clients
+from bob.storage.steps import Capabilities, Clients
 from bob.waiting import Deadline
 from tests.unit.storage.ceph_world import UUIDS, StorageWorld
 
@@ -40,6 +40,16 @@ def test_maintenance_waits_until_the_disks_are_not_needed(world: StorageWorld) -
     assert world.ceph.said.count("osd ok-to-stop") == 3
     world.carry_out(MAINTAIN, Request("maintain", "n4", {"off": True}), "op2")
     assert not world.ceph.flags
+
+
+def test_a_client_from_an_older_release_gets_the_current_caps(world: StorageWorld) -> None:
+    world.ceph.caps["client.nova"]["osd"] = "profile rbd-read-only pool=images"
+    context, step = world.context(Request("deploy-storage", "ceph")), Capabilities()
+    assert step.probe(context).need.value == "needed"
+    step.apply(context, Deadline(600, world.clock))
+    assert world.ceph.caps == CAPS
+    assert world.ceph.said.count("auth caps") == 1
+    assert step.probe(context).need.value == "done"
 
 
 def test_a_host_that_leaves_is_emptied_first_and_then_forgotten(world: StorageWorld) -> None:
