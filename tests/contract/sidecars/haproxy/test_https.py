@@ -8,7 +8,9 @@ import os
 import ssl
 import subprocess
 import threading
+import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -70,6 +72,7 @@ class Balancer:
             "NOMAD_IP_http": "127.0.0.1",
             "NOMAD_ADDR_http": f"127.0.0.1:{self.plain}",
             "NOMAD_ADDR_internal": f"127.0.0.1:{internal}",
+            "NOMAD_PORT_internal": str(internal),
             "NOMAD_TASK_DIR": str(directory),
             "NOMAD_SECRETS_DIR": str(directory),
             "HEALTH_PATH": "/health",
@@ -141,6 +144,27 @@ def test_an_instance_with_a_wrong_certificate_gets_no_request(
         register(balancer.consul, "api", "127.0.0.1", port, ROUTED, TLS)
         with balancer.running():
             assert balancer.get("/api/", tls=True)[0] == 503
+
+
+def test_a_burst_waits_in_the_load_balancer(
+    balancer: Balancer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It lasts longer than the connect timeout, which is also the queue's by default."""
+    workers, answer = threading.Semaphore(2), Echo.do_GET
+
+    def busy(request: Echo) -> None:
+        if not workers.acquire(blocking=False):
+            return request.send_error(500)
+        time.sleep(0.15)
+        workers.release()
+        return answer(request)
+
+    monkeypatch.setattr(Echo, "do_GET", busy)
+    with instance(balancer.directory, "internal", "api") as port:
+        register(balancer.consul, "api", "127.0.0.1", port, ROUTED, TLS, "haproxy-maxconn=2")
+        with balancer.running(), ThreadPoolExecutor(20) as pool:
+            statuses = pool.map(lambda _: balancer.get("/api/", tls=True)[0], range(20))
+            assert [*statuses] == [200] * 20
 
 
 def test_during_an_upgrade_instances_with_and_without_tls_serve(balancer: Balancer) -> None:

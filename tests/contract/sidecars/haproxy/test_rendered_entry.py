@@ -36,6 +36,7 @@ ENVIRONMENT = {
     "NOMAD_PORT_http": "8080",
     "NOMAD_ADDR_http": "127.0.0.1:8080",
     "NOMAD_ADDR_internal": "127.0.0.1:8598",
+    "NOMAD_PORT_internal": "8598",
     "HEALTH_PATH": "/health",
     "ADMIN_SOCKET": "/run/bob/haproxy/admin.sock",
 }
