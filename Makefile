@@ -20,7 +20,7 @@ N ?= 200
 # Lab tests run thousands of commands: none should have to compile Bob again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help demo demo-ha test test-full suites check docs contract sim lab bench campaign deb clean apt apt-test setup
+.PHONY: help demo demo-ha test test-full suites check docs contract sim lab bench tempest campaign deb clean apt apt-test setup
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-10s %s\n", $$1, $$2 }' Makefile
@@ -92,6 +92,9 @@ bench: setup ## Measure commands, init, failover, services and operations
 	@$(BIN)/python tests/bench/ha_peer.py
 	@$(BIN)/python tests/bench/ha_healing.py
 	@$(BIN)/python tests/bench/commands.py
+
+tempest: setup ## Tempest on a new cloud, or on that of BOB_TESTS_CLOUD (ONLY=regex, RESUME=1)
+	@$(BIN)/python -m tests.interop.tempest $(if $(RESUME),--resume) '$(ONLY)'
 
 deb: $(BIN)/.ready ## Build dist/bob_VERSION_ARCH.deb, the command for Debian and Ubuntu
 	@$(BIN)/python scripts/deb.py

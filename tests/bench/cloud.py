@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from bob.waiting import wait_for
-from tests.bench import evacuation, https, idle
+from tests.bench import burst, evacuation, https, idle
 from tests.lab.clouds import Cloud, behind_router, given, new_key, of_bare_hosts, said
 from tests.lab.harness import Lab, power
 from tests.lab.sandboxes import sandboxes
@@ -52,6 +52,7 @@ def main() -> None:
             phases(cloud)
         rest(cloud)
         https.measure(cloud)
+        burst.measure(cloud)
         key = new_key(home)
         evacuation.measure(cloud, key)
         reroute(cloud, key)

@@ -11,7 +11,8 @@ import re
 import sys
 import time
 from collections import Counter
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import bob.sandbox
@@ -32,6 +33,8 @@ PROGRAMS = {
     r"galera_bootstrap": "galera sidecar",
     r"jobs\.(\w+)": r"\1 sidecar",
     r"/((?:nova|neutron|keystone|placement|glance|cinder|heat)-[\w-]+)": r"\1",
+    r"keystone_wsgi": "keystone",
+    r"fake/compute\.py": "nova-compute",
     r"openstack-dashboard": "horizon",
     r"^\S*python.*/(\w+\.py)": r"\1",
 }
@@ -69,18 +72,25 @@ def _process(pid: str) -> dict[tuple[str, str], tuple[str, float]]:
     return {(pid, fields[19]): (program(command, head.partition("(")[2]), seconds)}
 
 
-def measure(sandbox: Sandbox, seconds: float = SECONDS) -> Counter[str]:
-    """Percent of one core by program, without guests."""
+@contextmanager
+def profile(sandbox: Sandbox) -> Iterator[Counter[str]]:
+    """Percent of one core by program, without guests. The counter is filled at the end."""
+    used: Counter[str] = Counter()
     total, before = sample(sandbox)
     began = time.monotonic()
-    time.sleep(seconds)
+    yield used
     later, after = sample(sandbox)
     scale = 100 / (time.monotonic() - began)
-    used: Counter[str] = Counter()
     for key in before.keys() & after.keys():
         used[after[key][0]] += (after[key][1] - before[key][1]) * scale
     used[SHORT_LIVED] = max((later - total) * scale - used.total(), 0.0)
     del used[GUESTS]
+
+
+def measure(sandbox: Sandbox, seconds: float = SECONDS) -> Counter[str]:
+    """The profile of some seconds."""
+    with profile(sandbox) as used:
+        time.sleep(seconds)
     return used
 
 

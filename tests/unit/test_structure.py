@@ -34,7 +34,7 @@ def test_test_directories_mirror_the_packages() -> None:
     packages = {
         file.parent.name for top in (ROOT, ROOT / "bob") for file in top.glob("*/__init__.py")
     }
-    known = packages | {"election", "packaging", "release"}
+    known = packages | {"election", "interop", "packaging", "release"}
     for suite in ("unit", "contract", "sim"):
         found = {file.parent.name for file in (ROOT / "tests" / suite).glob("*/*.py")}
         assert found - known == set(), suite

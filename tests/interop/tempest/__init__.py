@@ -1,0 +1,1 @@
+"""Tempest, OpenStack's own test suite: `make tempest`."""

@@ -1,0 +1,64 @@
+"""Runs the smoke set and the API tests against a sandbox cloud, and reports each test's outcome.
+
+BOB_TESTS_CLOUD names the sandbox; without it, a cloud is deployed and removed afterwards.
+"""
+
+from __future__ import annotations
+
+import argparse
+import re
+import sys
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from tests.interop.tempest import report, runner, site
+from tests.lab.clouds import Cloud, given, of_bare_hosts
+from tests.lab.harness import Lab
+from tests.lab.sandboxes import sandboxes
+
+OUTPUT = Path("dist/tempest")
+API = re.compile(r"tempest\.api\.(identity|image|compute|network|volume)\.")
+SMOKE = re.compile(r"\[.*\bsmoke\b")
+# The smoke tests that log in. They boot Debian; all others boot the tiny guest.
+LOGIN = re.compile(r"tempest\.scenario\.|\.test_add_remove_fixed_ip\[")
+
+
+@contextmanager
+def sandbox_cloud() -> Iterator[Cloud]:
+    if ready := given():
+        yield ready
+        return
+    with tempfile.TemporaryDirectory() as home, sandboxes() as bring_up:
+        yield of_bare_hosts(Lab(bring_up("tempest", 3), Path(home, "state")), Path(home))
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("only", nargs="?", default="", help="a regular expression of test names")
+    parser.add_argument("--resume", action="store_true", help="keep earlier passes and skips")
+    parser.add_argument("--workers", type=int, default=4)
+    options = parser.parse_args()
+
+    OUTPUT.mkdir(mode=0o700, parents=True, exist_ok=True)
+    results = OUTPUT / "results.jsonl"
+    if not options.resume:
+        results.unlink(missing_ok=True)
+    tempest = runner.Tempest.install(OUTPUT)
+    tests = [test for test in tempest.tests() if API.match(test) or SMOKE.search(test)]
+    tests = [test for test in tests if re.search(options.only, test)]
+    todo = [each.test for each in report.outcomes(tests, results) if each.unexplained]
+    if todo:
+        with sandbox_cloud() as cloud, site.prepared(cloud) as settings:
+            for login in (False, True):
+                if part := [test for test in todo if bool(LOGIN.search(test)) == login]:
+                    tempest.run(part, settings(login), results, options.workers)
+    outcomes = report.outcomes(tests, results)
+    (OUTPUT / "report.txt").write_text(report.details(outcomes))
+    print(f"{report.summary(outcomes)}\nEvery skip and failure: {OUTPUT / 'report.txt'}")
+    return any(each.unexplained for each in outcomes)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
