@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import platform
 import subprocess
 from pathlib import Path
 
@@ -12,7 +11,7 @@ from bob.toolchain.children import Children
 from bob.toolchain.model import Run
 from bob.toolchain.progress import Silent
 from bob.toolchain.sources.build import build_environment
-from bob.toolchain.tools import ARCHITECTURES, BUILD_FLAGS
+from bob.toolchain.tools import BUILD_FLAGS, OS, architecture
 
 OPENTOFU, PROVIDER = "1.11.5", "3.4.0"
 SOURCE = "terraform-provider-openstack/openstack"
@@ -36,7 +35,7 @@ def tofu() -> Path:
 def plugins() -> Path:
     """The directory for `tofu init -plugin-dir`."""
     mirror = cache.home("opentofu") / "plugins"
-    target = f"linux_{ARCHITECTURES[platform.machine()]}"
+    target = f"{OS}_{architecture()}"
     directory = mirror / "registry.opentofu.org" / SOURCE / PROVIDER / target
     binary = directory / f"terraform-provider-openstack_v{PROVIDER}"
     if not binary.exists():

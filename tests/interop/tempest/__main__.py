@@ -20,7 +20,6 @@ from tests.lab.sandboxes import sandboxes
 
 OUTPUT = Path("dist/tempest")
 API = re.compile(r"tempest\.api\.(identity|image|compute|network|volume)\.")
-SMOKE = re.compile(r"\[.*\bsmoke\b")
 # The smoke tests that log in. They boot Debian; all others boot the tiny guest.
 LOGIN = re.compile(r"tempest\.scenario\.|\.test_add_remove_fixed_ip\[")
 
@@ -46,7 +45,7 @@ def main() -> int:
     if not options.resume:
         results.unlink(missing_ok=True)
     tempest = runner.Tempest.install(OUTPUT)
-    tests = [test for test in tempest.tests() if API.match(test) or SMOKE.search(test)]
+    tests = [test for test in tempest.tests() if API.match(test) or report.SMOKE.search(test)]
     tests = [test for test in tests if re.search(options.only, test)]
     todo = [each.test for each in report.outcomes(tests, results) if each.unexplained]
     if todo:

@@ -15,6 +15,7 @@ KNOWN: Mapping[str, str] = yaml.safe_load(Path(__file__).with_name("known.yaml")
 PASSED, SKIPPED, EXPLAINED, FAILED, NOT_RUN = STATES = (
     "passed", "skipped", "known failure", "failed", "not run",
 )  # fmt: skip
+SMOKE = re.compile(r"\[.*\bsmoke\b")
 CLASS_STEP = re.compile(r"(setUpClass|tearDownClass) \((.*)\)")
 EXCEPTION = re.compile(r"^[\w.]+(Error|Exception)\b.*|^tempest\.[\w.]+: .*(\nDetails: .*)?", re.M)
 
@@ -70,7 +71,7 @@ def summary(found: Sequence[Outcome]) -> str:
     for each in found:
         rows[each.area][each.state] += 1
     rows["all"] = Counter(each.state for each in found)
-    rows["smoke"] = Counter(each.state for each in found if re.search(r"\[.*\bsmoke\b", each.test))
+    rows["smoke"] = Counter(each.state for each in found if SMOKE.search(each.test))
 
     def line(title: str, cells: Iterable[object]) -> str:
         return f"{title:10}{''.join(f'{cell:>15}' for cell in cells)}"
