@@ -16,7 +16,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
-from sidecars.compute import remotefs
+from sidecars.compute import allocations, remotefs
 from sidecars.runtime.files import write_durably
 
 IDENTITY = Path("/var/lib/nova/compute_id")
@@ -61,6 +61,7 @@ def main() -> None:
     import libvirt
 
     libvirt.virEventRegisterDefaultImpl()
+    allocations.install()
     remotefs.install()
     sys.exit(compute.main())
 

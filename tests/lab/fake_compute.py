@@ -11,6 +11,7 @@ import sys
 import threading
 import time
 
+import allocations  # Bob's sidecar, copied next to this file
 import oslo_messaging
 from oslo_config import cfg
 from oslo_messaging._metrics import client as metrics
@@ -45,4 +46,5 @@ if __name__ == "__main__":
     files.read(["/etc/bob/neutron.conf", sys.argv[-1]])
     arguments = files["DEFAULT"]["host"], files["DEFAULT"]["transport_url"]
     threading.Thread(target=report, args=arguments, daemon=True).start()
+    allocations.install()
     sys.exit(compute.main())

@@ -5,12 +5,14 @@ They offer no disk, which keeps ordinary VMs away. Only they take VMs of `image`
 
 from __future__ import annotations
 
+import inspect
 import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from sidecars.compute import allocations
 from sidecars.compute.capacity import NO_DISK
 from sidecars.compute.units import CA, COMPUTE, CONFIG, INSIDE
 from tests.lab import tiny_guest
@@ -71,6 +73,7 @@ def _start(cloud: Cloud, node: str, name: str) -> None:
         node,
         f"systemctl stop {UNIT}; mkdir -p {STATE}/instances;"
         f" printf %s {shlex.quote(settings)} >{STATE}/nova.conf;"
+        f" printf %s {shlex.quote(inspect.getsource(allocations))} >{STATE}/allocations.py;"
         f" printf %s {shlex.quote(PROGRAM.read_text())} >{STATE}/compute.py",
     )
     root = cloud.lab.on(node, f"systemctl show --value -p RootDirectory {COMPUTE}").strip()
