@@ -60,6 +60,8 @@ TUNED = {
         "mon_client_ping_interval": 1,
         "mon_client_ping_timeout": 4,
     },
+    # The parent of such a clone can be deleted: see trash.py.
+    "client": {"rbd_default_clone_format": 2},
     "osd": {
         "osd_heartbeat_interval": 1,
         "osd_mon_report_interval": 1,  # whom they miss they tell the monitors only so often

@@ -23,6 +23,7 @@ from bob.storage.osds import StartOsds
 from bob.storage.planning import PlanDisks, WipeDisks
 from bob.storage.pools import Pools
 from bob.storage.sensing import look
+from bob.storage.trash import PurgeSchedule
 from bob.waiting import Deadline, sleep
 
 CONFIGURE, PACKAGES = "configure", "packages"  # tasks of agents
@@ -205,5 +206,5 @@ def choosing(*, wipe: bool) -> tuple[Step[OperationContext], ...]:
 
 DEPLOYING: tuple[Step[OperationContext], ...] = (
     Install(), Configure(), Monitors(), Managers(), StartOsds(), Pools(), Ready(),
-    Capabilities(), Clients(),
+    Capabilities(), Clients(), PurgeSchedule(),
 )  # fmt: skip
