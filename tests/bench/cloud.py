@@ -19,9 +19,8 @@ from typing import Any
 
 from bob.waiting import wait_for
 from tests.bench import burst, evacuation, https, idle
-from tests.lab.clouds import Cloud, behind_router, given, new_key, of_bare_hosts, said
-from tests.lab.harness import Lab, power
-from tests.lab.sandboxes import sandboxes
+from tests.lab.clouds import Cloud, behind_router, given, given_or_new, new_key, said
+from tests.lab.harness import power
 
 PATIENCE = 1800.0
 KIND = "deploy-cloud"
@@ -41,19 +40,15 @@ done 2>/dev/null | awk '{ sum[$1] += $2 } END { for (kind in sum) print kind, su
 
 def main() -> None:
     """Print every figure."""
-    with tempfile.TemporaryDirectory() as folder, sandboxes() as bring_up:
-        home = Path(folder)
-        cloud = given()
-        if cloud is None:
-            lab = Lab(bring_up("bench-cloud", 3), home / "state")
-            began = time.monotonic()
-            cloud = of_bare_hosts(lab, home)
+    began = time.monotonic()
+    with tempfile.TemporaryDirectory() as home, given_or_new("bench-cloud") as cloud:
+        if not given():
             tell("three bare hosts are a cloud, and a trial answered", since(began), 480)
             phases(cloud)
         rest(cloud)
         https.measure(cloud)
         burst.measure(cloud)
-        key = new_key(home)
+        key = new_key(Path(home))
         evacuation.measure(cloud, key)
         reroute(cloud, key)
         heal(cloud, key)

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
 import amqp
@@ -23,6 +24,7 @@ from bob.paths import state_dir
 from bob.sandbox.record import Sandbox
 from tests.lab.end_state import consul, nomad
 from tests.lab.harness import LONG, Lab, await_true, power
+from tests.lab.sandboxes import sandboxes
 
 IMAGES = ("glance", "keystone", "mariadb", "memcached", "placement", "rabbitmq", "redis")
 SERVICES = (
@@ -170,6 +172,16 @@ def given() -> Cloud | None:
     """The cloud of the sandbox that BOB_TESTS_CLOUD names."""
     name = os.environ.get("BOB_TESTS_CLOUD")
     return Cloud(Lab(Sandbox.load(name), state_dir())) if name else None
+
+
+@contextmanager
+def given_or_new(word: str, hosts: int = 3) -> Iterator[Cloud]:
+    """A new one is removed afterwards."""
+    if ready := given():
+        yield ready
+        return
+    with TemporaryDirectory() as home, sandboxes() as bring_up:
+        yield of_bare_hosts(Lab(bring_up(word, hosts), Path(home, "state")), Path(home))
 
 
 def of_bare_hosts(lab: Lab, home: Path, *words: str, https_only: bool = False) -> Cloud:

@@ -8,15 +8,10 @@ from __future__ import annotations
 import argparse
 import re
 import sys
-import tempfile
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 from tests.interop.tempest import report, runner, site
-from tests.lab.clouds import Cloud, given, of_bare_hosts
-from tests.lab.harness import Lab
-from tests.lab.sandboxes import sandboxes
+from tests.lab.clouds import given_or_new
 
 OUTPUT = Path("dist/tempest")
 API = re.compile(r"tempest\.api\.(identity|image|compute|network|volume)\.")
@@ -24,20 +19,12 @@ API = re.compile(r"tempest\.api\.(identity|image|compute|network|volume)\.")
 LOGIN = re.compile(r"tempest\.scenario\.|\.test_add_remove_fixed_ip\[")
 
 
-@contextmanager
-def sandbox_cloud() -> Iterator[Cloud]:
-    if ready := given():
-        yield ready
-        return
-    with tempfile.TemporaryDirectory() as home, sandboxes() as bring_up:
-        yield of_bare_hosts(Lab(bring_up("tempest", 3), Path(home, "state")), Path(home))
-
-
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("only", nargs="?", default="", help="a regular expression of test names")
     parser.add_argument("--resume", action="store_true", help="keep earlier passes and skips")
     parser.add_argument("--workers", type=int, default=4)
+    parser.add_argument("--hosts", type=int, default=3, help="of a new cloud")
     options = parser.parse_args()
 
     OUTPUT.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -49,7 +36,7 @@ def main() -> int:
     tests = [test for test in tests if re.search(options.only, test)]
     todo = [each.test for each in report.outcomes(tests, results) if each.unexplained]
     if todo:
-        with sandbox_cloud() as cloud, site.prepared(cloud) as settings:
+        with given_or_new("tempest", options.hosts) as cloud, site.prepared(cloud) as settings:
             for login in (False, True):
                 if part := [test for test in todo if bool(LOGIN.search(test)) == login]:
                     tempest.run(part, settings(login), results, options.workers)

@@ -11,6 +11,7 @@ from typing import Any
 from openstack.exceptions import ConflictException
 
 from bob.cloud import defaults, guest
+from tests.interop.tempest import login_guest
 from tests.interop.tempest.runner import Settings
 from tests.lab import tiny_guest
 from tests.lab.clouds import Cloud
@@ -75,7 +76,7 @@ def settings(cloud: Cloud, image_url: str, *, login: bool) -> Settings:
     api, given = cloud.openstack(), cloud.environment()
     lan = defaults.find_network(api)
     if login:
-        images, memory, disk = [defaults.find_image(api, defaults.IMAGE)] * 2, 512, 4
+        images, memory, disk = [login_guest.image(api)] * 2, 512, 4
     else:
         images, memory, disk = [tiny_guest.image(api, name) for name in ("tiny", "tiny2")], 128, 1
     flavors = [defaults.ensure_size(api, defaults.Size(1, memory + more, disk)) for more in (0, 64)]
