@@ -24,6 +24,7 @@ from tests.lab.harness import Lab
 ROOT = Path(__file__).parents[2]
 PIN = re.compile(r"^([a-z0-9-]+)==\S+(?: \\\n +--hash=\S+)+", re.MULTILINE)
 COMMIT = "3098bedeea48172a97a43c1ffcbf862b040f10e1"
+ZED_COMMIT = "a7111265561193e1cb535488663dca82ee3e1432"  # the first release with a cloud
 
 
 @dataclass(frozen=True)
@@ -34,9 +35,10 @@ class Released(Lab):
 
     @property
     def environment(self) -> dict[str, str]:
-        """Without the folder that the tests run in, which holds today's packages."""
+        """Without the folder that the tests run in, which holds today's packages, and without
+        today's images."""
         own = {"PYTHONPATH": str(self.packages), "PYTHONSAFEPATH": "1"}
-        return super().environment | own
+        return super().environment | own | {"BOB_CACHE": str(self.packages.with_name("cache"))}
 
     @property
     def inventory(self) -> Path:
@@ -49,12 +51,12 @@ class Released(Lab):
         return today
 
 
-def unpacked(folder: Path) -> Path:
+def unpacked(folder: Path, commit: str = COMMIT) -> Path:
     """The packages of the release, below `folder`."""
-    asked = subprocess.run(["git", "-C", ROOT, "archive", COMMIT], capture_output=True, timeout=60)
+    asked = subprocess.run(["git", "-C", ROOT, "archive", commit], capture_output=True, timeout=60)
     if asked.returncode:
         pytest.fail(
-            f"The release before (commit {COMMIT[:7]}) is not in the history of {ROOT}. "
+            f"The release before (commit {commit[:7]}) is not in the history of {ROOT}. "
             f"Get all of it: git fetch --unshallow\n{asked.stderr.decode()}"
         )
     source, packages = folder / "source", folder / "packages"

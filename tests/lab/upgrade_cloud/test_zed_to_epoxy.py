@@ -1,29 +1,22 @@
-"""A Zed cloud in use is upgraded: first with a failure that rolls back, then to the end.
-
-BOB_TESTS_CLOUD names a sandbox with a Zed cloud, like one that an older Bob deployed.
-"""
+"""A Zed cloud that a released Bob deployed is upgraded while in use: first Bob itself, then
+OpenStack with a failure that rolls back, then OpenStack to the end."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
+from ipaddress import IPv4Address
 from typing import Any
 
 import pytest
+import yaml
 
 from bob.keys import HA_PAUSE_KEY
 from bob.services.release import release_of
-from tests.lab.clouds import (
-    BUILD_SECONDS,
-    Cloud,
-    behind_router,
-    given,
-    new_key,
-    of_bare_hosts,
-    said,
-)
+from tests.lab.clouds import BUILD_SECONDS, Cloud, behind_router, new_key, said
 from tests.lab.end_state import consul, nomad
 from tests.lab.harness import LONG, Lab, await_true
+from tests.lab.release import ZED_COMMIT, Released, unpacked
 from tests.lab.sandboxes import sandboxes
 from tests.lab.upgrade_cloud.probes import WRITER, killing_leaders, longest_gap, watching
 
@@ -64,21 +57,36 @@ class Used:
 
 
 @pytest.fixture(scope="module")
-def cloud(without_orphans: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cloud]:
-    if ready := given():
-        yield ready
-        return
+def old(without_orphans: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cloud]:
     home = tmp_path_factory.mktemp("zed")
     with sandboxes() as bring_up:
-        yield of_bare_hosts(Lab(bring_up("zed", 3), home / "state"), home, "--release", "zed")
+        lab = Released(bring_up("zed", 3), home / "state", unpacked(home, ZED_COMMIT))
+        lab.bob("init", "-f", write_inventory(lab), "--yes")
+        cloud = Cloud(lab)
+        cloud.bob("deploy", "cloud", "--yes", seconds=2 * BUILD_SECONDS)
+        cloud.bob("deploy", "cinder", "barbican", "--yes", seconds=2 * BUILD_SECONDS)
+        yield cloud
+
+
+def write_inventory(lab: Lab, **more: str) -> str:
+    """The sandbox's, without its registry: the release has images of its own."""
+    layout = lab.sandbox.layout
+    content = yaml.safe_load(layout.inventory.read_text())
+    del content["registry"], content["size"]
+    for node in content["nodes"]:
+        del node["bmc"]
+    first = IPv4Address(layout.shared_address)
+    content |= {"free_addresses": f"{first}-{first + 49}", "compute_ha": {"isolation": "keep"}}
+    file = layout.inventory.with_name("released.yaml")
+    file.write_text(yaml.safe_dump(content | more))
+    return str(file)
 
 
 @pytest.fixture(scope="module")
-def used(cloud: Cloud, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Used]:
-    key = new_key(tmp_path_factory.mktemp("key"))
-    cloud.bob("deploy", "cinder", "barbican", "--yes", seconds=2 * BUILD_SECONDS)
-    with behind_router(cloud, key) as (vm, _):
-        api = cloud.openstack()
+def used(old: Cloud, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Used]:
+    key, cloud = new_key(tmp_path_factory.mktemp("key")), Cloud(Lab(old.lab.sandbox, old.lab.state))
+    with behind_router(old, key) as (vm, _):
+        api = old.openstack()
         volume = api.create_volume(size=1, wait=True, timeout=LONG)
         api.attach_volume(api.compute.find_server("inside"), volume, wait=True, timeout=LONG)
         secret = api.key_manager.create_secret(payload="kept", payload_content_type="text/plain")
@@ -86,6 +94,17 @@ def used(cloud: Cloud, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Use
         said(vm, key, WRITER)
         boot = said(vm, key, "cat /proc/sys/kernel/random/boot_id")
         yield Used(cloud, key, vm, boot, volume.id, secret.secret_id)
+
+
+def test_the_changelogs_procedure_keeps_the_cloud_on_zed(used: Used) -> None:
+    cloud = used.cloud
+    with watching(cloud, used.vm["address"]) as seen:
+        cloud.lab.bob("upgrade", "-f", write_inventory(cloud.lab, size="small"), "--yes")
+        for services in (("ceph",), ("cloud",), ("cinder", "barbican")):
+            cloud.bob("deploy", *services, "--yes", seconds=2 * BUILD_SECONDS)
+    print(f"procedure: {seen}")
+    assert release_of(consul(cloud.lab)) == "zed"
+    used.assert_intact()
 
 
 def test_a_failed_migration_rolls_back_under_changing_leaders(used: Used) -> None:
