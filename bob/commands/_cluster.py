@@ -38,7 +38,8 @@ DEFAULT_FILE = Path("cluster.yaml")
 
 def load_context(cluster: str | None) -> Context:
     """The cluster as this machine knows it, brought up to date first. Raises `UsageError`."""
-    from bob.state.operator_context import Context, refresh
+    from bob.state.operator_context import Context
+    from bob.state.operator_refresh import refresh
 
     return refresh(Context.load(cluster))
 

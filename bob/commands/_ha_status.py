@@ -28,7 +28,8 @@ from bob.keys import (
     HA_REPORT_KEY,
     NODES,
 )
-from bob.state.operator_context import Context, refresh
+from bob.state.operator_context import Context
+from bob.state.operator_refresh import refresh
 from computeha.config import Action
 from computeha.evacuation.facts import Progress
 from computeha.fencing import NO_BMC, NOT_ASKED, OWN

@@ -9,7 +9,7 @@ from typing import Any
 
 from bob.operations.record import Request
 from bob.services.catalogue import Catalogue, instances
-from bob.services.jobs import parse_spec
+from bob.services.specs import parse_spec
 from bob.state.view import JOINING, ClusterView
 from bob.upkeep.operations import settings
 from inventory import Cluster, Node

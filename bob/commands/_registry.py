@@ -35,8 +35,8 @@ def find_images(
     from bob.images.recipes import Recipes
     from bob.images.registry import Registry
     from bob.services.deploy.images import find
-    from bob.services.jobs import read_spec
     from bob.services.release import release_of
+    from bob.services.specs import read_spec
 
     services, consul = tuple(services), context.consul()
     recipes = Recipes(release=release or release_of(consul))

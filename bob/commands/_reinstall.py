@@ -11,7 +11,7 @@ from bob.errors import BobError
 
 if TYPE_CHECKING:
     from bob.services.catalogue import Catalogue
-    from bob.services.jobs import RecordedSpec
+    from bob.services.specs import RecordedSpec
     from bob.state.operator_context import Context
 
 REGISTRY_SECONDS = 300.0
@@ -25,7 +25,7 @@ def reinstall(context: Context) -> bool:
     from bob.commands._cluster import catalogue_of
     from bob.commands._operation import follow
     from bob.operations.record import Request
-    from bob.services.jobs import read_specs
+    from bob.services.specs import read_specs
 
     catalogue = catalogue_of(context.consul())
     specs = {n: s for n, s in read_specs(context.consul()).items() if n in catalogue.names()}
@@ -41,7 +41,7 @@ def next_steps(context: Context) -> Iterator[str]:
     """What brings the data back, which a backup of the cluster does not hold."""
     from bob.cloud.plan import has_ceph
     from bob.database.state import SERVICE
-    from bob.services.jobs import read_spec
+    from bob.services.specs import read_spec
 
     yield "The services' packages and images are back on the hosts; see bob status."
     if has_ceph(context.consul()):

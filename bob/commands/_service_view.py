@@ -14,7 +14,7 @@ from bob import console
 from bob.clients.consul import Check
 from bob.services.catalogue import Catalogue, Parameter, Service, as_text, own_catalogue
 from bob.services.configuration.store import Generation, difference
-from bob.services.jobs import ServiceSpec, parse_spec
+from bob.services.specs import ServiceSpec, parse_spec
 from bob.state.status.snapshot import healthy_instances
 from bob.state.view import ClusterView
 

@@ -37,7 +37,8 @@ def look(cluster: str | None) -> ClusterStatus:
     """The cluster as it is now; what is kept of it here is brought up to date."""
     from concurrent.futures import ThreadPoolExecutor
 
-    from bob.state.operator_context import Context, refresh
+    from bob.state.operator_context import Context
+    from bob.state.operator_refresh import refresh
     from bob.state.status.decide import decide
     from bob.state.status.snapshot import sense
 

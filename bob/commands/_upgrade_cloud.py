@@ -93,7 +93,7 @@ def _services(context: Context, given: Mapping[str, str], *, moves: bool) -> lis
     """The deployed services that run Bob's images, or get one of the operator's."""
     from bob.images.recipes import Recipes
     from bob.services.deploy.images import NAMESPACE
-    from bob.services.jobs import read_specs
+    from bob.services.specs import read_specs
 
     catalogue, recipes = catalogue_of(context.consul()), Recipes().names()
     specs = read_specs(context.consul())

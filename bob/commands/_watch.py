@@ -38,7 +38,7 @@ COLOURS = {"done": "green", "failed": "red", "paused": "yellow", "aborted": "dim
 
 def attend(context: Context, operation_id: str, timeout: float | None = None) -> Operation:
     """Like `watch`, and bring what this machine knows of the cluster up to date afterwards."""
-    from bob.state.operator_context import refresh
+    from bob.state.operator_refresh import refresh
 
     def renew() -> Consul | None:
         before = context.secrets()

@@ -42,7 +42,7 @@ def get(
     from bob.commands._service_view import draw_parameters, parameters
     from bob.services.configuration.store import known_secrets, newest
     from bob.services.configuration.store import reveal as secret_of
-    from bob.services.jobs import read_spec
+    from bob.services.specs import read_spec
 
     context, _, found = find_service(cluster, service)
     variables = context.nomad().variables
@@ -142,7 +142,7 @@ def diff(
 ) -> None:
     """Compare the running configuration with the latest. Exits 4 if they differ."""
     from bob.services.configuration.store import difference, generation, newest
-    from bob.services.jobs import read_spec
+    from bob.services.specs import read_spec
 
     context, _, found = find_service(cluster, service)
     consul = context.consul()

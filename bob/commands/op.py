@@ -148,7 +148,7 @@ def abort(
     from bob.members.removal.local import forget_here
     from bob.operations.orders import Order, ordered
     from bob.operations.record import State
-    from bob.services.jobs import recorded_by
+    from bob.services.specs import recorded_by
 
     context, operation = _find(cluster, id)
     ordered(operation, Order.ABORT)  # a refusal comes before the question

@@ -25,7 +25,7 @@ def rotate(
     options: Options,
 ) -> None:
     """Rotate gossip keys, certificates or tokens without downtime."""
-    from bob.state.operator_context import refresh
+    from bob.state.operator_refresh import refresh
     from bob.upkeep.rotation.tokens import take_old_away
 
     question = f"Rotate the {what.value} of the whole cluster?"

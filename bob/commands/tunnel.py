@@ -51,7 +51,7 @@ def join(
     """
     from bob.commands.deploy import deploy
     from bob.services.configuration.store import newest
-    from bob.services.jobs import read_spec
+    from bob.services.specs import read_spec
     from bob.tunnels.cluster import SERVICE, Managers, await_way, parse
 
     invitation = parse(_ask() if text is None else text)

@@ -13,7 +13,7 @@ from functools import cached_property
 from bob.clients.consul import Consul
 from bob.errors import BobError, PreflightRefused, UsageError
 from bob.keys import GALERA
-from bob.services.jobs import read_spec
+from bob.services.specs import read_spec
 from galera_bootstrap.decide import all_well, decide
 from galera_bootstrap.facts import Data, NodeFacts, Server
 from galera_bootstrap.situation import Decision, Do, Situation, situation

@@ -7,7 +7,8 @@ from collections.abc import Iterator, Mapping
 from bob.firewall.policy import TCP, Policy, Ports
 from bob.firewall.ports import AGENTS, CEPH, STORAGE, Port, ports_of
 from bob.services.catalogue import Catalogue
-from bob.services.jobs import ServiceSpec, is_current, parse_spec
+from bob.services.jobs import is_current
+from bob.services.specs import ServiceSpec, parse_spec
 from bob.state.view import ClusterView
 from inventory.model import Firewall
 

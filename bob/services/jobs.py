@@ -1,7 +1,4 @@
-"""What is desired of a service, and the job in Nomad that follows from it.
-
-`ServiceSpec` is the desired state, as kept in `bob/services/<name>`; only the robot writes it. The
-rest makes its job, says what Nomad would do about it, and registers it.
+"""Makes the Nomad job for a service's desired state, and registers it.
 
 A job names the operation that made it and the leader's epoch in its meta data. Nomad replaces every
 instance when that changes, so the marks stay as they are unless instances are replaced anyway.
@@ -10,35 +7,22 @@ instance when that changes, so the marks stay as they are unless instances are r
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Any
 
-from pydantic import BaseModel, ConfigDict
-
-from bob.clients.consul import Consul, KvEntry
 from bob.clients.nomad import Nomad, Plan
 from bob.clients.nomad.jobs import Job
 from bob.errors import PreflightRefused, Temporary
-from bob.keys import SERVICES
 from bob.releases import UNRECORDED
 from bob.services.catalogue import Catalogue, Settings, render
 from bob.services.catalogue.render import DEFAULTS
+from bob.services.job_diff import unplaced
 from bob.services.journal import to_journal
-from bob.state.cluster_records import ClusterRecords
+from bob.services.specs import ServiceSpec
 from bob.waiting import Deadline, sleep, wait_for
 
-# Nomad's names for what happens to instances, in the order shown.
-UPDATES = {
-    "Place": "place",
-    "DestructiveUpdate": "replace",
-    "InPlaceUpdate": "update in place",
-    "Migrate": "move",
-    "Stop": "stop",
-}
-WHOLE = {"Added": "added", "Deleted": "removed"}  # one line, not one for each of its fields
-SHOWN = 60  # characters of a value; a template is longer
 GENERATION, RESTARTS = "bob_generation", "bob_restarts"
 NODE, ZONE = "${node.unique.name}", "${meta.zone}"
 ANY_OF = "set_contains_any"
@@ -50,179 +34,6 @@ DIGEST_LENGTH = 12
 TEXTS = 32  # jobs whose text is kept
 PLACE_SECONDS = 60.0  # Nomad looks every 30 s for what a host did not have at first
 LOOK_SECONDS = 1.0
-
-
-class ServiceSpec(BaseModel):
-    """The desired state of a service.
-
-    `count`: instances, each on a node of its own. `image`: "name:tag" on the hosts, or None.
-    `definition`: digest of the job's definition that was rolled out, so that a Bob with another
-    catalogue replaces nothing by itself. `scaled`: an operator settled the count, which then does
-    not follow the size of the cluster. `generation`: the configuration that the instances run with.
-    `restarts`: raised to replace every instance. `nodes`: the only nodes that may hold one; empty:
-    any. `near` and `far`: nodes that are sought and avoided. `routes`: what routers know of it also
-    while no instance runs. `tls`: the definition that was rolled out has certificates. `release`:
-    the OpenStack release of a pulled image. `defaults`: those that follow the size of the hosts.
-    """
-
-    model_config = ConfigDict(frozen=True, extra="ignore")
-
-    count: int
-    image: str | None = None
-    definition: str = ""
-    scaled: bool = False
-    generation: int = 0
-    restarts: int = 0
-    nodes: tuple[str, ...] = ()
-    near: tuple[str, ...] = ()
-    far: tuple[str, ...] = ()
-    routes: tuple[str, ...] = ()
-    tls: bool = False
-    release: str = ""
-    defaults: Mapping[str, int] = {}
-
-    @property
-    def openstack(self) -> str:
-        """The release that its job is rendered for."""
-        return self.release or UNRECORDED
-
-
-class RecordedSpec(ServiceSpec):
-    """A spec as it is recorded, with its history.
-
-    `job_version`: Nomad's version of the job when it was last known to be as desired. `operation`:
-    the id of the operation that recorded it, `before` what was desired before that, or None, and
-    `before_version` the version of the job then. `keys_due`: when the next of the keys that sign
-    is to be changed, in Unix time. `certificates_for`: see the duty `service-certificates`.
-    """
-
-    job_version: int | None = None
-    operation: str = ""
-    before: ServiceSpec | None = None
-    before_version: int | None = None
-    keys_due: float | None = None
-    certificates_for: str = ""
-
-    @property
-    def spec(self) -> ServiceSpec:
-        """The desired state without its history."""
-        return ServiceSpec(**{name: getattr(self, name) for name in ServiceSpec.model_fields})
-
-    def becomes(self, wanted: ServiceSpec, operation: str) -> RecordedSpec:
-        """What an operation makes of it; the same operation may do so again."""
-        again = self.operation == operation
-        return RecordedSpec(
-            **wanted.model_dump(),
-            job_version=self.job_version,
-            operation=operation,
-            before=self.before if again else self.spec,
-            before_version=self.before_version if again else self.job_version,
-            keys_due=self.keys_due,
-        )
-
-
-def parse_spec(document: Mapping[str, Any]) -> RecordedSpec:
-    """A desired state from its JSON document."""
-    return RecordedSpec.model_validate(document)
-
-
-def read_spec(consul: Consul, name: str) -> RecordedSpec | None:
-    """What is desired of a service, or None when nothing is."""
-    entry = consul.kv.get(SERVICES + name)
-    return parse_spec(entry.json()) if entry else None
-
-
-def read_specs(consul: Consul) -> dict[str, RecordedSpec]:
-    """What is desired of all services."""
-    return {
-        entry.key.removeprefix(SERVICES): parse_spec(entry.json())
-        for entry in consul.kv.list(SERVICES)
-    }
-
-
-def recorded_by(consul: Consul, operation: str) -> dict[str, RecordedSpec]:
-    """The services whose desired state is that of an operation."""
-    return {name: spec for name, spec in read_specs(consul).items() if spec.operation == operation}
-
-
-def write_spec(records: ClusterRecords, name: str, spec: RecordedSpec | None) -> None:
-    """Desire this of a service from now on, or nothing."""
-    records.put(SERVICES + name, spec.model_dump_json(indent=2) if spec else None)
-
-
-def change_spec(
-    records: ClusterRecords, name: str, change: Callable[[RecordedSpec], RecordedSpec]
-) -> None:
-    """Make of a desired state what `change` makes of it as it is now; what is gone stays gone."""
-
-    def changed(entry: KvEntry | None) -> str | None:
-        return change(parse_spec(entry.json())).model_dump_json(indent=2) if entry else None
-
-    records.change(SERVICES + name, changed)
-
-
-def remember_version(records: ClusterRecords, name: str, version: int | None) -> None:
-    """Keep Nomad's version of the job, so that a change by somebody else is seen."""
-    change_spec(records, name, lambda spec: spec.model_copy(update={"job_version": version}))
-
-
-def describe(plan: Plan) -> tuple[str, ...]:
-    """What registering would do, or nothing."""
-    if not plan.changes:
-        return ()
-    if plan.diff_type == "Added":
-        return ("new job", *_updates(plan))
-    return (*_differences(plan.diff, ""), *_updates(plan))
-
-
-def unplaced(plan: Plan) -> tuple[str, ...]:
-    """Why there is no host for some instances, one line for each group, in Nomad's terms."""
-    return tuple(_reason(group, metrics) for group, metrics in sorted(plan.unplaced.items()))
-
-
-def _updates(plan: Plan) -> Iterator[str]:
-    for group, counts in sorted(plan.updates.items()):
-        doing = [f"{word} {counts[name]}" for name, word in UPDATES.items() if counts.get(name)]
-        if doing:
-            yield f"group {group}: {', '.join(doing)}"
-
-
-def _differences(part: Mapping[str, Any], place: str) -> Iterator[str]:
-    """Changed fields of a diff and of everything inside it."""
-    for field in part.get("Fields") or ():
-        if field["Type"] != "None":
-            old, new = (_short(field[side]) for side in ("Old", "New"))
-            yield f"{place}{field['Name']}: {old} -> {new}"
-    for kind, name in (("TaskGroups", "group "), ("Tasks", "task "), ("Objects", "")):
-        for inner in part.get(kind) or ():
-            inside = f"{place}{name}{inner['Name']}"
-            if inner["Type"] in WHOLE and (name or inner["Name"] == "Template"):
-                yield f"{inside}{_destination(inner)}: {WHOLE[inner['Type']]}"
-            elif inner["Type"] != "None":
-                yield from _differences(inner, f"{inside} ")
-
-
-def _destination(template: Mapping[str, Any]) -> str:
-    fields = template.get("Fields") or ()
-    return "".join(f" {f['Old'] or f['New']}" for f in fields if f["Name"] == "DestPath")
-
-
-def _short(value: str) -> str:
-    line = " ".join(value.split()) or "(none)"
-    return line if len(line) <= SHOWN else line[: SHOWN - 1] + "…"
-
-
-def _reason(group: str, metrics: Mapping[str, Any]) -> str:
-    more = 1 + (metrics.get("CoalescedFailures") or 0)
-    reasons = [f"{metrics.get('NodesEvaluated', 0)} hosts evaluated"]
-    for key, words in (
-        ("ConstraintFiltered", "{count} excluded by {name}"),
-        ("ClassFiltered", "{count} of class {name} excluded"),
-        ("DimensionExhausted", "{count} without enough {name}"),
-    ):
-        for name, count in sorted((metrics.get(key) or {}).items()):
-            reasons.append(words.format(name=name, count=count))
-    return f"group {group}: no host for {more} instance(s): {', '.join(reasons)}"
 
 
 def completed(job: Job, name: str, wanted: ServiceSpec) -> Job:

@@ -10,8 +10,9 @@ from bob.clients.nomad import JobState, Node
 from bob.errors import PreflightRefused
 from bob.releases import UNRECORDED
 from bob.services.catalogue import WITHOUT_STORAGE, Catalogue, CountRule, Service, instances
-from bob.services.jobs import RecordedSpec, ServiceSpec, definition
+from bob.services.jobs import definition
 from bob.services.sizing import HostSize, defaults_for
+from bob.services.specs import RecordedSpec, ServiceSpec
 from bob.state.view import LEAVING, MEMBER, ClusterView
 
 

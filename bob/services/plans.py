@@ -13,9 +13,11 @@ from bob.clients.nomad.jobs import Job
 from bob.errors import BobError
 from bob.services.catalogue import Catalogue
 from bob.services.configuration.store import settings_of
-from bob.services.jobs import RecordedSpec, ServiceSpec, describe, draft, parse_spec, unplaced
+from bob.services.job_diff import describe, unplaced
+from bob.services.jobs import draft
 from bob.services.places import Places, places_of, wanted_services
 from bob.services.sizing import HostSize
+from bob.services.specs import RecordedSpec, ServiceSpec, parse_spec
 from bob.state.view import ClusterView
 
 AT_ONCE = 4  # each plan is some requests, and waits for the answers

@@ -11,7 +11,7 @@ from bob.clients.consul import Consul
 from bob.errors import UsageError
 from bob.keys import GALERA, RELEASE_KEY
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
-from bob.services.jobs import read_spec
+from bob.services.specs import read_spec
 from bob.waiting import Deadline
 
 # Every cloud has them, and their data outlives `bob undeploy`.

@@ -9,7 +9,7 @@ from bob.operations.kind import Kind
 from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
 from bob.services.catalogue import Catalogue, own_catalogue
-from bob.services.jobs import RecordedSpec, ServiceSpec, read_spec
+from bob.services.specs import RecordedSpec, ServiceSpec, read_spec
 from bob.services.steps import RecordSpecs, RunJobs, Settle
 from bob.state.view import ClusterView
 

@@ -16,21 +16,16 @@ from bob.operations.step import DONE, LeaderContext, OperationContext, Probe, St
 from bob.services.catalogue import Catalogue, Service
 from bob.services.configuration.store import provide, settings_of
 from bob.services.deploy.rollout import await_serving, judge, sense, turns, was_up
-from bob.services.jobs import (
-    Draft,
+from bob.services.jobs import Draft, await_place, draft, marks_of, register, register_as_planned
+from bob.services.pacing import paced
+from bob.services.specs import (
     RecordedSpec,
     ServiceSpec,
-    await_place,
-    draft,
-    marks_of,
     read_spec,
     recorded_by,
-    register,
-    register_as_planned,
     remember_version,
     write_spec,
 )
-from bob.services.pacing import paced
 from bob.services.tls.issuing import provide_certificates
 from bob.state.cluster_records import stored_catalogue
 from bob.waiting import Deadline

@@ -24,7 +24,7 @@ from bob.provision.certificates import end_of
 from bob.services.catalogue import own_catalogue
 from bob.services.catalogue.render import value
 from bob.services.configuration.store import newest, reveal, set_secret
-from bob.services.jobs import read_spec
+from bob.services.specs import read_spec
 from bob.tunnels.manager_host import USER, key_pair, seed
 from tunnel import clusters, kept
 from tunnel.clusters import Cluster, Refused, Settings

@@ -12,7 +12,7 @@ from bob.firewall.policy import Policy
 from bob.keys import FIREWALL_KEY, OWN_CERTIFICATE_KEY
 from bob.provision.certificates import end_of
 from bob.services.catalogue import Catalogue
-from bob.services.jobs import read_specs
+from bob.services.specs import read_specs
 from bob.services.tls.endpoint import listeners
 from bob.services.tls.switch import without_tls
 from healthcheck.findings import Finding, Level

@@ -18,7 +18,8 @@ from bob.clients.consul.kv import WAIT_SECONDS
 from bob.keys import CLUSTER_KEY, NODES, SERVICES
 from bob.operations.record import Request
 from bob.services.catalogue import Catalogue
-from bob.services.jobs import RecordedSpec, ServiceSpec, definition, draft, register
+from bob.services.jobs import definition, draft, register
+from bob.services.specs import RecordedSpec, ServiceSpec
 from bob.state.cluster_records import public_inventory
 from bob.state.view import CLIENT, SERVER, NodeSpec
 from inventory import Cluster, Network, NetworkName, Node

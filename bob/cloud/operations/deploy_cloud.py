@@ -20,10 +20,10 @@ from bob.operations.record import Request
 from bob.operations.step import OperationContext, Phase, Step
 from bob.provision.agents import REGISTRY_SERVICE
 from bob.services.catalogue import Catalogue
-from bob.services.jobs import ServiceSpec, read_spec, recorded_by
 from bob.services.operations.deploy import BuildImages, Deploy
 from bob.services.places import count_of, places_of
 from bob.services.release import RecordRelease
+from bob.services.specs import ServiceSpec, read_spec, recorded_by
 from bob.services.steps import RecordSpecs, RunJobs, Settle, SpecsOf, StoreFiles, catalogue_in
 from bob.state.view import ClusterView
 from bob.storage import record

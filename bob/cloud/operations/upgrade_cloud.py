@@ -16,8 +16,9 @@ from bob.operations.kind import Kind, SafetyCheck
 from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
 from bob.services.catalogue import Catalogue, own_catalogue
-from bob.services.jobs import is_current, parse_spec
+from bob.services.jobs import is_current
 from bob.services.places import may_hold
+from bob.services.specs import parse_spec
 from bob.state.view import ClusterView
 
 HOSTS_DOWN, UNHEALTHY = "hosts-down", "unhealthy"

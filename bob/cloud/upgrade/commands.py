@@ -20,7 +20,8 @@ from bob.services.batch import COMPLETE, FAILED, BatchJob
 from bob.services.catalogue import Catalogue
 from bob.services.catalogue.render import given, own
 from bob.services.configuration.store import settings_of
-from bob.services.jobs import ServiceSpec, job_text, main_group
+from bob.services.jobs import job_text, main_group
+from bob.services.specs import ServiceSpec
 from bob.waiting import Deadline
 
 TASK = "prepare"

@@ -19,11 +19,12 @@ from bob.operations.step import OperationContext
 from bob.services.catalogue import Catalogue
 from bob.services.configuration.store import settings_of
 from bob.services.deploy.rollout import judge, sense, turns, why_not_serving
-from bob.services.jobs import ServiceSpec, draft, marks_of, register, remember_version
+from bob.services.jobs import draft, marks_of, register
 from bob.services.nova import NovaReader
 from bob.services.openstack import environment, login_of
 from bob.services.pacing import paced
 from bob.services.places import may_hold
+from bob.services.specs import ServiceSpec, remember_version
 from bob.services.steps import provide_all
 from bob.waiting import Deadline, wait_for
 

@@ -10,8 +10,9 @@ from bob.errors import Permanent, Temporary
 from bob.operations.record import StepState
 from bob.operations.step import DONE, OperationContext, Probe, Step, impossible, needed
 from bob.services.catalogue import Catalogue
-from bob.services.jobs import RecordedSpec, ServiceSpec, definition, read_spec
+from bob.services.jobs import definition
 from bob.services.operations.deploy import built
+from bob.services.specs import RecordedSpec, ServiceSpec, read_spec
 from bob.services.steps import catalogue_in
 from bob.state import backups
 from bob.waiting import Deadline

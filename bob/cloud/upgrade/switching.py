@@ -11,8 +11,8 @@ from bob.cloud.upgrade.plan import RABBITMQ
 from bob.cloud.upgrade.stage import Stage, spec_of
 from bob.keys import RABBITMQ_HISTORY_KEY, RELEASE_KEY
 from bob.operations.step import OperationContext, Phase
-from bob.services.jobs import RecordedSpec, ServiceSpec, read_spec, write_spec
 from bob.services.release import ReleaseRecord
+from bob.services.specs import RecordedSpec, ServiceSpec, read_spec, write_spec
 from bob.services.steps import RecordSpecs, RunJobs, Settle
 from bob.waiting import Deadline
 

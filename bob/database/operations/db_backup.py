@@ -12,9 +12,9 @@ from bob.errors import BobError, PreflightRefused, UsageError
 from bob.operations.kind import Kind
 from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
-from bob.services.jobs import read_spec
 from bob.services.places import may_hold
 from bob.services.release import release_of
+from bob.services.specs import read_spec
 from bob.state import backups
 from bob.state.backups import Backup
 from bob.state.operator_context import KnownNode

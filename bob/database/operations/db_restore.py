@@ -24,8 +24,9 @@ from bob.errors import BobError, Conflict, LockLost, Permanent, PreflightRefused
 from bob.operations.kind import DATA_LOSS, Kind, SafetyCheck
 from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
-from bob.services.jobs import register_as_planned, remember_version
+from bob.services.jobs import register_as_planned
 from bob.services.places import may_hold
+from bob.services.specs import remember_version
 from bob.state import backups
 from bob.state.backups import Backups, Restored
 from bob.state.view import ClusterView

@@ -13,8 +13,8 @@ from bob.operations.kind import Kind, SafetyCheck
 from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
 from bob.services.catalogue import Catalogue, own_catalogue
-from bob.services.jobs import parse_spec
 from bob.services.places import instances_elsewhere, instances_on
+from bob.services.specs import parse_spec
 from bob.state.view import MEMBER, ClusterView
 from inventory.names import COMPUTE
 

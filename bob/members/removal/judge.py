@@ -11,7 +11,7 @@ from bob.members.maintenance.guards import QUORUM_LOSS, last_instance
 from bob.members.servers import judge
 from bob.operations.kind import SafetyCheck
 from bob.services.catalogue import Catalogue
-from bob.services.jobs import parse_spec
+from bob.services.specs import parse_spec
 from bob.state.view import ClusterView, ComputeHost
 from inventory import NetworkName
 

@@ -7,7 +7,8 @@ import shutil
 from bob.members.removal.traces import without_node
 from bob.paths import locked, write_private
 from bob.provision.secrets import dump
-from bob.state.operator_context import SECRETS_FILE, Context, refresh
+from bob.state.operator_context import SECRETS_FILE, Context
+from bob.state.operator_refresh import refresh
 from inventory import NetworkName
 
 KNOWN_HOSTS = "known_hosts"

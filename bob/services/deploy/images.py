@@ -23,7 +23,7 @@ from bob.paths import read_private
 from bob.provision.agents import REGISTRY, REGISTRY_PUSH_PORT, REGISTRY_SERVICE
 from bob.provision.certificates import KeyPair, LeafRequest, load_or_issue
 from bob.services.catalogue import Service
-from bob.services.jobs import ServiceSpec
+from bob.services.specs import ServiceSpec
 from bob.state.cluster_records import ClusterRecords
 from bob.waiting import Deadline, sleep
 

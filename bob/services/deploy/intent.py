@@ -17,9 +17,11 @@ from bob.errors import BobError, PreflightRefused, Temporary
 from bob.provision.host.packages import install
 from bob.services.catalogue import Catalogue, Image, Package, Service, build_image
 from bob.services.configuration.store import newest_number, settings_of
-from bob.services.jobs import ServiceSpec, describe, draft, needs_full_restart, read_spec, unplaced
+from bob.services.job_diff import describe, unplaced
+from bob.services.jobs import draft, needs_full_restart
 from bob.services.places import Places, places_of, refuse_without_storage, wanted_services
 from bob.services.sizing import HostSize, host_size
+from bob.services.specs import ServiceSpec, read_spec
 from bob.services.tls.switch import refuse_old_templates
 from bob.state.cluster_records import ClusterRecords, sense
 from inventory import NetworkName

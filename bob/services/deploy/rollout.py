@@ -12,7 +12,7 @@ from bob.clients.nomad import Allocation, Deployment, Nomad, TaskEvent
 from bob.clients.nomad.jobs import LOG_BYTES, STDERR, TaskPlace
 from bob.errors import DeadlinePassed, Permanent
 from bob.services.catalogue import Service
-from bob.services.jobs import unplaced
+from bob.services.job_diff import unplaced
 from bob.services.journal import read_logs
 from bob.waiting import Deadline, wait_for
 

@@ -12,8 +12,9 @@ from functools import partial
 from bob.operations.duty import Action, Do, Memory
 from bob.operations.step import LeaderContext
 from bob.services.catalogue import Catalogue, Service, own_catalogue
-from bob.services.jobs import DIGEST_LENGTH, change_spec, parse_spec
+from bob.services.jobs import DIGEST_LENGTH
 from bob.services.openstack import upgrade_ha_login
+from bob.services.specs import change_spec, parse_spec
 from bob.services.tls.endpoint import KEEPALIVED, KEYSTONE
 from bob.services.tls.issuing import provide_certificates
 from bob.state.view import ClusterView

@@ -24,18 +24,9 @@ from bob.operations.record import ConsulStore
 from bob.operations.step import LeaderContext
 from bob.services.catalogue import Catalogue, own_catalogue
 from bob.services.configuration.store import settings_of
-from bob.services.jobs import (
-    RecordedSpec,
-    change_spec,
-    draft,
-    is_current,
-    marks_of,
-    parse_spec,
-    read_spec,
-    register,
-    remember_version,
-)
+from bob.services.jobs import draft, is_current, marks_of, register
 from bob.services.places import count_of, needs_places, placed, places_of
+from bob.services.specs import RecordedSpec, change_spec, parse_spec, read_spec, remember_version
 from bob.services.steps import catalogue_in
 from bob.state.view import ClusterView
 

@@ -20,7 +20,7 @@ from bob.operations.step import LeaderContext
 from bob.services.catalogue import Catalogue, own_catalogue
 from bob.services.catalogue.render import own
 from bob.services.configuration.store import made_up, set_secret
-from bob.services.jobs import change_spec, parse_spec
+from bob.services.specs import change_spec, parse_spec
 from bob.state.view import ClusterView
 
 SERVICE = "keystone"

@@ -14,8 +14,9 @@ from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.services.catalogue import Catalogue, Service, as_text
 from bob.services.configuration.store import Generation, generation, newest, write
-from bob.services.jobs import RecordedSpec, ServiceSpec, definition, job_text, parse_spec, read_spec
+from bob.services.jobs import definition, job_text
 from bob.services.service_operation import ServiceOperation
+from bob.services.specs import RecordedSpec, ServiceSpec, parse_spec, read_spec
 from bob.services.steps import catalogue_in
 from bob.services.tls.switch import without_tls
 from bob.state.cluster_records import too_much_at_once

@@ -24,11 +24,11 @@ from bob.services.deploy.images import (
     newest,
     own_registry,
 )
-from bob.services.jobs import ServiceSpec, parse_spec, read_spec
 from bob.services.places import places_of, refuse_without_storage, wanted_services
 from bob.services.release import RecordRelease, requested
 from bob.services.service_operation import ServiceOperation
 from bob.services.sizing import HostSize
+from bob.services.specs import ServiceSpec, parse_spec, read_spec
 from bob.services.steps import StoreFiles, catalogue_in
 from bob.state.cluster_records import too_much_at_once
 from bob.state.view import ClusterView

@@ -12,8 +12,9 @@ from bob.operations.kind import Kind
 from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.services.catalogue import Catalogue, own_catalogue
-from bob.services.jobs import RecordedSpec, definition, read_spec, write_spec
+from bob.services.jobs import definition
 from bob.services.operations.deploy import BuildImages, built
+from bob.services.specs import RecordedSpec, read_spec, write_spec
 from bob.services.steps import catalogue_in
 from bob.state.view import ClusterView
 from bob.waiting import Deadline

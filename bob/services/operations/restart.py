@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from bob.operations.step import OperationContext
 from bob.services.configuration.store import newest_number
-from bob.services.jobs import RecordedSpec, ServiceSpec, is_current
+from bob.services.jobs import is_current
 from bob.services.service_operation import ServiceOperation
+from bob.services.specs import RecordedSpec, ServiceSpec
 from bob.services.steps import catalogue_in
 
 

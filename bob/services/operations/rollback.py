@@ -5,8 +5,9 @@ from __future__ import annotations
 from bob.errors import UsageError
 from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
-from bob.services.jobs import RecordedSpec, ServiceSpec, parse_spec, read_spec, register_as_planned
+from bob.services.jobs import register_as_planned
 from bob.services.service_operation import ServiceOperation
+from bob.services.specs import RecordedSpec, ServiceSpec, parse_spec, read_spec
 from bob.services.steps import known_version, revertible
 from bob.state.view import ClusterView
 from bob.waiting import Deadline

@@ -10,9 +10,10 @@ from bob.operations.kind import SafetyCheck
 from bob.operations.record import Request
 from bob.operations.step import OperationContext
 from bob.services.catalogue import CountRule, Service, instances
-from bob.services.jobs import RecordedSpec, ServiceSpec, is_current, parse_spec
+from bob.services.jobs import is_current
 from bob.services.places import NOWHERE, Places, count_of, may_hold, needs_places, placed, places_of
 from bob.services.service_operation import ServiceOperation
+from bob.services.specs import RecordedSpec, ServiceSpec, parse_spec
 from bob.state.cluster_records import stored_catalogue
 from bob.state.view import ClusterView
 

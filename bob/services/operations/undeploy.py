@@ -10,8 +10,8 @@ from bob.operations.kind import SafetyCheck
 from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.provision.agents import REGISTRY, REGISTRY_SERVICE
-from bob.services.jobs import read_spec, write_spec
 from bob.services.service_operation import ServiceOperation, deployed
+from bob.services.specs import read_spec, write_spec
 from bob.state.view import ClusterView
 from bob.waiting import Deadline
 

@@ -17,7 +17,7 @@ from bob.errors import UsageError
 from bob.keys import CA_CERTIFICATES
 from bob.paths import read_private, write_private
 from bob.services.configuration.store import newest
-from bob.services.jobs import read_spec
+from bob.services.specs import read_spec
 
 KEYSTONE, KEEPALIVED, HAPROXY = "keystone", "keepalived", "haproxy"
 PUBLIC_CA, INTERNAL_CA = "public", "internal"

@@ -8,7 +8,7 @@ from bob.clients.consul import Consul
 from bob.errors import PreflightRefused
 from bob.services.catalogue import Catalogue, Service
 from bob.services.configuration.store import newest
-from bob.services.jobs import ServiceSpec, read_specs
+from bob.services.specs import ServiceSpec, read_specs
 from bob.services.tls.endpoint import HAPROXY, HTTPS_PORT, configured_url
 
 TUNNEL_END = "tunnel-end"

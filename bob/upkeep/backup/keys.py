@@ -24,7 +24,8 @@ from bob.provision.renewing import outdated_accessors
 from bob.provision.secrets import Secrets, dump, parse
 from bob.state.backups import Backups
 from bob.state.cluster_records import ClusterRecords
-from bob.state.operator_context import Context, merged_secrets
+from bob.state.operator_context import Context
+from bob.state.operator_refresh import merged_secrets
 from bob.state.view import SERVER
 from bob.storage import record as storage
 from bob.upkeep.recover.context import inventory_of

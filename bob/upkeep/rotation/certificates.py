@@ -18,7 +18,7 @@ from bob.operations.step import DONE, LeaderContext, OperationContext, Probe, St
 from bob.operations.tasks import TaskState
 from bob.provision.certificates import end_of
 from bob.services.catalogue import own_catalogue
-from bob.services.jobs import read_spec
+from bob.services.specs import read_spec
 from bob.services.tls.endpoint import HAPROXY
 from bob.services.tls.issuing import provide_certificates
 from bob.state.cluster_records import ClusterRecords

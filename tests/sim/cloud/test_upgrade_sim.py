@@ -24,9 +24,9 @@ from bob.operations.step import DONE, needed
 from bob.operations.tasks import Tasks
 from bob.operations.watch import failure
 from bob.services.catalogue import Catalogue
-from bob.services.jobs import write_spec
 from bob.services.operations.deploy import Deploy
 from bob.services.release import release_of
+from bob.services.specs import write_spec
 from bob.state.cluster_records import ClusterRecords
 from tests.unit.services.service_world import Leader, Quiet, World
 

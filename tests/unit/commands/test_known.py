@@ -12,7 +12,8 @@ from bob.provision.renewing import renewed
 from bob.provision.secrets import Secrets, complete, dump, load, new_token
 from bob.state import operator_context
 from bob.state.cluster_records import public_inventory
-from bob.state.operator_context import Context, merged_inventory, merged_secrets, refresh
+from bob.state.operator_context import Context
+from bob.state.operator_refresh import merged_inventory, merged_secrets, refresh
 from bob.state.view import NodeSpec
 from inventory import Bmc, Cluster, NetworkName, Ssh
 from tests.fakes.fake_consul import FakeConsul, Fault, Line

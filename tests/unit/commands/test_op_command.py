@@ -13,7 +13,7 @@ from bob.__main__ import run
 from bob.commands._watch import draw_list
 from bob.operations.kind import submit
 from bob.operations.record import Operation, Request, State, StepState
-from bob.services.jobs import RecordedSpec
+from bob.services.specs import RecordedSpec
 from tests.unit.commands.operator_world import Move, World, view
 
 

@@ -15,7 +15,8 @@ from bob.database.state import RECORDS
 from bob.database.work import Part
 from bob.errors import GuardRefused, Permanent, PreflightRefused, Temporary
 from bob.operations.record import Request, State
-from bob.services.jobs import RecordedSpec, ServiceSpec, definition, draft, register
+from bob.services.jobs import definition, draft, register
+from bob.services.specs import RecordedSpec, ServiceSpec
 from bob.state import backups
 from bob.state.backups import Backups
 from galera_bootstrap.facts import History, NodeFacts, Position, dump, load_history

@@ -14,7 +14,7 @@ from bob.daemon import codec
 from bob.operations.kind import Request, kind_of
 from bob.operations.record import Operation
 from bob.services.configuration.store import Generation
-from bob.services.jobs import RecordedSpec
+from bob.services.specs import RecordedSpec
 from bob.state.pause import Pause
 from bob.state.view import NodeSpec
 from computeha.evacuation.facts import Progress

@@ -18,8 +18,8 @@ from bob.operations.kind import Kind, refuse_guarded
 from bob.operations.record import ConsulStore, Operation, Request, State
 from bob.operations.step import OperationContext, records_of
 from bob.services.catalogue import Catalogue
-from bob.services.jobs import RecordedSpec, read_spec
-from bob.state import cluster_records, operator_context
+from bob.services.specs import RecordedSpec, read_spec
+from bob.state import cluster_records, operator_refresh
 from bob.state.cluster_records import ClusterRecords, stored_catalogue
 from bob.state.operator_context import Context
 from bob.state.view import ClusterView, NodeSpec
@@ -176,7 +176,7 @@ def managed_here(world: World, state: Path, monkeypatch: pytest.MonkeyPatch) -> 
     for name in ("BOB_CLUSTER", "BOB_CATALOGUE", "BOB_REGISTRY"):
         monkeypatch.delenv(name, raising=False)
     Context.of(world.cluster, SERVERS).save()
-    monkeypatch.setattr(operator_context, "refresh", lambda context: context)
+    monkeypatch.setattr(operator_refresh, "refresh", lambda context: context)
     for name in ("consul", "management", "requests"):
         monkeypatch.setattr(Context, name, lambda self, network="mgmt": world.consul)
     monkeypatch.setattr(Context, "nomad", lambda self: world.nomad)

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from bob.clients.nomad import Plan
-from bob.services.jobs import describe, unplaced
+from bob.services.job_diff import describe, unplaced
 
 
 def plan(**changed: Any) -> Plan:

@@ -20,7 +20,7 @@ from bob.services.deploy import run as module
 from bob.services.deploy.intent import Intent, Item, Lack
 from bob.services.deploy.rollout import Verdict
 from bob.services.deploy.run import Reply, await_answer, prepare_hosts
-from bob.services.jobs import ServiceSpec
+from bob.services.specs import ServiceSpec
 from bob.waiting import Deadline
 from tests.fakes.fake_consul import FakeConsul
 from tests.fakes.fake_consul_state import ConsulState

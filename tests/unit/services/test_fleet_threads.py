@@ -9,7 +9,8 @@ from pathlib import Path
 
 from bob.clients.nomad import Nomad
 from bob.services.deploy.rollout import judge, sense
-from bob.services.jobs import ServiceSpec, draft, register
+from bob.services.jobs import draft, register
+from bob.services.specs import ServiceSpec
 from bob.waiting import wait_for
 from tests.fakes.fake_nomad import FakeCatalog, FakeNomad
 from tests.fakes.fake_nomad_state import Fleet

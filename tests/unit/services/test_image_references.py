@@ -8,7 +8,7 @@ from bob.errors import UsageError
 from bob.provision.agents import REGISTRY
 from bob.services.catalogue import Service
 from bob.services.deploy.images import Found, find
-from bob.services.jobs import RecordedSpec
+from bob.services.specs import RecordedSpec
 
 
 class Registry:

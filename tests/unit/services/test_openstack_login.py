@@ -12,7 +12,7 @@ from bob.errors import UsageError
 from bob.services import openstack
 from bob.services.catalogue import Catalogue
 from bob.services.configuration.store import Generation
-from bob.services.jobs import RecordedSpec
+from bob.services.specs import RecordedSpec
 from bob.services.tls import endpoint
 from tests.fakes.fake_nomad import FakeVariables
 

@@ -8,10 +8,11 @@ from bob.errors import UsageError
 from bob.keys import RELEASE_KEY, SERVICES
 from bob.services.catalogue import Settings, own_catalogue
 from bob.services.deploy.images import newest
-from bob.services.jobs import RecordedSpec, ServiceSpec, job_text
+from bob.services.jobs import job_text
 from bob.services.places import wanted_services
 from bob.services.release import release_of
 from bob.services.sizing import HostSize, defaults_for, derived, smallest
+from bob.services.specs import RecordedSpec, ServiceSpec
 from tests.unit.services.service_world import World
 
 CATALOGUE = own_catalogue()

@@ -8,10 +8,11 @@ from bob.errors import DeadlinePassed, GuardRefused, PreflightRefused, UsageErro
 from bob.operations.record import Request, State
 from bob.provision.agents import REGISTRY
 from bob.services.catalogue import CountRule
-from bob.services.jobs import EPOCH, OPERATION, recorded_by, write_spec
+from bob.services.jobs import EPOCH, OPERATION
 from bob.services.operations.deploy import Deploy
 from bob.services.operations.scale import Scale
 from bob.services.operations.undeploy import Undeploy
+from bob.services.specs import recorded_by, write_spec
 from bob.waiting import Deadline
 from tests.unit.services.service_world import IMAGE, World
 

@@ -12,12 +12,13 @@ from bob.operations.duty import Do, Memory
 from bob.operations.record import Request
 from bob.services.catalogue import CountRule
 from bob.services.duties.services import ServiceKeeper
-from bob.services.jobs import ServiceSpec, completed
+from bob.services.jobs import completed
 from bob.services.operations.deploy import Deploy
 from bob.services.operations.restart import Restart
 from bob.services.operations.rollback import Rollback
 from bob.services.operations.scale import Scale
 from bob.services.places import choose
+from bob.services.specs import ServiceSpec
 from tests.unit.services import catalogue_world
 from tests.unit.services.service_world import World
 

@@ -16,7 +16,7 @@ from pydantic import SecretStr
 from bob.__main__ import run
 from bob.paths import write_private
 from bob.provision.secrets import Secrets, dump, load_or_create
-from bob.state import operator_context
+from bob.state import operator_refresh
 from bob.state.operator_context import Context
 from inventory import Cluster, Network, NetworkName, Node
 
@@ -209,7 +209,7 @@ def test_tokens_that_a_colleague_replaced_are_not_used(
 
         return noted
 
-    monkeypatch.setattr(operator_context, "refresh", refresh)
+    monkeypatch.setattr(operator_refresh, "refresh", refresh)
     for way in ("secrets", "tokens"):
         monkeypatch.setattr(Context, way, noting(getattr(Context, way)))
     run(list(words))

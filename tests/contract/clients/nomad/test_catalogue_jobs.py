@@ -11,14 +11,9 @@ import pytest
 from bob.clients.nomad import Nomad
 from bob.services.catalogue import Catalogue, Service, Settings
 from bob.services.catalogue.catalogue import with_folder
-from bob.services.jobs import (
-    ServiceSpec,
-    definition,
-    draft,
-    register,
-    register_as_planned,
-    unplaced,
-)
+from bob.services.job_diff import unplaced
+from bob.services.jobs import definition, draft, register, register_as_planned
+from bob.services.specs import ServiceSpec
 from bob.waiting import wait_for
 
 EXAMPLES = Path(__file__).parents[4] / "examples" / "catalogue"

@@ -1,0 +1,133 @@
+"""Keeps the workstation's files of a cluster current as nodes, roles and tokens change.
+
+Most of the time nothing has changed. Then three entries are read and compared as they are: their
+models take longer to import than a quick command may run.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Mapping
+from typing import TYPE_CHECKING
+
+from bob import logs
+from bob.clients.consul import Consul, KvEntry
+from bob.errors import BobError
+from bob.keys import CLUSTER_KEY, NODES, SECRETS_KEY
+from bob.paths import locked, read_private, write_private
+from bob.state.operator_context import (
+    INVENTORY_FILE,
+    SECRETS_FILE,
+    Context,
+    inventory_content,
+    kept_inventory,
+)
+from inventory import NetworkName
+
+if TYPE_CHECKING:
+    from bob.provision.secrets import Secrets
+    from inventory import Cluster, Node
+
+SECONDS = 2.5  # for each read; a command must not wait long for what it can do without
+SEEN_FILE = "seen"
+"""The digest of what the cluster said last, and of the files that were made of it."""
+
+
+def refresh(context: Context) -> Context:
+    """Bring the files of a cluster up to date; the context as it is then.
+
+    What cannot be read now stays as it is: this never stops a command.
+    """
+    try:
+        return _refreshed(context)
+    except (BobError, OSError, ValueError) as error:
+        logs.get().warning("not refreshed", error=str(error))
+        return context
+
+
+def merged_inventory(kept: Cluster | None, recorded: Cluster) -> Cluster:
+    """The cluster's inventory with what only this machine knows.
+
+    The way to hosts and to programs, and passwords of BMCs, are matters of the machine.
+    """
+    if kept is None:  # a command from the cluster must not run on the workstation
+        return recorded.model_copy(update={"ssh": recorded.ssh.with_proxy({})})
+    known = {node.name: node for node in kept.nodes}
+    nodes = tuple(_with_login(node, known.get(node.name)) for node in recorded.nodes)
+    own = {"ssh": kept.ssh, "toolchain": kept.toolchain, "nodes": nodes}
+    return recorded.model_copy(update=own)
+
+
+def merged_secrets(kept: Secrets, recorded: Secrets) -> Secrets:
+    """The cluster's secrets, with those that were made here and are not recorded yet.
+
+    `bob init` makes the secrets of new nodes on this machine before the cluster has them.
+    """
+    from inventory.values import FrozenMapping
+
+    merged = {
+        name: FrozenMapping({**old, **new}) if isinstance(new, Mapping) else new
+        for (name, old), (_, new) in zip(kept, recorded, strict=True)
+        if new is not None
+    }
+    return kept.model_copy(update=merged)
+
+
+def _refreshed(context: Context) -> Context:
+    urls = [context.consul_url(node) for node in context.servers]
+    token = context.tokens().consul_management[NetworkName.MGMT]
+    consul = Consul.any(urls, token, context.consul_ca_file, SECONDS)
+    said = [entry for key in (CLUSTER_KEY, NODES, SECRETS_KEY) for entry in consul.kv.list(key)]
+    if read_private(context.folder / SEEN_FILE) == _digest(context, said):
+        return context
+    found = _merged(context, consul)
+    if found is not None:
+        write_private(context.folder / SEEN_FILE, _digest(context, said), durable=False)
+    return found or context
+
+
+def _digest(context: Context, said: Iterable[KvEntry]) -> bytes:
+    parts = [context.content()]
+    parts += [read_private(context.folder / n) or b"" for n in (INVENTORY_FILE, SECRETS_FILE)]
+    parts += [part for entry in said for part in (entry.key.encode(), entry.value)]
+    return hashlib.sha256(b"\0".join(parts)).hexdigest().encode()
+
+
+def _merged(context: Context, consul: Consul) -> Context | None:
+    """The context when all that is kept follows the cluster; None when it must not."""
+    from bob.provision.secrets import dump
+    from bob.state.cluster_records import ClusterRecords
+    from bob.state.view import SERVER
+
+    records = ClusterRecords(consul)
+    cluster = records.cluster()
+    servers = [name for name, spec in records.nodes().items() if spec.role == SERVER]
+    if cluster.name != context.cluster or not servers:
+        return None
+    with locked(context.folder):
+        own, recorded = context.secrets(), records.secrets()
+        if recorded.generation < own.generation:
+            return None  # a backup is being put back: the tokens that agents have are only here
+        merged = merged_inventory(kept_inventory(context.folder), cluster)
+        _replace(context, INVENTORY_FILE, inventory_content(merged))
+        _replace(context, SECRETS_FILE, dump(merged_secrets(own, recorded)))
+    found = Context.of(cluster, servers)
+    if found != context:
+        found.write()
+        logs.get().info("refreshed", servers=servers, nodes=[node.name for node in found.nodes])
+    return found
+
+
+def _replace(context: Context, name: str, content: bytes) -> None:
+    path = context.folder / name
+    if read_private(path) != content:
+        write_private(path, content)
+
+
+def _with_login(node: Node, kept: Node | None) -> Node:
+    if kept is None or kept.bmc is None or node.bmc is None:
+        return node
+    one, other = kept.bmc, node.bmc
+    if (one.address, one.port, one.user) != (other.address, other.port, other.user):
+        return node
+    return node.model_copy(update={"bmc": kept.bmc})
