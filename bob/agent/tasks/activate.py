@@ -31,9 +31,10 @@ from bob.agent.work import TASK_SECONDS, Work
 from bob.errors import DeadlinePassed, Permanent, Temporary
 from bob.provision.agents import BIN_DIR, BOB_UNIT
 from bob.provision.install import STORE
-from bob.waiting import Deadline
+from bob.waiting import Deadline, wait_for
 
 NAME = "activate"
+TRIAL_UNIT = "bob-agent-trial"
 PROGRAM = re.compile(r"[a-z][a-z0-9-]*")
 LOOKS = 60  # one each second; a busy host takes 20 s to start Python with our libraries
 IN_A_ROW = 5
@@ -44,7 +45,7 @@ def begin_trial(machine: Machine, former: str) -> None:
     """Look after the successor of this process; `former` is the program that we run."""
     try:
         ran = machine.run(
-            "systemd-run", "--collect", "--no-block", "--unit=bob-agent-trial",
+            "systemd-run", "--collect", "--no-block", f"--unit={TRIAL_UNIT}",
             "/bin/sh", "-c", trial_script(os.getpid(), former),
             timeout=START_SECONDS,
         )  # fmt: skip
@@ -75,6 +76,8 @@ def run(work: Work) -> dict[str, Any]:
     for name, place in programs.items():
         _check(work, name, place)
     links = {name: work.machine.path(BIN_DIR / name) for name in programs}
+    if work.args.get("look"):
+        _await_trial(work)
     changed = sorted(name for name, link in links.items() if _target(link) != programs[name])
     if work.args.get("look"):
         return _looked(work, changed)
@@ -95,6 +98,15 @@ def run(work: Work) -> dict[str, Any]:
     else:
         _forget_former(links)
     return {"changed": changed, "restarted": restarted}
+
+
+def _await_trial(work: Work) -> None:
+    """An agent that keeps crashing can still finish a task before it is rolled back."""
+    units = Units(work.machine, work.deadline)
+    wait_for(
+        lambda: not units.active(TRIAL_UNIT), what=f"the new {BOB_UNIT} stays up",
+        deadline=work.deadline, interval=0.5,
+    )  # fmt: skip
 
 
 def _looked(work: Work, changed: Sequence[str]) -> dict[str, Any]:

@@ -125,7 +125,7 @@ class NoteVersions(Step[OperationContext]):
         return (
             DONE
             if _with_versions(known, context) == known
-            else needed("the recorded monitors differ")
+            else needed("the recorded versions differ")
         )
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:

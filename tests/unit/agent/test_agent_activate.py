@@ -9,6 +9,7 @@ import pytest
 from bob.agent.machine import Ran
 from bob.agent.tasks import activate
 from bob.errors import DeadlinePassed, Permanent, Temporary
+from bob.waiting import Clock, Deadline
 from tests.unit.agent.agent_doubles import PlayedMachine, work
 
 OLD, NEW = (f"/opt/bob/store/nomad-{stamp * 16}/nomad" for stamp in "ab")
@@ -95,6 +96,20 @@ def test_when_nothing_starts_another_attempt_goes_on(machine: PlayedMachine) -> 
     result = activate.run(work(machine, programs={"nomad": NEW}, restart=["nomad"]))
     assert result == {"changed": ["nomad"], "restarted": ["nomad"]}
     assert str(machine.path(LINK).readlink()) == NEW
+
+
+def test_a_look_reports_a_rollback_that_the_trial_has_yet_to_make(machine: PlayedMachine) -> None:
+    def roll_back(seconds: float) -> None:
+        machine.path(LINK).unlink()
+        machine.path(LINK).symlink_to(OLD)
+        machine.running.remove(activate.TRIAL_UNIT)
+
+    activate.run(work(machine, programs={"nomad": NEW}))
+    machine.running.add(activate.TRIAL_UNIT)
+    task = work(machine, programs={"nomad": NEW}, look=True)
+    task.deadline = Deadline(30, Clock(sleep=roll_back))
+    with pytest.raises(Permanent, match="rolled back to the previous version"):
+        activate.run(task)
 
 
 def test_a_look_changes_nothing(machine: PlayedMachine) -> None:
