@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import io
 import re
-import shutil
 import subprocess
 import sys
 import tarfile
@@ -17,6 +16,7 @@ import pytest
 import yaml
 
 from bob.clients.consul.dialect import ACL_NOT_FOUND
+from bob.images import store
 from bob.toolchain import ensure_for_sandbox
 from bob.toolchain.tools import SANDBOX_CONSUL
 from tests.lab.harness import Lab
@@ -80,7 +80,8 @@ def _adapt_toolchain(source: Path) -> None:
     binaries.mkdir()
     for tool in tools:
         (binaries / tool.name).symlink_to(tool.path)
-    shutil.rmtree(source / "bob/toolchain/modules")
+    for recipe in source.glob("bob/toolchain/modules/*/go.*"):
+        recipe.write_text("")  # `bob shellenv` hashes them
     edits = [
         ("resolve.py", "    quick: list[Source] = [Cached()]\n",
          f"    path = Path({str(binaries)!r})\n    quick: list[Source] = []\n"),
@@ -106,3 +107,15 @@ def _add_libraries(lock: Path, packages: Path) -> None:
         install = [sys.executable, "-m", "pip", "install", "--quiet", "--no-deps"]
         install += ["--require-hashes", "--target", packages, "--requirement", wanted]
         subprocess.run(install, check=True, timeout=300)
+
+
+def share_layers(release: Released) -> None:
+    """Gives the release hard links to today's layers, so that it builds only those whose recipe
+    has changed. Their keys cover the build script, which differs in a dpkg option for speed."""
+    (release.packages / "bob/images" / store.SCRIPT).write_text(store.script())
+    cache = Path(release.environment["BOB_CACHE"], "images")
+    cache.mkdir(parents=True)
+    for kept in (store.home() / name for name in ("layers", "disks")):
+        if kept.is_dir():
+            link = ["--link"] if kept.stat().st_dev == cache.stat().st_dev else []
+            subprocess.run(["cp", "--archive", *link, kept, cache], check=True, timeout=900)

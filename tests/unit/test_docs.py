@@ -44,7 +44,7 @@ def test_commands_and_options_exist(page: str) -> None:
 
 @pytest.mark.parametrize("page", PAGES)
 def test_files_exist(page: str) -> None:
-    folders = {path.name for path in ROOT.iterdir() if path.is_dir()}
+    folders = {path.name for path in ROOT.iterdir() if path.is_dir()} - {"dist"}  # generated
     stored = tuple(value for name, value in vars(keys).items() if name.isupper() and "/" in value)
     for span in SPAN.findall((ROOT / page).read_text()):
         is_path = re.fullmatch(r"[a-z_]+(/[\w.-]+)+/?", span) and span.split("/")[0] in folders

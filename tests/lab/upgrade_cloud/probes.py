@@ -51,10 +51,11 @@ def watching(cloud: Cloud, address: str) -> Iterator[Seen]:
     """The result is complete afterwards."""
     seen, given = Seen(), cloud.environment()
     base, last = given["OS_AUTH_URL"].removesuffix("keystone/v3"), time.monotonic()
+    ca = given.get("OS_CACERT")  # a released cloud has none
 
     def answers(api: str) -> bool:
         try:
-            return requests.get(base + api, verify=given["OS_CACERT"], timeout=60).status_code < 500
+            return requests.get(base + api, verify=ca, timeout=60).status_code < 500
         except requests.RequestException:
             return False
 

@@ -16,7 +16,7 @@ from bob.services.release import release_of
 from tests.lab.clouds import BUILD_SECONDS, Cloud, behind_router, new_key, said
 from tests.lab.end_state import consul, nomad
 from tests.lab.harness import LONG, Lab, await_true
-from tests.lab.release import ZED_COMMIT, Released, unpacked
+from tests.lab.release import ZED_COMMIT, Released, share_layers, unpacked
 from tests.lab.sandboxes import sandboxes
 from tests.lab.upgrade_cloud.probes import WRITER, killing_leaders, longest_gap, watching
 
@@ -61,6 +61,7 @@ def old(without_orphans: None, tmp_path_factory: pytest.TempPathFactory) -> Iter
     home = tmp_path_factory.mktemp("zed")
     with sandboxes() as bring_up:
         lab = Released(bring_up("zed", 3), home / "state", unpacked(home, ZED_COMMIT))
+        share_layers(lab)
         lab.bob("init", "-f", write_inventory(lab), "--yes")
         cloud = Cloud(lab)
         cloud.bob("deploy", "cloud", "--yes", seconds=2 * BUILD_SECONDS)
