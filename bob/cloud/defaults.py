@@ -40,6 +40,7 @@ UPLOAD_SECONDS = 900.0
 LOOK_SECONDS = 1.0
 IMPORT = "glance-direct"
 HOST_SECONDS = 3600.0  # some minutes; a slow mirror or a busy host take many times that
+SHIPPED_NETWORK_QUOTA = {"ports": 500, "security_groups": 10, "security_group_rules": 100}
 SHIPPED_QUOTA = {"instances": 10, "cores": 20, "ram": 51200}
 MEGABYTES = 1024  # of a gigabyte of memory, as Nova counts
 
@@ -133,12 +134,17 @@ def ensure(cloud: Cloud) -> None:
 def lift_quota(cloud: Cloud) -> None:
     """Let the hosts be the limit of our project, unless somebody has chosen another one.
 
-    Nova allows ten virtual machines otherwise, however large the cloud is.
+    Nova allows ten VMs otherwise, however large the cloud is. And under any port quota it lists all
+    of the project's ports for each new VM.
     """
     project = cloud.current_project_id
-    now = cloud.compute.get_quota_set(project)
-    if {name: getattr(now, name) for name in SHIPPED_QUOTA} == SHIPPED_QUOTA:
-        cloud.compute.update_quota_set(project, **dict.fromkeys(SHIPPED_QUOTA, -1))
+    for read, update, shipped in (
+        (cloud.network.get_quota, cloud.network.update_quota, SHIPPED_NETWORK_QUOTA),
+        (cloud.compute.get_quota_set, cloud.compute.update_quota_set, SHIPPED_QUOTA),
+    ):
+        now = read(project)
+        if {name: getattr(now, name) for name in shipped} == shipped:
+            update(project, **dict.fromkeys(shipped, -1))
 
 
 def find_network(cloud: Cloud) -> Any:

@@ -43,6 +43,7 @@ def try_one(context: Context, login: Login, say: Say) -> float:
         key = own_key(None, Path(home), say, agent=False)
         _await_hypervisor(cloud, say)
         software_checksums = ready(context, cloud, say)
+        defaults.lift_quota(cloud)  # an earlier Bob lifted fewer
         left = [each for each in cloud.compute.servers() if each.name == TRIAL]
         launch.remove(cloud, left)  # of a trial that was interrupted
         size = Size(1, 512, 4)

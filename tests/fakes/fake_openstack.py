@@ -43,6 +43,9 @@ class FakeOpenStack:
     fault: str = ""
     """Why no new server starts."""
     quota: Json = field(default_factory=lambda: {"instances": 10, "cores": 20, "ram": 51200})
+    network_quota: Json = field(
+        default_factory=lambda: {"port": 500, "security_group": 10, "security_group_rule": 100}
+    )
     agents: list[Json] = field(default_factory=list)
     looks: int = 1
     """How often a new server is looked at before it runs."""
@@ -80,11 +83,16 @@ class FakeOpenStack:
             return 200, {"hypervisors": [self._hypervisor(host) for host in self.hosts]}
         if folder == "agents":
             return 200, {"agents": self.agents}
-        if folder == "os-quota-sets":
+        quotas = {
+            "os-quota-sets": ("quota_set", self.quota),
+            "quotas": ("quota", self.network_quota),
+        }
+        if folder in quotas:
+            key, quota = quotas[folder]
             if method == "PUT":
                 self.asked.append((method, folder))
-                self.quota |= body["quota_set"]
-            return 200, {"quota_set": {"id": ident, **self.quota}}
+                quota |= body[key]
+            return 200, {key: {"id": ident, **quota}}
         if folder not in ONE:
             return 404, {"error": {"message": f"the fake has no {path}"}}
         return self._resource(method, folder, ident, query, body)

@@ -147,13 +147,14 @@ def test_a_cloud_is_prepared_once_and_follows_the_range_of_the_inventory(
     assert len(cloud.there["networks"]) == len(cloud.there["subnets"]) == 1
     assert {each["name"] for each in cloud.there["flavors"].values()} == {*defaults.SIZES}
     assert cloud.quota == dict.fromkeys(cloud.quota, -1)
+    assert cloud.network_quota == dict.fromkeys(cloud.network_quota, -1)
     (subnet,) = cloud.there["subnets"].values()
     assert subnet["gateway_ip"] is None
     assert subnet["enable_dhcp"] is False
     (image,) = cloud.there["images"].values()
     assert (image["status"], image["size"], image["os_admin_user"]) == ("active", 1004, "debian")
     cloud.asked.clear()
-    cloud.quota["cores"] = 64
+    cloud.quota["cores"] = cloud.network_quota["port"] = 64
     longer = Site(SITE.network, SITE.first, IPv4Address("10.0.0.250"))
     with connection.connected(cloud.login) as client:
         defaults.ensure(client)
