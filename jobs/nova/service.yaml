@@ -20,6 +20,7 @@ upgrade:
   migrate: [nova-manage api_db sync, nova-manage db sync]
   online: [nova-manage db online_data_migrations]
   check: nova-status upgrade check
+  reload: [conductor]
 parameters:
   workers: {type: integer, default: 1, minimum: 1, maximum: 64, sized: workers, title: Worker processes per instance}
   database_password: {type: text, secret: true, generate: password, shared_with: {mariadb: nova}}

@@ -224,6 +224,11 @@ class Rollouts(Calls):
         """Restart the running tasks of an allocation in place."""
         self._http.request("PUT", f"/v1/client/allocation/{name(allocation)}/restart", body={})
 
+    def reload(self, allocation: str, task: str) -> None:
+        """Send SIGHUP to a task."""
+        body = {"Task": task, "Signal": "SIGHUP"}
+        self._http.request("PUT", f"/v1/client/allocation/{name(allocation)}/signal", body=body)
+
     def log(self, allocation: str, task: str, stream: str, last: int) -> str:
         """The last bytes of a log of a task ("stdout" or "stderr"); fetched from its node."""
         logs = self._nomad.client.stream_logs

@@ -43,7 +43,7 @@ class UpgradeCloud(Kind):
             *first, PauseHa(*both), StopApis(*both), Backup(*both),
             *(Migrate(*both, version) for version in (*plan.hops, target.version)),
             switching.Commit(*both), switching.RecreateQueues(*both), switching.StartApis(*both),
-            ResumeHa(*both), switching.UpgradeRest(*both),
+            ResumeHa(*both), switching.UpgradeRest(*both), switching.Reload(*both),
             Check(*both, "verify", "Finish the online migrations, and run the checks again"),
         )  # fmt: skip
 

@@ -76,6 +76,21 @@ class StartApis(Switching):
         start(context, self.catalogue(context), specs, deadline)
 
 
+class Reload(Stage):
+    """Nova's conductor caches the oldest compute version at its start, when the hosts have not yet
+    reported the new one. Until it is reloaded, what depends on that version stays off."""
+
+    name = "reload"
+    title = "Reload the services that cache the hosts' version"
+
+    def run(self, context: OperationContext, deadline: Deadline) -> None:
+        for service in map(self.catalogue(context).service, self.plan.services):
+            for task in service.upgrade.reload if service.upgrade else ():
+                for allocation in context.nomad.state.allocations(service.name):
+                    if allocation.running:
+                        context.nomad.rollouts.reload(allocation.id, task)
+
+
 class UpgradeRest(Switching):
     """MariaDB and what is not OpenStack. Each database node runs `mariadb-upgrade` once it has
     joined."""

@@ -197,6 +197,8 @@ class Upgrade(Part):
     """Data migrations that are safe while it runs."""
     check: str = ""
     """Exits 0 if the service can be upgraded, 1 with warnings."""
+    reload: tuple[str, ...] = ()
+    """Not commands, but tasks that get SIGHUP once the hosts run the new release."""
 
 
 class Service(Part):

@@ -13,6 +13,7 @@ import yaml
 
 from bob.keys import HA_PAUSE_KEY
 from bob.services.release import release_of
+from tests.lab import fake_hypervisors
 from tests.lab.clouds import BUILD_SECONDS, Cloud, behind_router, new_key, said
 from tests.lab.end_state import consul, nomad
 from tests.lab.harness import LONG, Lab, await_true
@@ -153,3 +154,6 @@ def test_the_upgrade_keeps_vms_running_and_old_resources_usable(used: Used) -> N
     api.delete_volume(api.create_volume(size=1, wait=True, timeout=LONG).id)
     new = cloud.launch(used.key)
     cloud.bob("vm", "rm", new["name"], "--yes")
+    # They refuse to start while a conductor believes that a host runs Zed.
+    with fake_hypervisors.running(cloud) as joined:
+        assert {*joined} <= {each.host for each in api.compute.services()}

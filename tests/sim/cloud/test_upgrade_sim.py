@@ -33,7 +33,8 @@ from tests.unit.services.service_world import Leader, Quiet, World
 SERVICES = {
     "mariadb": "count: 3\nstays: true\nmajority: true",
     "rabbitmq": "count: 3\nstays: true\nmajority: true",
-    "nova": "count: 2\ndepends: [mariadb, rabbitmq]\nupgrade: {migrate: [sync], check: check}",
+    "nova": "count: 2\ndepends: [mariadb, rabbitmq]\n"
+    "upgrade: {migrate: [sync], check: check, reload: [t]}",
     "compute": "count: {per_node: 1}\ndepends: [nova]",
     "redis": "count: 1",
 }
@@ -77,6 +78,13 @@ class Cloud(World):
         monkeypatch.setattr(commands.Commands, "carry_out", self.run_commands)
         monkeypatch.setattr(Tasks, "start", lambda *_: None)
         monkeypatch.setattr(Tasks, "wait", lambda *_: {})
+        self.reloaded = set()
+        monkeypatch.setattr(self.nomad.rollouts, "reload", self.reload)
+
+    def reload(self, allocation, task):
+        self.write()
+        assert self.running_on("compute") and self.spec("compute").release == "epoxy"
+        self.reloaded.add((allocation, task))
 
     def assert_stopped(self):
         assert not self.running_on("nova") and not self.running_on("compute")
@@ -145,6 +153,7 @@ class Cloud(World):
 
     def assert_runs(self, release):
         assert release_of(self.consul) == release
+        assert len(self.reloaded) == {"zed": 0, "epoxy": self.spec("nova").count}[release]
         assert self.schema == {"zed": "zed", "epoxy": "2025.1"}[release]
         assert self.consul.kv.get(HA_PAUSE_KEY) is None
         for name in SERVICES:
