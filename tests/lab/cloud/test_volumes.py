@@ -10,6 +10,7 @@ import openstack
 import pytest
 import requests
 
+from tests.lab import tiny_guest
 from tests.lab.clouds import BUILD_SECONDS, Cloud, said
 from tests.lab.harness import LONG, await_true
 
@@ -51,6 +52,22 @@ def attached(
 def detached(client: openstack.connection.Connection, machine: dict[str, Any], volume: Any) -> None:
     server = client.compute.find_server(machine["name"])
     client.detach_volume(server, client.get_volume(volume.id), wait=True, timeout=LONG)
+
+
+def test_a_volume_becomes_a_qcow2_image_and_a_volume_again(cloud: Cloud) -> None:
+    client = cloud.openstack()
+    first = client.create_volume(size=1, image=tiny_guest.image(client).id, timeout=LONG)
+    upload = {"os-volume_upload_image": {"image_name": "uploaded", "disk_format": "qcow2"}}
+    (answer,) = (
+        client.block_storage.post(f"/volumes/{first.id}/action", json=upload).json().values()
+    )
+    image = client.image.get_image(answer["image_id"])
+    assert client.image.wait_for_status(image, "active", wait=LONG).virtual_size == 2**30
+    second = client.create_volume(size=1, image=image.id, timeout=LONG)
+    assert second.is_bootable
+    for volume in (first, second):
+        client.delete_volume(volume.id, timeout=LONG)
+    client.image.delete_image(image)
 
 
 def test_a_snapshot_has_what_was_written_before_it(
