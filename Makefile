@@ -93,8 +93,8 @@ bench: setup ## Measure commands, init, failover, services and operations
 	@$(BIN)/python tests/bench/ha_healing.py
 	@$(BIN)/python tests/bench/commands.py
 
-tempest: setup ## Tempest on a new cloud, or on that of BOB_TESTS_CLOUD (ONLY=regex, RESUME=1)
-	@$(BIN)/python -m tests.interop.tempest $(if $(RESUME),--resume) '$(ONLY)'
+tempest: setup ## Tempest on a new cloud, or on that of BOB_TESTS_CLOUD (ONLY=regex, RESUME=1, CACHE=1)
+	@$(BIN)/python -m tests.interop.tempest $(if $(RESUME),--resume) $(if $(CACHE),--keystone-cache) '$(ONLY)'
 
 deb: $(BIN)/.ready ## Build dist/bob_VERSION_ARCH.deb, the command for Debian and Ubuntu
 	@$(BIN)/python scripts/deb.py

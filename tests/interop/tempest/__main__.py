@@ -25,6 +25,7 @@ def main() -> int:
     parser.add_argument("--resume", action="store_true", help="keep earlier passes and skips")
     parser.add_argument("--workers", type=int, default=4)
     parser.add_argument("--hosts", type=int, default=3, help="of a new cloud")
+    parser.add_argument("--keystone-cache", action="store_true", help="one process, with a cache")
     options = parser.parse_args()
 
     OUTPUT.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -37,6 +38,8 @@ def main() -> int:
     todo = [each.test for each in report.outcomes(tests, results) if each.unexplained]
     if todo:
         with given_or_new("tempest", options.hosts) as cloud, site.prepared(cloud) as settings:
+            if options.keystone_cache:
+                site.cache_keystone(cloud)
             for login in (False, True):
                 if part := [test for test in todo if bool(LOGIN.search(test)) == login]:
                     tempest.run(part, settings(login), results, options.workers)

@@ -74,4 +74,6 @@ class Tempest:
         ]  # fmt: skip
         subprocess.run([command[0], "init"], cwd=work, check=True)
         own = {"TEMPEST_CONFIG_DIR": str(work), "PYTHON": f"{self.venv}/bin/python"}
+        if ca := config.get("identity", "ca_certificates_file", fallback=""):
+            own["SSL_CERT_FILE"] = ca  # the dashboard test ignores that option
         return command, os.environ | own
