@@ -8,6 +8,7 @@ from __future__ import annotations
 import argparse
 import re
 import sys
+from itertools import groupby
 from pathlib import Path
 
 from tests.interop.tempest import report, runner, site
@@ -15,8 +16,17 @@ from tests.lab.clouds import given_or_new
 
 OUTPUT = Path("dist/tempest")
 API = re.compile(r"tempest\.api\.(identity|image|compute|network|volume)\.")
-# The smoke tests that log in. They boot Debian; all others boot the tiny guest.
-LOGIN = re.compile(r"tempest\.scenario\.|\.test_add_remove_fixed_ip\[")
+# The tests that always log in. They boot Debian; all others boot the tiny guest.
+LOGIN = re.compile(
+    r"tempest\.scenario\.|\.test_(add_remove_fixed_ip|rebuild_volume_backed_server)\["
+)
+# These need a project network with a router; all others share the external network.
+ROUTED = re.compile(r"\.compute\..*(FloatingIPsAssociation|_dissociate_floating_ip\[)")
+
+
+def needs(test: str) -> tuple[bool, bool]:
+    """A guest login, and a router."""
+    return bool(LOGIN.search(test)), bool(LOGIN.search(test) or ROUTED.search(test))
 
 
 def main() -> int:
@@ -40,9 +50,8 @@ def main() -> int:
         with given_or_new("tempest", options.hosts) as cloud, site.prepared(cloud) as settings:
             if options.keystone_cache:
                 site.cache_keystone(cloud)
-            for login in (False, True):
-                if part := [test for test in todo if bool(LOGIN.search(test)) == login]:
-                    tempest.run(part, settings(login), results, options.workers)
+            for needed, part in groupby(sorted(todo, key=needs), needs):
+                tempest.run(list(part), settings(*needed), results, options.workers)
     outcomes = report.outcomes(tests, results)
     (OUTPUT / "report.txt").write_text(report.details(outcomes))
     print(f"{report.summary(outcomes)}\nEvery skip and failure: {OUTPUT / 'report.txt'}")

@@ -22,14 +22,14 @@ SLOW = 600  # seconds that a resource may take on emulated hosts
 
 
 @contextmanager
-def prepared(cloud: Cloud) -> Iterator[Callable[[bool], Settings]]:
-    """Yields the settings for tests with, or without, a guest login."""
+def prepared(cloud: Cloud) -> Iterator[Callable[[bool, bool], Settings]]:
+    """Yields the settings for tests with, or without, a guest login and a router."""
     cloud.ensure_cinder()
     # Tempest creates about a thousand users.
     cloud.bob("config", "set", "keystone", "hash_rounds=4", "--yes")
     remove_leftovers(cloud.openstack())
     with served(cloud.lab.sandbox.layout.machine_address, tiny_guest.disk("qcow2")) as url:
-        yield lambda login: settings(cloud, url, login=login)
+        yield lambda login, routed: settings(cloud, url, login=login, routed=routed)
 
 
 def cache_keystone(cloud: Cloud) -> None:
@@ -86,7 +86,7 @@ def served(address: str, content: bytes) -> Iterator[str]:
             server.shutdown()
 
 
-def settings(cloud: Cloud, image_url: str, *, login: bool) -> Settings:
+def settings(cloud: Cloud, image_url: str, *, login: bool, routed: bool) -> Settings:
     api, given = cloud.openstack(), cloud.environment()
     lan = defaults.find_network(api)
     if login:
@@ -101,7 +101,7 @@ def settings(cloud: Cloud, image_url: str, *, login: bool) -> Settings:
             "admin_username": given["OS_USERNAME"],
             "admin_password": given["OS_PASSWORD"].replace("$", "$$"),
             "admin_project_name": given["OS_PROJECT_NAME"],
-            "create_isolated_networks": login,
+            "create_isolated_networks": routed,
         },
         "identity": {
             "uri_v3": given["OS_AUTH_URL"],
