@@ -41,6 +41,7 @@ END = bytes(1024)  # of a tar archive
 UNCHECKED = (1).to_bytes(4, "little")  # PEP 552: the source is not looked at, so times do not count
 OPTIMIZE = 2  # without docstrings: 2 MB less in memory; must agree with `-OO` below
 
+IMPORTED = ("sidecars/runtime/", "sidecars/monitoring/")  # by the daemons, too
 LAUNCHER = "bob-agent"
 # -I -S: nothing of the host but the standard library is ever imported. no_debug_ranges: no columns
 # in tracebacks, and 10 % less memory. A host whose Debian was upgraded in place has another python3
@@ -211,7 +212,7 @@ def members(entries: Iterable[Entry], texts: Mapping[str, bytes], *, compiled: b
 
 def _of_a_task(place: str) -> bool:
     """A job's template, or a sidecar that the agent ships as source and never imports."""
-    shipped = place.startswith(("jobs/", "sidecars/")) and not place.startswith("sidecars/runtime/")
+    shipped = place.startswith(("jobs/", "sidecars/")) and not place.startswith(IMPORTED)
     return shipped and place not in ("jobs/__init__.py", "sidecars/__init__.py")
 
 

@@ -34,24 +34,24 @@ NOT_ON_NODES = (
     "bob/commands",
     "bob/console.py",
     "bob/sandbox",
+    "bob/support",
     "bob/toolchain/bundle/requirements.lock",
     "bob/toolchain/display.py",
     "bob/toolchain/modules",
-    "healthcheck/doctor",
+    "healthcheck/doctor/render.py",
 )
 # `rich` and `typer` draw the command line; `charset-normalizer` guesses what the web means and
-# takes 3 MB of memory; `pycparser` is for those who compile with cffi; `dateutil` is for what
-# vendors add to IPMI; `pip` fetches programs and libraries for hosts; with `openstacksdk` people
-# start virtual machines.
+# takes 3 MB of memory; `pycparser` is for those who compile with cffi; `pip` fetches programs and
+# libraries for hosts; with `openstacksdk` people start virtual machines.
 UNUSED_LIBRARIES = frozenset({
-    "rich", "typer", "charset-normalizer", "openstacksdk", "pip", "pycparser", "python-dateutil",
-    "tzdata",
+    "rich", "typer", "charset-normalizer", "openstacksdk", "pip", "pycparser", "tzdata",
 })  # fmt: skip
 UNUSED_FILES = re.compile(
     r"(^|/)(tests?|__pycache__)/|\.(pyi|pyx|pxd|c|h|js|typed|completion|dist-info/.*)$"
     r"|^zstandard/(_cffi|backend_cffi)"  # the backend in C is the one that is used
     r"|^pydantic/(v1/|mypy\.py)"  # the model of ten years ago, and a plugin for developers
     r"|^pyghmi/(cmd|redfish|util|ipmi/oem)/"  # what vendors add to IPMI, and another protocol
+    r"|^apprise/(assets|i18n)/"  # icons and translations
     r"|^cffi/|^\.\."  # programs, and all of cffi but its extension
 )
 

@@ -92,7 +92,7 @@ def test_it_holds_what_a_node_uses_and_nothing_else(files: dict[str, bytes]) -> 
         assert not place.endswith((".pyi", ".c", "RECORD")), place
         assert not {"test", "tests"} & set(Path(place).parts), place
     total = sum(len(data) for data in files.values())
-    assert total < 45_000_000
+    assert total < 66_000_000
 
 
 def test_every_module_has_byte_code_that_is_valid_at_any_time(files: dict[str, bytes]) -> None:
