@@ -115,7 +115,8 @@ def run(arguments: list[str]) -> int:
     from bob import console, logs
 
     log = logs.get()
-    log.info("started", version=__version__, arguments=arguments)
+    secret = arguments[:1] in (["alert"], ["monitoring"])  # any part of their URLs may be a token
+    log.info("started", version=__version__, arguments=arguments[:2] if secret else arguments)
     try:
         if show := quick(arguments):
             show()

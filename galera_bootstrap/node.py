@@ -6,6 +6,7 @@ a record from which the next one goes on.
 
 from __future__ import annotations
 
+import json
 import shutil
 import socket
 import sys
@@ -343,6 +344,8 @@ class Supervisor(Daemon):
             self._writer.wait(HOLD_SECONDS)
         if self.stalled:
             return super().health(path)
+        if path == "/metrics":
+            return 200, json.dumps(self._database.metrics if self._database.runs() else {})
         well = self.own.server is Server.PRIMARY and (path != "/writer" or self._writer.is_set())
         note = f" ({self.own.note})" if self.own.note else ""
         return (200 if well else 503), f"{self.decision.do}: {self.decision.why}{note}"

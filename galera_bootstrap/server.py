@@ -33,8 +33,14 @@ _STATUS = """\
 SELECT variable_name, variable_value FROM information_schema.global_status WHERE variable_name IN (
 'wsrep_cluster_status', 'wsrep_local_state_comment', 'wsrep_ready', 'wsrep_connected',
 'wsrep_cluster_state_uuid', 'wsrep_last_committed', 'wsrep_incoming_addresses',
-'wsrep_local_recv_queue')
+'wsrep_local_recv_queue', 'wsrep_cluster_size', 'wsrep_flow_control_sent', 'threads_connected',
+'questions')
 UNION SELECT 'read_only', @@global.read_only UNION SELECT 'version', @@version"""
+_METRICS = {
+    "wsrep_cluster_size": "cluster_size", "wsrep_local_recv_queue": "receive_queue",
+    "threads_connected": "connections", "questions": "+queries_per_s",
+    "wsrep_last_committed": "+commits_per_s", "wsrep_flow_control_sent": "+flow_control_per_s",
+}  # fmt: skip
 
 
 @dataclass(frozen=True)
@@ -66,6 +72,8 @@ class Database:
         self._synced = False  # since its last start
         self._upgrade: subprocess.Popen[bytes] | None = None
         self.note = ""
+        self.metrics: dict[str, str] = {}
+        """As of the last status. Names of counters start with "+"."""
 
     # What it knows
 
@@ -131,6 +139,7 @@ class Database:
         rows = self.ask(_STATUS)
         found = dict(row.split("\t", 1) for row in rows if "\t" in row)
         found = {name.lower(): value for name, value in found.items()}
+        self.metrics = {name: found[key] for key, name in _METRICS.items() if key in found}
         return found if "wsrep_cluster_status" in found and "version" in found else {}
 
     def ask(self, sql: str) -> list[str]:

@@ -19,6 +19,7 @@ from bob.daemon.parts import Beat, Part, tell_ready, tell_stopping, watch
 from healthcheck import numbers, records
 from healthcheck.config import HealthConfig
 from healthcheck.findings import Finding
+from healthcheck.metrics import part as collector
 from healthcheck.node import host
 from healthcheck.node.decide import decide
 from healthcheck.node.echo import Responder
@@ -51,6 +52,7 @@ class Daemon:
         self._report = Report(consul, config.node, NODECHECK, f"{records.NODES}{config.node}")
         self._responder = Responder(config.echo_port, config.networks)
         self._cluster = _cluster_watch(config, address, run_dir)
+        self._collector = collector.works(consul, config.node, lambda: self._facts)
         self._metrics = MetricsServer(LOOPBACK, config.metrics_port, self._samples)
 
     def run(self) -> int:
@@ -79,6 +81,7 @@ class Daemon:
             "links": self._sensor.links.run,
             "echo": self._responder.run,
             "metrics": self._metrics.run,
+            **self._collector,
         }
         if self._cluster is not None:
             works |= {"election": self._cluster.elect, "cluster": self._cluster.run}

@@ -91,10 +91,14 @@ def follow(session: Any) -> None:
         return
     session.trust_env = False
     for adapter in session.adapters.values():
-        pools = adapter.poolmanager.pool_classes_by_scheme
-        adapter.poolmanager.pool_classes_by_scheme = {
-            scheme: _proxied(pool) for scheme, pool in pools.items()
-        }
+        follow_pools(adapter.poolmanager)
+
+
+def follow_pools(manager: Any) -> None:
+    """The same for a `urllib3.PoolManager`."""
+    if proxy() is not None:
+        pools = manager.pool_classes_by_scheme
+        manager.pool_classes_by_scheme = {scheme: _proxied(pool) for scheme, pool in pools.items()}
 
 
 def _proxied(pool: Any) -> type:

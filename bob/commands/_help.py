@@ -11,6 +11,7 @@ SUBJECTS = {
     "Nodes": ("add-node", "remove-node", "maintain", "promote", "demote", "rehearse"),
     "Services": ("deploy", "undeploy", "scale", "service", "config", "images"),
     "Virtual machines": ("launch", "vm", "network", "ha"),
+    "Monitoring": ("alert", "top", "metrics", "usage", "logs", "report", "monitoring"),
     "Storage and database": ("storage", "disk", "db"),
     "Backup and recovery": ("backup", "restore", "recover-quorum"),
     "Access and security": ("ui", "shellenv", "certificate", "rotate", "tunnel"),

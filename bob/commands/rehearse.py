@@ -12,7 +12,7 @@ from bob import console
 from bob.commands._cluster import load_context
 from bob.commands._operation import Options, operation, record
 from bob.commands._watch import attend, print_operation, unfinished
-from bob.commands.maintain import parse_seconds
+from bob.durations import parse_seconds
 from bob.errors import BobError, Degraded, PreflightRefused, UsageError
 
 if TYPE_CHECKING:

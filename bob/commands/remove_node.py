@@ -27,7 +27,7 @@ def remove_node(
 
     A server is replaced first. A dead host is removed without being wiped.
     """
-    from bob.commands.maintain import parse_seconds
+    from bob.durations import parse_seconds
     from bob.members.removal.local import forget_here
     from bob.state.operator_context import Context
 

@@ -68,7 +68,10 @@ def decide(published: Published | None, said: Said, now: float) -> Announce | Re
 
 
 class CheckReporter:
-    """Keeps the check as `said` wants it. `consul` needs the right to write `service`."""
+    """Keeps the check as `said` wants it. `consul` needs the right to write `service`.
+
+    `details` are its `port` and `tags`.
+    """
 
     def __init__(
         self,
@@ -76,7 +79,9 @@ class CheckReporter:
         service: str,
         said: Callable[[], Said],
         monotonic: Callable[[], float],
+        **details: object,
     ) -> None:
+        self._details = details
         self._consul = consul
         self._service = service
         self._said = said
@@ -105,10 +110,14 @@ class CheckReporter:
         agent, said = self._consul.agent, action.said
         try:
             if self._published is None:  # it may know us from before, with another token
-                agent.register_service(self._service, TTL_SECONDS, _note(), said.status)
+                agent.register_service(
+                    self._service, TTL_SECONDS, _note(), said.status, **self._details
+                )
             agent.update_check(self._service, said.status, said.sentence)
             if isinstance(action, Announce):
-                agent.register_service(self._service, TTL_SECONDS, _note(), said.status)
+                agent.register_service(
+                    self._service, TTL_SECONDS, _note(), said.status, **self._details
+                )
             self._published = Published(said, self._now())
             self._fault.passed()
         except BobError as error:

@@ -6,6 +6,7 @@ import contextlib
 import os
 import signal
 import subprocess
+import sys
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -114,3 +115,11 @@ def kill(child: subprocess.Popen[str]) -> None:
     if child.poll() is None:
         with contextlib.suppress(ProcessLookupError):
             os.killpg(child.pid, signal.SIGKILL)
+
+
+def own_module(module: str, home: Path = Path(__file__).parents[2]) -> tuple[str, ...]:
+    """The argv that runs one of Bob's modules: on a node by its launcher, else from the sources."""
+    launcher = home / "bob-agent"
+    return (
+        (str(launcher), "--part", module) if launcher.exists() else (sys.executable, "-m", module)
+    )

@@ -83,6 +83,9 @@ CEPH_SERVICES = ("ceph-mon", "ceph-mgr", "ceph-osd")
 # It registers this one while its firewall is not as it should be.
 FIREWALL_SERVICE = "firewall"
 
+# InfluxDB on the servers, while monitoring is deployed.
+STORE_UNIT, STORE_SERVICE = "bob-influxdb", "monitoring-store"
+
 # They run Bob itself, and restart when all else has.
 OWN_UNITS = (BOB_UNIT, HEALTH_UNIT, HA_UNIT)
 

@@ -16,6 +16,7 @@ from bob.clients.consul.acl import Policy
 from bob.keys import (
     ACTIVE,
     CLUSTER_KEY,
+    COLLECTOR_KEY,
     COMPUTE_HOSTS,
     CONFIG,
     FACTS,
@@ -43,7 +44,7 @@ from bob.keys import (
     STORAGE,
     TASKS,
 )
-from bob.provision.agents import CEPH_SERVICES, FIREWALL_SERVICE, HA_UNIT
+from bob.provision.agents import CEPH_SERVICES, FIREWALL_SERVICE, HA_UNIT, STORE_SERVICE
 from inventory import Cluster, NetworkName, Node
 from inventory.names import COMPUTE
 
@@ -112,6 +113,7 @@ def node_policy(node: str) -> Policy:
                 ("key_prefix", NODES, "read"),
                 ("node", node, "read"),
                 ("service", "bob", "write"),
+                ("service", STORE_SERVICE, "write"),  # to deregister it after a demotion
                 *(("service", name, "write") for name in (*CEPH_SERVICES, FIREWALL_SERVICE)),
                 ("service_prefix", "", "read"),  # the ports of the instances on its node
                 ("session", node, "read"),
@@ -126,6 +128,7 @@ def health_policy(node: str, network: NetworkName) -> Policy:
     if network is NetworkName.MGMT:
         rules += [
             ("key", f"{HEALTH}nodes/{node}", "write"),
+            ("key", COLLECTOR_KEY, "read"),
             ("service", "nodecheck", "write"),
             ("session", node, "write"),
         ]

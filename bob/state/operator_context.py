@@ -70,6 +70,19 @@ class Tokens:
     nomad_management: str = field(repr=False)
     consul_management: Mapping[str, str] = field(repr=False)
 
+    @classmethod
+    def of(cls, known: Secrets) -> Tokens:
+        """Out of all secrets."""
+        return cls(
+            operator=known.operator.get_secret_value(),
+            requests=known.requests.get_secret_value(),
+            nomad_management=known.nomad_management.get_secret_value(),
+            consul_management={
+                network: token.get_secret_value()
+                for network, token in known.consul_management.items()
+            },
+        )
+
 
 @dataclass(frozen=True)
 class Context:
@@ -224,16 +237,7 @@ class Context:
                 return Tokens(**{each.name: found[each.name] for each in fields(Tokens)})
         except (ValueError, KeyError, TypeError, AttributeError):
             pass
-        known = self.secrets()  # says what is wrong with the file
-        return Tokens(
-            operator=known.operator.get_secret_value(),
-            requests=known.requests.get_secret_value(),
-            nomad_management=known.nomad_management.get_secret_value(),
-            consul_management={
-                network: token.get_secret_value()
-                for network, token in known.consul_management.items()
-            },
-        )
+        return Tokens.of(self.secrets())  # says what is wrong with the file
 
     def consul(self, network: NetworkName = NetworkName.MGMT) -> Consul:
         """The Consul API of a network on whichever server answers, with the operator's token."""

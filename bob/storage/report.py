@@ -79,6 +79,8 @@ class Report(BaseModel):
     used: int = 0
     free: int = 0
     pools: Mapping[str, int] = Field(default_factory=dict)
+    io: Mapping[str, int] = Field(default_factory=dict)
+    """Client operations and bytes per second."""
     reserve_open: bool = False
     needed: tuple[str, ...] = ()
     outdated: tuple[str, ...] = ()

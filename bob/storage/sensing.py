@@ -14,6 +14,11 @@ from bob.storage.placement import POOLS
 from bob.storage.record import Storage
 from bob.storage.report import FULL, DiskFacts, Report
 
+IO = {
+    "reads_per_s": "read_op_per_sec", "writes_per_s": "write_op_per_sec",
+    "read_bytes_per_s": "read_bytes_sec", "write_bytes_per_s": "write_bytes_sec",
+}  # fmt: skip
+
 
 def look(ceph: Ceph, storage: Storage, now: float) -> Report:
     """Ask Ceph, and judge it; takes a third of a second. Never raises for what storage does."""
@@ -64,6 +69,7 @@ def _look(ceph: Ceph, storage: Storage, now: float) -> Report:
         used=df["stats"]["total_used_raw_bytes"],
         free=min((pool["stats"]["max_avail"] for pool in df["pools"]), default=0),
         pools={pool["name"]: pool["stats"]["stored"] for pool in df["pools"]},
+        io={name: groups.get(key, 0) for name, key in IO.items()},
         by_class=all(storage.classes.get(pool) for pool in POOLS),
         outdated=tuple(sorted(outdated(quorum["monmap"], daemons, hosts))),
         purgeable=purgeable,

@@ -7,13 +7,13 @@ import json
 import os
 import select
 import subprocess
-import sys
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
 import bob
 from bob.errors import Permanent, Temporary
+from bob.machine.programs import own_module
 from bob.waiting import Deadline
 
 LOGIN_SECONDS = 8.0  # a BMC may take two; and the child may have to be started first
@@ -33,11 +33,8 @@ class Account:
 
 
 def program(home: Path = Path(bob.__file__).parents[1]) -> tuple[str, ...]:
-    """How the child is started: on a node by what starts Bob's daemons, else from the sources."""
-    launcher = home / "bob-agent"
-    if launcher.exists():
-        return str(launcher), "--part", CHILD
-    return sys.executable, "-m", CHILD
+    """How the child is started."""
+    return own_module(CHILD, home)
 
 
 class Session:

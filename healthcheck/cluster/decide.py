@@ -28,6 +28,7 @@ TELLS = {
     "computeha": "For details: bob ha status",
     "firewall": "For details, on that host: journalctl -u bob-agent; nft list table inet bob",
     "mariadb": "See what it is waiting for: bob db status",
+    "monitoring": "For details: bob monitoring status",
 }
 CEPH_LEVELS = {"HEALTH_OK": Level.OK, "HEALTH_WARN": Level.WARNING}
 

@@ -118,7 +118,7 @@ def _cluster(seen: Observation) -> Iterator[Finding]:
             Level.WARNING, f"backup of {service}", what,
             "bob op ls shows why the robot makes none; bob db backup makes one now.",
         )  # fmt: skip
-    yield from told.cloud
+    yield from (*told.cloud, *told.reports)
     heard = _heard(told, CLUSTERCHECK)
     if told.cluster is None or not heard:
         yield Finding(

@@ -17,7 +17,7 @@ class Told:
 
     `outdated`: nodes whose certificates ended while they were away. `late`: services without a new
     backup, and of which day the last one is ("" without one). `cloud`: what the robot's audit of
-    the cloud has found.
+    the cloud has found. `reports`: the findings of alerting and metering.
     """
 
     nodes: Mapping[str, Record]
@@ -26,6 +26,7 @@ class Told:
     outdated: frozenset[str] = frozenset()
     late: Mapping[str, str] = field(default_factory=dict)
     cloud: tuple[Finding, ...] = ()
+    reports: tuple[Finding, ...] = ()
 
 
 @dataclass(frozen=True)

@@ -11,7 +11,7 @@ from bob import logs
 from bob.clients import routes
 from bob.clients.consul import Consul
 from bob.errors import BobError
-from bob.keys import BACKUPS, CLOUD_AUDIT_KEY, HEALTH, SERVICES
+from bob.keys import BACKUPS, CLOUD_AUDIT_KEY, HEALTH, HEALTH_REPORTS, SERVICES
 from bob.provision.agents import HEALTH_ECHO_PORT
 from bob.state.backups import Backups
 from bob.state.cluster_records import ClusterRecords
@@ -72,6 +72,12 @@ def _told(context: Context) -> Told | str:
             name for name, spec in specs.items() if (spec.certificates_until or inf) < time.time()
         ),
         late=late,
+        reports=tuple(
+            finding
+            for key, record in parsed.items()
+            if key.startswith(HEALTH_REPORTS)
+            for finding in record.findings
+        ),
         cloud=tuple(
             Finding(Level.WARNING, found["subject"], found["what"], found["cure"])
             for entry in entries

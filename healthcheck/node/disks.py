@@ -42,14 +42,18 @@ def _space(mount: Mount, ended: Ended | None) -> Space:
     return Space(mount, blocks * block, free * block, inodes, inodes_free)
 
 
+def names() -> list[str]:
+    """The physical disks; none where smartctl is not installed."""
+    if shutil.which(SMARTCTL) is None:
+        return []
+    return sorted(entry.name for entry in BLOCK.iterdir() if (entry / "device").exists())
+
+
 def disks(children: Children) -> tuple[Disk, ...]:
     """The disks that say how they are; none where smartctl is not installed."""
-    if shutil.which(SMARTCTL) is None:
-        return ()
-    names = sorted(entry.name for entry in BLOCK.iterdir() if (entry / "device").exists())
-    programs = {name: (*SMART, f"/dev/{name}") for name in names}
+    programs = {name: (*SMART, f"/dev/{name}") for name in names()}
     ended = children.run_all(programs, SMART_SECONDS)
-    return tuple(_disk(name, ended[name]) for name in names)
+    return tuple(_disk(name, ended[name]) for name in programs)
 
 
 def _disk(name: str, ended: Ended | None) -> Disk:

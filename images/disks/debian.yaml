@@ -14,6 +14,7 @@ packages:
   - sudo
   - cloud-init
   - cloud-guest-utils
+  - qemu-guest-agent
   - fdisk
   - iproute2
   - iputils-ping

@@ -1,5 +1,5 @@
 % Runs in the server before it boots. A connection to the socket sends one line, and gets JSON back:
-% "status", "vhosts" (start those that are down here) or "import FILE" (of definitions).
+% "status", "metrics", "vhosts" (start those that are down here) or "import FILE" (of definitions).
 % Names of functions differ between versions.
 os:unsetenv("ERL_AFLAGS"),
 Try = fun(F, G) -> try F() catch _:_ -> G() end end,
@@ -30,6 +30,12 @@ Status = fun() ->
 end,
 Do = fun
   ("status\n") -> Status();
+  ("metrics\n") ->
+    Depths = ets:tab2list(queue_coarse_metrics),
+    #{queues => length(Depths), messages_ready => lists:sum([element(2, D) || D <- Depths]),
+      messages_unacked => lists:sum([element(3, D) || D <- Depths]),
+      connections => ets:info(connection_created, size), memory_bytes => erlang:memory(total),
+      alarms => length(rabbit_alarm:get_local_alarms())};
   ("vhosts\n") -> [rabbit_vhost_sup_sup:start_vhost(V) || V <- Down()], #{done => Down() =:= []};
   ("import " ++ File) ->
     {ok, Text} = file:read_file(string:trim(File)),

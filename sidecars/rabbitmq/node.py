@@ -8,6 +8,7 @@ wait, else 503, with the reason. It runs in the container of the server, with no
 
 from __future__ import annotations
 
+import json
 import os
 import threading
 import time
@@ -112,6 +113,8 @@ class Supervisor(Daemon):
             return super().health(path)
         if self._own.phase is not Phase.RUNNING:
             return 503, self._decision.why or "starting"
+        if path == "/metrics":
+            return 200, json.dumps(self._server.metrics())
         if UNFINISHED.exists():
             return 503, "this new cluster is not recorded in Consul yet"
         if self._own.alarms:

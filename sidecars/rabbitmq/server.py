@@ -207,6 +207,10 @@ class Server:
             LOG.info(f"{program} {' '.join(words)}: {(done.stderr or done.stdout).strip()[-500:]}")
         return done.returncode == 0
 
+    def metrics(self) -> dict[str, Any]:
+        """Numbers for monitoring. Any thread may call it."""
+        return self._ask("metrics", ASK_SECONDS)
+
     def _ask(self, request: str, seconds: float) -> dict[str, Any]:
         """What `STATUS_SCRIPT` says; nothing while nobody answers."""
         try:

@@ -1,7 +1,7 @@
 """Install Debian packages on this host.
 
     args      {"names": [...], "mask": [...]}: packages, and units of theirs that must never start
-              {"programs": [{"program", "name", "disable"}]}: as `packages` in service.yaml
+              {"programs": [{"program", "name", "disable", "mask"}]}: as `packages` in service.yaml
     result    {}
 
 In a unit of its own: bob-agent may restart meanwhile, and has less memory than apt wants.
@@ -43,10 +43,10 @@ class _Here:
 
 def run(work: Work) -> dict[str, Any]:
     """See above. Raises `NotInstallable` with the cause, and what to do."""
-    for unit in work.names("mask"):
+    absent = [each for each in work.args.get("programs", ()) if not _has(each["program"])]
+    for unit in (*work.names("mask"), *(each["mask"] for each in absent if each.get("mask"))):
         work.machine.run("systemctl", "mask", "--now", unit, timeout=LOOK_SECONDS)
         work.machine.run("systemctl", "reset-failed", unit, timeout=LOOK_SECONDS)
-    absent = [each for each in work.args.get("programs", ()) if not _has(each["program"])]
     names = (*work.names("names"), *(each["name"] for each in absent))
     if not names:
         return {}

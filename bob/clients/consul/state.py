@@ -89,16 +89,19 @@ class Agent(Calls):
             if NO_MEMBER not in error.message:
                 raise
 
-    def register_service(self, name: str, ttl: int, notes: str, status: str) -> None:
+    def register_service(
+        self, name: str, ttl: int, notes: str, status: str, **service: Any
+    ) -> None:
         """Register service and check `name` on this node; both have `name` as their id.
 
         The check turns critical `ttl` seconds after its last `update_check`. One that is known
         already keeps status and output, and what differs reaches the servers at once.
+        `service` may have a `port` and `tags`.
         """
         check = {
             "CheckID": name, "Name": name, "Notes": notes, "TTL": f"{ttl}s", "Status": status,
         }  # fmt: skip
-        self._consul.agent.service.register(name, service_id=name, check=check)
+        self._consul.agent.service.register(name, service_id=name, check=check, **service)
 
     def deregister_service(self, service_id: str) -> None:
         """Take a service of this node away, with its checks; one not known is no error."""

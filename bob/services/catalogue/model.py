@@ -138,6 +138,8 @@ class Package(Part):
     """The package to install on a host without the program."""
     disable: str | None = None
     """A systemd unit that the package starts, and that would be in the way of the service."""
+    mask: str | None = None
+    """A unit of the package that must never start, not even during the installation."""
 
 
 class Check(Part):

@@ -184,6 +184,8 @@ def prepare(host: Host, lack: Lack, say: Callable[[str], None] = lambda _: None)
     `say` hears what has to be waited for.
     """
     if lack.packages:
+        if masked := " ".join(quote(package.mask) for package in lack.packages if package.mask):
+            host.run(f"systemctl mask {masked}")
         install(host, (package.name for package in lack.packages), say)
         units = " ".join(quote(package.disable) for package in lack.packages if package.disable)
         if units:

@@ -342,7 +342,7 @@ def _data_needs(
             or len(hosts) > least(job.id, job.desired)
         ):
             continue
-        if len(hosts) == 1:
+        if len(hosts) == 1 and job.name != "monitoring":  # whose data is on the servers
             yield Need(hosts, f"{job.name} has its data only on {', '.join(hosts)}")
         else:
             count = f"{len(hosts)} of {job.desired} nodes"

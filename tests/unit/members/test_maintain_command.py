@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from bob.commands.maintain import parse_seconds
+from bob.durations import parse_seconds
 from bob.errors import UsageError
 
 

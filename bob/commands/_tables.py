@@ -1,0 +1,57 @@
+"""Tables and CSV whose cells stay text, whatever users have named things."""
+
+from __future__ import annotations
+
+import csv
+import enum
+import sys
+from collections.abc import Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from bob import console
+
+if TYPE_CHECKING:
+    from rich.table import Table
+
+
+class TableFormat(enum.StrEnum):
+    """How rows are printed."""
+
+    TEXT = "text"
+    JSON = "json"
+    CSV = "csv"
+
+
+TableOption = Annotated[
+    TableFormat, typer.Option("--output", "-o", help="The output format.", show_default=True)
+]
+
+
+def table(titles: Sequence[str], rows: Iterable[Iterable[object]]) -> Table:
+    """Without markup or control characters."""
+    from rich.text import Text
+
+    def cell(value: object) -> Text:
+        text = "-" if value is None else str(value)
+        return Text("".join(each if each.isprintable() else " " for each in text))
+
+    made = console.table()
+    for title in titles:
+        made.add_column(cell(title), overflow="fold")
+    for row in rows:
+        made.add_row(*map(cell, row))
+    return made
+
+
+def print_csv(columns: Sequence[str], rows: Iterable[Mapping[str, Any]]) -> None:
+    """Text that a spreadsheet would run as a formula gets a leading apostrophe."""
+
+    def cell(value: object) -> object:
+        formula = isinstance(value, str) and value.lstrip().startswith(("=", "+", "-", "@"))
+        return f"'{value}" if formula else value
+
+    writer = csv.writer(sys.stdout, quoting=csv.QUOTE_NONNUMERIC)
+    writer.writerow(map(cell, columns))
+    writer.writerows([cell(row.get(column)) for column in columns] for row in rows)

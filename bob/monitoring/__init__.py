@@ -1,0 +1,1 @@
+"""Metrics: the InfluxDB stores on the servers, the cluster-wide collector, and queries."""

@@ -1,0 +1,1 @@
+"""The InfluxDB store of one server."""

@@ -1,0 +1,26 @@
+"""The current load of hosts and VMs."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+from bob.monitoring.database import Database
+
+
+def load(database: Database, nodes: Iterable[str]) -> dict[str, list[dict[str, Any]]]:
+    """Nodes without recent metrics come first."""
+    hosts = _latest(database, "host")
+    silent = sorted(set(nodes) - {row["host"] for row in hosts})
+    return {"hosts": [*({"host": node} for node in silent), *hosts], "vms": _latest(database, "vm")}
+
+
+def _latest(database: Database, measurement: str) -> list[dict[str, Any]]:
+    """The newest point of each `host` or `vm`, the busiest first."""
+    found = database.rows(
+        f'SELECT * FROM "{measurement}" WHERE time > now() - 90s '
+        "GROUP BY * ORDER BY time DESC LIMIT 1"
+    )
+    # A VM that has just migrated has a series on each host.
+    newest = {row[measurement]: row for row in sorted(found, key=lambda row: row.pop("time"))}
+    return sorted(newest.values(), key=lambda row: -(row.get("cpu_percent") or 0))

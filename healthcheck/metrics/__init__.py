@@ -1,0 +1,1 @@
+"""Collects the metrics of this host and its VMs, while monitoring is deployed."""
