@@ -106,7 +106,7 @@ def samples(known: Known) -> Iterator[Sample]:
 
 def _host(host: str, situation: Situation, known: Known) -> dict[str, Any]:
     lease, progress = situation.lease, _progress(host, situation, known)
-    found = {
+    found: dict[str, Any] = {
         "networks": dict(zip(known.networks, situation.host_state.links, strict=True)),
         "why": situation.host_state.why,
         "action": situation.host_state.action,
@@ -117,6 +117,8 @@ def _host(host: str, situation: Situation, known: Known) -> dict[str, Any]:
         "moving": _moving(host, situation, known),
         "left": sorted(progress.left.values()) if progress else [],
     }
+    if found["moving"]:
+        found["names"] = {vm.id: vm.name for vm in known.facts[host].vms}
     if lease is None:
         return found | {"phase": "never heard"}
     return found | {

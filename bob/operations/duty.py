@@ -40,6 +40,8 @@ class Do:
 
     title: str
     act: Callable[[LeaderContext], None]
+    notify: bool = False
+    """It repairs a fault, so the alert targets hear of it."""
 
 
 @dataclass(frozen=True)

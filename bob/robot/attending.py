@@ -114,6 +114,8 @@ class Attendant:
             case Do(title, act):
                 logs.get().info("duty", does=title)
                 act(self._context())
+                if action.notify:
+                    self._figures.repairs.append(title)
             case Submit(request, reason):
                 store = ConsulStore(self._means.consul, self._means.term, clock=self._means.clock)
                 made = submit(store, request, view, ROBOT)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import enum
 import time
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from math import inf
@@ -185,6 +185,8 @@ class Figures:
         self.cycles = 0
         self.cycle_seconds = 0.0
         self.duty_seconds: dict[str, float] = {}
+        self.repairs: deque[str] = deque(maxlen=100)
+        """What duties have repaired, until alerting takes it."""
 
     def cycled(self, seconds: float) -> None:
         """A look at the operations was judged."""

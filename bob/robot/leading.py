@@ -295,6 +295,7 @@ class Robot:
         self._wake = threading.Event()
         self._workers = Workers(self._wake.set)
         self._figures = Figures()
+        self.repairs = self._figures.repairs
         self._leading: RobotLoop | None = None
         self._beat = clock.now()
         self._broken = ""

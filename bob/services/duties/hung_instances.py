@@ -43,7 +43,10 @@ class HungInstances:
             else:
                 failing[check.id] = seconds
         memory["failing"], memory["at"] = failing, now
-        return [Do(title, partial(_restart, allocation)) for allocation, title in hung.items()]
+        return [
+            Do(title, partial(_restart, allocation), notify=True)
+            for allocation, title in hung.items()
+        ]
 
     def _watched(self, view: ClusterView) -> Iterator[tuple[Check, str, float]]:
         """Each failing check that can cause a restart, its allocation, and after how long."""

@@ -152,7 +152,8 @@ class ServiceKeeper:
             return
         noted["again"] = (now + delay, min(2 * delay, LONGEST_DELAY))
         title = f"{name}: {reason}, so it is registered again"
-        yield Do(title, partial(cure, catalogue=self._catalogue, name=name))
+        lost = job is None or job.stopped
+        yield Do(title, partial(cure, catalogue=self._catalogue, name=name), notify=lost)
 
 
 def difference(spec: RecordedSpec, job: JobState | None) -> str:

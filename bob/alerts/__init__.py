@@ -1,0 +1,1 @@
+"""Alerts: the leader turns causes into messages, and delivers them to the operator's targets."""

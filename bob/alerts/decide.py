@@ -1,0 +1,113 @@
+"""From the facts of a cycle to the next state and its messages. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+
+from bob.alerts import findings, hosts, lifecycle
+from bob.alerts.facts import Facts
+from bob.alerts.model import INFO, NO_DATA, WARNING, Cause, Incident, Message, State
+from bob.alerts.rules import UNKNOWN
+from bob.operations import record
+from bob.operations.record import ROBOT
+
+RETURN_SECONDS = 300.0  # for the services of a host that is back
+REPEAT_SECONDS = 3600.0  # between two messages about the same repair
+ROUTINE = ("db-backup", "tune")
+AFTER_FAILURE = ("replace-server", "promote", "demote", "rejoin", "deploy-storage")
+ACTIONS = 10
+
+
+def decide(state: State, facts: Facts) -> tuple[State, list[Message]]:
+    """`sequence` is left to the caller."""
+    now, lost = facts.now, hosts.failed(facts)
+    away = {h: at or now for h, at in state.away.items() if now - (at or now) < RETURN_SECONDS}
+    away |= dict.fromkeys(sorted(lost | facts.planned), 0.0)
+    incidents = hosts.track(state.incidents, facts)
+    recent = any(now - each.since < RETURN_SECONDS for each in incidents.values())
+    events = {text: at for text, at in state.events.items() if now - at < REPEAT_SECONDS}
+    news = []
+    for text, related in _actions(facts):
+        if incidents and (related or recent):
+            host = max(incidents, key=lambda each: incidents[each].since)
+            actions = (*incidents[host].actions, text)[-ACTIONS:]
+            incidents[host] = replace(incidents[host], actions=actions)
+        elif not (related and away) and text not in events:
+            events[text] = now
+            news.append(text)
+
+    sight = _sight(state, facts, incidents, away)
+    alerts, messages = lifecycle.advance(state.alerts, sight, facts.silences, now)
+    if news and not lifecycle.is_silenced(ROBOT, facts.silences, now):
+        messages.append(lifecycle.message(ROBOT, INFO, f"robot: {news[0]}", news, now))
+    unresolved = {name for name, alert in alerts.items() if alert.firing}
+    kept = {h: each for h, each in incidents.items() if h in lost or _ids(h, facts) & unresolved}
+    rules = {name: each.state for name, each in facts.rules.items()}
+    return replace(
+        state, alerts=alerts, incidents=kept, away=away, events=events, rules=rules,
+        operations=facts.history,
+    ), messages  # fmt: skip
+
+
+def _ids(host: str, facts: Facts) -> set[str]:
+    return {f"{host}/host", f"zone/{facts.zones.get(host)}"}
+
+
+def _actions(facts: Facts) -> Iterator[tuple[str, bool]]:
+    """What the robot did on its own, and whether that is usual after the loss of a host."""
+    for each in facts.finished:
+        if each.requested_by == ROBOT and each.kind not in ROUTINE:
+            yield f"{each.kind} {each.target}: {each.state}", each.kind in AFTER_FAILURE
+    yield from ((text, False) for text in facts.repairs)
+
+
+def _sight(
+    state: State, facts: Facts, incidents: Mapping[str, Incident], away: Mapping[str, float]
+) -> lifecycle.Sight:
+    firing = {name for name, alert in state.alerts.items() if alert.firing}
+    busy = any(each.state is record.State.RUNNING for each in facts.operations)
+    causes = [hosts.cause(*each, incidents, facts) for each in hosts.groups(facts, firing).items()]
+    causes += findings.causes(facts, away, disturbed=busy or bool(away))
+    causes += _failed_operations(facts)
+    muted = {name for rule in facts.rules.values() for name in rule.merged}
+    for cause in (each for rule in facts.rules.values() for each in rule.causes):
+        if cause.host in away:
+            muted.add(cause.id)
+        else:
+            causes.append(cause)
+    muted |= {findings.id_of(line) for line in facts.diagnosis.lines if line.finding.bad}
+
+    def hidden(name: str) -> bool:
+        place, subject = name.split("/")[:2]
+        if place == "rule" and subject in facts.rules:
+            rule = facts.rules[subject]
+            lacks_data = rule.state == NO_DATA and bool(rule.causes)  # and has an alert for that
+            return name in muted or rule.state == UNKNOWN or lacks_data
+        if subject == "host":
+            return place in facts.down
+        return name in muted or place in facts.settling or away.get(place) == 0
+
+    def vanished(name: str) -> bool:
+        place, subject, *series = name.split("/")
+        rule = facts.rules.get(subject) if place == "rule" else None
+        return bool(rule and series and name not in rule.series)
+
+    epilogues: dict[str, list[str]] = {}
+    for host, incident in incidents.items():
+        for name in _ids(host, facts):
+            lines = epilogues.setdefault(name, [f"Hosts: {facts.spare or 'unknown'}"])
+            lines.append(f"{host} {'is back' if host in facts.zones else 'was removed'}.")
+            lines += hosts.outcome(host, incident)
+    return lifecycle.Sight(causes, hidden, vanished, epilogues)
+
+
+def _failed_operations(facts: Facts) -> Iterator[Cause]:
+    for each in facts.operations:
+        if each.state is record.State.FAILED:
+            errors = (f"{step.title}: {step.error}" for step in each.steps if step.error)
+            yield Cause(
+                f"operation/{each.id}", WARNING, f"{each.kind} {each.target} has failed",
+                (*errors, f"What to do: bob op show {each.id}, then retry or abort it."),
+                findings.DELAY_SECONDS,
+            )  # fmt: skip

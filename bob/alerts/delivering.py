@@ -1,0 +1,83 @@
+"""Delivers the messages to each target in order, at least once, and independently of the others."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+from dataclasses import replace
+
+from bob import logs
+from bob.alerts import store, targets
+from bob.alerts.targets import Delivery
+from bob.clients.consul import Consul
+from bob.daemon import codec
+from bob.errors import BobError
+from bob.keys import ALERT_DELIVERIES, ALERT_TARGETS_KEY
+from bob.monitoring import documents
+from bob.waiting import Deadline
+from healthcheck.findings import Finding, Level
+
+FIRST_RETRY, LAST_RETRY = 5.0, 300.0
+CALM_SECONDS = 30.0
+NO_TARGET = Finding(Level.NOTE, "alerts", "are sent to no target", "bob alert add-target URL")
+
+
+class Courier:
+    """`step` belongs to one thread, and starts one for each target that has messages waiting."""
+
+    def __init__(self, cluster: str, consul: Consul, leads: Callable[[], bool]) -> None:
+        self._cluster = cluster
+        self._consul = consul
+        self._leads = leads
+        self._threads: dict[str, threading.Thread] = {}
+        self._retries: dict[str, Deadline] = {}
+        self._next = Deadline(0)
+
+    def step(self, *, news: bool) -> None:
+        """`news`: a message was just recorded. Raises `BobError`."""
+        if not news and not self._next.passed():
+            return
+        self._next = Deadline(0)
+        urls, waiting = documents.read(self._consul, ALERT_TARGETS_KEY), False
+        last = store.load(self._consul)[0].sequence
+        for name, delivery in targets.deliveries(self._consul).items():
+            if name not in urls or delivery.sent >= last:
+                continue
+            waiting = True
+            due = delivery.tried < last or self._retries.get(name, Deadline(0)).passed()
+            if due and not (name in self._threads and self._threads[name].is_alive()):
+                arguments = name, urls[name], last
+                self._threads[name] = threading.Thread(
+                    target=self._run, args=arguments, daemon=True
+                )
+                self._threads[name].start()
+        documents.report(self._consul, "targets", None if urls else NO_TARGET)
+        self._next = Deadline(FIRST_RETRY if waiting else CALM_SECONDS)
+
+    def _run(self, name: str, url: str, last: int) -> None:
+        try:
+            while self._leads() and self._deliver_next(name, url, last):
+                self._retries.pop(name, None)
+        except (BobError, OSError) as error:
+            logs.get().warning("alert not delivered", target=name, error=str(error))
+
+    def _deliver_next(self, name: str, url: str, last: int) -> bool:
+        entry = self._consul.kv.get(ALERT_DELIVERIES + name, consistent=True)
+        if entry is None or (known := codec.load(Delivery, entry.value)).sent >= last:
+            return False
+        number = max(known.sent, last - store.KEPT) + 1
+        message = store.message(self._consul, number)
+        finding, result = None, Delivery(known.service, number)
+        if error := targets.send(url, self._cluster, message) if message else "":
+            before = self._retries[name].seconds if name in self._retries else FIRST_RETRY / 2
+            self._retries[name] = Deadline(min(2 * before, LAST_RETRY))
+            result = replace(known, error=error, tried=last)
+            finding = Finding(
+                Level.WARNING, f"alert target {name}", f"does not accept messages: {error}",
+                f"Bob keeps retrying. Fix it, or: bob alert remove-target {name}",
+            )  # fmt: skip
+        # Also by a leader that was just deposed: it saves the next one a duplicate.
+        stored = self._consul.kv.put(entry.key, codec.dump(result), cas=entry.modify_index)
+        if stored:
+            documents.report(self._consul, f"target-{name}", finding)
+        return stored and not error

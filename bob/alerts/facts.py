@@ -1,0 +1,59 @@
+"""What the leader sees in one cycle of alerting."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+
+from bob.alerts.model import Cause
+from bob.operations.record import Operation
+from computeha.evacuation.facts import Progress
+from computeha.model import Lease, Record
+from healthcheck.doctor.decide import Diagnosis
+
+
+@dataclass(frozen=True)
+class ComputeHa:
+    """Its records by host. `names` are those of VMs that are moving, by the end of their ids."""
+
+    records: Mapping[str, Record] = field(default_factory=dict)
+    leases: Mapping[str, Lease] = field(default_factory=dict)
+    progress: Mapping[str, Progress] = field(default_factory=dict)
+    names: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class Evaluation:
+    """The result of a rule. `series` are the alert ids of all its series that have data."""
+
+    state: str
+    causes: Sequence[Cause] = ()
+    series: frozenset[str] = frozenset()
+    merged: frozenset[str] = frozenset()
+    """The series that are so many that one cause stands for them."""
+
+
+@dataclass(frozen=True)
+class Facts:
+    """`down` are the hosts that respond on none of the `networks`, and `planned` those that an
+    operator has taken out of service. `settling` are places without a settled health report.
+
+    `spare` says whether another host may fail. `history` has the ids of all finished operations,
+    and `finished` the records of the new ones. `repairs` were made without an operation.
+    """
+
+    now: float
+    diagnosis: Diagnosis
+    zones: Mapping[str, str]
+    networks: Sequence[str] = ()
+    down: frozenset[str] = frozenset()
+    planned: frozenset[str] = frozenset()
+    settling: frozenset[str] = frozenset()
+    spare: str = ""
+    ha: ComputeHa = field(default_factory=ComputeHa)
+    operations: Sequence[Operation] = ()
+    history: tuple[str, ...] = ()
+    finished: Sequence[Operation] = ()
+    repairs: Sequence[str] = ()
+    rules: Mapping[str, Evaluation] = field(default_factory=dict)
+    silences: Mapping[str, float] = field(default_factory=dict)

@@ -1,0 +1,60 @@
+"""Without a quorum there is no leader and no shared state, so a surviving server says so itself."""
+
+from __future__ import annotations
+
+import time
+from http import HTTPStatus
+from typing import Any
+
+from bob.alerts import lifecycle, targets
+from bob.alerts.model import CRITICAL, RESOLVED
+from bob.clients.consul import Consul, MemberStatus
+from bob.keys import ALERT_SILENCES_KEY, ALERT_TARGETS_KEY
+
+ALERT = "cluster/quorum"
+
+
+class QuorumWatch:
+    """For one thread of each server."""
+
+    def __init__(self, cluster: str, node: str, consul: Consul) -> None:
+        self._cluster = cluster
+        self._node = node
+        self._consul = consul
+        self._notified: set[str] = set()
+
+    def lost(self) -> None:
+        """Notify the targets, if this is the first of the servers that are left."""
+        members = self._consul.agent.members()
+        alive = sorted(m.name for m in members if m.server and m.status is MemberStatus.ALIVE)
+        silenced = lifecycle.is_silenced(ALERT, self._stale(ALERT_SILENCES_KEY), time.time())
+        if alive[:1] != [self._node] or silenced:
+            return
+        lines = [
+            (
+                f"Of the servers, it reaches only {', '.join(alive)}. Unless the others have a "
+                "quorum of their own, nothing is repaired and no other alert is sent."
+            ),
+            "What to do: bring the servers back. If they are lost for good: bob recover-quorum",
+        ]
+        for url in set(self._stale(ALERT_TARGETS_KEY).values()) - self._notified:
+            if self._send(url, CRITICAL, lines):
+                self._notified.add(url)
+
+    def restored(self) -> None:
+        """Resolve what was sent."""
+        if self._notified:
+            urls = self._notified.intersection(self._stale(ALERT_TARGETS_KEY).values())
+            lines = ["Consul has a leader again."]
+            self._notified = {url for url in urls if not self._send(url, RESOLVED, lines)}
+
+    def _send(self, url: str, level: str, lines: list[str]) -> bool:
+        title = f"{self._node} has lost the quorum"
+        message = lifecycle.message(ALERT, level, title, lines, time.time())
+        return not targets.send(url, self._cluster, message)
+
+    def _stale(self, key: str) -> dict[str, Any]:
+        answer = self._consul.http.request(
+            "GET", f"/v1/kv/{key}", params={"stale": 1, "raw": 1}, accept=(HTTPStatus.NOT_FOUND,)
+        )
+        return dict(answer.json()) if answer.status == HTTPStatus.OK else {}

@@ -1,0 +1,40 @@
+"""Everything that `bob doctor` finds, for the command and for alerts."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+
+from bob import logs
+from bob.clients.consul import Consul
+from bob.cloud.upgrade import advice as upgrades
+from bob.errors import BobError
+from bob.services.catalogue import own_catalogue
+from bob.services.release import recorded
+from bob.upkeep import advice
+from healthcheck.doctor.decide import Diagnosis, decide
+from healthcheck.doctor.facts import Observation
+from healthcheck.findings import Finding
+
+
+def diagnose(seen: Observation, consul: Consul) -> Diagnosis:
+    """The observation's findings, with advice on the cluster's settings."""
+    more = _advice(consul) if seen.told else []
+    found = decide(seen, advice=more)
+    # Services may be to blame for others.
+    return decide(seen, _needs(), more) if len(found.bad) > 1 else found
+
+
+def _advice(consul: Consul) -> list[Finding]:
+    try:
+        found, release = advice.sense(consul, own_catalogue()), recorded(consul)
+    except BobError as error:
+        logs.get().warning("no hint", error=error.message)
+        return []
+    now = datetime.now(UTC)
+    return [*advice.decide(found, now), *upgrades.decide(release, now)]
+
+
+def _needs() -> dict[str, set[str]]:
+    """What each of Bob's own services depends on, directly or not."""
+    own = own_catalogue()
+    return {name: {one.name for one in own.in_order(name)} - {name} for name in own.names()}

@@ -1,0 +1,45 @@
+import re
+from pathlib import Path
+
+import pytest
+
+from bob.alerts import rules
+from bob.errors import UsageError
+
+GOOD = "rules:\n  - name: busy\n    metric: vm.cpu_percent\n    above: 80\n"
+
+
+def read(tmp_path, text):
+    (tmp_path / "rules.yaml").write_text(text)
+    return rules.read_file(tmp_path / "rules.yaml")
+
+
+def test_the_manuals_example_is_stored_as_written(tmp_path):
+    page = (Path(__file__).parents[3] / "docs/alerts.md").read_text()
+    found = read(tmp_path, re.search(r"```yaml\n(.*?)```", page, re.S)[1])
+    assert found.rules
+    assert rules.RuleFile.model_validate(found.as_json()) == found
+
+
+@pytest.mark.parametrize(
+    ("text", "fault"),
+    [
+        ("", "1: .*empty"),
+        ("- a", "1: .*mapping"),
+        (GOOD + "    abvoe: 1", "5: .*unknown key"),
+        (GOOD + "    below: 1", "2: .*either above or below"),
+        (GOOD + "    above: 1", "5: "),
+        (GOOD + "    for: 5 minutes", "5: .*duration"),
+        (GOOD + "    window: 1m; DROP", "5: .*duration"),
+        (GOOD + "    window: 10s", "5: .*at least 1m"),
+        (GOOD + "    where: {name: [a]}", "5: .*where.name"),
+        (GOOD + "\tlevel: x", "5: .*YAML"),
+        (GOOD.replace("80", "80%"), "4: .*number"),
+        (GOOD.replace("80", ".nan"), "4: "),
+        (GOOD.replace("vm.", ""), "3: .*MEASUREMENT.FIELD"),
+        (GOOD + GOOD.removeprefix("rules:\n"), "5: .*already"),
+    ],
+)
+def test_a_fault_is_refused_with_file_and_line(tmp_path, text, fault):
+    with pytest.raises(UsageError, match=f"rules.yaml:{fault}"):
+        read(tmp_path, text)
