@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from http import HTTPStatus
@@ -33,11 +34,22 @@ class NovaReader:
     def __init__(self, login: Mapping[str, str], alive: Callable[[], None] = lambda: None) -> None:
         self._nova = Entrance(Login(**login), ANSWER_SECONDS)
         self._placement = Entrance(Login(**login), ANSWER_SECONDS, kind="placement")
+        self._keystone = Entrance(Login(**login), ANSWER_SECONDS, kind="identity")
         self._alive = alive
 
     def servers(self) -> list[Server]:
         """The VMs of all projects."""
         return [_server(each) for each in self._pages("servers", {"all_tenants": 1})]
+
+    def changes(self, since: float) -> Iterator[Mapping[str, Any]]:
+        """Nova's documents of the VMs that have changed since a Unix time, deleted ones too."""
+        moment = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(since))
+        return self._pages("servers", {"all_tenants": 1, "changes-since": moment, "limit": 200})
+
+    def projects(self) -> dict[str, str]:
+        """Their names by id."""
+        found = self._keystone.ask("GET", "/projects").json()["projects"]
+        return {each["id"]: each["name"] for each in found}
 
     def server(self, ident: str) -> Server | None:
         """One VM; None only when Nova says that there is none. Its list may be incomplete."""

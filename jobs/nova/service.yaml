@@ -27,4 +27,5 @@ parameters:
   api_database_password: {type: text, secret: true, generate: password, shared_with: {mariadb: nova_api}}
   service_password: {type: text, secret: true, generate: password, shared_with: {keystone: nova}}
   messaging_password: {type: text, secret: true, generate: password, shared_with: {rabbitmq: nova}}
+  metering_password: {type: text, secret: true, generate: password, shared_with: {rabbitmq: bob_metering}, title: Reads Nova's notifications}
 templates: [nova.conf]

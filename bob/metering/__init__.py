@@ -1,0 +1,1 @@
+"""Metering: Nova's notifications, a ledger of what each VM had allocated, and bills."""

@@ -1,0 +1,101 @@
+"""The ledger has one entry for each change of a VM's allocation.
+
+An entry is keyed by the VM and by Nova's own timestamp of the change. So a notification, its
+duplicate, and the same change read from Nova's API all become the same point.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass, fields, replace
+from datetime import UTC, datetime
+from typing import Any
+
+from bob.monitoring.database import Database
+from sidecars.runtime.influx import METERING, NANOSECONDS, line
+
+ALLOCATED, SHELVED, DELETED = "allocated", "shelved", "deleted"
+CHANGES = {
+    "create": ALLOCATED, "finish_resize": ALLOCATED, "resize.revert": ALLOCATED,
+    "unshelve": ALLOCATED, "shelve_offload": SHELVED, "delete": DELETED,
+}  # fmt: skip
+"""By the middle of the event type compute.instance.….end."""
+
+
+@dataclass(frozen=True)
+class Entry:
+    """A VM from `at` on. Times are Unix times, `memory` is in MiB and `disk` in GiB."""
+
+    vm: str
+    at: int
+    state: str
+    created: int
+    name: str
+    project: str
+    cores: int
+    memory: int
+    disk: int
+
+    def line(self) -> str:
+        """As a point. Nova counts whole seconds, within which an end comes last."""
+        values = asdict(self)
+        time = self.at * NANOSECONDS + (ALLOCATED, SHELVED, DELETED).index(self.state)
+        return line("allocation", {"vm": values.pop("vm")}, values, time)
+
+
+def unix(text: str) -> int:
+    """One of Nova's timestamps, which are in UTC."""
+    return int(datetime.fromisoformat(text).replace(tzinfo=UTC).timestamp())
+
+
+def of_notification(notification: Mapping[str, Any]) -> list[Entry]:
+    """Nothing for other events, and for a VM that never ran."""
+    found = re.fullmatch(r"compute\.instance\.(.+)\.end", notification["event_type"])
+    state, vm = CHANGES.get(found[1]) if found else None, notification["payload"]
+    if state is None or not vm.get("launched_at"):
+        return []
+    launched = Entry(
+        vm["instance_id"], unix(vm["launched_at"]), ALLOCATED, unix(vm["created_at"]),
+        vm["display_name"] or "", vm["tenant_id"], int(vm["vcpus"]), int(vm["memory_mb"]),
+        int(vm["ephemeral_gb"]) + int(vm["root_gb"]),
+    )  # fmt: skip
+    ended = vm.get("terminated_at") if state == DELETED else None
+    return _with_end(launched, state, ended or notification["timestamp"])
+
+
+def of_server(server: Mapping[str, Any]) -> list[Entry]:
+    """From Nova's API. A VM with a task in progress is listed again when that has ended."""
+    states = {"DELETED": DELETED, "SHELVED_OFFLOADED": SHELVED}
+    state, since = states.get(server["status"], ALLOCATED), server.get("OS-SRV-USG:launched_at")
+    if not since or (state != DELETED and server.get("OS-EXT-STS:task_state")):
+        return []
+    flavor = server["flavor"]
+    launched = Entry(
+        server["id"], unix(since), ALLOCATED, unix(server["created"]), server["name"] or "",
+        server["tenant_id"], flavor["vcpus"], flavor["ram"], flavor["ephemeral"] + flavor["disk"],
+    )  # fmt: skip
+    return _with_end(launched, state, server.get("OS-SRV-USG:terminated_at") or server["updated"])
+
+
+def _with_end(launched: Entry, state: str, at: str) -> list[Entry]:
+    """Nova resets `launched_at` at each resize, so an end also tells the last allocation."""
+    end = replace(launched, state=state, at=max(unix(at), launched.at))
+    return [launched] if state == ALLOCATED else [launched, end]
+
+
+def project_line(project: str, name: str) -> str:
+    """A project's name, which outlives the project."""
+    return line("project", {"project": project}, {"name": name}, NANOSECONDS)
+
+
+def entries(database: Database) -> list[Entry]:
+    """The whole ledger, each VM's entries in order."""
+    found = database.rows("SELECT * FROM allocation", database=METERING)
+    return [Entry(**{each.name: row[each.name] for each in fields(Entry)}) for row in found]
+
+
+def projects(database: Database) -> dict[str, str]:
+    """Names by id."""
+    found = database.rows("SELECT * FROM project", database=METERING)
+    return {row["project"]: row["name"] for row in found}

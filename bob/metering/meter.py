@@ -1,0 +1,140 @@
+"""The leader's part: store notifications, reconcile the ledger with Nova, and publish events."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from functools import partial
+
+from bob import logs
+from bob.clients.consul import Consul
+from bob.clients.nomad import Nomad
+from bob.errors import BobError
+from bob.keys import EVACUATION_KEY, METERING_KEY, SERVICES
+from bob.metering import events, ledger
+from bob.metering.queue import Notifications
+from bob.monitoring import documents, webhooks
+from bob.monitoring.database import Database
+from bob.monitoring.settings import Settings
+from bob.services.catalogue import own_catalogue
+from bob.services.configuration.store import reveal
+from bob.services.nova import NovaReader
+from bob.services.openstack import environment, login_of
+from bob.waiting import Deadline
+from healthcheck.findings import Finding, Level
+from sidecars.monitoring.lines import normalize
+from sidecars.runtime.influx import EVENTS, METERING
+
+RECONCILE_SECONDS, RETRY_SECONDS, FULL_SECONDS = 300.0, 60.0, 86400.0
+OVERLAP_SECONDS = 600.0
+REPORT_AFTER = 900.0  # the services that metering needs have their own findings
+CURES = {
+    "notifications": "Check RabbitMQ, or run: bob deploy cloud",
+    "reconciliation": "Check Nova and bob monitoring status.",
+    "publishing": "The events are kept. Fix the endpoint, or: bob monitoring publish --off",
+}
+
+
+class Meter:
+    """For one thread."""
+
+    def __init__(self, consul: Consul, nomad: Callable[[], Nomad]) -> None:
+        self._consul = consul
+        self._nomad = nomad
+        self._queue = Notifications()
+        self._due = dict.fromkeys(CURES, Deadline(0))
+        self._failing: dict[str, float | None] = {}
+        self._projects: dict[str, str] = {}
+
+    def step(self, settings: Settings, database: Database) -> None:
+        """Each task returns the seconds until it is due again. Raises `BobError` without Consul."""
+        tasks: dict[str, Callable[[Database], float]] = {
+            "publishing": self._publish,
+            "notifications": partial(self._consume, settings),
+            "reconciliation": self._reconcile,
+        }
+        deployed = self._consul.kv.get(f"{SERVICES}compute")
+        for name, task in tasks.items():
+            if self._due[name].passed():
+                try:
+                    self._due[name] = Deadline(task(database) if deployed else 0)
+                    self._report(name, None)
+                except BobError as error:
+                    self._due[name] = Deadline(RETRY_SECONDS)
+                    self._report(name, error)
+
+    def _report(self, task: str, error: BobError | None) -> None:
+        since, now = self._failing.get(task, 0.0), time.monotonic()
+        if error is None:
+            if since is not None:
+                documents.report(self._consul, f"metering-{task}", None)
+            self._failing[task] = None
+            return
+        if not since:
+            logs.get().warning(f"metering {task}", error=str(error))
+        self._failing[task] = since = since or now
+        if isinstance(error, webhooks.Undelivered) or now - since >= REPORT_AFTER:
+            finding = Finding(Level.WARNING, f"metering {task}", f"fails: {error}", CURES[task])
+            documents.report(self._consul, f"metering-{task}", finding)
+
+    def _consume(self, settings: Settings, database: Database) -> float:
+        self._queue.drain(self._password, settings.ca, partial(self.keep, database))
+        return 0.0
+
+    def _password(self) -> str:
+        return reveal(self._nomad().variables, own_catalogue().service("nova"), "metering_password")
+
+    def keep(self, database: Database, bodies: Sequence[bytes]) -> None:
+        """Store notifications. One that cannot be read or stored must not block the queue."""
+        pending = bool(webhooks.url_of(self._consul, webhooks.EVENTS))
+        points, entries = [], []
+        for body in bodies:
+            try:
+                notification = events.unwrap(body)
+                point = events.line_of(events.event_of(notification), pending=pending)
+                found = ledger.of_notification(notification)
+                text = point + "".join(each.line() for each in found)
+                normalize(text.encode(errors="replace"), "ns", time.time_ns())
+            except (ValueError, KeyError, TypeError, AttributeError) as error:
+                logs.get().warning("notification ignored", error=type(error).__name__)
+                continue
+            points.append(point)
+            entries += found
+        database.write((each.line() for each in entries), METERING)
+        database.write(points, METERING, EVENTS)
+        if not self._failing.get("publishing"):
+            self._due["publishing"] = Deadline(0)
+        if any(each.project not in self._projects for each in entries):
+            self._due["reconciliation"] = Deadline(
+                min(self._due["reconciliation"].left(), RETRY_SECONDS)
+            )
+
+    def _publish(self, database: Database) -> float:
+        url = webhooks.url_of(self._consul, webhooks.EVENTS)
+        return 0.0 if url and events.publish(database, url) else RETRY_SECONDS
+
+    def _reconcile(self, database: Database) -> float:
+        """Nova's recent changes, and once a day all VMs that it remembers."""
+        if self._consul.kv.get(EVACUATION_KEY):
+            return RETRY_SECONDS
+        admin = environment(own_catalogue(), self._consul, self._nomad().variables)
+        nova, now = NovaReader(login_of(self._consul, admin)), time.time()
+        last = documents.read(self._consul, METERING_KEY)
+        full = now - last.get("full", 0) >= FULL_SECONDS
+        servers = list(nova.changes(0 if full else last["reconciled"] - OVERLAP_SECONDS))
+        entries = [entry for server in servers for entry in ledger.of_server(server)]
+        if full:  # like VMs that a restore of the database has made Nova forget
+            listed = {server["id"] for server in servers}
+            for vm, entry in {each.vm: each for each in ledger.entries(database)}.items():
+                if entry.state != ledger.DELETED and vm not in listed and not nova.server(vm):
+                    entries.append(replace(entry, state=ledger.DELETED, at=int(time.time())))
+        projects = nova.projects()
+        renamed = projects.items() - (() if full else self._projects.items())
+        lines = [*(each.line() for each in entries), *(ledger.project_line(*p) for p in renamed)]
+        database.write(lines, METERING)
+        self._projects = projects
+        done = {"reconciled": now, "full": now if full else last["full"]}
+        self._consul.kv.put(METERING_KEY, json.dumps(done))
+        return RECONCILE_SECONDS
