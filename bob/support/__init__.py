@@ -1,0 +1,1 @@
+"""The hosts' logs, and the support bundle."""
