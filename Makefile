@@ -5,7 +5,7 @@ SHELL := /bin/bash
 
 BIN := .venv/bin
 APT_RUN := ca-certificates curl gcc libc6-dev qemu-utils util-linux
-APT_TEST := chromium chromium-driver haproxy iputils-ping keepalived openssh-server openvswitch-switch qemu-system-x86 redis-tools
+APT_TEST := chromium chromium-driver haproxy influxdb iputils-ping keepalived openssh-server openvswitch-switch qemu-system-x86 redis-tools
 
 # Minutes that all tests may take on two busy cores.
 BUDGET := $(if $(BOB_TESTS),120,40)
@@ -87,6 +87,8 @@ bench: setup ## Measure commands, init, failover, services and operations
 	@$(BIN)/python tests/bench/services.py
 	@$(BIN)/python -m tests.bench.database
 	@$(BIN)/python -m tests.bench.storage
+	@$(BIN)/python -m tests.bench.monitoring
+	@$(BIN)/python -m tests.bench.metrics_store
 	@$(BIN)/python -m tests.bench.cloud
 	@$(BIN)/python tests/bench/ha_decision.py
 	@$(BIN)/python tests/bench/ha_peer.py
@@ -108,6 +110,7 @@ apt: $(BIN)/.ready
 	  $$($(BIN)/python -c 'from bob.sandbox.requirements import PACKAGES; print(*PACKAGES)')
 
 apt-test: apt
+	@command -v influxd >/dev/null || systemctl --quiet mask influxdb.service # it would listen without a login
 	@scripts/apt-install.sh $(APT_TEST)
 
 # The lock file holds every package with its hashes, so nothing is resolved: older releases of pip

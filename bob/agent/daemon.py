@@ -10,6 +10,7 @@ import signal
 import threading
 import time
 from collections.abc import Iterable
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -21,9 +22,10 @@ from bob.clients.consul import Consul
 from bob.clients.http import Unreachable
 from bob.daemon.check import PASSING, STOP_SECONDS, WARNING, CheckReporter, Said
 from bob.daemon.metrics import MetricsServer, Sample, process
-from bob.daemon.parts import Part, Works, tell_ready, tell_stopping, watch
+from bob.daemon.parts import Part, Works, repeated, tell_ready, tell_stopping, watch
+from bob.errors import BobError
 from bob.provision.agent_config import AgentConfig
-from bob.provision.agents import BOB_METRICS_PORT, LOOPBACK, consul_agent
+from bob.provision.agents import BOB_METRICS_PORT, LOOPBACK, STORE_UNIT, UNIT_DIR, consul_agent
 from inventory import NetworkName
 
 if TYPE_CHECKING:
@@ -32,6 +34,7 @@ if TYPE_CHECKING:
 SERVICE = "bob"  # what this daemon says of itself in Consul
 CONSUL_SECONDS = 1.0  # between two attempts while Consul does not answer yet
 LEADER_STOP_SECONDS = 8.0  # the steps of operations look often whether to stop
+RETIRE_SECONDS = 30.0
 UNASKED_END = 1
 
 
@@ -96,8 +99,17 @@ class Daemon:
             "metrics": self._metrics.run,
             **self._images,
             **storage.works(self._consul, Machine()),
-            **(self._leading.works() if self._leading else {}),
+            **(self._leading.works() if self._leading else self._demoted()),
         }
+
+    def _demoted(self) -> Works:
+        """Stops the monitoring store of a former server."""
+        if not Machine().path(UNIT_DIR / f"{STORE_UNIT}.service").exists():
+            return {}
+        from bob.monitoring.store.unit import Unit
+
+        remove = partial(Unit().remove, self._consul)
+        return repeated("monitoring store", remove, RETIRE_SECONDS, (BobError, OSError))
 
     def _started(self, works: Works) -> list[Part]:
         parts = [Part(name, work, self._stop, self._wake) for name, work in works.items()]

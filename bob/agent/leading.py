@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Iterable, Mapping
+from functools import partial
 from pathlib import Path
 
 from bob import logs
+from bob.agent.monitoring import Monitoring
 from bob.agent.programs import Programs
 from bob.clients.api import DEFAULT_TIMEOUT
 from bob.clients.consul import Consul, MemberStatus
@@ -107,6 +109,9 @@ class Leading:
         mgmt = self._networks[NetworkName.MGMT]
         self._storage = reporting.Reporting(mgmt, self.leads, self._elector.commit)
         self._auditor = Auditor(mgmt, self._nomad, self.leads, self._elector.commit)
+        unfenced = _consul(NetworkName.MGMT, tokens[NetworkName.MGMT])
+        nomad = partial(self._nomad, unfenced)
+        self._monitoring = Monitoring(config, unfenced, nomad, self._elector, self._robot.repairs)
         self._robot_over = threading.Event()
         self._over = threading.Event()
 
@@ -117,6 +122,7 @@ class Leading:
             "robot": self._lead,
             "forgetting": self._forgetting.run,
             "cloud-audit": self._auditor.run,
+            **self._monitoring.works(),
             **repeated("storage", self._storage.look, reporting.SECONDS, (Exception,)),
         }
 
@@ -159,12 +165,12 @@ class Leading:
         finally:
             self._robot_over.set()
 
-    def _nomad(self) -> Nomad:
+    def _nomad(self, consul: Consul | None = None) -> Nomad:
         """Nomad with the robot's token, which the cluster's records hold. Raises `BobError`.
 
         The agent of this node is asked first, the other servers when it is down.
         """
-        records = ClusterRecords(self._networks[NetworkName.MGMT])
+        records = ClusterRecords(consul or self._networks[NetworkName.MGMT])
         token = records.secrets().nomad_management.get_secret_value()
         servers = {name for name, spec in records.nodes().items() if spec.role == SERVER}
         nodes = [node for node in records.cluster().nodes if node.name in servers]

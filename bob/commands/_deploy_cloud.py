@@ -163,4 +163,5 @@ def draw(context: Context) -> None:
     console.out.print("  the CA for your browser:  bob certificate ca")
     console.out.print(f"Keystone endpoint: {entry}/keystone/v3")
     console.out.print('  log in with:  eval "$(bob shellenv --openstack)"')
+    console.out.print("Alerts: bob alert add-target URL")
     console.out.print("Next: bob launch")

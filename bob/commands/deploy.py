@@ -97,6 +97,8 @@ def deploy(
     from bob.clients.ssh import make_fleet
     from bob.commands._cluster import brought_along, catalogue_of
     from bob.commands._registry import find_images, planned, send_found
+    from bob.monitoring import settings as monitoring
+    from bob.monitoring.status import await_stores
     from bob.operations.record import Request
     from bob.services.deploy.images import parse_images
     from bob.services.deploy.intent import intend
@@ -121,6 +123,7 @@ def deploy(
     services = [name for name in services if not (ceph and name == CEPH)]
     if cloud:
         services = [*(name for name in services if name != CLOUD), *CLOUD_SERVICES]
+        services += [] if monitoring.is_replaced(consul) else [monitoring.SERVICE]
         ceph = _deploy_cloud.wants_ceph(consul) or ceph
     elif ceph:
         _deploy_storage(cluster, disks, Format.TEXT if services else output, yes=yes)
@@ -180,6 +183,9 @@ def deploy(
         operation = _have_it_run(context, target, intent, brought, build, **basis)
     with console.err.status("") as status:
         outcome = await_answer(intent, asked, nomad, consul, _speaker(status), context.folder)
+        if monitoring.SERVICE in asked and monitoring.is_deployed(consul):
+            status.update("waiting for the monitoring stores")
+            await_stores(consul)
         if cloud:
             _deploy_cloud.boot_test_vm(context, _speaker(status))
     seconds = round(time.monotonic() - began, 1)
@@ -359,7 +365,8 @@ def _draw(view: dict[str, Any]) -> None:
         console.out.print(f"{service['name']:10} [green]healthy[/] on {places}")
     for answer in view["answers"].values():
         text = "".join(c for c in " ".join(answer["text"].split()) if c.isprintable())
-        console.out.print(f"{answer['https_url'] or answer['url']}\n  {escape(text[:SHOWN])}")
+        url = answer["https_url"] or answer["url"]
+        console.out.print(f"{url}\n  {escape(text[:SHOWN])}".rstrip())
     one = len(view["wished"]) == 1
     done = f"{'is' if one else 'are'} deployed"
     if not view["changes"]:

@@ -99,7 +99,7 @@ class DeployCloud(Kind):
                   after=("nova",)),
             Phase("compute", "Start the compute service on every host", *start(COMPUTE),
                   after=("ha", "neutron", "glance", "hypervisor", "pull")),
-            Phase("redundancy", "Start Horizon and the second instance of each API",
+            Phase("redundancy", "Start Horizon, monitoring and the second instance of each API",
                   *self._roll_out(partial(self._grown, everything), together=True),
                   after=("ha", "neutron", "glance", "hypervisor")),
             Phase("settled", "Wait until every instance is healthy", Settle(everything),
