@@ -36,18 +36,23 @@ class Outcome:
         return area if kind == "api" else kind
 
 
+def untagged(test: str) -> str:
+    """Some tests have the tag `slow` in their id only with a guest login."""
+    return test.replace(",slow", "")
+
+
 def outcomes(
     tests: Sequence[str], results: Path, known: Mapping[str, str] = KNOWN
 ) -> list[Outcome]:
     """The last result counts. That of a class's set-up or teardown stands for its tests."""
-    found = {test: Outcome(test, NOT_RUN) for test in tests}
+    found = {untagged(test): Outcome(test, NOT_RUN) for test in tests}
     for line in map(json.loads, results.read_text().splitlines() if results.exists() else ()):
         step = CLASS_STEP.fullmatch(line["test"])
         meant = (
             [test for test in tests if test.startswith(f"{step[2]}.")] if step else [line["test"]]
         )
-        for test in found.keys() & meant:
-            found[test] = _outcome(test, line["status"], line["text"], known)
+        for test in found.keys() & map(untagged, meant):
+            found[test] = _outcome(found[test].test, line["status"], line["text"], known)
     return [*found.values()]
 
 

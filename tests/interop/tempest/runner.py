@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from bob.toolchain import cache
+from tests.interop.tempest.report import untagged
 
 HERE = Path(__file__).parent
 LOCK = HERE / "requirements.lock"
@@ -50,7 +51,7 @@ class Tempest:
         """Appends a JSON line to `results` as each test ends."""
         with tempfile.TemporaryDirectory() as work:
             command, environment = self._stestr(Path(work), settings)
-            Path(work, "tests").write_text("\n".join(tests))
+            Path(work, "tests").write_text("\n".join({*tests, *map(untagged, tests)}))
             command += ["run", "--subunit", "--load-list=tests", f"--concurrency={workers}"]
             with subprocess.Popen(
                 command, cwd=work, env=environment, stdout=subprocess.PIPE
