@@ -15,6 +15,7 @@ DELAY_SECONDS = 60.0
 DISTURBED_SECONDS = 300.0  # during a failover or an operation, services restart and CPUs are busy
 # Warnings of lost redundancy that name no host.
 REDUNDANCY = re.compile(r"service |failover: |Ceph: (only \d+ hosts|.*\((PG_DEGRADED|\w+_DOWN)\))")
+COMPUTE_HA = f"{SERVICE}computeha"  # its leader's check fails for each host that is down
 SYMPTOMS = 8
 
 
@@ -33,15 +34,15 @@ def is_side_effect(line: Line, excused: Collection[str]) -> bool:
     hosts = {part.partition("/")[0] for part in finding.about}
     if line.place in excused or finding.subject.startswith(ZONE):
         return True
+    if excused and finding.subject == COMPUTE_HA:
+        return True
     if finding.level is Level.CRITICAL and finding.subject.startswith(SERVICE):
         return False  # a service that is down altogether is news
     if hosts and hosts.issubset(excused):
         return True
     if not excused or line.place != CLUSTER or finding.level is Level.CRITICAL:
         return False
-    # Compute HA's leader reports the failed host in its own check.
-    unplaced = not hosts or finding.subject == f"{SERVICE}computeha"
-    return unplaced and bool(REDUNDANCY.match(f"{finding.subject}: {finding.what}"))
+    return not hosts and bool(REDUNDANCY.match(f"{finding.subject}: {finding.what}"))
 
 
 def causes(facts: Facts, excused: Collection[str], *, disturbed: bool) -> Iterator[Cause]:

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from bob.alerts.facts import Facts
-from bob.alerts.findings import sentence
+from bob.alerts.findings import COMPUTE_HA, sentence
 from bob.alerts.model import CRITICAL, Cause, Incident, Vm
 from bob.durations import rounded
 from computeha.model import UNNAMED, UNSEEN, Phase, Record, Stage, ending
@@ -104,7 +104,9 @@ def cause(
     outages = (
         f"Also: {sentence(line)}"
         for line in facts.diagnosis.lines
-        if line.finding.level is Level.CRITICAL and line.place == CLUSTER
+        if line.finding.level is Level.CRITICAL
+        and line.place == CLUSTER
+        and line.finding.subject != COMPUTE_HA
     )
     delay = EVACUATION_SECONDS if moving else CONFIRM_SECONDS
     return Cause(name, CRITICAL, title, (*head, *outages, *details), delay)

@@ -77,7 +77,7 @@ def advance(
                 calm = rounded(FLAPPING_CLEAR_SECONDS)
                 lines.append(f"This alert is flapping, and resolves only after {calm} of calm.")
             messages.append(message(cause.id, cause.level, cause.title, lines, now))
-            alert = replace(alert, sent=cause.level)
+            alert = replace(alert, sent=cause.level, title=messages[-1].title)
         alerts[cause.id] = alert
 
     for name in sorted(known.keys() - {cause.id for cause in sight.causes}):
@@ -106,7 +106,9 @@ def _present(alert: Alert | None, cause: Cause, now: float) -> Alert:
         return fresh
     if not alert.firing and alert.cleared and now - alert.cleared >= CLEAR_SECONDS:
         return replace(fresh, flapping=alert.flapping or alert.sent == RESOLVED)
-    return replace(alert, level=fresh.level, title=fresh.title, cleared=0.0)
+    # The resolution repeats the title that was sent.
+    title = alert.title if alert.firing else fresh.title
+    return replace(alert, level=fresh.level, title=title, cleared=0.0)
 
 
 def _resolution(name: str, alert: Alert, sight: Sight, now: float) -> Message:

@@ -169,7 +169,7 @@ def evaluate(rule: Rule, results: Iterable[Series]) -> Evaluation:
 
 def _cause(rule: Rule, name: str, value: float, tags: Mapping[str, str]) -> Cause:
     label = tags.get("name") or ", ".join(tags.values()) or "the cluster"
-    details = [f"The {rule.aggregate} over {rule.period} is {value:.4g}."]
+    details = [f"Value: {value:.4g} ({rule.aggregate} of {rule.period})"]
     details += [f"{tag}: {text}" for tag, text in tags.items()]
     return Cause(
         name, rule.level, f"{rule.name}: {rule.condition} for {label}", tuple(details),

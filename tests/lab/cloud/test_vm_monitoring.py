@@ -7,7 +7,7 @@ import pytest
 from bob.cloud import defaults
 from tests.lab import tiny_guest
 from tests.lab.clouds import said
-from tests.lab.harness import LONG, await_true
+from tests.lab.harness import LONG, await_none, await_true
 from tests.lab.monitored import await_message, query, receiving
 from tests.receivers import webhook
 
@@ -110,6 +110,11 @@ def test_usage_matches_a_known_schedule(cloud):
 def test_the_alert_of_a_dead_host_says_where_its_vm_went(cloud):
     api = cloud.openstack()
     vm = create(api, NAME)
+
+    def others():
+        alerts = cloud.asked("alert", "ls")["alerts"]
+        return [each["title"] for each in alerts if each["state"] == "pending"]
+
     with receiving(cloud) as (hook, _):
         with cloud.without("n3"):
             began, first = time.time(), await_message(hook, "CRITICAL: n3 is down")
@@ -118,6 +123,7 @@ def test_the_alert_of_a_dead_host_says_where_its_vm_went(cloud):
                 lambda: {api.compute.get_server(vm["id"]).compute_host} - {"n3"},
                 what="the evacuation", deadline=LONG, interval=2,
             ).pop()  # fmt: skip
+            await_none(others, "side effects would be sent later", LONG, interval=5)
         last = await_message(hook, "RESOLVED: n3", 2 * LONG)
     assert NAME in first.body["message"]
     assert f"{NAME}: running on {host}, down for about" in last.body["message"]

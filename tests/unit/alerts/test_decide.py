@@ -29,7 +29,7 @@ DEAD = [
     found("n2", "host"),
     found("n1", "mgmt", about=("n2/mgmt",)),
     found("cluster", "service mariadb", "2 of 3 healthy"),
-    found("cluster", "service computeha", about=("n1/services", "n2/services")),
+    found("cluster", "service computeha", level=Level.CRITICAL, about=("n1/services",)),
     found("cluster", "failover"),
     found("cluster", "Ceph", "only 2 hosts have disks, but 3 replicas are needed"),
 ]
@@ -88,6 +88,9 @@ def test_the_message_waits_for_the_evacuation_and_has_each_downtime(time):
         "db Bcc: x: running on n3, down for about 30 s", "no other may fail", "bob remove-node n2",
     ):  # fmt: skip
         assert part in time.messages[0].body
+    time.run(30, ha=evacuating(at))  # it is up, but still fenced
+    time.run(70)
+    assert [each.title for each in time.messages] == ["n2 is down"] * 2
 
 
 def test_a_stuck_evacuation_does_not_hold_the_message_back(time):
