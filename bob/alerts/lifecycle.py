@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 
 from bob.alerts.model import (
@@ -24,6 +24,7 @@ FLAPPING_CLEAR_SECONDS = 1800.0
 REMEMBER_SECONDS = 3600.0
 # Both keep a cycle within one Consul transaction. The rest waits for the next cycle.
 MESSAGES_AT_ONCE, ALERTS = 10, 400
+CRITICAL_HEADROOM = 1.5  # times ALERTS, so that warnings cannot crowd out a critical alert
 
 
 @dataclass(frozen=True)
@@ -35,9 +36,9 @@ class Sight:
     """
 
     causes: Sequence[Cause]
-    hidden: Callable[[str], bool] = lambda _: False
-    vanished: Callable[[str], bool] = lambda _: False
-    epilogues: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    hidden: Callable[[str], bool]
+    vanished: Callable[[str], bool]
+    epilogues: Mapping[str, Sequence[str]]
 
 
 def is_silenced(alert: str, silences: Mapping[str, float], now: float) -> bool:
@@ -65,9 +66,8 @@ def advance(
         return len(messages) < MESSAGES_AT_ONCE and not is_silenced(alert, silences, now)
 
     for cause in sorted(sight.causes, key=lambda each: each.level != CRITICAL):
-        if cause.id not in alerts and len(alerts) >= ALERTS * (
-            1.5 if cause.level == CRITICAL else 1
-        ):
+        limit = ALERTS * (CRITICAL_HEADROOM if cause.level == CRITICAL else 1)
+        if cause.id not in alerts and len(alerts) >= limit:
             continue
         alert = _present(known.get(cause.id), cause, now)
         new = not alert.sent and now - alert.since >= cause.delay

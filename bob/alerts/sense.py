@@ -69,7 +69,7 @@ def sense(consul: Consul, state: State) -> Facts:
     if seen.told is None:
         raise Temporary(seen.why)
     diagnosis = diagnose(seen, consul)
-    operations = [Operation.model_validate_json(e.value) for e in consul.kv.list(keys.OPERATIONS)]
+    operations = record.ConsulStore(consul).unfinished()
     history = tuple(key.removeprefix(keys.HISTORY) for key in consul.kv.keys(keys.HISTORY))
     new = sorted(set(history) - set(state.operations)) if state.reported else []
     running = (each for each in operations if each.state is record.State.RUNNING)

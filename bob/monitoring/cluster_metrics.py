@@ -75,10 +75,12 @@ class ClusterMetrics:
         })  # fmt: skip
         if (report := latest(self._consul)[1]) and time.time() - report.at < 2 * SECONDS:
             yield from of_ceph(report)
+        lost = lost_nodes(checks)
         for check in checks:
+            if check.service_name not in SIDECARS or check.node in lost:
+                continue
             # Only the output of a sidecar's check names its dynamic port.
-            found = re.match(r"HTTP GET http://([0-9.]+:[0-9]+)/: ", check.output)
-            if found and check.service_name in SIDECARS and check.node not in lost_nodes(checks):
+            if found := re.match(r"HTTP GET http://([0-9.]+:[0-9]+)/: ", check.output):
                 yield Metric(SIDECARS[check.service_name], _scrape(found[1]), {"host": check.node})
 
     def _of_nomad(self) -> Iterator[Metric]:

@@ -39,10 +39,8 @@ def write(context: Context, fleet: Fleet, path: Path, since: float) -> list[str]
     with replacing(path, 0o600) as file, tarfile.open(fileobj=file, mode="w:gz") as archive:
         redact = Redactor(_secrets(context, missing))
         for name, text in _files(context, fleet, since, missing):
-            content, member = (
-                redact(text).encode(errors="replace"),
-                tarfile.TarInfo(f"report/{name}"),
-            )
+            content = redact(text).encode(errors="replace")
+            member = tarfile.TarInfo(f"report/{name}")
             member.size, member.mtime = len(content), int(time.time())
             archive.addfile(member, io.BytesIO(content))
     return missing

@@ -13,18 +13,18 @@ from sidecars.runtime.influx import Metric
 SECTOR = 512
 
 
-def collect(facts: NodeFacts | None, root: Path = Path("/")) -> Iterator[Metric]:
+def collect(facts: NodeFacts | None) -> Iterator[Metric]:
     """File systems come from `facts`, because a dead mount can block."""
     used = {nic.name for nic in (facts.nics or {}).values() if nic} if facts else set()
-    disks, nics = list(_disks(root)), list(_nics(root, used))
+    disks, nics = list(_disks()), list(_nics(used))
     # Bonds, bridges and VLANs repeat the traffic of their NICs.
-    physical = [nic for nic in nics if _is_device(root, "net", nic.tags["nic"])] or nics
+    physical = [nic for nic in nics if _is_device("net", nic.tags["nic"])] or nics
     totals: dict[str, float] = defaultdict(float)
     for metric in (*disks, *physical):
         for name, value in metric.fields.items():
             if name.endswith("_bytes_per_s"):
                 totals[name] += value
-    yield Metric("host", {**_cpu(root), **_memory(root), **totals})
+    yield Metric("host", {**_cpu(), **_memory(), **totals})
     yield from (*disks, *nics)
     for space in (facts.spaces or ()) if facts else ():
         if space.size:
@@ -37,21 +37,21 @@ def usage(used: float, size: float) -> dict[str, float]:
     return {"size_bytes": size, "used_bytes": used, "used_percent": 100 * used / size}
 
 
-def _cpu(root: Path) -> dict[str, float]:
-    total, *cpus = (x for x in (root / "proc/stat").read_text().splitlines() if x.startswith("cpu"))
+def _cpu() -> dict[str, float]:
+    total, *cpus = (x for x in Path("/proc/stat").read_text().splitlines() if x.startswith("cpu"))
     user, nice, system, _, iowait, irq, softirq, steal = map(int, total.split()[1:9])
     percent = 100 / os.sysconf("SC_CLK_TCK") / len(cpus)
     return {
         "cores": len(cpus),
-        "load": float((root / "proc/loadavg").read_text().split()[0]),
+        "load": float(Path("/proc/loadavg").read_text().split()[0]),
         "+cpu_percent": (user + nice + system + irq + softirq) * percent,
         "+iowait_percent": iowait * percent,
         "+steal_percent": steal * percent,
     }
 
 
-def _memory(root: Path) -> dict[str, float]:
-    lines = (line.split() for line in (root / "proc/meminfo").read_text().splitlines())
+def _memory() -> dict[str, float]:
+    lines = (line.split() for line in Path("/proc/meminfo").read_text().splitlines())
     size = {words[0].rstrip(":"): int(words[1]) * 1024 for words in lines}
     used = size["MemTotal"] - size["MemAvailable"]
     return {
@@ -62,14 +62,14 @@ def _memory(root: Path) -> dict[str, float]:
     }
 
 
-def _is_device(root: Path, kind: str, name: str) -> bool:
-    return (root / "sys/class" / kind / name / "device").exists()
+def _is_device(kind: str, name: str) -> bool:
+    return Path("/sys/class", kind, name, "device").exists()
 
 
-def _disks(root: Path) -> Iterator[Metric]:
-    for line in (root / "proc/diskstats").read_text().splitlines():
+def _disks() -> Iterator[Metric]:
+    for line in Path("/proc/diskstats").read_text().splitlines():
         _, _, name, *words = line.split()
-        if _is_device(root, "block", name):
+        if _is_device("block", name):
             reads, _, read, _, writes, _, written, _, _, busy = map(int, words[:10])
             yield Metric("disk", {
                 "+reads_per_s": reads, "+writes_per_s": writes, "+busy_percent": busy / 10,
@@ -77,10 +77,10 @@ def _disks(root: Path) -> Iterator[Metric]:
             }, {"disk": name})  # fmt: skip
 
 
-def _nics(root: Path, used: Collection[str]) -> Iterator[Metric]:
-    for line in (root / "proc/net/dev").read_text().splitlines()[2:]:
+def _nics(used: Collection[str]) -> Iterator[Metric]:
+    for line in Path("/proc/net/dev").read_text().splitlines()[2:]:
         name, _, rest = line.strip().partition(":")
-        if name in used or _is_device(root, "net", name):
+        if name in used or _is_device("net", name):
             n = [int(word) for word in rest.split()]
             yield Metric("nic", {
                 "+rx_bytes_per_s": n[0], "+tx_bytes_per_s": n[8],

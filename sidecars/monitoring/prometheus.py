@@ -6,7 +6,7 @@ import re
 from collections import defaultdict
 from typing import Any
 
-from sidecars.runtime.influx import METRICS, SLOW, Client, identifier, rows
+from sidecars.runtime.influx import METRICS, SLOW, Client, identifier
 
 TYPE = "text/plain; version=0.0.4; charset=utf-8"
 FRESH = "90s"
@@ -14,13 +14,11 @@ FRESH = "90s"
 
 def export(store: Client) -> str:
     """Each field as a gauge called bob_<measurement>_<field>. Raises `Failed`."""
-    listed = store.query("SHOW MEASUREMENTS", METRICS)
     statements = "".join(
         f"SELECT * FROM {identifier(row['name'])} "  # noqa: S608 - quoted
         f"WHERE time > now() - {SLOW.get(row['name'], FRESH)} "
         "GROUP BY * ORDER BY time DESC LIMIT 1;"
-        for series in listed
-        for row in rows(series)
+        for row in store.rows("SHOW MEASUREMENTS", METRICS)
     )
     gauges = defaultdict(list)
     for series in store.stream(statements, METRICS) if statements else ():

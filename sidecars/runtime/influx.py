@@ -148,6 +148,10 @@ class Client:
         """The results of all statements. A long series comes in several parts."""
         return list(self.stream(statements, database))
 
+    def rows(self, statements: str, database: str = "") -> list[dict[str, Any]]:
+        """The points of all series of a query, each with its tags."""
+        return [row for series in self.query(statements, database) for row in rows(series)]
+
     def stream(self, statements: str, database: str = "") -> Iterator[Series]:
         """Like `query`, without holding the result in memory."""
         form = {"q": statements, "db": database, "epoch": "ns", "chunked": "true"}

@@ -8,7 +8,7 @@ from itertools import count
 
 from bob.monitoring import settings, status
 from bob.services.tls.endpoint import trusted
-from sidecars.runtime.influx import Client, Endpoint, Failed, rows
+from sidecars.runtime.influx import Client, Endpoint, Failed
 from tests.lab.clouds import Cloud
 from tests.lab.end_state import consul, nomad
 from tests.lab.harness import LONG, await_none, await_true
@@ -44,7 +44,7 @@ def stored(cluster, node, text):
     address = f"{lab.sandbox.node(node).addresses['mgmt']}:{settings.STORE_PORT}"
     endpoint = settings.load(consul(lab), nomad(lab)).store(address)
     with closing(Client(endpoint)) as client, suppress(Failed):
-        return [row for series in client.query(text, "telegraf") for row in rows(series)]
+        return client.rows(text, "telegraf")
 
 
 @contextmanager

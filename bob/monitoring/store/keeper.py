@@ -17,6 +17,7 @@ from bob.daemon.check import CRITICAL, PASSING, CheckReporter, Said
 from bob.errors import BobError, Temporary
 from bob.keys import MONITORING_PROGRESS, MONITORING_STORES_KEY
 from bob.machine import programs
+from bob.monitoring import documents
 from bob.monitoring.relays import TIMEOUT, Relays
 from bob.monitoring.settings import CERTIFICATE, Settings
 from bob.monitoring.store import decide, downsampling, schema
@@ -32,6 +33,13 @@ COMPLETE = "complete"
 TAGS = ("haproxy-tls", "haproxy-check=/ping")
 CALM_SECONDS, BUSY_SECONDS, SIZE_SECONDS = 10.0, 2.0, 60.0
 COPY_SECONDS = 24 * 3600.0
+
+
+@dataclass(frozen=True)
+class _Applied:
+    settings: Settings
+    address: str
+    admin: Client
 
 
 @dataclass(frozen=True)
@@ -55,7 +63,7 @@ class Keeper:
         self._file = unit.data / "progress.json"
         self._relays = Relays(consul)
         self._reporter: CheckReporter | None = None
-        self._applied: tuple[Settings, str, Client] | None = None
+        self._applied: _Applied | None = None
         self._accepting: bool | None = None
         self._oversized, self._next_size = False, Deadline(0)
         self._copying: _Copying | None = None
@@ -66,21 +74,20 @@ class Keeper:
             return self._step()
         except BobError:
             if self._applied:  # relays keep writing without a quorum
-                self._limit_disk(self._applied[2], self._applied[0])
+                self._limit_disk(self._applied.admin, self._applied.settings)
             raise
 
     def downsample(self) -> bool:
         """For a second thread, because it can take minutes. False if nothing was due."""
         if (applied := self._applied) is None or self.said.status != PASSING:
             return False
-        settings, _, admin = applied
+        settings, admin = applied.settings, applied.admin
         with closing(Client(admin.endpoint, downsampling.TIMEOUT)) as client:
             return downsampling.advance(client, self._unit.data, settings.raw_days, time.time())
 
     def _step(self) -> float:
         settings = self._settings()
-        entry = self._consul.kv.get(MONITORING_STORES_KEY) if settings else None
-        stores = entry.json() if entry else {}
+        stores = documents.read(self._consul, MONITORING_STORES_KEY) if settings else {}
         if settings is None or self._node not in stores:
             self._retire()
             return BUSY_SECONDS if settings else CALM_SECONDS
@@ -142,18 +149,19 @@ class Keeper:
         return fault
 
     def _running(self, settings: Settings, address: str) -> Client:
+        applied = self._applied
         if not self._unit.initialized:
             self._cancel_copy()
             self._file.unlink(missing_ok=True)
-        elif self._applied and self._applied[:2] == (settings, address):
-            applied, self._applied = self._applied, None
-            applied[2].query("SHOW DATABASES")
+        elif applied and (applied.settings, applied.address) == (settings, address):
+            self._applied = None  # if the query fails, the next cycle sets the store up again
+            applied.admin.query("SHOW DATABASES")
             self._applied = applied
-            return applied[2]
+            return applied.admin
         self._applied = self._accepting = None
         admin = Client(self._unit.ensure(address, settings.secrets[CERTIFICATE], settings.ca))
         schema.ensure(admin, settings)
-        self._applied, self._next_size = (settings, address, admin), Deadline(0)
+        self._applied, self._next_size = _Applied(settings, address, admin), Deadline(0)
         return admin
 
     def _limit_disk(self, admin: Client, settings: Settings) -> str:
@@ -219,6 +227,6 @@ class Keeper:
 def _responds(settings: Settings, address: str) -> bool:
     try:
         with closing(Client(settings.store(address), TIMEOUT)) as client:
-            return len(schema.listed(client, "SHOW DATABASES")) == len(WRITABLE)
+            return len(client.rows("SHOW DATABASES")) == len(WRITABLE)
     except Failed:
         return False

@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
-from typing import Any
 
 from bob.monitoring.settings import Settings
 from sidecars.runtime import influx
@@ -15,11 +14,6 @@ from sidecars.runtime.influx import HOURLY, RAW, WRITABLE, Client, rows
 
 DOWNSAMPLED = (influx.METRICS, influx.EXTERNAL)
 EVENT_DAYS = 90
-
-
-def listed(store: Client, statement: str, database: str = "") -> list[dict[str, Any]]:
-    """All rows of a SHOW statement."""
-    return [row for series in store.query(statement, database) for row in rows(series)]
 
 
 def policies(settings: Settings) -> Iterator[tuple[str, str, str, str]]:
@@ -40,7 +34,7 @@ def ensure(store: Client, settings: Settings) -> None:
         exists = name in _names(store, f'SHOW RETENTION POLICIES ON "{database}"')
         verb = "ALTER" if exists else "CREATE"
         store.query(f'{verb} RETENTION POLICY "{name}" ON "{database}" {terms}')
-    users = {row["user"] for row in listed(store, "SHOW USERS")}
+    users = {row["user"] for row in store.rows("SHOW USERS")}
     for user in (influx.READER, influx.RELAY):
         verb = (
             f"SET PASSWORD FOR {user} =" if user in users else f"CREATE USER {user} WITH PASSWORD"
@@ -50,7 +44,7 @@ def ensure(store: Client, settings: Settings) -> None:
 
 
 def _names(store: Client, statement: str) -> set[str]:
-    return {row["name"] for row in listed(store, statement)}
+    return {row["name"] for row in store.rows(statement)}
 
 
 def accept_writes(store: Client, accept: bool) -> None:
@@ -83,7 +77,7 @@ def drop_oldest(store: Client, before: float) -> bool:
     """Drop one shard of metrics that ended before a Unix time, raw ones first; never metering."""
     shards = [
         (row["retention_policy"] != RAW, row["end_time"], row["id"])
-        for row in listed(store, "SHOW SHARDS")
+        for row in store.rows("SHOW SHARDS")
         if row["database"] in DOWNSAMPLED
         and datetime.fromisoformat(row["end_time"]).timestamp() <= before
     ]

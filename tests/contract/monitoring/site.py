@@ -16,7 +16,7 @@ from bob.monitoring.store.unit import Unit
 from bob.waiting import wait_for
 from sidecars.monitoring.api import digest
 from sidecars.runtime.files import write_durably
-from sidecars.runtime.influx import STORE_NAME, Client, Failed, rows
+from sidecars.runtime.influx import STORE_NAME, Client, Failed
 from tests.contract import certificates
 from tests.contract.clients.loopback_agents import free_ports
 from tests.scripts import install
@@ -153,7 +153,7 @@ class Site:
 
     def rows(self, name, query, database="bob"):
         with self.admin(name) as client:
-            return [row for series in client.query(query, database) for row in rows(series)]
+            return client.rows(query, database)
 
     def database(self):
         """Routed as the load balancer does."""
