@@ -4,6 +4,11 @@ recipes:
   base:
     # Debian 13 installs adduser after the recipe's adduser.conf is written.
     files: {etc/dpkg/dpkg.cfg.d/keep: "force-confold\n"}
+  osbase:
+    patches:
+      # Every RPC call waits half a second before it looks for its reply, and a VM's start makes twenty.
+      usr/lib/python3/dist-packages/oslo_messaging/_drivers/amqpdriver.py:
+        time.sleep(0.5): time.sleep(min(0.003 + watch.elapsed() / 10, 0.5))
 jobs:
   rabbitmq_major: 4
   transient_queues: quorum

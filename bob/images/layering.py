@@ -40,6 +40,16 @@ _FAULT = re.compile(r"^dpkg(?:-deb)?: error.*(?:\n .*)*", re.MULTILINE)
 _FULL = re.compile(r"No space left on device|not enough free space", re.IGNORECASE)
 
 
+def patch(file: Path, changes: Mapping[str, str], say: Say) -> None:
+    """One that no longer applies is skipped: it must not hold up a security update."""
+    for old, new in changes.items():
+        text = file.read_text() if file.is_file() else ""
+        if text.count(old) == 1:
+            file.write_text(text.replace(old, new))
+        else:
+            say(f"skipping a patch of {file.name} that no longer applies")
+
+
 class Layering:
     """Makes the layers of one run; may be used by several threads.
 
@@ -107,6 +117,8 @@ class Layering:
         versions = self._install(recipe, below, folder, lists)
         if recipe.wheels:
             self._add_wheels(recipe, diff / (recipe.wheels_in or PYTHON), folder / "wheels")
+        for name, changes in recipe.patches.items():
+            patch(diff / name, changes, say)
         say("packing")
         archive.settle_times(diff, started_ns)
         packed = archive.pack(diff, folder / store.ARCHIVE)

@@ -48,6 +48,8 @@ class Recipe(BaseModel):
     """Patterns of what must not be in an image: secrets and data that packages make."""
     files: Mapping[Inside, str] = {}
     """Text by path, there before any package is installed; mode 0644."""
+    patches: Mapping[Inside, Mapping[str, str]] = {}
+    """Old and new text, by the path of a file that this layer installs."""
     also: tuple[Name, ...] = ()
     """More names in the registry."""
 

@@ -134,10 +134,8 @@ def script() -> str:
 
 def _key(recipe: Recipe, below: Layer | None) -> str:
     unseen = {"title", "also", "user", "version_of"}
-    if not recipe.wheels:  # as before there were any: the same layer keeps its key
-        unseen.add("wheels")
-    if not recipe.wheels_in:
-        unseen.add("wheels_in")
+    # Keys that came later count only if they are set, so that a layer keeps its name.
+    unseen |= {name for name in ("wheels", "wheels_in", "patches") if not getattr(recipe, name)}
     made_of = recipe.model_dump(mode="json", exclude=unseen)
     parts = [made_of, below.packed.digest if below else None, apt.architecture(), _tools()]
     return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).hexdigest()[:KEY_LENGTH]

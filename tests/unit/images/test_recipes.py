@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from bob.errors import Permanent, UsageError
+from bob.images.layering import patch
 from bob.images.recipes import Recipes
 
 BASE = "title: Debian\ndebian: bookworm\npackages: [python3]\n"
@@ -110,3 +111,12 @@ def test_all_mistakes_of_a_file_are_told_at_once(tmp_path: Path) -> None:
         recipes(tmp_path, base=BASE + "user: a b\nalso: [Upper]\n").recipe("base")
     assert ":4:" in caught.value.message
     assert ":5:" in caught.value.message
+
+
+def test_a_patch_that_no_longer_applies_is_skipped(tmp_path):
+    (file := tmp_path / "module.py").write_text("sleep(1); a; a")
+    told = []
+
+    patch(file, {"sleep(1)": "sleep(0)", "a": "b", "gone": ""}, told.append)
+
+    assert (file.read_text(), len(told)) == ("sleep(0); a; a", 2)
