@@ -119,7 +119,7 @@ class Container:
             f"--bind={folder}/run/watchdog:/dev/watchdog",
             *(f"--bind={bind}" for bind in host.binds),
             *(f"--bind={folder}/devices/{name}:/dev/{name}" for name in (*host.drives, "disk")),
-            *(f"--bind={dev}" for dev in ("/dev/kvm", "/dev/net/tun") if Path(dev).exists()),
+            *(f"--bind={dev}" for dev in _devices()),
         ]
         return [
             *in_cgroups(self.hierarchies.make(host.cgroup)),
@@ -186,3 +186,10 @@ def in_cgroups(dirs: Sequence[Path]) -> list[str]:
     join = 'echo 0 > "$1/cgroup.procs" || exit 1'
     script = f'while [ "$1" != -- ]; do {join}; shift; done; shift; exec "$@"'
     return ["/bin/sh", "-c", script, "in-cgroups", *map(str, dirs), "--"]
+
+
+def _devices() -> list[str]:
+    """Bob uses KVM only with VT-x or AMD-V. A /dev/kvm that libvirt sees but may not open makes it
+    probe QEMU again at every call."""
+    has_kvm = {"vmx", "svm"} & {*Path("/proc/cpuinfo").read_text().split()}
+    return [each for each in ("/dev/net/tun", *["/dev/kvm"] * bool(has_kvm)) if Path(each).exists()]
