@@ -5,7 +5,8 @@ SHELL := /bin/bash
 
 BIN := .venv/bin
 APT_RUN := ca-certificates curl gcc libc6-dev qemu-utils util-linux
-APT_TEST := chromium chromium-driver haproxy influxdb iputils-ping keepalived openssh-server openvswitch-switch qemu-system-x86 redis-tools
+APT_TEST := busybox-static bzip2 chromium chromium-driver gdisk haproxy influxdb iputils-ping keepalived libvirt-clients mtools \
+  openssh-server openvswitch-switch qemu-system-x86 redis-tools sshfs systemd-boot-efi xorriso xz-utils zstd
 
 # Minutes that all tests may take on two busy cores.
 BUDGET := $(if $(BOB_TESTS),120,40)

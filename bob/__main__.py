@@ -116,7 +116,8 @@ def run(arguments: list[str]) -> int:
 
     log = logs.get()
     secret = arguments[:1] in (["alert"], ["monitoring"])  # any part of their URLs may be a token
-    log.info("started", version=__version__, arguments=arguments[:2] if secret else arguments)
+    own = arguments[: [*arguments, "--"].index("--")]  # the rest is the user's own command
+    log.info("started", version=__version__, arguments=own[:2] if secret else own)
     try:
         if show := quick(arguments):
             show()

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from rich.table import Table
 
 
+BAR = 24
 FEW = 5  # names that fit into a line
 UNITS = (("TB", 1e12), ("GB", 1e9), ("MB", 1e6), ("kB", 1e3))
 
@@ -119,6 +120,14 @@ def size(number: float) -> str:
     unit, one = next((each for each in UNITS if number >= each[1]), UNITS[-1])
     scaled = number / one
     return f"{scaled:.{int(scaled < 10)}f}".removesuffix(".0") + f" {unit}"
+
+
+def progress(what: str, done: int, total: int) -> str:
+    """A line for a spinner, with a bar unless `total` is 0. Both are bytes."""
+    if not total:
+        return f"{what}: {size(done)}"
+    bar = "━" * (BAR * min(done, total) // total)
+    return f"{what} {bar:┄<{BAR}} {size(done)} of {size(total)}"
 
 
 def first_of(complaints: Sequence[str]) -> str:

@@ -57,6 +57,8 @@ CERTIFICATES_KEY = "bob/certificates"
 
 BACKUPS = "bob/backups/"
 """<service>: its backups, and how often there is to be one. Written by the robot."""
+ENVIRONMENTS = "bob/environments/"
+"""<name>: a throwaway environment. Written by the command line and by the robot."""
 STORAGE = "bob/storage/"
 """ceph: its monitors and disks. report: how it is. Written by the robot."""
 STORAGE_REPORT_KEY = f"{STORAGE}report"

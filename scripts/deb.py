@@ -26,6 +26,8 @@ Maintainer: The authors of Bob
 Section: admin
 Priority: optional
 Depends: python3 (>= 3.11), python3 (<< 3.14), openssh-client
+Recommends: qemu-utils
+Suggests: sshfs
 Installed-Size: {kilobytes}
 Description: self-healing control plane for a private cloud
  Bob turns three or more bare Linux servers into a cluster of Consul and Nomad

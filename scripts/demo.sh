@@ -28,7 +28,7 @@ eval "$(bob shellenv --openstack)"
 python3 scripts/login.py
 [ "${1:-}" != token ] || exit 0
 
-bob images build compute glance horizon neutron nova placement rabbitmq >/dev/null
+bob images build cinder compute glance horizon neutron nova placement rabbitmq >/dev/null
 echo
 echo "\$ bob deploy cloud"
 bob deploy cloud --yes

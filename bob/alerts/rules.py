@@ -18,6 +18,7 @@ from bob.alerts.facts import Evaluation
 from bob.alerts.model import NO_DATA, Cause, one_line
 from bob.clients.consul import Consul
 from bob.durations import parse_seconds
+from bob.environments import record
 from bob.errors import UsageError
 from bob.keys import ALERT_RULES_KEY
 from bob.monitoring import documents, operator_files
@@ -53,6 +54,29 @@ def _metric(text: str) -> str:
 Duration = Annotated[str, AfterValidator(_duration)]
 
 
+class Scale(BaseModel):
+    """How a rule changes an environment while it fires."""
+
+    model_config = ConfigDict(frozen=True, extra="forbid")
+
+    env: Annotated[str, Field(pattern=f"^{record.NAME}$")]
+    by: Annotated[int, Field(strict=True)]
+    min: Annotated[int, Field(strict=True, ge=0, le=record.MOST)] | None = None
+    max: Annotated[int, Field(strict=True, ge=1, le=record.MOST)] | None = None
+    cooldown: Duration = "5m"
+
+    @model_validator(mode="after")
+    def _is_bounded(self) -> Scale:
+        if not self.by or (self.max if self.by > 0 else self.min) is None:
+            raise ValueError("set a positive `by` with `max`, or a negative one with `min`")
+        return self
+
+    @property
+    def bound(self) -> int:
+        """The size at which it stops."""
+        return (self.max if self.by > 0 else self.min) or 0
+
+
 class Rule(BaseModel):
     """See docs/alerts.md."""
 
@@ -69,6 +93,7 @@ class Rule(BaseModel):
     duration: Annotated[Duration | None, Field(alias="for")] = None
     level: Literal["warning", "critical"] = "warning"
     no_data: Literal["alert", "ignore"] = "alert"
+    scale: Scale | None = None
 
     @model_validator(mode="after")
     def _has_one_threshold(self) -> Rule:

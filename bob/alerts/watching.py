@@ -9,7 +9,7 @@ from dataclasses import replace
 from math import inf
 
 from bob import keys
-from bob.alerts import hosts, lifecycle, rules, sense, store, weekly
+from bob.alerts import hosts, lifecycle, rules, scaling, sense, store, weekly
 from bob.alerts.decide import decide
 from bob.alerts.facts import Evaluation, Facts
 from bob.alerts.model import INFO, Message, State
@@ -17,6 +17,7 @@ from bob.clients.consul import Consul, KvEntry, Txn, TxnResult
 from bob.errors import Temporary, UsageError
 from bob.monitoring import documents
 from bob.monitoring.database import Database
+from bob.state.cluster_records import ClusterRecords
 from bob.storage.report import latest
 from healthcheck.findings import Finding, Level
 
@@ -79,8 +80,8 @@ class Watcher:
 
     def evaluate_rules(self, database: Database | None) -> None:
         """Query each rule. If InfluxDB is down, the rules' alerts stay as they are."""
-        results, fault = {}, ""
-        for rule in rules.stored(self._consul).rules:
+        results, fault, stored = {}, "", rules.stored(self._consul).rules
+        for rule in stored:
             try:
                 if database is None:
                     raise Temporary("monitoring is not deployed")
@@ -99,6 +100,10 @@ class Watcher:
             Level.WARNING, "alert rules", fault, "bob alert ls; bob monitoring status"
         )
         documents.report(self._consul, "rules", finding if fault else None)
+        if any(rule.scale for rule in stored):
+            now, records = time.time(), ClusterRecords(self._consul, self._commit)
+            steps = scaling.due(stored, results, store.load(self._consul)[0].alerts, now)
+            scaling.request(self._consul, records, steps.values(), now)
 
     def _rules(self) -> dict[str, Evaluation]:
         results = self._results if time.monotonic() - self._evaluated < STALE_RULES_SECONDS else {}

@@ -208,7 +208,7 @@ def prepare(ssh: Ssh, first: str) -> Proxy:
     from bob.clients import ssh_keys
 
     ssh_keys.unlock(ssh.key, lambda: client_config(first))
-    proxy = Proxy(ssh.proxy_jump or "", ssh.proxy_command or "", ssh.user, ssh.key)
+    proxy = _proxy(ssh)
     routes.use(lambda: effective_proxy(proxy, first))
     return proxy
 
@@ -218,23 +218,30 @@ def make_fleet(cluster: Cluster, folder: Path) -> Fleet:
 
     Asks for the passphrase of the key if nothing else opens the hosts.
     """
+    prepare(cluster.ssh, str(cluster.nodes[0].addresses[NetworkName.MGMT]))
+    return Fleet(map(Host, logins(cluster, folder)))
+
+
+def _proxy(ssh: Ssh) -> Proxy:
+    return Proxy(ssh.proxy_jump or "", ssh.proxy_command or "", ssh.user, ssh.key)
+
+
+def logins(cluster: Cluster, folder: Path) -> tuple[Login, ...]:
+    """How to reach each node."""
     ssh = cluster.ssh
-    proxy = prepare(ssh, str(cluster.nodes[0].addresses[NetworkName.MGMT]))
     strict = ssh.known_hosts is not None
     # A second operator has the folder of the cluster, not the files of the first one.
     given = ssh.known_hosts if ssh.known_hosts and ssh.known_hosts.exists() else None
-    return Fleet(
-        Host(
-            Login(
-                name=node.name,
-                address=str(node.addresses[NetworkName.MGMT]),
-                user=ssh.user,
-                port=ssh.port,
-                key=ssh.key,
-                pins=given or folder / "known_hosts",
-                strict=strict,
-                proxy=proxy,
-            )
+    return tuple(
+        Login(
+            name=node.name,
+            address=str(node.addresses[NetworkName.MGMT]),
+            user=ssh.user,
+            port=ssh.port,
+            key=ssh.key,
+            pins=given or folder / "known_hosts",
+            strict=strict,
+            proxy=_proxy(ssh),
         )
         for node in cluster.nodes
     )

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
+from threading import Thread
 from typing import Any, TypeVar
 
 import openstack
@@ -25,6 +26,11 @@ TRIES = 15
 PAUSE_SECONDS = 2.0
 AWAY = 503  # nobody was there to take the request
 UNCERTAIN = (502, AWAY)
+CHEAP = {
+    "compute": "/flavors?limit=1",
+    "image": "/v2/info/import",
+    "placement": "/resource_classes",
+}
 REPEATABLE = ("GET", "HEAD", "DELETE")
 
 
@@ -79,26 +85,64 @@ def _insist(ask: Callable[[], T], away: type[Exception]) -> T:
 @contextmanager
 def connected(login: Mapping[str, str]) -> Iterator[Cloud]:
     """OpenStack's client, by variables like OS_AUTH_URL; its errors become ours."""
+    options = {name.removeprefix("OS_").lower(): value for name, value in login.items()}
+    try:
+        with _open(options) as cloud:
+            yield cloud
+    except (ClientException, SDKException) as error:
+        raise room.explain(error, login.get("OS_USERNAME", "")) from error
+
+
+def warm_up(cloud: Cloud) -> None:
+    """Each service asks Keystone about a new token, which takes ten times as long as a request.
+
+    This has them do so at once, while the caller begins with Neutron.
+    """
+
+    def ask(service: str, path: str) -> None:
+        with suppress(ClientException):
+            cloud.session.get(path, endpoint_filter={"service_type": service}, raise_exc=False)
+
+    for each in CHEAP.items():
+        Thread(target=ask, args=each, daemon=True).start()
+
+
+@contextmanager
+def in_project(cloud: Cloud, project: str) -> Iterator[Cloud]:
+    """An admin's login, scoped to another project."""
+    if project == cloud.current_project_id:
+        yield cloud
+        return
+    (role,) = cloud.identity.roles(name="admin")
+    cloud.identity.assign_project_role_to_user(project, cloud.current_user_id, role)
+    with _open(_like(cloud, project_id=project)) as scoped:
+        yield scoped
+
+
+def service_token(cloud: Cloud, user: str, password: str) -> str:
+    """Of one of OpenStack's own users."""
+    scope = {"project_name": "service", "project_domain_id": "default"}
+    with _open(_like(cloud, username=user, password=password, **scope)) as other:
+        return str(other.auth_token)
+
+
+def _like(cloud: Cloud, **changes: str) -> dict[str, Any]:
+    known = cloud.config.config
+    auth = {key: value for key, value in known["auth"].items() if not key.startswith("project_")}
+    return {"cacert": known.get("cacert"), "region_name": known["region_name"], **auth, **changes}
+
+
+def _open(options: Mapping[str, Any]) -> Cloud:
     site = openstack.config.get_cloud_region(
         load_envvars=False,
         load_yaml_config=False,
-        auth_url=login["OS_AUTH_URL"],
-        username=login["OS_USERNAME"],
-        password=login["OS_PASSWORD"],
-        project_name=login["OS_PROJECT_NAME"],
-        user_domain_id=login["OS_USER_DOMAIN_ID"],
-        project_domain_id=login["OS_PROJECT_DOMAIN_ID"],
-        region_name=login["OS_REGION_NAME"],
-        cacert=login.get("OS_CACERT"),
         api_timeout=ANSWER_SECONDS,
-        compute_default_microversion="2.87",  # the last one that tells the processors of hosts
+        compute_default_microversion="2.87",  # the last one that tells the CPUs of hosts
         app_name="bob",
+        **options,
     )
     site.set_session_constructor(PatientSession)
-    try:
-        with openstack.connection.Connection(config=site) as cloud:
-            routes.follow(cloud.session.session)
-            cloud.session.get_token()
-            yield cloud
-    except (ClientException, SDKException) as error:
-        raise room.explain(error) from error
+    cloud = openstack.connection.Connection(config=site)
+    routes.follow(cloud.session.session)
+    cloud.session.get_token()
+    return cloud

@@ -42,6 +42,7 @@ IMPORT = "glance-direct"
 HOST_SECONDS = 3600.0  # some minutes; a slow mirror or a busy host take many times that
 SHIPPED_NETWORK_QUOTA = {"ports": 500, "security_groups": 10, "security_group_rules": 100}
 SHIPPED_QUOTA = {"instances": 10, "cores": 20, "ram": 51200}
+SHIPPED_VOLUME_QUOTA = {"volumes": 10, "snapshots": 10, "gigabytes": 1000}
 MEGABYTES = 1024  # of a gigabyte of memory, as Nova counts
 
 
@@ -131,17 +132,21 @@ def ensure(cloud: Cloud) -> None:
         ensure_size(cloud, size, name)
 
 
-def lift_quota(cloud: Cloud) -> None:
+def lift_quota(cloud: Cloud, *, volumes: bool = False) -> None:
     """Let the hosts be the limit of our project, unless somebody has chosen another one.
 
     Nova allows ten VMs otherwise, however large the cloud is. And under any port quota it lists all
     of the project's ports for each new VM.
     """
     project = cloud.current_project_id
-    for read, update, shipped in (
+    quotas = [
         (cloud.network.get_quota, cloud.network.update_quota, SHIPPED_NETWORK_QUOTA),
         (cloud.compute.get_quota_set, cloud.compute.update_quota_set, SHIPPED_QUOTA),
-    ):
+    ]
+    if volumes:
+        cinder = cloud.block_storage
+        quotas.append((cinder.get_quota_set, cinder.update_quota_set, SHIPPED_VOLUME_QUOTA))
+    for read, update, shipped in quotas:
         now = read(project)
         if {name: getattr(now, name) for name in shipped} == shipped:
             update(project, **dict.fromkeys(shipped, -1))
@@ -172,7 +177,7 @@ def ensure_network(cloud: Cloud, site: Site) -> Any:
             network_id=network.id,
             ip_version=4,
             cidr=str(site.network),
-            # The configuration drive tells them, which does not wait for anything to run.
+            # The site may have a DHCP server there: see ADR 30.
             is_dhcp_enabled=False,
             allocation_pools=site.pools,
             gateway_ip=str(site.gateway) if site.gateway else None,
@@ -224,14 +229,24 @@ def ensure_group(cloud: Cloud, ports: Iterable[int] = ()) -> str:
     return name
 
 
-def ensure_size(cloud: Cloud, size: Size, name: str = "") -> Any:
-    """A flavour of that size. One that wants special hosts does not count."""
+def ensure_size(
+    cloud: Cloud, size: Size, name: str = "", specs: Mapping[str, str] | None = None
+) -> Any:
+    """A public flavor of that size, with exactly these extra specs."""
+    wanted, found = dict(specs or {}), None
+    digest = hashlib.sha256(json.dumps(wanted, sort_keys=True).encode()).hexdigest()
+    own = name or f"{size.cores}-{size.memory}m-{size.disk}g" + (f"-{digest[:6]}" if wanted else "")
     for flavor in cloud.compute.flavors(details=True):
-        known = Size(flavor.vcpus, flavor.ram, flavor.disk)
-        if flavor.name == name or (known == size and not flavor.extra_specs and not name):
+        same = (Size(flavor.vcpus, flavor.ram, flavor.disk), flavor.extra_specs) == (size, wanted)
+        if flavor.name == name or (same and not name and flavor.is_public):
             return flavor
-    name = name or f"{size.cores}-{size.memory}m-{size.disk}g"
-    return cloud.compute.create_flavor(name=name, vcpus=size.cores, ram=size.memory, disk=size.disk)
+        found = flavor if wanted and flavor.name == own else found  # of an interrupted attempt
+    found = found or cloud.compute.create_flavor(
+        name=own, vcpus=size.cores, ram=size.memory, disk=size.disk
+    )
+    if wanted:
+        cloud.compute.create_flavor_extra_specs(found, wanted)
+    return found
 
 
 def ensure_image(cloud: Cloud, say: Say) -> Any:
@@ -262,38 +277,43 @@ def ensure_image_by(cloud: Cloud, host: Host, say: Say) -> Any:
 
 def remove_unfinished(cloud: Cloud, name: str) -> None:
     """What an interrupted attempt has left of an image."""
-    for left in cloud.image.images(name=name):
+    for left in cloud.image.images(name=name, owner=cloud.current_project_id):
         if left.status in ("queued", "saving", "uploading", "importing"):
             cloud.image.delete_image(left)
 
 
-def find_image(cloud: Cloud, name: str) -> Any:
-    """The newest image of a name or id that can be used; None when there is none."""
-    found = [
-        image
-        for image in cloud.image.images(status="active", sort="created_at:desc")
-        if name in (image.id, image.name) or image.name.lower() == name.lower()
+def usable_images(cloud: Cloud) -> list[Any]:
+    """Newest first. An admin sees all projects' images, but must not boot one by mistake."""
+    found = cloud.image.images(status="active", sort="created_at:desc")
+    own = cloud.current_project_id
+    return [
+        each
+        for each in found
+        if each.name and (each.visibility == "public" or each.owner_id == own)
     ]
-    return found[0] if found else None
 
 
-def send_image(
-    cloud: Cloud, disk: Path, name: str, properties: Mapping[str, str], say: Say,
-    *, disk_format: str = "qcow2",
-) -> Any:  # fmt: skip
-    """Send a disk."""
+def find_image(cloud: Cloud, name: str) -> Any:
+    """The newest usable image of a name, or any of an id; None if there is none."""
+    found = (each for each in usable_images(cloud) if each.name.lower() == name.lower())
+    by_id = re.fullmatch(r"[0-9a-f-]{36}", name)
+    return next(found, None) or (cloud.image.find_image(name) if by_id else None)
+
+
+def send_image(cloud: Cloud, disk: Path, name: str, properties: Mapping[str, str], say: Say) -> Any:
+    """Upload a qcow2 file that Bob has built."""
     remove_unfinished(cloud, name)
     say(f"uploading the image {name}, {disk.stat().st_size / 1000000.0:.0f} MB")
     with disk.open("rb") as content:
         image = cloud.image.create_image(
-            name, data=content, disk_format=disk_format, container_format="bare",
+            name, data=content, disk_format="qcow2", container_format="bare",
             visibility="public", allow_duplicates=True, use_import=True, wait=True,
             timeout=UPLOAD_SECONDS, **properties,
         )  # fmt: skip
     return await_image(cloud, image, say)
 
 
-def await_image(cloud: Cloud, image: Any, say: Say) -> Any:
+def await_image(cloud: Cloud, image: Any, say: Say, longer: float = 0.0) -> Any:
     """The image, as soon as it can be used: Glance may bring it into another format first."""
     say(f"Glance is importing the image {image.name}")
 
@@ -308,7 +328,7 @@ def await_image(cloud: Cloud, image: Any, say: Say) -> Any:
         return now if now.status == "active" else None
 
     return wait_for(
-        ready, what=f"Glance has the image {image.name}", deadline=UPLOAD_SECONDS,
+        ready, what=f"Glance has the image {image.name}", deadline=UPLOAD_SECONDS + longer,
         interval=LOOK_SECONDS, cure="See why: bob service logs glance",
     )  # fmt: skip
 
@@ -317,8 +337,8 @@ def ensure_key(cloud: Cloud, public: str) -> str:
     """The name by which Nova knows a public key, the text of a file like id_ed25519.pub."""
     kind, body, *comment = public.split()
     digest = hashlib.sha256(base64.b64decode(body)).hexdigest()[:8]
-    owner = re.sub(r"[^A-Za-z0-9_-]+", "-", " ".join(comment)).strip("-")[:40]
-    name = f"{owner or kind}-{digest}"
+    owner = re.sub(r"[^A-Za-z0-9_-]+", "-", " ".join(comment) or kind).strip("-")[:40]
+    name = f"{owner or 'key'}-{digest}"
     if cloud.compute.find_keypair(name) is None:
         cloud.compute.create_keypair(name=name, public_key=public)
     return name

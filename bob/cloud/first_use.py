@@ -15,9 +15,10 @@ from threading import Event, Thread
 from typing import TYPE_CHECKING
 
 from bob import logs
-from bob.cloud import defaults, guest, launch, networks, room
+from bob.cloud import access, defaults, guest, guest_ssh, launch, machines, networks, room
 from bob.cloud.connection import connected
 from bob.cloud.defaults import Cloud, Size
+from bob.cloud.nics import Nic
 from bob.cloud.ssh_key import own_key
 from bob.errors import BobError, PreflightRefused, Temporary
 from bob.machine.caching import Say
@@ -42,20 +43,22 @@ def try_one(context: Context, login: Login, say: Say) -> float:
     with TemporaryDirectory() as home, connected(login()) as cloud:
         key = own_key(None, Path(home), say, agent=False)
         _await_hypervisor(cloud, say)
-        software_checksums = ready(context, cloud, say)
-        defaults.lift_quota(cloud)  # an earlier Bob lifted fewer
+        _, software_checksums = ready(context, cloud, say)
+        defaults.lift_quota(cloud, volumes=access.has(cloud, access.VOLUMES))
         left = [each for each in cloud.compute.servers() if each.name == TRIAL]
-        launch.remove(cloud, left)  # of a trial that was interrupted
+        machines.remove(cloud, left)  # of a trial that was interrupted
         size = Size(1, 512, 4)
         image = launch.wanted_image(cloud, "", size, say)
         network = networks.choose(cloud, ClusterRecords(context.consul()).cluster(), "")
-        request = launch.LaunchRequest((TRIAL,), size, key, software_checksums=software_checksums)
-        (server,) = launch.start(cloud, request, image, network)
+        request = launch.LaunchRequest(
+            (TRIAL,), size, (Nic(network),), key, software_checksums=software_checksums
+        )
+        (server,) = launch.start(cloud, request, image, launch.check(cloud, request, say))
         try:
-            machine = launch.await_running(cloud, server, say)
-            launch.await_login(launch.with_address(cloud, machine, network, say), key, say)
+            machine = launch.await_running(cloud, server, request, say)
+            guest_ssh.await_login(launch.with_address(cloud, machine, network, say), key, say)
         finally:
-            launch.remove(cloud, [server])
+            machines.remove(cloud, [server])
     return time.monotonic() - began
 
 
@@ -118,10 +121,11 @@ def _serves(context: Context, service: str) -> bool:
     return any(instance.passing for instance in context.consul().catalog.service(service))
 
 
-def ready(context: Context, cloud: Cloud, say: Say) -> bool:
+def ready(context: Context, cloud: Cloud, say: Say) -> tuple[list[networks.Network], bool]:
     """Have a network for virtual machines, with the addresses that the inventory gives them.
 
-    True when guests must turn checksum offload off: the userspace datapath has none.
+    Returns all networks, and whether guests must turn checksum offload off: the userspace datapath
+    has none.
     """
     consul = context.consul()
     hosts, cluster = networks.compute_hosts(consul), ClusterRecords(consul).cluster()
@@ -139,7 +143,7 @@ def ready(context: Context, cloud: Cloud, say: Say) -> bool:
     if site:
         defaults.ensure_network(cloud, site)
     _image_by_host(context, cloud, say)
-    return any(host["datapath"] == "netdev" for host in hosts)
+    return networks.listed(cloud), any(host["datapath"] == "netdev" for host in hosts)
 
 
 def _image_by_host(context: Context, cloud: Cloud, say: Say) -> None:

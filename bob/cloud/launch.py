@@ -1,48 +1,40 @@
-"""From a wish to a virtual machine that one can log in to.
-
-Everything that may stand in the way is looked at before anything is made: a refusal leaves nothing.
-"""
+"""Creates VMs. `check` comes first, so that a refusal leaves nothing behind."""
 
 from __future__ import annotations
 
 import base64
 import re
-import shlex
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
-from dataclasses import dataclass, replace
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass, field, replace
 from typing import Any
 
-from bob.clients import routes
-from bob.cloud import defaults, guest, room, site_dhcp
+from bob.cloud import (
+    access,
+    apart,
+    defaults,
+    guest,
+    guest_ssh,
+    machines,
+    nics,
+    room,
+    site_dhcp,
+    sizes,
+    user_data,
+)
 from bob.cloud.defaults import Cloud, Size
+from bob.cloud.machines import Machine
 from bob.cloud.networks import Network, check_addresses
-from bob.cloud.ssh_key import KEYS, TRY_SECONDS, Key
+from bob.cloud.ssh_key import Key
 from bob.errors import BobError, DeadlinePassed, Permanent, Temporary, UsageError
 from bob.machine.caching import Say
-from bob.machine.programs import attempt
-from bob.waiting import Deadline, sleep, wait_for
+from bob.waiting import wait_for
 
 PLACED_SECONDS = 30.0
 HOSTS_SECONDS = 60.0
 START_SECONDS = 600.0  # a host that has never had the image gets it first
-BOOT_SECONDS = 600.0  # emulated processors need a minute or two
-GONE_SECONDS = START_SECONDS  # a VM that is still starting is removed only after that
 LOOK_SECONDS = 1.0
 NAME = re.compile(r"[a-z]([a-z0-9-]{0,61}[a-z0-9])?")
-MOST_USER_DATA = 48 * 1024  # bytes; Nova takes 64 KiB of their base64 text
-USER_DATA = (b"#cloud-config", b"#!", b"Content-Type:", b"#include", b"#cloud-boothook", b"## ")
-# Who may log in, for images that do not say so.
-USERS = {
-    "debian": "debian", "ubuntu": "ubuntu", "fedora": "fedora", "rocky": "rocky",
-    "cirros": "cirros", "almalinux": "almalinux", "centos": "cloud-user", "rhel": "cloud-user",
-    "alpine": "alpine", "arch": "arch", "opensuse": "opensuse",
-}  # fmt: skip
-# Nobody is asked anything. A new machine is taken for what it says it is, as at any first login.
-SSH = (
-    "ssh", "-o", "BatchMode=yes", "-o", "ConnectTimeout=5",
-    "-o", "StrictHostKeyChecking=accept-new",
-)  # fmt: skip
 _DOING = {
     "scheduling": "scheduling",
     "networking": "setting up its network",
@@ -53,32 +45,26 @@ _DOING = {
 
 @dataclass(frozen=True)
 class LaunchRequest:
-    """The VMs to start; `names` are unused ones. `software_checksums`: the guest must turn checksum
-    offload off, because the userspace datapath has none. `on_ceph`: all hosts share the disks."""
+    """`names` are unused ones.
+
+    `groups` are security groups, instead of one that opens `ports`. `specs` are the flavor's extra
+    specs, and `disks` Nova's mappings of volumes. `software_checksums`: the guest must turn
+    checksum offload off, because the userspace datapath has none.
+    """
 
     names: tuple[str, ...]
     size: Size
-    key: Key
+    nics: tuple[nics.Nic, ...]
+    key: Key | None
     user_data: bytes = b""
     ports: tuple[int, ...] = ()
+    groups: tuple[str, ...] | None = None
+    apart: str = ""
+    specs: Mapping[str, str] = field(default_factory=dict)
+    metadata: Mapping[str, str] = field(default_factory=dict)
+    disks: tuple[Mapping[str, Any], ...] = ()
     software_checksums: bool = False
     on_ceph: bool = False
-
-
-@dataclass(frozen=True)
-class Machine:
-    """A virtual machine as people see it."""
-
-    id: str
-    name: str
-    state: str
-    host: str
-    address: str
-    size: Size
-    image: str
-    user: str
-    created: str
-    fault: str = ""
 
 
 def free_names(name: str, count: int, taken: set[str]) -> tuple[str, ...]:
@@ -105,45 +91,14 @@ def free_names(name: str, count: int, taken: set[str]) -> tuple[str, ...]:
     return tuple(found)
 
 
-def check_user_data(content: bytes, name: str) -> None:
-    """Raise `UsageError` for what cloud-init would ignore or Nova refuse."""
-    if len(content) > MOST_USER_DATA:
-        raise UsageError(
-            f"{name} has {len(content)} bytes; the limit for user data is {MOST_USER_DATA}",
-            cure="Let the script download the rest.",
-        )
-    if not content.startswith(USER_DATA):
-        raise UsageError(
-            f"{name} is not cloud-init user data",
-            cure="Its first line must be #cloud-config or a shebang, like #!/bin/sh",
-        )
-
-
-def title(image: Any) -> str:
-    """Debian 12, or its own name."""
-    distro, version = image.os_distro, image.os_version
-    return f"{distro.capitalize()} {version}" if distro and version else str(image.name)
-
-
-def user_of(image: Any) -> str:
-    """Who may log in to a virtual machine of an image; "" when nobody knows."""
-    if image.os_admin_user:
-        return str(image.os_admin_user)
-    return user_of_name(f"{image.os_distro or ''} {image.name}")
-
-
-def user_of_name(text: str) -> str:
-    """Who may log in to the systems that makers name like this; "" when nobody knows."""
-    return next((user for name, user in USERS.items() if name in text.lower()), "")
-
-
 def wanted_image(cloud: Cloud, name: str, size: Size, say: Say) -> Any:
-    """The image of that name, or Bob's own for none. Raises `UsageError` when it does not fit."""
-    if not name or name.lower() == defaults.IMAGE.lower():
+    """By its name or distribution; Bob's own for none. Raises `UsageError` if it does not fit."""
+    name = name or defaults.IMAGE
+    if name.lower() == defaults.IMAGE.lower() and access.is_admin(cloud):
         return defaults.ensure_image(cloud, say)
-    image = defaults.find_image(cloud, name)
+    image = defaults.find_image(cloud, name) or _of_distribution(cloud, name.lower())
     if image is None:
-        known = sorted({each.name for each in cloud.image.images(status="active")})
+        known = sorted({each.name for each in defaults.usable_images(cloud)})
         raise UsageError(
             f"there is no image {name!r}",
             cure=f"Available: {', '.join(known) or 'none'}. To add one: bob images add FILE",
@@ -157,46 +112,138 @@ def wanted_image(cloud: Cloud, name: str, size: Size, say: Say) -> Any:
     return image
 
 
-def start(
-    cloud: Cloud, request: LaunchRequest, image: Any, network: Network, warn: Say | None = None
-) -> list[Any]:
-    """Ask for the virtual machines, after a look at what could be in their way.
+def _of_distribution(cloud: Cloud, name: str) -> Any:
+    """The newest cloud image for a word like ubuntu."""
+    for each in defaults.usable_images(cloud):
+        words = each.os_distro, re.split("[^a-z]", each.name.lower())[0], machines.user_of(each)
+        if name in words and not each.instance_uuid and each.disk_format != "iso":
+            return each
+    return None
 
-    One after another: Nova chooses the emptiest host, and does not count there what is still on its
-    way. Several that were asked for at once would all die with one host.
+
+def check(
+    cloud: Cloud, request: LaunchRequest, warn: Say, image: Mapping[str, str] | None = None,
+    volumes: int = 0,
+) -> Any:  # fmt: skip
+    """The flavor. Raises a `BobError` for what is in the way, as far as this login can see it.
+
+    `image` are the image's properties, and `volumes` the GB of each VM's other disks.
     """
-    check_addresses(cloud, network, len(request.names))
-    rooms = _rooms(cloud)
-    room.refuse(request.size, rooms, image.architecture or "")
+    count, image = len(request.names), image or {}
+    if _has_tpm(request, image):
+        access.require(cloud, access.KEYS, "a TPM")
+        warn("a VM with a TPM cannot be live-migrated or evacuated, and only you can start it")
+    for nic in request.nics:
+        nics.check(cloud, nic, count)
+    if access.is_admin(cloud):
+        if not request.nics[0].address:
+            check_addresses(cloud, request.nics[0].network, count)
+        check_hosts(cloud, request, warn, image.get("architecture", ""), volumes)
+    flavor = sizes.flavor_for(cloud, request.size, request.specs)
+    if (size := sizes.of_flavor(flavor)) != request.size:
+        warn(f"the nearest flavor is {flavor.name}: {size}")
+    total = Size(count * size.cores, count * size.memory, count * (size.disk + volumes))
+    sizes.check_quota(cloud, total)
+    return flavor
+
+
+def check_hosts(
+    cloud: Cloud, request: LaunchRequest, warn: Say, arch: str = "", volumes: int = 0
+) -> None:
+    """The part of `check` that is about capacity."""
+    rooms, count = _rooms(cloud), len(request.names)
+    room.refuse(request.size, rooms, arch)
     if request.on_ceph:
-        room.refuse_shared_disk(request.size.disk * len(request.names), rooms)
-    if warn:
-        there = (described(cloud, each, {}) for each in cloud.compute.servers(all_projects=True))
-        vms = ((each.host, each.size) for each in there)
-        if warning := room.failover_warning([request.size] * len(request.names), rooms, vms):
-            warn(warning)
-    flavor = defaults.ensure_size(cloud, request.size)
-    group = defaults.ensure_group(cloud, request.ports)
-    key = defaults.ensure_key(cloud, request.key.public)
-    started: list[Any] = []
+        room.refuse_shared_disk((request.size.disk + volumes) * count, rooms)
+    if request.apart:
+        apart.check(cloud, request.apart, count, len(rooms), warn)
+    vms = ((each.compute_host or "", machines.size_of(each)) for each in machines.servers(cloud))
+    if warning := room.failover_warning([request.size] * count, rooms, vms):
+        warn(warning)
+
+
+def _has_tpm(request: LaunchRequest, image: Mapping[str, str]) -> bool:
+    return "hw:tpm_version" in request.specs or "hw_tpm_version" in image
+
+
+def metadata_of(request: LaunchRequest, image: Any) -> dict[str, str]:
+    """Of a new VM."""
+    found = {
+        machines.IMAGE: machines.title(image),
+        machines.USER: machines.user_of(image),
+        machines.TPM: "yes" if _has_tpm(request, machines.properties(image)) else "",
+        guest.FINISHED: "yes" if request.software_checksums else "",
+        **request.metadata,
+    }
+    return {key: value for key, value in found.items() if value}
+
+
+def start(cloud: Cloud, request: LaunchRequest, image: Any, flavor: Any) -> Iterator[Any]:
+    """Request the VMs one after another.
+
+    Nova chooses the emptiest host, and does not count there what is still on its way. Several that
+    were requested at once would all fail with one host.
+    """
+    groups = request.groups
+    if groups is None:
+        groups = "default", defaults.ensure_group(cloud, request.ports)
+    keypair, content = _with_key(cloud, request)
+    fields: dict[str, Any] = {"key_name": keypair} if keypair else {}
+    if groups and not all(each.needs_port for each in request.nics):
+        fields["security_groups"] = [{"name": each} for each in groups]
+    if request.apart:
+        fields["scheduler_hints"] = {"group": apart.ensure(cloud, request.apart)}
+    if request.disks:
+        root = {"source_type": "image", "destination_type": "local", "uuid": image.id}
+        first = {**root, "boot_index": 0, "delete_on_termination": True}
+        fields["block_device_mapping"] = [first, *request.disks]
+    server = None
     for name in request.names:
-        if started:
-            _await_place(cloud, started[-1])
-        user_data = request.user_data
-        place: dict[str, Any] = {
-            "networks": [{"uuid": network.id}],
-            "security_groups": [{"name": "default"}, {"name": group}],
-        }
-        if network.site_dhcp and network.subnet:
-            port = site_dhcp.create_port(cloud, network.id, network.subnet, group)
-            place = {"networks": [{"port": port.id}]}
-            user_data = site_dhcp.with_boot_hook(user_data, port.mac_address)
-        started.append(cloud.compute.create_server(
-            name=name, flavor_id=flavor.id, image_id=image.id, key_name=key, config_drive=True,
-            metadata={guest.FINISHED: "yes"} if request.software_checksums else {}, **place,
-            **({"user_data": base64.b64encode(user_data).decode()} if user_data else {}),
-        ))  # fmt: skip
-    return started
+        if server:
+            _await_place(cloud, server)
+        with ExitStack() as undo:
+            networks, data = _connect(cloud, request, groups, content, undo)
+            server = cloud.compute.create_server(
+                name=name, flavor_id=flavor.id, image_id=image.id, config_drive=True,
+                metadata=metadata_of(request, image), networks=networks, **fields,
+                **({"user_data": base64.b64encode(data).decode()} if data else {}),
+            )  # fmt: skip
+            undo.pop_all()
+        yield server
+
+
+def _with_key(cloud: Cloud, request: LaunchRequest) -> tuple[str, bytes]:
+    """The keypair and the user data. Zed's Nova rejects the keys of hardware tokens."""
+    from openstack.exceptions import BadRequestException
+
+    if request.key is None:
+        return "", request.user_data
+    try:
+        name = defaults.ensure_key(cloud, request.key.public)
+    except BadRequestException:
+        if not request.key.public.startswith("sk-"):
+            raise
+        return "", user_data.with_key(request.user_data, request.key.public)
+    guest_ssh.remember_key(request.key, name)
+    return name, request.user_data
+
+
+def _connect(
+    cloud: Cloud, request: LaunchRequest, groups: Sequence[str], data: bytes, undo: ExitStack
+) -> tuple[list[dict[str, str]], bytes]:
+    """One VM's networks for Nova, and its user data."""
+    networks = []
+    for nic in request.nics:
+        if nic.needs_port:
+            port = nics.create_port(cloud, nic, groups)
+            undo.callback(cloud.network.delete_port, port)
+            networks.append({"port": port.id})
+            if nic.network.site_dhcp:
+                data = site_dhcp.with_boot_hook(data, port.mac_address)
+        else:
+            fixed = {"fixed_ip": nic.address} if nic.address else {}
+            networks.append({"uuid": nic.network.id, **fixed})
+    return networks, data
 
 
 def with_address(cloud: Cloud, machine: Machine, network: Network, say: Say) -> Machine:
@@ -227,23 +274,29 @@ def _await_place(cloud: Cloud, server: Any) -> None:
 
     def placed() -> bool:
         found = cloud.compute.get_server(server.id)
-        return bool(found.compute_host) or found.status == "ERROR"
+        return bool(found.compute_host or found.host_id) or found.status == "ERROR"
 
     with suppress(DeadlinePassed, HttpException):
         wait_for(placed, what=f"{server.name} scheduled", deadline=PLACED_SECONDS,
                  interval=LOOK_SECONDS)  # fmt: skip
 
 
-def await_running(cloud: Cloud, server: Any, say: Say) -> Machine:
-    """Until it runs. One that cannot start is removed; raises what was in its way."""
+def look(cloud: Cloud, server: Any) -> Any:
+    """The server now; None while Nova's API is away, which does not stop its work."""
+    try:
+        return cloud.compute.get_server(server.id)
+    except Exception as error:  # those of two libraries
+        if isinstance(room.explain(error), Temporary):
+            return None
+        raise
+
+
+def await_running(cloud: Cloud, server: Any, request: LaunchRequest, say: Say) -> Machine:
+    """Until it runs. One that cannot start is deleted; raises what was in its way."""
 
     def running() -> Any:
-        try:
-            found = cloud.compute.get_server(server.id)
-        except Exception as error:  # those of two libraries
-            if isinstance(room.explain(error), Temporary):
-                return None  # Nova goes on with it while its API is away
-            raise
+        if (found := look(cloud, server)) is None:
+            return None
         if found.status == "ERROR":
             raise _failed(cloud, found)
         say(f"{found.name}: {_DOING.get(found.task_state, 'starting')}")
@@ -256,146 +309,15 @@ def await_running(cloud: Cloud, server: Any, say: Say) -> Machine:
         interval=LOOK_SECONDS,
         cure=f"See: bob vm show {server.name}. Remove it: bob vm rm {server.name}",
     )
-    return described(cloud, found)
+    machine, network = machines.described(cloud, found, {}), request.nics[0].network
+    if network.external:
+        return replace(machine, address=nics.add_floating_ip(cloud, machine.id, network))
+    return machine
 
 
 def _failed(cloud: Cloud, server: Any) -> BobError:
     fault = getattr(server, "fault", None) or {}
     said = fault.get("message") or "no reason given"
-    cloud.compute.delete_server(server)
+    machines.remove(cloud, [server])
     reason = room.in_words(said)
     return Permanent(f"{server.name} failed to start: {reason.message}", cure=reason.cure)
-
-
-def described(cloud: Cloud, server: Any, images: Mapping[str, Any] | None = None) -> Machine:
-    """A server of Nova for people; `images` are those that are known, by id."""
-    image = _image(cloud, (server.image or {}).get("id"), images)
-    flavor = server.flavor or {}
-    known = [each for network in (server.addresses or {}).values() for each in network]
-    floating = [each["addr"] for each in known if each.get("OS-EXT-IPS:type") == "floating"]
-    fixed = [each["addr"] for each in known if each.get("version") == 4]
-    return Machine(
-        id=server.id,
-        name=server.name,
-        state=_state(server),
-        host=server.compute_host or server.hypervisor_hostname or "",
-        address=next(iter((*floating, *fixed)), (server.metadata or {}).get(site_dhcp.ADDRESS, "")),
-        size=Size(flavor.get("vcpus", 0), flavor.get("ram", 0), flavor.get("disk", 0)),
-        image=title(image) if image else "",
-        user=user_of(image) if image else "",
-        created=server.created_at or "",
-        fault=(getattr(server, "fault", None) or {}).get("message", ""),
-    )
-
-
-def _image(cloud: Cloud, ident: str | None, images: Mapping[str, Any] | None) -> Any:
-    if not ident:  # its disk is a volume
-        return None
-    if images is not None:
-        return images.get(ident)
-    return cloud.image.find_image(ident)
-
-
-def _state(server: Any) -> str:
-    words = {"ACTIVE": "runs", "BUILD": "starts", "SHUTOFF": "is off", "ERROR": "failed"}
-    return words.get(server.status, str(server.status).lower())
-
-
-def machines(cloud: Cloud) -> list[Machine]:
-    """All virtual machines of the cloud, ordered by name."""
-    images = {image.id: image for image in cloud.image.images()}
-    found = [described(cloud, each, images) for each in cloud.compute.servers(all_projects=True)]
-    return sorted(found, key=lambda each: (*_natural(each.name), each.id))
-
-
-def _natural(name: str) -> tuple[str, int]:
-    stem = name.rstrip("0123456789")
-    return stem, int(name[len(stem) :] or 0)
-
-
-def find(cloud: Cloud, name: str) -> Any:
-    """The server of a name or id. Raises `UsageError`."""
-    known = list(cloud.compute.servers(all_projects=True))
-    found = [each for each in known if name in (each.name, each.id)]
-    if len(found) == 1:
-        return found[0]
-    if found:
-        ids = ", ".join(each.id for each in found)
-        raise UsageError(f"{len(found)} VMs are named {name}", cure=f"Use one of the ids: {ids}")
-    names = ", ".join(sorted({each.name for each in known})) or "none"
-    raise UsageError(f"there is no VM {name}", cure=f"Available: {names}")
-
-
-def remove(cloud: Cloud, servers: Sequence[Any]) -> None:
-    """Until they are gone, with what this machine remembers of their host keys."""
-    addresses = [described(cloud, each, {}).address for each in servers]
-    ports = [
-        port
-        for each, server in zip(addresses, servers, strict=True)
-        if not each or site_dhcp.ADDRESS in (server.metadata or {})
-        for port in cloud.network.ports(device_id=server.id, name=site_dhcp.PORT)
-    ]
-    for server in servers:
-        cloud.compute.delete_server(server)
-    left = {each.id: each.name for each in servers}
-
-    def gone() -> bool:
-        there = {each.id for each in cloud.compute.servers(all_projects=True, details=False)}
-        return not there & {*left}
-
-    what = f"{', '.join(left.values())} deleted"
-    wait_for(gone, what=what, deadline=GONE_SECONDS, interval=0.5, cure="See: bob vm ls")
-    for port in ports:
-        cloud.network.delete_port(port)
-    for address in filter(None, addresses):
-        forget(address)
-
-
-def forget(address: str) -> None:
-    """An address that is given again belongs to a machine with another host key."""
-    attempt("ssh-keygen", "-R", address, seconds=TRY_SECONDS)
-
-
-def ssh_line(machine: Machine, key: Key) -> str:
-    """What to type, without what ssh finds by itself."""
-    own = key.file is None or (key.file.name in KEYS and key.file.parent.name == ".ssh")
-    option = "" if own else f"-i {key.file} "
-    proxy = f"{shlex.join(words)} " if (words := _proxy_options()) else ""
-    return f"ssh {proxy}{option}{machine.user or 'USER'}@{machine.address}"
-
-
-def _proxy_options() -> tuple[str, ...]:
-    """VMs are reached the way the hosts are."""
-    proxy = routes.proxy()
-    return () if proxy is None else ("-J", proxy.jump) if proxy.jump else ("-o", str(proxy))
-
-
-def await_login(machine: Machine, key: Key, say: Say) -> bool:
-    """Until one can log in with that key; False if nobody can try that without its passphrase.
-
-    Raises `DeadlinePassed` with what was seen last.
-    """
-    forget(machine.address)
-    own = ("-i", str(key.file)) if key.file else ()
-    limit = Deadline(BOOT_SECONDS)
-    while True:
-        login = f"{machine.user or 'root'}@{machine.address}"
-        try:
-            tried = attempt(*SSH, *_proxy_options(), *own, login, "true", seconds=TRY_SECONDS)
-        except DeadlinePassed:
-            said = "timed out"
-        else:
-            if tried.code == 0:
-                return True
-            said = (tried.errors.strip().splitlines() or ["timed out"])[-1]
-        if "Permission denied" in said and (key.locked or not machine.user):
-            return False
-        if limit.passed():
-            raise DeadlinePassed(
-                f"{machine.name} is running, but SSH login still fails after {limit.seconds:.0f} "
-                f"s: {said}",
-                cure=f"Check its console: bob vm console {machine.name}. On a VLAN, check that the "
-                "switch carries it to every host and that the workstation has a route to it.",
-            )
-        say(f"{machine.name}: booting on {machine.host}")
-        sleep(LOOK_SECONDS)

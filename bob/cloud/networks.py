@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from ipaddress import IPv4Address, IPv4Network
 from typing import TYPE_CHECKING, Any
 
-from bob.cloud import site_dhcp
+from bob.cloud import guest, site_dhcp
 from bob.cloud.defaults import PHYSICAL, VIP_PORT, Cloud, site_of
 from bob.errors import Permanent, UsageError
 from bob.keys import COMPUTE_HOSTS
@@ -19,6 +19,8 @@ if TYPE_CHECKING:
     from bob.clients.consul import Consul
     from inventory import Cluster
     from inventory.model import VmNetwork
+
+PROJECT_TAG = "bob-project"
 
 Hosts = Sequence[Mapping[str, Any]]
 """What the service `compute` says of each host."""
@@ -35,6 +37,8 @@ class Network:
     ranges: tuple[AddressRange, ...] = ()
     gateway: IPv4Address | None = None
     site_dhcp: bool = False
+    external: str = ""
+    """Of a project's own network: the id of the one that has its floating IPs."""
 
 
 def compute_hosts(consul: Consul) -> Hosts:
@@ -71,23 +75,43 @@ def default(networks: Sequence[Network], cluster: Cluster) -> Network | None:
     return next((each for each in networks if each.vlan == vlan), None)
 
 
+def of_project(cloud: Cloud) -> tuple[list[Network], bool]:
+    """Those that a login sees, its project's own first; whether guests need software checksums."""
+    project = cloud.current_project_id
+    subnets = {each.network_id: each for each in cloud.network.subnets(ip_version=4)}
+    found, checksums = list[Network](), False
+    for each in cloud.network.networks():
+        network = _network(each, subnets.get(each.id))
+        if each.project_id == project and PROJECT_TAG in each.tags:
+            routers = cloud.network.routers(project_id=project, name=each.name)
+            gateway = next((router.external_gateway_info for router in routers), None) or {}
+            found.insert(0, replace(network, external=gateway.get("network_id", "")))
+            checksums = guest.FINISHED in each.tags
+        else:
+            found.append(network)
+    return found, checksums
+
+
 def choose(cloud: Cloud, cluster: Cluster, name: str) -> Network:
     """The network of a name or id, or the default for "". Raises `UsageError`."""
     networks = listed(cloud)
-    if not name:
-        if found := default(networks, cluster):
-            return found
+    return named(networks if name else list(filter(None, [default(networks, cluster)])), name)
+
+
+def named(networks: Sequence[Network], name: str) -> Network:
+    """The one of a name or id, or the first for "". Raises `UsageError`."""
+    if not networks:
         raise UsageError("the cloud has no network yet", cure="Run: bob deploy cloud")
-    named = [each for each in networks if name in (each.name, each.id)]
-    if len(named) > 1:
-        ids = ", ".join(each.id for each in named)
+    found = [each for each in networks if name in (each.name, each.id)] if name else networks[:1]
+    if len(found) > 1:
+        ids = ", ".join(each.id for each in found)
         raise UsageError(
-            f"{len(named)} networks are named {name}", cure=f"Use one of the ids: {ids}"
+            f"{len(found)} networks are named {name}", cure=f"Use one of the ids: {ids}"
         )
-    if not named:
-        known = ", ".join(each.name for each in networks) or "none"
+    if not found:
+        known = ", ".join(each.name for each in networks)
         raise UsageError(f"there is no network {name!r}", cure=f"Available: {known}.")
-    return named[0]
+    return found[0]
 
 
 def conflicts(
@@ -137,7 +161,7 @@ def add(cloud: Cloud, wanted: VmNetwork, cluster: Cluster, hosts: Hosts, vip: st
             network_id=ident,
             ip_version=4,
             cidr=str(wanted.subnet),
-            is_dhcp_enabled=False,  # the site may have a server there; the config drive tells them
+            is_dhcp_enabled=False,  # the site may have a server there: see ADR 30
             allocation_pools=[{"start": str(wanted.range.first), "end": str(wanted.range.last)}],
             gateway_ip=str(wanted.router) if wanted.router else None,
             dns_nameservers=list(map(str, wanted.dns or resolvers(hosts))),

@@ -157,12 +157,12 @@ _WORDS = (
     (
         r"Quota exceeded for ([\w, ]+): Requested [\d, ]+, but already used ([\d, ]+) of ([\d, ]+)",
         "the project's quota for {0} is exceeded: {1} of {2} are used",
-        "Remove a VM (bob vm rm), or raise the quota: openstack quota set --help",
+        "Remove a VM (bob vm rm), or raise the quota: bob project set --help",
     ),
     (
         r"[Qq]uota exceeded",
         "the project has reached a quota: {all}",
-        "Remove what is not needed, or raise the quota: openstack quota set --help",
+        "Remove what is not needed, or raise the quota: bob project set --help",
     ),
     (
         r"No more IP addresses|IpAddressGenerationFailure|no more (?:free )?ip",
@@ -182,7 +182,22 @@ _WORDS = (
     (
         r"No valid host",
         "the scheduler found no valid host",
-        "See why: bob service logs nova",
+        "Check capacity, --apart and --pci. The reason is in: bob service logs nova",
+    ),
+    (
+        r"PCI alias (\S+) is not defined",
+        "there is no PCI alias {0}",
+        "Define it: bob config set nova pci_devices=ALIAS=VENDOR:PRODUCT",
+    ),
+    (
+        r"not supported for vTPM",
+        "Nova cannot do that with a VM that has a TPM",
+        "To move it, add --cold.",
+    ),
+    (
+        r"Cannot '(\w+)' instance \S+ while it is in \w+ (\w+)",
+        "Nova refuses {0} while the VM is {1}",
+        "See: bob vm ls",
     ),
 )  # fmt: skip
 
@@ -195,15 +210,20 @@ def in_words(said: str) -> BobError:
     return Permanent(f"OpenStack reported: {said}", cure="See: bob doctor")
 
 
-def explain(error: Exception) -> BobError:
+def explain(error: Exception, user: str = "admin") -> BobError:
     """An error of OpenStack's client as one of ours."""
     from keystoneauth1 import exceptions as login
     from openstack import exceptions
 
+    if isinstance(error, login.Unauthorized) and user != "admin":
+        return Permanent(
+            f"Keystone rejected the login of {user}",
+            cure="Ask the operator for a new clouds.yaml: bob user password NAME",
+        )
     if isinstance(error, login.Unauthorized):
         return Permanent(
             "Keystone rejected the admin password that this cluster has stored",
-            cure="If it was changed in Keystone: bob config set keystone admin_password=…",
+            cure="If it was changed in Keystone: bob user password admin",
         )
     if isinstance(error, login.EndpointNotFound | exceptions.EndpointNotFound):
         return UsageError("the cloud is not fully deployed yet", cure="Run: bob deploy cloud")

@@ -7,24 +7,23 @@ on the config drive: a boot hook asks for a lease, and prints the address on the
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from contextlib import suppress
-from email import message_from_bytes
-from email.encoders import encode_base64
-from email.message import Message
-from email.mime.multipart import MIMEMultipart
 from ipaddress import IPv4Address, IPv4Network
 from typing import Any
 
 from bob.cloud.defaults import Cloud
+from bob.cloud.user_data import combined
 from bob.machine.caching import Say
 from bob.waiting import wait_for
 
 DESCRIPTION = "The site's DHCP server gives out the addresses of "
-PORT = "bob-site-dhcp"
+BOBS_PORTS = PORT, OWN_PORT = "bob-site-dhcp", "bob-own-mac"
 ADDRESS = "dhcp-address"  # key of a VM's metadata: its first lease
 LEASE_SECONDS = 900.0  # cloud-init needs minutes on an emulated CPU
 LOOK_SECONDS = 3.0
 BOOT_HOOK = """\
+#cloud-boothook
 #!/bin/sh
 nic=$(grep -l {mac} /sys/class/net/*/address | cut -d/ -f5)
 lease() {{ ip -4 -o address show dev "$nic" scope global | grep -o 'inet [0-9.]*'; }}
@@ -52,32 +51,21 @@ def subnet_of(text: str) -> IPv4Network | None:
     return None
 
 
-def create_port(cloud: Cloud, network: str, subnet: IPv4Network, group: str) -> Any:
-    """A port that may send from any address of the subnet.
-
-    It is not in the group `default`, whose members would then accept the whole subnet.
-    """
-    found = cloud.network.find_security_group(group, project_id=cloud.current_project_id)
-    return cloud.network.create_port(
-        name=PORT, network_id=network, fixed_ips=[], security_group_ids=[found.id],
-        is_port_security_enabled=True, allowed_address_pairs=[{"ip_address": str(subnet)}],
-    )  # fmt: skip
-
-
 def is_left_over(port: Any) -> bool:
-    """Whether it is such a port, and its VM is gone: Nova deletes only its own ports."""
-    return bool(port.name == PORT and not port.device_id)
+    """Whether Bob created it for a VM that is gone: Nova deletes only its own ports."""
+    return port.name in BOBS_PORTS and not port.device_id
+
+
+def noted_address(metadata: Mapping[str, str]) -> str:
+    """A VM's first lease. Its owner could write anything there."""
+    with suppress(ValueError):
+        return str(IPv4Address(metadata.get(ADDRESS, "")))
+    return ""
 
 
 def with_boot_hook(user_data: bytes, mac: str) -> bytes:
     """User data that runs the hook, and then what the user gave."""
-    whole = MIMEMultipart()
-    whole.attach(_part("text/cloud-boothook", BOOT_HOOK.format(mac=mac).encode()))
-    if user_data.startswith(b"Content-Type:"):
-        whole.attach(message_from_bytes(user_data))
-    elif user_data:
-        whole.attach(_part("text/plain", user_data))  # cloud-init goes by its first line
-    return whole.as_bytes()
+    return combined(BOOT_HOOK.format(mac=mac).encode(), user_data)
 
 
 def address_in(console: str, mac: str, subnet: IPv4Network) -> str:
@@ -107,11 +95,3 @@ def await_address(cloud: Cloud, server: Any, subnet: IPv4Network, say: Say) -> s
     )  # fmt: skip
     cloud.compute.set_server_metadata(server.id, **{ADDRESS: address})
     return address
-
-
-def _part(kind: str, content: bytes) -> Message:
-    part = Message()
-    part["Content-Type"] = f'{kind}; charset="utf-8"'
-    part.set_payload(content)
-    encode_base64(part)  # cloud-init garbles 8bit parts
-    return part

@@ -2,27 +2,28 @@
 
 from __future__ import annotations
 
-import re
 from dataclasses import dataclass
 from pathlib import Path
+from shlex import quote
 
+from bob.cloud import public_keys
 from bob.errors import Permanent, UsageError
 from bob.machine.caching import Say
 from bob.machine.programs import attempt
+from inventory.document import NotText, decode
 
 TRY_SECONDS = 30.0
+LONGEST = 2**15
 KEYS = ("id_ed25519", "id_ecdsa", "id_rsa")
 
 
 @dataclass(frozen=True)
 class Key:
-    """What opens a virtual machine: the text of the public part, and the file of the private one,
-    unless an agent keeps that. `locked`: it asks for a passphrase, so nothing can be tried with it.
-    """
+    """`file` is the private key, if it is here. `obstacle` says why Bob cannot log in with it."""
 
     public: str
     file: Path | None = None
-    locked: bool = False
+    obstacle: str = ""
 
     @property
     def name(self) -> str:
@@ -45,7 +46,7 @@ def own_key(given: Path | None, home: Path, say: Say, *, agent: bool = True) -> 
     if agent:
         loaded = attempt("ssh-add", "-L", seconds=TRY_SECONDS)
         if not loaded.code and loaded.output.strip():
-            return Key(loaded.output.splitlines()[0])
+            return _usable(loaded.output.splitlines()[0], None)
     file = home / ".ssh" / KEYS[0]
     say(f"generating an SSH key: {file}")
     file.parent.mkdir(mode=0o700, exist_ok=True)
@@ -56,22 +57,55 @@ def own_key(given: Path | None, home: Path, say: Say, *, agent: bool = True) -> 
 
 
 def _read_key(file: Path) -> Key:
+    """From either half of the pair."""
+    beside = Path(f"{file}.pub")
+    text = _text(beside if beside.is_file() else file)
     private = file.with_suffix("") if file.suffix == ".pub" else file
-    public = private.with_name(f"{private.name}.pub")
-    try:
-        text = public.read_text().strip()
-    except (OSError, UnicodeDecodeError) as error:
+    if not (private.is_file() and "PRIVATE KEY-----" in _text(private)):
+        return _usable(_parsed(text, file), None)
+    if "PRIVATE KEY-----" in text and not (text := _public_of(private)):
         raise UsageError(
-            f"cannot read the public key {public}: {getattr(error, 'strerror', None) or error}",
-            cure=f"Pass a key that has one, or create it: ssh-keygen -y -f {private} > {public}",
-        ) from error
-    if not re.match(r"(ssh|ecdsa|sk)-\S+ [A-Za-z0-9+/]+=*( |$)", text) or "\n" in text:
-        raise UsageError(
-            f"{public} is not a public key", cure="A public key starts like this: ssh-ed25519 AAAA…"
+            f"cannot derive the public key from {file}",
+            cure=f"Write it: ssh-keygen -y -f {quote(str(file))} > {quote(str(beside))}",
         )
-    if not private.is_file():
-        return Key(text)
-    opened = attempt("ssh-keygen", "-y", "-P", "", "-f", str(private), seconds=TRY_SECONDS)
-    agent = attempt("ssh-add", "-L", seconds=TRY_SECONDS)
-    known = text.split()[1] in agent.output
-    return Key(text, private, locked=bool(opened.code) and not known)
+    return _usable(_parsed(text, file), private)
+
+
+def _text(file: Path) -> str:
+    try:
+        with file.open("rb") as content:
+            data = content.read(LONGEST)
+    except OSError as error:
+        raise UsageError(
+            f"cannot read the key {file}: {error.strerror}", cure="Give the path of an SSH key."
+        ) from error
+    try:
+        return decode(data)
+    except NotText:  # only its comment can be in another encoding
+        return data.decode("latin-1")
+
+
+def _parsed(text: str, file: Path) -> str:
+    try:
+        return public_keys.parse(text)
+    except ValueError as error:
+        raise UsageError(
+            f"{file} {error}", cure="Copy one whole public key, like: ssh-ed25519 AAAA…"
+        ) from error
+
+
+def _public_of(private: Path) -> str:
+    """Empty if it needs a passphrase."""
+    return attempt("ssh-keygen", "-y", "-P", "", "-f", str(private), seconds=TRY_SECONDS).output
+
+
+def _usable(public: str, private: Path | None) -> Key:
+    body = public.split()[1]
+    if public.startswith("sk-"):
+        return Key(public, private, "the key is on a hardware token")
+    opened = _public_of(private) if private else ""
+    if body in opened or body in attempt("ssh-add", "-L", seconds=TRY_SECONDS).output:
+        return Key(public, private)
+    if private and not opened:
+        return Key(public, private, "your key needs its passphrase")
+    return Key(public, None, "the private key is not on this machine")

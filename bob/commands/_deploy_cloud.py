@@ -81,9 +81,9 @@ def run(context: Context, plan: CloudPlan, found: Found) -> str | None:
     """
     from bob.cloud.first_use import preparing
     from bob.cloud.upload import uploading
+    from bob.commands._cloud import login
     from bob.commands._operation import record
     from bob.commands._watch import attend
-    from bob.commands.launch import login
     from bob.operations.record import Request
     from bob.operations.watch import failure
 
@@ -146,7 +146,7 @@ def _explained(context: Context, operation: str, error: BobError) -> BobError:
 def boot_test_vm(context: Context, say: Callable[[str], None]) -> None:
     """A cloud is ready when a login to a VM has worked."""
     from bob.cloud.first_use import try_one
-    from bob.commands.launch import login
+    from bob.commands._cloud import login
 
     seconds = try_one(context, partial(login, context), say)
     console.err.print(f"A test VM was booted, reached by SSH and deleted in {seconds:.0f} s.")

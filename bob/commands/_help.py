@@ -8,9 +8,10 @@ from typer.core import TyperGroup, TyperOption
 
 SUBJECTS = {
     "Cluster": ("init", "status", "doctor", "plan", "apply", "inventory", "upgrade", "reset"),
-    "Nodes": ("add-node", "remove-node", "maintain", "promote", "demote", "rehearse"),
+    "Nodes": ("add-node", "remove-node", "maintain", "promote", "demote", "rehearse", "on"),
     "Services": ("deploy", "undeploy", "scale", "service", "config", "images"),
-    "Virtual machines": ("launch", "vm", "network", "ha"),
+    "Virtual machines": ("launch", "vm", "env", "network", "ha"),
+    "People": ("project", "user"),
     "Monitoring": ("alert", "top", "metrics", "usage", "logs", "report", "monitoring"),
     "Storage and database": ("storage", "disk", "db"),
     "Backup and recovery": ("backup", "restore", "recover-quorum"),

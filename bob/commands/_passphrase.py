@@ -48,3 +48,11 @@ def passphrase(file: Path | None, *, twice: bool) -> bytes:
             cure=f"Use {SHORTEST} or more; the backup holds every secret of the cluster.",
         )
     return found
+
+
+def ask_secret(name: str, *, twice: bool = True) -> str:
+    """A secret is typed, or the next line of standard input; never an argument."""
+    if sys.stdin.isatty():
+        text: str = typer.prompt(name, hide_input=True, confirmation_prompt=twice, err=True)
+        return text
+    return sys.stdin.readline().rstrip("\r\n")

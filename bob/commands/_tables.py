@@ -29,13 +29,17 @@ TableOption = Annotated[
 ]
 
 
+def printable(text: str) -> str:
+    """With spaces in place of control characters."""
+    return "".join(each if each.isprintable() else " " for each in text)
+
+
 def table(titles: Sequence[str], rows: Iterable[Iterable[object]]) -> Table:
     """Without markup or control characters."""
     from rich.text import Text
 
     def cell(value: object) -> Text:
-        text = "-" if value is None else str(value)
-        return Text("".join(each if each.isprintable() else " " for each in text))
+        return Text(printable("-" if value is None else str(value)))
 
     made = console.table()
     for title in titles:

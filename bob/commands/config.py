@@ -13,6 +13,7 @@ from rich.markup import escape
 from bob import console
 from bob.commands._cluster import ClusterOption, ServiceArgument, find_service
 from bob.commands._operation import Options, operation
+from bob.commands._passphrase import ask_secret
 from bob.console import Format, OutputOption
 from bob.errors import CHANGES_PENDING, UsageError
 
@@ -116,7 +117,7 @@ def set_values(
     refuse_broken(catalogue, found, made)
     if service == HAPROXY and "plain_http" in change.values and not plain_http(made.values):
         refuse_https_only(context.consul(), catalogue)
-    secrets = {name: _ask(name) for name in change.secrets}
+    secrets = {name: ask_secret(name) for name in change.secrets}
     for name, value in secrets.items():
         check_secret(found, name, value)
     variables = context.nomad().variables
@@ -227,11 +228,3 @@ def rollback(
     generation(consul, service, number)
     question = f"Roll the configuration of {service} back to generation {number}?"
     options.run("configure", service, params={"to": number}, question=question)
-
-
-def _ask(name: str) -> str:
-    """A secret is typed, or the next line of standard input; never an argument."""
-    if sys.stdin.isatty():
-        text: str = typer.prompt(name, hide_input=True, confirmation_prompt=True, err=True)
-        return text
-    return sys.stdin.readline().rstrip("\n")

@@ -35,6 +35,7 @@ SHOWN = 200  # characters of an answer
 KEEPALIVED, HAPROXY = "keepalived", "haproxy"
 CEPH, STORAGE = "ceph", "deploy-storage"
 CLOUD = "cloud"
+CINDER = "cinder"
 CLOUD_SERVICES = (KEEPALIVED, "compute", "horizon")  # with all that they depend on
 
 CatalogueOption = Annotated[
@@ -95,6 +96,7 @@ def deploy(
     workstation or built on a host.
     """
     from bob.clients.ssh import make_fleet
+    from bob.cloud.plan import has_ceph
     from bob.commands._cluster import brought_along, catalogue_of
     from bob.commands._registry import find_images, planned, send_found
     from bob.monitoring import settings as monitoring
@@ -125,6 +127,7 @@ def deploy(
         services = [*(name for name in services if name != CLOUD), *CLOUD_SERVICES]
         services += [] if monitoring.is_replaced(consul) else [monitoring.SERVICE]
         ceph = _deploy_cloud.wants_ceph(consul) or ceph
+        services += [CINDER] if ceph or has_ceph(consul) else []
     elif ceph:
         _deploy_storage(cluster, disks, Format.TEXT if services else output, yes=yes)
         if not services:

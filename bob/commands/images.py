@@ -7,7 +7,9 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from bob import console
+from bob.commands import _vm_images
 from bob.commands._cluster import ClusterOption
+from bob.commands._vm_images import SCHEMA
 from bob.console import Format, OutputOption
 
 if TYPE_CHECKING:
@@ -15,7 +17,6 @@ if TYPE_CHECKING:
     from bob.images.registry import Registry
     from bob.state.operator_context import Context
 
-SCHEMA = "bob/images/1"
 SANDBOX = "sandbox"  # the name of one that nobody named
 
 NamesArgument = Annotated[
@@ -41,8 +42,8 @@ SandboxOption = Annotated[
 
 def register(app: typer.Typer) -> None:
     """Add `bob images`."""
-    group = typer.Typer(no_args_is_help=True, help="Build service images, and add VM images.")
-    for command in (build, push, ls, add):
+    group = typer.Typer(no_args_is_help=True, help="Build service images, and manage VM images.")
+    for command in (build, push, ls, _vm_images.add, _vm_images.rm):
         group.command()(command)
     app.add_typer(group, name="images")
 
@@ -102,18 +103,24 @@ def push(
 
 
 def ls(
+    vm: Annotated[bool, typer.Option("--vm", help="List only the VM images.")] = False,
     registry: RegistryOption = None,
     sandbox: SandboxOption = None,
     release: ReleaseOption = None,
     cluster: ClusterOption = None,
     output: OutputOption = Format.TEXT,
 ) -> None:
-    """List the service images, their versions, and which are in the registry."""
+    """List the service images and which are in the registry, and the VM images."""
     from bob.commands._registry import own_registry
     from bob.errors import UsageError
     from bob.images.recipes import Recipes
+    from bob.projects import clouds_file
     from bob.state.operator_context import Context
 
+    if vm or (not (registry or sandbox or release) and clouds_file.chosen(cluster)):
+        rows = _vm_images.listed(cluster)
+        console.emit({"schema": SCHEMA, "vm_images": rows}, output, lambda: _vm_images.draw(rows))
+        return
     recipes = Recipes(release=release or _release(cluster))
     try:
         place = _registry(registry, sandbox, cluster)
@@ -122,67 +129,8 @@ def ls(
         if registry or sandbox or cluster:
             raise
         found = None
-    _show(recipes, recipes.names(), found, output)
-
-
-def add(
-    source: Annotated[
-        str, typer.Argument(metavar="FILE|URL", help="A disk image: qcow2, raw, vmdk …")
-    ],
-    name: Annotated[str, typer.Option(help="The image name. Default: the file name.")] = "",
-    user: Annotated[
-        str, typer.Option(help="The login user; detected for most distributions.")
-    ] = "",
-    checksum: Annotated[
-        str, typer.Option("--sum", metavar="SUM", help="The expected SHA-256 or SHA-512 checksum.")
-    ] = "",
-    cluster: ClusterOption = None,
-    output: OutputOption = Format.TEXT,
-) -> None:
-    """Upload a VM image to Glance, for bob launch --image NAME."""
-    from contextlib import nullcontext
-    from pathlib import Path
-
-    from bob.cloud import disks
-    from bob.cloud.connection import connected
-    from bob.cloud.defaults import find_image, send_image
-    from bob.cloud.launch import user_of_name
-    from bob.commands import _storage_gate
-    from bob.commands._cluster import load_context
-    from bob.commands.launch import login
-    from bob.errors import UsageError
-
-    called = name or disks.name_of(source)
-    remote = disks.is_address(source)
-    if not remote:
-        disks.format_of(Path(source).expanduser())  # what cannot be used is told before all else
-    context = load_context(cluster)
-    _storage_gate.check_storage(context)
-    with console.err.status("querying the cloud") as status, connected(login(context)) as cloud:
-        if find_image(cloud, called):
-            raise UsageError(f"the image {called} already exists", cure="Choose another --name.")
-        with (
-            disks.fetched(source, status.update)
-            if remote
-            else nullcontext(Path(source).expanduser())
-        ) as file:
-            if checksum:
-                disks.check_sum(file, checksum)
-            kind = disks.format_of(file)
-            known = {
-                "architecture": disks.processor_of(file, f"{called} {file.name}"),
-                "os_admin_user": user or user_of_name(f"{called} {file.name}"),
-            }
-            properties = {key: value for key, value in known.items() if value}
-            image = send_image(cloud, file, called, properties, status.update, disk_format=kind)
-    view = {"schema": SCHEMA, "added": {"name": called, "id": image.id, "format": kind, **known}}
-
-    def draw() -> None:
-        for_whom = f", user {known['os_admin_user']}" if known["os_admin_user"] else ""
-        console.out.print(f"Added the image {called} ({kind}{for_whom}).", markup=False)
-        console.out.print(f'  bob launch --image "{called}"', markup=False)
-
-    console.emit(view, output, draw)
+    others = None if registry or sandbox else _vm_images.listed_if_served(cluster)
+    _show(recipes, recipes.names(), found, output, vm_images=others)
 
 
 def _release(cluster: str | None) -> str | None:
@@ -223,11 +171,15 @@ def _registry(address: str | None, sandbox: str | None, cluster: str | None) -> 
 
 
 def _show(
-    recipes: Recipes, names: list[str] | tuple[str, ...], registry: Registry | None, output: Format
+    recipes: Recipes,
+    names: list[str] | tuple[str, ...],
+    registry: Registry | None,
+    output: Format,
+    **more: Any,
 ) -> None:
     rows = [describe(recipes, name, registry) for name in names]
     view = {"schema": SCHEMA, "registry": registry.name if registry else None, "images": rows}
-    console.emit(view, output, lambda: _draw(view))
+    console.emit(view | more, output, lambda: _draw(view | more))
 
 
 def describe(recipes: Recipes, name: str, registry: Registry | None) -> dict[str, Any]:
@@ -269,6 +221,9 @@ def _draw(view: dict[str, Any]) -> None:
         if view["registry"]:
             line += f"  {_state(row):24}"
         console.out.print(f"{line}  [dim]{row['title']}[/]")
+    if view.get("vm_images"):
+        console.out.print()
+        _vm_images.draw(view["vm_images"])
 
 
 def _state(row: dict[str, Any]) -> str:

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from bob import console
+from bob.commands._cloud import login
 from bob.commands._cluster import ClusterOption, load_context
 from bob.commands._vm_network import parse_network
-from bob.commands.launch import login
 from bob.console import Format, OutputOption, YesOption
 
 if TYPE_CHECKING:

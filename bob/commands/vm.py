@@ -2,138 +2,157 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
 from bob import console
-from bob.commands import _storage_gate
-from bob.commands._cluster import ClusterOption, load_context
-from bob.commands.launch import login
+from bob.commands import _vm_access, _vm_disks, _vm_import, _vm_snapshots, _vm_view
+from bob.commands import _vm_options as options
+from bob.commands._cloud import CloudOption, connect, tell
+from bob.commands._vm_options import NameArgument, NamesArgument
+from bob.commands._vm_view import SCHEMA
 from bob.console import Format, OutputOption, YesOption
+from bob.errors import UsageError
 
 if TYPE_CHECKING:
-    from contextlib import AbstractContextManager
-
-    from bob.cloud.defaults import Cloud
-    from bob.cloud.launch import Machine
-
-STATES = {"runs": "running", "starts": "building", "is off": "stopped"}  # JSON keeps the keys
-SCHEMA = "bob/vm/1"
-LINES = 40
-
-NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="The VM's name or id.")]
+    from bob.vms.session import Session
 
 
 def register(app: typer.Typer) -> None:
     """Add `bob vm`."""
-    group = typer.Typer(no_args_is_help=True, help="List, inspect and delete VMs.")
-    for command in (ls, show, rm, console_):
-        group.command("console" if command is console_ else None)(command)
+    group = typer.Typer(no_args_is_help=True, help="Manage VMs: power, size, snapshots, import.")
+    own = ls, show, start, stop, restart, resize, move, rm
+    for command in (*own, *_vm_snapshots.COMMANDS, *_vm_access.COMMANDS, _vm_import.import_):
+        group.command(command.__name__.rstrip("_"))(command)
+    group.add_typer(_vm_disks.app, name="disk")
     app.add_typer(group, name="vm")
 
 
-def ls(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) -> None:
+def ls(cluster: CloudOption = None, output: OutputOption = Format.TEXT) -> None:
     """List the VMs."""
-    from bob.cloud.launch import machines
+    from bob.cloud.machines import listed
 
-    with _cloud(cluster) as cloud:
-        found = machines(cloud)
-    view = {"schema": SCHEMA, "machines": [_row(each) for each in found]}
-    console.emit(view, output, lambda: _draw(found))
+    with connect(cluster) as session:
+        cloud = session.cloud
+        found = listed(cloud)
+        others = any(each.project != cloud.current_project_id for each in found)
+        projects = {each.id: each.name for each in cloud.identity.projects()} if others else {}
+
+    def draw() -> None:
+        if found:
+            _vm_view.draw_table(found, projects)
+        else:
+            tell("There are no VMs. Start one: bob launch")
+
+    console.emit({"schema": SCHEMA, "machines": list(map(_vm_view.row, found))}, output, draw)
 
 
 def show(
-    name: NameArgument, cluster: ClusterOption = None, output: OutputOption = Format.TEXT
+    name: NameArgument, cluster: CloudOption = None, output: OutputOption = Format.TEXT
 ) -> None:
     """Show a VM's host, address and errors."""
-    from bob.cloud.launch import described, find
+    from bob.cloud.machines import described, find
 
-    with _cloud(cluster) as cloud:
-        found = described(cloud, cloud.compute.get_server(find(cloud, name).id))
-    row = _row(found)
+    with connect(cluster) as session:
+        found = described(session.cloud, find(session.cloud, name))
+    row = _vm_view.row(found)
 
     def draw() -> None:
-        console.out.print(f"{found.name}: {found.image}, {found.size}", markup=False)
-        console.out.print(f"  state    {STATES.get(found.state, found.state)}", markup=False)
-        for title in ("host", "address", "user", "created", "id", "fault"):
-            if row[title]:
-                console.out.print(f"  {title:8} {row[title]}", markup=False)
+        tell(f"{found.name}: {found.image}, {found.size}")
+        shown = row | {"state": _vm_view.state(found), "mac": ", ".join(found.macs)}
+        for title in ("state", "host", "address", "mac", "user", "created", "id", "fault"):
+            if shown[title]:
+                tell(f"  {title:8} {shown[title]}")
 
     console.emit({"schema": SCHEMA, "machines": [row]}, output, draw)
 
 
-def rm(
-    names: Annotated[list[str], typer.Argument(metavar="NAME…", help="Names or ids.")],
-    cluster: ClusterOption = None,
-    yes: YesOption = False,
+def start(
+    names: NamesArgument, cluster: CloudOption = None, output: OutputOption = Format.TEXT
 ) -> None:
-    """Delete VMs and their disks."""
-    from bob.cloud.launch import find, remove
+    """Start VMs."""
+    from bob.vms import actions
 
-    _storage_gate.check_storage(load_context(cluster))
-    with _cloud(cluster) as cloud:
-        found = [find(cloud, name) for name in dict.fromkeys(names)]
-        said = ", ".join(each.name for each in found)
-        console.confirm(f"Delete {said}, with all data on the disk?", yes=yes)
-        with console.err.status(f"deleting {said}"):
-            remove(cloud, found)
-    console.out.print(f"{said} deleted.", markup=False)
+    _change(cluster, names, actions.start, output)
 
 
-def console_(
+def stop(
+    names: NamesArgument, cluster: CloudOption = None, output: OutputOption = Format.TEXT
+) -> None:
+    """Shut VMs down. A guest that does not react is powered off after 60 s."""
+    from bob.vms import actions
+
+    _change(cluster, names, actions.stop, output, writes=False)
+
+
+def restart(
+    names: NamesArgument,
+    hard: Annotated[bool, typer.Option("--hard", help="Reset without a shutdown.")] = False,
+    cluster: CloudOption = None,
+    output: OutputOption = Format.TEXT,
+) -> None:
+    """Reboot VMs, one after another."""
+    from bob.vms import actions
+
+    _change(cluster, names, partial(actions.restart, hard=hard), output)
+
+
+def resize(
     name: NameArgument,
-    lines: Annotated[
-        int, typer.Option("--lines", "-n", min=1, help="How many of the last lines to show.")
-    ] = LINES,
-    web: Annotated[
-        bool, typer.Option("--web", help="Print the URL of the graphical console instead.")
-    ] = False,
-    cluster: ClusterOption = None,
+    cores: options.CoresOption = None,
+    memory: options.MemoryOption = None,
+    disk: options.DiskOption = None,
+    cluster: CloudOption = None,
+    output: OutputOption = Format.TEXT,
 ) -> None:
-    """Print the end of a VM's console log."""
-    from bob.cloud.launch import find
+    """Change a VM's cores or memory, or grow its root disk. A running VM reboots."""
+    from bob.vms import actions
 
-    with _cloud(cluster) as cloud:
-        server = find(cloud, name)
-        if web:
-            found = cloud.compute.create_console(server, "novnc") or {}
-            console.out.print(found.get("url", ""), markup=False)
-            return
-        said = cloud.compute.get_server_console_output(server, length=lines) or {}
-    console.out.print(said.get("output", "").rstrip(), markup=False)
+    size = cores or 0, options.parse_memory(memory), options.parse_disk(disk)
+    if not any(size):
+        raise UsageError("no new size was given", cure="Add --cores, --memory or --disk.")
+    _change(cluster, [name], lambda session, vm: actions.resize(session, vm, *size), output)
 
 
-def _cloud(cluster: str | None) -> AbstractContextManager[Cloud]:
-    from bob.cloud.connection import connected
+def move(
+    name: NameArgument,
+    host: Annotated[str, typer.Argument(help="The target. Default: the scheduler's choice.")] = "",
+    cold: Annotated[bool, typer.Option("--cold", help="Shut it down for the move.")] = False,
+    cluster: CloudOption = None,
+    output: OutputOption = Format.TEXT,
+) -> None:
+    """Migrate a VM to another host: live if it is running."""
+    from bob.vms import actions
 
-    return connected(login(load_context(cluster)))
-
-
-def _row(machine: Machine) -> dict[str, Any]:
-    size = machine.size
-    return {
-        "name": machine.name,
-        "id": machine.id,
-        "state": machine.state,
-        "host": machine.host,
-        "address": machine.address,
-        "cores": size.cores,
-        "memory": size.memory,
-        "disk": size.disk,
-        "image": machine.image,
-        "user": machine.user,
-        "created": machine.created,
-        "fault": machine.fault,
-    }
+    _change(cluster, [name], partial(actions.move, host=host, cold=cold), output)
 
 
-def _draw(found: list[Machine]) -> None:
-    if not found:
-        console.out.print("There are no VMs. Start one: bob launch")
-        return
-    table = console.table("NAME", "STATE", "HOST", "ADDRESS", "SIZE", "IMAGE")
-    for each in found:
-        state = STATES.get(each.state, each.state)
-        table.add_row(each.name, state, each.host, each.address, str(each.size), each.image)
-    console.out.print(table)
+def rm(names: NamesArgument, cluster: CloudOption = None, yes: YesOption = False) -> None:
+    """Delete VMs with their disks, and the snapshots from `bob vm snapshot`."""
+    from bob.cloud.machines import find
+    from bob.vms import snapshots
+
+    with connect(cluster, writes=True) as session:
+        found = [find(session.cloud, name) for name in dict.fromkeys(names)]
+        theirs = [s for each in found for s in snapshots.listed(session.cloud, each) if s.by_bob]
+        said = ", ".join(each.name for each in found)
+        more = f" and in the snapshots ({len(theirs)})" if theirs else ""
+        console.confirm(f"Delete {said}, with all data on the disks{more}?", yes=yes)
+        session.say(f"deleting {said}")
+        snapshots.remove_vms(session, found, theirs)
+    tell(f"{said} deleted.")
+
+
+def _change(
+    cluster: str | None, names: list[str], action: Callable[[Session, Any], Any], output: Format,
+    *, writes: bool = True,
+) -> None:  # fmt: skip
+    from bob.cloud.machines import described, find
+
+    with connect(cluster, writes=writes) as session:
+        found = [find(session.cloud, name) for name in dict.fromkeys(names)]
+        changed = [described(session.cloud, action(session, each)) for each in found]
+    _vm_view.report(changed, output)

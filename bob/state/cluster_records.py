@@ -34,6 +34,7 @@ from bob.keys import (
     CATALOGUE,
     CERTIFICATES_KEY,
     CLUSTER_KEY,
+    ENVIRONMENTS,
     EVACUATION_KEY,
     FIREWALL_KEY,
     GENERATIONS,
@@ -297,6 +298,9 @@ def _view(
         else None,
         tuning=tuning.json() if (tuning := mgmt.kv.get(TUNING_KEY)) else None,
         backups={e.key.removeprefix(BACKUPS): e.value for e in mgmt.kv.list(BACKUPS)},
+        environments={
+            e.key.removeprefix(ENVIRONMENTS): e.value for e in mgmt.kv.list(ENVIRONMENTS)
+        },
         compute=compute_hosts(mgmt) if cluster.compute_ha else {},
         storage=_documents(mgmt, STORAGE),
         held={

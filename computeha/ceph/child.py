@@ -26,7 +26,7 @@ SHIFTS = ((13, 8, 13), (12, 16, 5), (3, 10, 15))
 
 def main() -> None:
     """Do as we are told. Exit code 3 when Ceph does not answer."""
-    import rados  # type: ignore[import-not-found]  # of the host's packages
+    import rados  # of the host's packages
 
     asked = json.load(sys.stdin)
     seconds = str(asked["wait"])

@@ -43,6 +43,7 @@ EVACUATION, LIVE = "evacuation", "live-migration"
 
 # What tenants or operators write into a VM's metadata; the second name is Masakari's.
 WANTED, PRIORITY = ("ha", "HA_Enabled"), "ha_priority"
+TPM = "bob-tpm"  # Nova does not show that a VM has one from its image
 NO = ("off", "false", "no", "0")
 NUMBER = re.compile(r"-?[0-9]{1,9}")
 TOKEN_HEADER = "X-Subject-Token"  # noqa: S105 (its name, not a token)
@@ -229,7 +230,7 @@ def unfit(record: Record, *, shared_disks: bool) -> str:
     flavor, metadata = record["flavor"], record["metadata"]
     if any(metadata.get(name, "").lower() in NO for name in WANTED):
         return "its metadata opts out of HA"
-    if any(name.startswith("hw:tpm_") for name in flavor.get("extra_specs") or ()):
+    if TPM in metadata or any(n.startswith("hw:tpm_") for n in flavor.get("extra_specs") or ()):
         return "its TPM state is on the host"
     # Nova would start it with an empty disk, or with that of its image, and say nothing.
     if not shared_disks and (record["image"] or flavor["ephemeral"]):

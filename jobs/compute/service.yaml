@@ -7,6 +7,8 @@ packages:
   - {program: ovs-vswitchd, name: openvswitch-switch}
   - {program: libvirtd, name: libvirt-daemon-system, disable: libvirt-guests.service}
   - {program: qemu-system-x86_64, name: qemu-system-x86}
+  - {program: /usr/share/OVMF, name: ovmf}
+  - {program: swtpm_setup, name: swtpm-tools}
 pull: compute
 ports: {state: dynamic}
 access: {}

@@ -23,6 +23,7 @@ upgrade:
   reload: [conductor]
 parameters:
   workers: {type: integer, default: 1, minimum: 1, maximum: 64, sized: workers, title: Worker processes per instance}
+  pci_devices: {type: text, default: "", pattern: "([a-z][a-z0-9-]*=[0-9a-f]{4}:[0-9a-f]{4}(:pf)?(,(?=.)|$))*", title: "PCI devices to pass through, like gpu=10de:2204,usb=1912:0014"}
   database_password: {type: text, secret: true, generate: password, shared_with: {mariadb: nova}}
   api_database_password: {type: text, secret: true, generate: password, shared_with: {mariadb: nova_api}}
   service_password: {type: text, secret: true, generate: password, shared_with: {keystone: nova}}

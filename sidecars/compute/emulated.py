@@ -9,6 +9,8 @@ nova-compute finds this file in its own package `nova.virt`.
 
 from __future__ import annotations
 
+from typing import Any
+
 import libvirt
 from nova.virt.libvirt.driver import LibvirtDriver
 
@@ -23,3 +25,8 @@ class EmulatedDriver(LibvirtDriver):  # type: ignore[misc]  # Nova is not instal
         if not self._host.has_min_version(hv_ver=MENDED):
             self._live_migration_flags &= ~libvirt.VIR_MIGRATE_LIVE
             self._block_migration_flags &= ~libvirt.VIR_MIGRATE_LIVE
+
+    def _set_features(self, guest: Any, *rest: Any) -> None:
+        """Without KVM, QEMU refuses the Hyper-V features that Nova gives a Windows guest."""
+        super()._set_features(guest, *rest)
+        guest.features = [each for each in guest.features if each.root_name != "hyperv"]

@@ -24,7 +24,7 @@ from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Any
 
-from sidecars.compute import capacity, cpus, uplink
+from sidecars.compute import capacity, cpus, own_macs, uplink
 from sidecars.compute.units import (
     CA,
     CEPH,
@@ -34,6 +34,8 @@ from sidecars.compute.units import (
     ROUTER,
     START,
     STARTED,
+    SWITCH_START,
+    TPM_STATE,
     TRANSFER,
     Host,
     units,
@@ -134,6 +136,12 @@ def can_kvm() -> bool:
     except OSError:
         return False
     return True
+
+
+def can_tpm(root: Path) -> bool:
+    """Zed's Nova does not ask libvirt: it looks for swtpm in its own image, and would not start."""
+    nova = root / "usr/lib/python3/dist-packages/nova/virt/libvirt/host.py"
+    return bool(shutil.which("swtpm_setup")) and "supports_vtpm" in nova.read_text()
 
 
 def datapath() -> str:
@@ -260,7 +268,7 @@ class ComputeHost(Daemon):
             name, address.rpartition(":")[0], node.get("vm_nic") or "", kvm=can_kvm(),
             datapath=datapath(), gateway=gateway(), resolvers=resolvers(),
             tenant=node.get("addresses", {}).get("tenant", ""),
-            mtu=int((self._task / "mtu").read_text()),
+            mtu=int((self._task / "mtu").read_text()), tpm=can_tpm(root),
         )  # fmt: skip
         self._capacity = json.loads((self._task / "capacity.json").read_text())
         self._routes = (UNITS / f"{ROUTER}.service").exists()
@@ -268,6 +276,7 @@ class ComputeHost(Daemon):
         self._config: dict[str, str] = {}
         self._certificates: tuple[int, ...] = ()
         self._reconciled: object = None
+        self._own_macs = own_macs.Filters()
         self._published: Host | None = None
         self._cpu_model = (self._task / "cpu-model").read_text().strip()
         self._other_cpus: list[cpus.Cpu] = []
@@ -276,7 +285,8 @@ class ComputeHost(Daemon):
     def start(self) -> None:
         for place, mode in ((CONFIG, 0o700), (VMS, 0o711), (PORTS, 0o711), (STARTED, 0o755)):
             place.mkdir(mode=mode, parents=True, exist_ok=True)
-        programs = self._task / START, self._task / TRANSFER
+        TPM_STATE.mkdir(mode=0o711, parents=True, exist_ok=True)
+        programs = (self._task / name for name in (START, SWITCH_START, TRANSFER))
         for file in (*self._secrets.glob("*.conf"), self._secrets / CA, *programs):
             self._install(CONFIG / file.name, file.read_text())
         for program in PROGRAMS:
@@ -293,6 +303,8 @@ class ComputeHost(Daemon):
                 self._reconcile()
                 self._reconciled = state
             raise_ends()
+            if not self._host.nic:
+                self._own_macs.reconcile()
         except (OSError, consul.Unreachable) as error:
             self._fault = str(error)
             LOG.warning("%s", error)

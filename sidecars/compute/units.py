@@ -65,6 +65,11 @@ BindPaths=/dev /run /var/lib/nova /var/lib/neutron
 BindReadOnlyPaths=/etc/hosts /etc/resolv.conf {config}:/etc/bob
 """
 EMULATED, START, TRANSFER = "emulated.py", "start.py", "transfer.py"
+SWITCH_START = "switch.py"
+WRAPPERS = {COMPUTE: START, SWITCH: SWITCH_START}
+TPM_STATE = Path("/var/lib/libvirt/swtpm")
+# Nova chooses among the host's firmware, and moves a TPM's state with its VM.
+OF_LIBVIRT = f"BindReadOnlyPaths=-/usr/share/qemu/firmware\nBindPaths=-{TPM_STATE}\n"
 DRIVER = f"""\
 BindReadOnlyPaths={HOME}/{EMULATED}:/usr/lib/python3/dist-packages/nova/virt/{EMULATED}
 """
@@ -99,6 +104,8 @@ class Host:
     """The guests' NIC can carry VLANs: it is not a VLAN interface itself."""
     cpu: Cpu | None = None
     """None without KVM."""
+    tpm: bool = False
+    """It can emulate a TPM."""
 
     @property
     def wire(self) -> str:
@@ -133,12 +140,15 @@ virt_type = {"kvm" if self.kvm else "qemu"}
 live_migration_uri = qemu+tls://%s/system?no_sanity=1&pkipath=/etc/bob/libvirt
 live_migration_with_native_tls = true
 live_migration_permit_auto_converge = true
+num_pcie_ports = 16
 [vnc]
 server_listen = {self.address}
 server_proxyclient_address = {self.address}
 [workarounds]
 disable_compute_service_check_for_ffu = true
 """
+        if self.tpm:  # libvirt gives the state to its own user when the VM starts
+            nova += "[libvirt]\nswtpm_enabled = true\nswtpm_user = root\nswtpm_group = root\n"
         if self.storage:
             nova += f"""\
 [libvirt]
@@ -189,9 +199,11 @@ def units(
         if alone:
             words.insert(0, ENTER.format(home=HOME, root=root, config=CONFIG))
             files.append("enter.sh")
+        if wrapper := WRAPPERS.get(unit):
+            words.insert(0, f"/usr/bin/python3 /etc/bob/{wrapper}")
+            files.append(wrapper)
         if unit == COMPUTE:
-            words.insert(0, f"/usr/bin/python3 /etc/bob/{START}")
-            files.append(START)
+            place += OF_LIBVIRT
         if emulated:
             place += DRIVER
             files.append(EMULATED)

@@ -4,7 +4,7 @@ A host with a NIC for VMs gives that to the switch. On others they share the NIC
 nothing of that is changed: its address, its routes and whoever manages them stay as they are. The
 kernel hands over what is for VMs, which it knows by how their addresses on the wire begin:
 
-    wire -> NIC      for a VM: to the switch; for everybody: there, too
+    wire -> NIC      for a VM: to the switch; for any other address but the host's: there, too
     host -> NIC      the same, besides going out: the VM may be here or elsewhere
     switch -> "wire" for this host: as if it had come in by the NIC; for everybody: out, and here
                      (on "wire" itself: what is asked for this host's address is answered there);
@@ -68,6 +68,7 @@ def match(place: int, address: str) -> list[str]:
 
 
 TO, FROM = 14, 8
+ANY = ["match", "u32", "0", "0"]
 EVERYBODY = ["match", "u8", "0x01", "0x01", "at", f"-{TO}"]
 
 
@@ -92,12 +93,12 @@ def filters(
         (nic, "ingress", [*ours, "flowid", "1:1"]),
         (nic, "ingress", [*theirs, *act("egress", "redirect", wire)]),
         (nic, "ingress", [*switches, *act("egress", "redirect", wire)]),
-        (nic, "ingress", [*EVERYBODY, *act("egress", "mirror", wire)]),
+        (nic, "ingress", [*ANY, *act("egress", "mirror", wire)]),
         (nic, "egress", [*by_us, *theirs, *act("egress", "mirror", wire)]),
         (nic, "egress", [*by_us, *EVERYBODY, *act("egress", "mirror", wire)]),
         (wire, "ingress", [*ours, *act("ingress", "redirect", nic)]),
         (wire, "ingress", [*EVERYBODY, *act("egress", "mirror", nic)]),
-        (wire, "ingress", ["match", "u32", "0", "0", *act("egress", "redirect", nic)]),
+        (wire, "ingress", [*ANY, *act("egress", "redirect", nic)]),
     ]
     return [
         ["dev", device, side, "protocol", "all", "prio", str(number), "u32", *rule]

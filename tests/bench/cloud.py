@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from bob.waiting import wait_for
-from tests.bench import burst, evacuation, https, idle
+from tests.bench import burst, evacuation, https, idle, vms
 from tests.lab.clouds import Cloud, behind_router, given, given_or_new, new_key, said
 from tests.lab.harness import power
 
@@ -49,6 +49,7 @@ def main() -> None:
         https.measure(cloud)
         burst.measure(cloud)
         key = new_key(Path(home))
+        vms.measure(cloud, key)
         evacuation.measure(cloud, key)
         reroute(cloud, key)
         heal(cloud, key)

@@ -164,6 +164,8 @@ class FakeOpenStack:
         if method == "GET" and folder == "servers" and ident not in ("", "detail") and self.away:
             self.away -= 1
             return 503, {}
+        if ident.endswith("/remote-consoles"):
+            return 200, {"remote_console": {"url": f"{self.url}/console"}}
         if method == "POST" and ident.endswith("/import"):
             there[ident.partition("/")[0]]["status"] = "active"
             return 202, None
@@ -216,7 +218,7 @@ class FakeOpenStack:
             # What is still on its way to a host does not count there, as with Nova.
             emptiest = min(self.hosts, key=placed.count, default="")
             return {
-                "chosen": emptiest,
+                "chosen": emptiest, "tenant_id": "p1",
                 **given, "status": "BUILD", "OS-EXT-STS:task_state": "scheduling",
                 "left": self.looks, "image": {"id": given["imageRef"]}, "addresses": {},
                 "created": "2026-01-01T00:00:00Z",

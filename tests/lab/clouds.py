@@ -78,11 +78,6 @@ class Cloud:
         (machine,) = self.asked("launch", "--key", key, *SMALL, *words)["machines"]
         return machine
 
-    def ensure_cinder(self) -> None:
-        """Deploy it unless it runs."""
-        if not self.instances("cinder"):
-            self.bob("deploy", "cinder", "--yes", seconds=2 * BUILD_SECONDS)
-
     def bring_up(self, *services: str, images: tuple[str, ...] = IMAGES) -> dict[str, Any]:
         """Images into the registry, one cluster, one address, and services on it."""
         self.lab.bob("images", "build", *images, seconds=BUILD_SECONDS)

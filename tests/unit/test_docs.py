@@ -105,7 +105,7 @@ def _unknown(line: str) -> str:
     """The first word that `bob` would not understand, or ""."""
     command = _app()
     for word in line.split()[1:]:
-        if word.startswith("<") or word == "-":
+        if word.startswith("<") or word in ("-", "--"):
             return ""
         if word.startswith("-"):
             name = word.partition("=")[0]

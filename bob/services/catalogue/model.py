@@ -133,7 +133,7 @@ class Package(Part):
     """A Debian package that a host needs before it can run the service."""
 
     program: str
-    """The program that the service uses; a host that has it needs no package."""
+    """The program or absolute path that the service uses; a host that has it needs no package."""
     name: str
     """The package to install on a host without the program."""
     disable: str | None = None

@@ -165,7 +165,8 @@ def look(host: Host, packages: Iterable[Package], images: Iterable[Image]) -> La
     """Ask a host, in one round trip."""
     packages, images = tuple(packages), tuple(images)
     script = [
-        f"command -v {quote(package.program)} >/dev/null || echo {quote(package.name)}"
+        f"{'test -e' if package.program.startswith('/') else 'command -v'} "
+        f"{quote(package.program)} >/dev/null || echo {quote(package.name)}"
         for package in packages
     ] + [
         f"docker image inspect {quote(image.name)} >/dev/null 2>&1 || echo {quote(image.name)}"

@@ -14,6 +14,7 @@ from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.services.catalogue import Catalogue, Service, as_text
 from bob.services.configuration.store import Generation, generation, newest, write
+from bob.services.ha_password import UpdateHaPassword, changes_admin_password
 from bob.services.jobs import definition, job_text
 from bob.services.service_operation import ServiceOperation
 from bob.services.specs import RecordedSpec, ServiceSpec, parse_spec, read_spec
@@ -63,6 +64,10 @@ class Configure(ServiceOperation):
     def first(self, request: Request) -> tuple[Step[OperationContext], ...]:
         """The configuration is written whether its service is deployed or not."""
         return (WriteGeneration(self.catalogue),)
+
+    def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
+        last = (UpdateHaPassword(self.catalogue),) if changes_admin_password(request) else ()
+        return (*super().steps(request), *last)
 
     def change(self, context: OperationContext, known: RecordedSpec) -> ServiceSpec | None:
         """Nothing for a service that is pinned, or reads what changed by itself."""

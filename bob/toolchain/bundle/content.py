@@ -33,18 +33,22 @@ NOT_ON_NODES = (
     "bob/cloud/first_use.py",
     "bob/commands",
     "bob/console.py",
+    "bob/diskimages",
+    "bob/environments/workstation.py",
+    "bob/projects/setup.py",
     "bob/sandbox",
     "bob/support",
     "bob/toolchain/bundle/requirements.lock",
     "bob/toolchain/display.py",
     "bob/toolchain/modules",
+    "bob/vms",
     "healthcheck/doctor/render.py",
 )
 # `rich` and `typer` draw the command line; `charset-normalizer` guesses what the web means and
 # takes 3 MB of memory; `pycparser` is for those who compile with cffi; `pip` fetches programs and
-# libraries for hosts; with `openstacksdk` people start virtual machines.
+# libraries for hosts; with `openstacksdk` and `pyvmomi` people start and import virtual machines.
 UNUSED_LIBRARIES = frozenset({
-    "rich", "typer", "charset-normalizer", "openstacksdk", "pip", "pycparser", "tzdata",
+    "rich", "typer", "charset-normalizer", "openstacksdk", "pip", "pycparser", "pyvmomi", "tzdata",
 })  # fmt: skip
 UNUSED_FILES = re.compile(
     r"(^|/)(tests?|__pycache__)/|\.(pyi|pyx|pxd|c|h|js|typed|completion|dist-info/.*)$"

@@ -13,9 +13,9 @@ from typing import Any
 
 import pytest
 
-from bob.cloud import guest, launch
+from bob.cloud import guest, guest_ssh
 from bob.cloud.defaults import Size
-from bob.cloud.launch import Machine
+from bob.cloud.machines import Machine
 from bob.cloud.ssh_key import Key, own_key
 from bob.waiting import wait_for
 
@@ -85,7 +85,7 @@ def computer(
         check=True,
     )
     known = ("-p", str(port), "-o", f"UserKnownHostsFile={tmp_path / 'known'}")
-    monkeypatch.setattr(launch, "SSH", (*launch.SSH, *known))
+    monkeypatch.setattr(guest_ssh, "SSH", (*guest_ssh.SSH, *known))
     network = f"user,id=net,restrict=on,hostfwd=tcp:127.0.0.1:{port}-:22"
     started = subprocess.Popen([
         "qemu-system-x86_64", "-accel", "tcg", "-m", "512", "-smp", "1", "-uuid", UUID,
@@ -108,11 +108,11 @@ def test_its_owner_logs_in_and_cloud_init_does_the_rest(
 ) -> None:
     machine, key, described = computer
     began = time.monotonic()
-    assert launch.await_login(machine, key, lambda text: None)
+    assert guest_ssh.await_login(machine, key, lambda text: None)
     print(f"\nfrom power on to a login: {time.monotonic() - began:.0f} s")
 
     def on(command: str) -> str:
-        login = (*launch.SSH, "-i", str(key.file), f"{machine.user}@{machine.address}")
+        login = (*guest_ssh.SSH, "-i", str(key.file), f"{machine.user}@{machine.address}")
         return subprocess.run([*login, command], capture_output=True, text=True).stdout.strip()
 
     assert on("hostname") == "vm1"

@@ -24,7 +24,6 @@ SLOW = 600  # seconds that a resource may take on emulated hosts
 @contextmanager
 def prepared(cloud: Cloud) -> Iterator[Callable[[bool, bool], Settings]]:
     """Yields the settings for tests with, or without, a guest login and a router."""
-    cloud.ensure_cinder()
     # Tempest creates about a thousand users.
     cloud.bob("config", "set", "keystone", "hash_rounds=4", "--yes")
     remove_leftovers(cloud.openstack())

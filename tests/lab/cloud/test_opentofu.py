@@ -25,7 +25,6 @@ EXAMPLE = Path(__file__).parents[3] / "examples/opentofu/main.tf"
 
 
 def test_the_example_applies_and_destroys(cloud: Cloud, key: str, tmp_path: Path) -> None:
-    cloud.ensure_cinder()
     api = cloud.openstack()
     shutil.copy(EXAMPLE, tmp_path)
     environment = os.environ | cloud.environment()

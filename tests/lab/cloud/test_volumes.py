@@ -23,14 +23,6 @@ pytestmark = [
 DISK = "/dev/vdb"
 
 
-@pytest.fixture(scope="module", autouse=True)
-def volumes(cloud: Cloud) -> Iterator[None]:
-    """They are no part of the first cloud, and would take the processor from the next tests."""
-    cloud.bob("deploy", "cinder", "--yes", seconds=2 * BUILD_SECONDS)
-    yield
-    cloud.bob("undeploy", "cinder", "--yes")
-
-
 @pytest.fixture(scope="module")
 def machine(cloud: Cloud, key: str) -> Iterator[dict[str, Any]]:
     made = cloud.launch(key)

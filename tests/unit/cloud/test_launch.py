@@ -7,8 +7,8 @@ import json
 import os
 import subprocess
 import sys
-from collections.abc import Iterator, Sequence
-from ipaddress import IPv4Address, IPv4Network
+from collections.abc import Sequence
+from ipaddress import IPv4Address
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -16,15 +16,11 @@ from typing import Any
 import pytest
 
 from bob import keys
-from bob.__main__ import run as bob
 from bob.cloud import __main__ as on_host
-from bob.cloud import connection, defaults, first_use, guest, launch, networks
+from bob.cloud import connection, defaults, first_use, guest, guest_ssh, launch, machines, networks
 from bob.cloud.defaults import Site, Size
 from bob.cloud.ssh_key import own_key
-from bob.commands import _storage_gate, vm
-from bob.commands import launch as command
 from bob.errors import Temporary, UsageError
-from bob.machine.programs import Ended
 from bob.state.operator_context import inventory_content
 from bob.waiting import wait_for
 from inventory.model import VmNetwork
@@ -33,49 +29,9 @@ from tests.fakes.fake_consul import FakeConsul
 from tests.fakes.fake_consul_state import ConsulState
 from tests.fakes.fake_openstack import FakeOpenStack, serving
 from tests.fakes.sim_clock import SimClock
+from tests.unit.cloud.conftest import HOST, SITE
+from tests.unit.cloud.speaking import said
 from tests.unit.commands import operator_world
-
-SITE = Site(IPv4Network("10.0.0.0/24"), IPv4Address("10.0.0.201"), IPv4Address("10.0.0.249"))
-HOST = {"VCPU": (4, 1), "MEMORY_MB": (8192, 1024), "DISK_GB": (100, 10)}
-
-
-@pytest.fixture
-def cloud(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeOpenStack]:
-    """A cloud of two hosts as `bob deploy cloud` leaves it; virtual machines answer at once."""
-    home, disk = tmp_path / "home", tmp_path / "disk.qcow2"
-    (home / ".ssh").mkdir(parents=True)
-    disk.write_bytes(b"QFI\xfb" + bytes(1000))
-    key = home / ".ssh" / "id_ed25519"
-    subprocess.run(["ssh-keygen", "-qt", "ed25519", "-N", "", "-C", "me", "-f", key], check=True)
-    run = launch.attempt
-
-    def without_guests(*argv: str, **options: Any) -> Ended:
-        known = argv[: len(launch.SSH)] == launch.SSH or "-R" in argv
-        return Ended(0, "", "") if known else run(*argv, **options)
-
-    monkeypatch.setattr(Path, "home", lambda: home)
-    monkeypatch.setattr(guest, "ensure", lambda say: disk)
-    monkeypatch.setattr(launch, "attempt", without_guests)
-    monkeypatch.setattr(launch, "LOOK_SECONDS", 0.01)
-    monkeypatch.setattr(launch, "HOSTS_SECONDS", 0.05)
-    monkeypatch.setattr(connection, "PAUSE_SECONDS", 0.01)
-    consul = FakeConsul(ConsulState(SimClock()))
-    record = {"inventory": json.loads(inventory_content(operator_world.cluster()))}
-    consul.kv.put(keys.CLUSTER_KEY, json.dumps(record))
-    context = SimpleNamespace(consul=lambda: consul)
-    with serving(FakeOpenStack(hosts={"n1": dict(HOST), "n2": dict(HOST)})) as made:
-        for place in (command, vm):
-            monkeypatch.setattr(place, "load_context", lambda cluster: context)
-            monkeypatch.setattr(place, "login", lambda context: made.login)
-        monkeypatch.setattr(_storage_gate, "check_storage", lambda context: False)
-        monkeypatch.setattr(first_use, "ready", lambda context, cloud, say: True)
-        monkeypatch.setattr("bob.commands._cluster.load_context", lambda cluster: None)
-        with connection.connected(made.login) as client:
-            defaults.ensure(client)
-            defaults.ensure_network(client, SITE)
-            defaults.ensure_image(client, print)
-        yield made
-
 
 READY = first_use.ready  # the fixture replaces it
 
@@ -105,7 +61,7 @@ def test_the_network_is_made_by_what_inventory_and_hosts_say(
             READY(context, client, print)
         assert made.there["networks"] == {}
         know("10.77.0.100-149")
-        assert READY(context, client, print) == (datapath == "netdev")
+        assert READY(context, client, print)[1] == (datapath == "netdev")
         (subnet,) = made.there["subnets"].values()
         assert subnet["allocation_pools"] == [{"start": "10.77.0.101", "end": "10.77.0.149"}]
         assert subnet["gateway_ip"] == "10.77.0.254"
@@ -132,13 +88,6 @@ def test_a_vlan_in_the_inventory_takes_the_place_of_the_flat_network(
         (network,) = networks.listed(client)
         assert networks.choose(client, cluster, "") == network
     assert (network.name, network.vlan, network.ranges) == ("vms", 20, (wanted.range,))
-
-
-def said(capsys: pytest.CaptureFixture[str], *words: str, code: int = 0) -> str:
-    capsys.readouterr()
-    assert bob([*words]) == code
-    printed = capsys.readouterr()
-    return " ".join((printed.err if code else printed.out).split())
 
 
 def test_a_cloud_is_prepared_once_and_follows_the_range_of_the_inventory(
@@ -185,7 +134,7 @@ def test_without_a_word_a_machine_starts_and_its_ssh_line_is_printed(
     assert text.endswith(" ssh debian@10.0.0.201")
     (server,) = cloud.there["servers"].values()
     assert server["config_drive"] is True
-    assert server["metadata"] == {guest.FINISHED: "yes"}
+    assert server["metadata"][guest.FINISHED] == "yes"
     assert server["security_groups"] == [{"name": "default"}, {"name": "ssh-and-ping"}]
     assert len(cloud.there["flavors"]) == len(defaults.SIZES)
 
@@ -258,7 +207,7 @@ QUOTA = "Quota exceeded for cores: Requested 1, but already used 20 of 20 cores"
         ("--memory much", {}, 2, "--memory 'much' is not a size"),
         ("Web_1", {}, 2, "'Web_1' is not a valid VM name"),
         ("--open 70000", {}, 2, "--open 70000 is not a port"),
-        ("--key /nowhere/id", {}, 2, "cannot read the public key /nowhere/id.pub: No such file"),
+        ("--key /nowhere/id", {}, 2, "cannot read the key /nowhere/id: No such file"),
         ("--user-data /etc/hostname", {}, 2, "not cloud-init user data"),
     ],
 )  # fmt: skip
@@ -323,11 +272,11 @@ def test_a_key_with_a_passphrase_is_known_to_be_locked(
     subprocess.run(["ssh-keygen", "-qt", "ed25519", "-N", "hidden", "-f", file], check=True)
     for given in (file, file.with_suffix(".pub")):
         key = own_key(given, tmp_path, print)
-        assert (key.file, key.locked) == (file, True)
-    machine = launch.Machine(
+        assert (key.file, key.obstacle) == (file, "your key needs its passphrase")
+    machine = machines.Machine(
         "1", "vm1", "runs", "n1", "10.0.0.201", Size(1, 1, 1), "Debian 12", "debian", ""
     )
-    assert launch.ssh_line(machine, key) == f"ssh -i {file} debian@10.0.0.201"
+    assert guest_ssh.ssh_line(machine, key) == f"ssh -i {file} debian@10.0.0.201"
 
 
 def add(
@@ -336,11 +285,11 @@ def add(
     return said(capsys, "images", "add", *words, code=code)
 
 
-def test_an_image_of_somebody_else_is_sent_and_used(
+def test_an_image_is_sent_and_used_also_without_qemu(
     cloud: FakeOpenStack, capsys: pytest.CaptureFixture[str], tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:  # fmt: skip
-    monkeypatch.setattr("bob.commands.launch.login", lambda context: cloud.login)
+    monkeypatch.setattr("bob.vms.images.has_qemu", lambda: False)
     disk = tmp_path / "ubuntu-24.04-arm64.img"
     disk.write_bytes(b"QFI\xfb" + bytes(5000))
     assert "Added the image ubuntu-24.04-arm64 (qcow2, user ubuntu)." in add(
@@ -358,7 +307,7 @@ def test_an_image_of_somebody_else_is_sent_and_used(
     ("content", "message"),
     [
         (b"", "is empty"),
-        (b"\xfd7zXZ\0", "is compressed"),
+        (b"\xfd7zXZ\0", "is truncated"),
         (b"<!DOCTYPE html>", "is a web page"),
         (b"hello", "is not a bootable disk"),
     ],
@@ -371,9 +320,8 @@ def test_what_is_no_disk_is_refused_before_the_cloud_is_asked(
 
 
 def test_an_image_is_fetched_from_an_address(
-    cloud: FakeOpenStack, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+    cloud: FakeOpenStack, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr("bob.commands.launch.login", lambda context: cloud.login)
     missing: Sequence[str] = (f"{cloud.url}/nothing/disk.qcow2",)
     assert "the server returned 404" in add(cloud, capsys, *missing, code=2)
     assert "is not a supported URL" in add(cloud, capsys, "ftp://127.0.0.1/disk", code=2)

@@ -108,7 +108,8 @@ def test_what_runs_virtual_machines_ends_with_them(
 ) -> None:
     monkeypatch.setattr(units, "HOME", tmp_path / "home")
     monkeypatch.setattr(units, "CONFIG", tmp_path / "home/etc")
-    config = {"nova.conf": "", "neutron.conf": "", "wire.py": "", "enter.sh": "", "start.py": ""}
+    names = "nova.conf", "neutron.conf", "wire.py", "enter.sh", "start.py", "switch.py"
+    config = dict.fromkeys(names, "")
     here = units.Host("n1", "10.0.0.11", "", kvm=True, datapath="system")
     found = units.units(here, Path("/images/1"), config, routes=True)
     for name, text in found.items():

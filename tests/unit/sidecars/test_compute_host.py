@@ -29,7 +29,14 @@ from tests.fakes.sim_clock import SimClock
 
 HOST = Host("n1", "10.0.0.11", "", kvm=True, datapath="system")
 ROOT = Path("/images/1")
-CONFIG = {"nova.conf": "a", "neutron.conf": "b", "wire.py": "c", "start.py": "", "enter.sh": "d"}
+CONFIG = {
+    "nova.conf": "a",
+    "neutron.conf": "b",
+    "wire.py": "c",
+    "switch.py": "",
+    "start.py": "",
+    "enter.sh": "d",
+}
 
 
 def versions(

@@ -1,0 +1,44 @@
+"""`--apart GROUP`: a server group that Nova's scheduler keeps on different hosts at every move."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from bob.cloud.defaults import Cloud
+from bob.errors import Permanent, UsageError
+from bob.machine.caching import Say
+
+POLICY = "anti-affinity"
+
+
+def find(cloud: Cloud, name: str) -> Any:
+    """The project's group of that name, or None. Raises `UsageError` for another policy."""
+    found = [each for each in cloud.compute.server_groups() if each.name == name]
+    if found and (len(found) > 1 or found[0].policy != POLICY):
+        raise UsageError(
+            f"the server group {name} exists twice, or without the policy {POLICY}",
+            cure="Choose another name for --apart.",
+        )
+    return found[0] if found else None
+
+
+def check(cloud: Cloud, name: str, more: int, hosts: int, warn: Say) -> None:
+    """Raise `Permanent` if there are too few hosts for so many more members."""
+    members = more + (len(group.member_ids) if (group := find(cloud, name)) else 0)
+    if members > hosts:
+        raise Permanent(
+            f"the group {name} would have {members} VMs, but there are {hosts} hosts",
+            cure="Start fewer, or add a host: bob add-node",
+        )
+    if members == hosts > 1:
+        warn(
+            f"every host now has a VM of the group {name}, so none of them can be evacuated or "
+            "migrated for maintenance"
+        )
+
+
+def ensure(cloud: Cloud, name: str) -> str:
+    """Its id."""
+    return str(
+        (find(cloud, name) or cloud.compute.create_server_group(name=name, policy=POLICY)).id
+    )

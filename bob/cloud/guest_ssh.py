@@ -1,0 +1,115 @@
+"""SSH to VMs, which are reached the way the hosts are."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from pathlib import Path
+
+from bob import paths
+from bob.clients import openssh, routes
+from bob.cloud.machines import Machine, forget
+from bob.cloud.ssh_key import KEYS, TRY_SECONDS, Key
+from bob.errors import DeadlinePassed, UsageError
+from bob.machine.caching import Say
+from bob.machine.programs import attempt
+from bob.waiting import Deadline, sleep
+
+BOOT_SECONDS = 600.0  # an emulated CPU needs a minute or two
+LOOK_SECONDS = 1.0
+USER = re.compile(r"\w[\w.-]{0,63}")
+# A new VM's host key is trusted, as at any first login.
+SSH = (
+    "ssh", "-o", "BatchMode=yes", "-o", "ConnectTimeout=5",
+    "-o", "StrictHostKeyChecking=accept-new",
+)  # fmt: skip
+
+
+def ssh_line(machine: Machine, key: Key) -> str:
+    """What to type, without what ssh finds by itself."""
+    usual = key.file is None or (key.file.name in KEYS and key.file.parent.name == ".ssh")
+    words = *openssh.proxy_options(routes.proxy()), *_identity(None if usual else key.file)
+    return shlex.join(["ssh", *words, f"{_user(machine) or 'USER'}@{machine.address}"])
+
+
+def untested(machine: Machine, key: Key) -> str:
+    """Why Bob cannot try the login; empty if it can."""
+    return key.obstacle or ("" if _user(machine) else "the image's login user is unknown")
+
+
+def await_login(machine: Machine, key: Key, say: Say) -> bool:
+    """Until the login works; False if it cannot be tried, as soon as SSH answers.
+
+    Raises `DeadlinePassed` with what was seen last.
+    """
+    forget(machine.address)
+    blind, limit = untested(machine, key), Deadline(BOOT_SECONDS)
+    how = ("-oPubkeyAuthentication=no",) if key.obstacle else _identity(key.file)
+    login = f"{_user(machine) or 'root'}@{machine.address}"
+    argv = *SSH, *openssh.proxy_options(routes.proxy()), *how, login, "true"
+    while True:
+        try:
+            tried = attempt(*argv, seconds=TRY_SECONDS)
+        except DeadlinePassed:
+            said = "timed out"
+        else:
+            if tried.code == 0:
+                return True
+            # Cloud images let root in only to say which user to take.
+            if blind and ("Permission denied" in tried.errors or tried.code != openssh.FAILED):
+                return False
+            said = (tried.errors.strip().splitlines() or ["timed out"])[-1]
+        if limit.passed():
+            raise DeadlinePassed(
+                f"{machine.name} is running, but SSH login still fails after {limit.seconds:.0f} "
+                f"s: {said}",
+                cure=f"Check its console: bob vm console {machine.name}. On a VLAN, check that the "
+                "switch carries it to every host and that the workstation has a route to it.",
+            )
+        say(f"{machine.name}: waiting for SSH")
+        sleep(LOOK_SECONDS)
+
+
+def remember_key(key: Key, name: str) -> None:
+    """Note which file belongs to a keypair of Nova, for `options`."""
+    if key.file:
+        paths.write_private(_directory() / name, bytes(key.file.absolute()), durable=False)
+
+
+def options(machine: Machine, key: Path | None, keypair: str | None) -> list[str]:
+    """For ssh and scp. Host keys are pinned by the VM's id, because addresses are reused."""
+    noted = re.fullmatch(r"[\w-]+", keypair or "") and paths.read_private(
+        _directory() / f"{keypair}"
+    )
+    settings = (
+        *openssh.ALIVE, f"HostKeyAlias={machine.id}", "StrictHostKeyChecking=accept-new",
+        f'UserKnownHostsFile="{_directory() / "vms.known_hosts"}"', "LogLevel=ERROR",
+    )  # fmt: skip
+    identity = _identity(key or (Path(noted.decode()) if noted else None))
+    return [*(f"-o{each}" for each in settings), *openssh.proxy_options(routes.proxy()), *identity]
+
+
+def destination(machine: Machine, user: str = "") -> str:
+    """USER@ADDRESS. Raises `UsageError`."""
+    if machine.state == "is off":
+        raise UsageError(f"{machine.name} is stopped", cure=f"bob vm start {machine.name}")
+    if not machine.address:
+        raise UsageError(f"{machine.name} has no address", cure=f"bob vm show {machine.name}")
+    if not USER.fullmatch(user := user or machine.user):
+        raise UsageError(
+            f"no valid login user is known for {machine.name}", cure=f"Write USER@{machine.name}"
+        )
+    return f"{user}@{machine.address}"
+
+
+def _user(machine: Machine) -> str:
+    """The owner of a VM or image chooses it, so it must not become an option of ssh."""
+    return machine.user if USER.fullmatch(machine.user) else ""
+
+
+def _identity(file: Path | None) -> tuple[str, ...]:
+    return ("-i", str(file)) if file else ()
+
+
+def _directory() -> Path:
+    return paths.private_folder(paths.state_dir() / ".vm-ssh")

@@ -1,0 +1,151 @@
+"""VMs as people see them: listed, found by name, and deleted."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from bob.cloud import access, nics, site_dhcp
+from bob.cloud.defaults import Cloud, Size
+from bob.errors import UsageError
+from bob.machine.programs import attempt
+from bob.waiting import wait_for
+
+GONE_SECONDS = 600.0  # a VM that is still starting is deleted only after that
+IMAGE, USER = "bob-image", "bob-user"  # metadata: the VM may outlive its image
+TPM = "bob-tpm"  # metadata, also for compute HA
+# The login user of a distribution's cloud images, by the words in their names.
+USERS = {
+    "debian": "debian|buster|bullseye|bookworm|trixie|forky",
+    "ubuntu": "ubuntu|(server|minimal)-cloudimg|bionic|focal|jammy|noble|resolute",
+    "core": "coreos|flatcar", "fedora": "fedora", "rocky": "rocky(linux)?", "cirros": "cirros",
+    "almalinux": "alma(linux)?", "cloud-user": r"centos|rhel|ol\d+u\d+", "alpine": "alpine",
+    "arch": "arch(linux)?", "opensuse": "opensuse", "sles": "sles", "ec2-user": "amzn|al2023",
+    "freebsd": "freebsd", "kali": "kali",
+}  # fmt: skip
+
+
+@dataclass(frozen=True)
+class Machine:
+    """`host` is empty for a project's member, and `project` is an id."""
+
+    id: str
+    name: str
+    state: str
+    host: str
+    address: str
+    size: Size
+    image: str
+    user: str
+    created: str
+    fault: str = ""
+    project: str = ""
+    macs: tuple[str, ...] = ()
+
+
+def title(image: Any) -> str:
+    """Like "Debian 12", or else its name."""
+    distro, version = image.os_distro, image.os_version
+    return f"{distro.capitalize()} {version}" if distro and version else str(image.name)
+
+
+def properties(image: Any) -> Mapping[str, str]:
+    """Those for which the SDK has no attribute."""
+    return image.properties or {}
+
+
+def user_of(image: Any) -> str:
+    """Its login user; empty if that is unknown."""
+    return str(image.os_admin_user or user_of_name(f"{image.os_distro or ''} {image.name}"))
+
+
+def user_of_name(text: str) -> str:
+    """The same, by the name of an image."""
+    found = (
+        u for u, words in USERS.items() if re.search(f"(?i)(?<![a-z])({words})(?![a-z])", text)
+    )
+    return next(found, "")
+
+
+def size_of(server: Any) -> Size:
+    """By its flavor."""
+    flavor = server.flavor or {}
+    return Size(flavor.get("vcpus", 0), flavor.get("ram", 0), flavor.get("disk", 0))
+
+
+def described(cloud: Cloud, server: Any, images: Mapping[str, Any] | None = None) -> Machine:
+    """`images` are the known ones by id; without them Glance is asked."""
+    ident, metadata = (server.image or {}).get("id"), server.metadata or {}
+    image = ident and (cloud.image.find_image(ident) if images is None else images.get(ident))
+    known = [each for network in (server.addresses or {}).values() for each in network]
+    floating = [each["addr"] for each in known if each.get("OS-EXT-IPS:type") == "floating"]
+    fixed = [each["addr"] for each in known if each.get("version") == 4]
+    states = {"ACTIVE": "runs", "BUILD": "starts", "SHUTOFF": "is off", "ERROR": "failed"}
+    return Machine(
+        id=server.id,
+        name=server.name,
+        state=states.get(server.status, str(server.status).lower()),
+        host=server.compute_host or server.hypervisor_hostname or "",
+        address=next(iter((*floating, *fixed)), site_dhcp.noted_address(metadata)),
+        size=size_of(server),
+        image=title(image) if image else metadata.get(IMAGE, ""),
+        user=(image and user_of(image)) or metadata.get(USER, ""),
+        created=server.created_at or "",
+        fault=(getattr(server, "fault", None) or {}).get("message", ""),
+        project=server.project_id or "",
+        macs=tuple(filter(None, dict.fromkeys(a.get("OS-EXT-IPS-MAC:mac_addr") for a in known))),
+    )
+
+
+def servers(cloud: Cloud, **query: Any) -> list[Any]:
+    """An admin sees those of all projects."""
+    return list(cloud.compute.servers(all_projects=access.is_admin(cloud), **query))
+
+
+def listed(cloud: Cloud, **query: Any) -> list[Machine]:
+    """Ordered by name."""
+    images = {image.id: image for image in cloud.image.images()}
+    found = [described(cloud, each, images) for each in servers(cloud, **query)]
+    return sorted(found, key=lambda each: (*_natural(each.name), each.id))
+
+
+def _natural(name: str) -> tuple[str, int]:
+    stem = name.rstrip("0123456789")
+    return stem, int(name[len(stem) :] or 0)
+
+
+def find(cloud: Cloud, name: str) -> Any:
+    """The server of a name or id. Raises `UsageError`."""
+    known = servers(cloud, details=False)
+    found = [each for each in known if name in (each.name, each.id)]
+    if len(found) == 1:
+        return cloud.compute.get_server(found[0].id)
+    if found:
+        ids = ", ".join(each.id for each in found)
+        raise UsageError(f"{len(found)} VMs are named {name}", cure=f"Use one of the ids: {ids}")
+    names = ", ".join(sorted({each.name for each in known})) or "none"
+    raise UsageError(f"there is no VM {name}", cure=f"Available: {names}")
+
+
+def remove(cloud: Cloud, doomed: Sequence[Any]) -> None:
+    """Until they are gone, with the ports and floating IPs that Bob made, and their host keys."""
+    addresses = [described(cloud, each, {}).address for each in doomed]
+    left = {each.id: each.name for each in doomed}
+
+    def gone() -> bool:
+        return left.keys().isdisjoint(each.id for each in servers(cloud, details=False))
+
+    with nics.released(cloud, doomed):
+        for server in doomed:
+            cloud.compute.delete_server(server)
+        what = f"{', '.join(left.values())} deleted"
+        wait_for(gone, what=what, deadline=GONE_SECONDS, interval=0.5, cure="See: bob vm ls")
+    for address in filter(None, addresses):
+        forget(address)
+
+
+def forget(address: str) -> None:
+    """An address that is reused belongs to a VM with another host key."""
+    attempt("ssh-keygen", "-R", address, seconds=30)

@@ -1,0 +1,63 @@
+"""The flavor for a size, and the project's quota for it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from bob.cloud import access, defaults, machines
+from bob.cloud.defaults import Cloud, Size
+from bob.errors import Permanent, UsageError
+
+RAISE = "Remove a VM, or ask the operator for more: bob project set --help"
+
+
+def of_flavor(flavor: Any) -> Size:
+    """Of one from Nova's list."""
+    return Size(flavor.vcpus, flavor.ram, flavor.disk)
+
+
+def flavor_for(cloud: Cloud, size: Size, specs: Mapping[str, str]) -> Any:
+    """Only an admin can create one; a member gets the smallest that is large enough."""
+    if access.is_admin(cloud):
+        return defaults.ensure_size(cloud, size, specs=specs)
+    known = [each for each in cloud.compute.flavors(details=True) if each.extra_specs == specs]
+    known.sort(key=lambda each: (each.ram, each.vcpus, each.disk))
+    for each in known:
+        if each.vcpus >= size.cores and each.ram >= size.memory and each.disk >= size.disk:
+            return each
+    wanted = " with ".join([str(size), *(f"{key}={value}" for key, value in specs.items())])
+    raise UsageError(
+        f"no flavor offers {wanted}",
+        cure=f"Available: {'; '.join(str(of_flavor(each)) for each in known) or 'none'}. "
+        "The operator can add one: openstack flavor create",
+    )
+
+
+def check_quota(cloud: Cloud, more: Size) -> None:
+    """Raise `Permanent` if a member's project has not so much left.
+
+    OpenStack counts only volumes against the disk quota, so root disks are added here.
+    """
+    if access.is_admin(cloud):
+        return
+    nova = cloud.compute.get_limits().absolute
+    limits = {
+        "cores": (more.cores, nova.total_cores_used, nova.total_cores),
+        "MB of memory": (more.memory, nova.total_ram_used, nova.total_ram),
+    }
+    if more.disk > 0 and access.has(cloud, access.VOLUMES):
+        cinder = cloud.block_storage.get_limits().absolute
+        used = cinder.total_gigabytes_used + root_disks(machines.servers(cloud))
+        limits["GB of disk"] = more.disk, used, cinder.max_total_volume_gigabytes
+    for unit, (wanted, used, limit) in limits.items():
+        if wanted > 0 and 0 <= limit < used + wanted:
+            raise Permanent(
+                f"the project's quota is {limit} {unit}: {used} in use, {wanted} more requested",
+                cure=RAISE,
+            )
+
+
+def root_disks(servers: list[Any]) -> int:
+    """The GB of those that are no volumes."""
+    return sum(machines.size_of(each).disk for each in servers if (each.image or {}).get("id"))

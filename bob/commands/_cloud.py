@@ -1,0 +1,98 @@
+"""How the commands for VMs log in: as the cluster's operator, or by a member's clouds.yaml."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+from rich.markup import escape
+
+from bob import console
+from bob.commands import _storage_gate
+from bob.commands._cluster import load_context, openstack_environment
+from bob.commands._tables import printable
+from bob.errors import UsageError
+
+if TYPE_CHECKING:
+    from bob.machine.caching import Say
+    from bob.state.operator_context import Context
+    from bob.vms.session import Session
+
+CloudOption = Annotated[
+    str | None,
+    typer.Option(
+        "--cluster", envvar="BOB_CLUSTER", metavar="NAME",
+        help="The cluster, or the path of a member's clouds.yaml.",
+    ),
+]  # fmt: skip
+
+
+def login(context: Context) -> dict[str, str]:
+    """Of OpenStack's user admin. Raises `UsageError` when there is no cloud."""
+    try:
+        return openstack_environment(context)
+    except UsageError as error:
+        raise UsageError(
+            f"the cluster {context.cluster} has no reachable cloud: {error.message}",
+            cure="Deploy one: bob deploy cloud",
+        ) from error
+
+
+def warn(text: str) -> None:
+    """On stderr."""
+    console.err.print(f"[yellow]warning:[/] {escape(printable(text))}")
+
+
+def tell(text: str) -> None:
+    """One line on stdout. Other projects choose some of its words."""
+    console.out.print(printable(text), markup=False, emoji=False)
+
+
+@contextmanager
+def spinner() -> Iterator[Say]:
+    """It appears with its first text, so that a question can come before."""
+    status = console.err.status("")
+
+    def say(text: str) -> None:
+        status.update(escape(printable(text)))
+        status.start()
+
+    try:
+        yield say
+    finally:
+        status.stop()
+
+
+@contextmanager
+def connect(
+    cluster: str | Context | None, *, writes: bool = False, say: Say | None = None
+) -> Iterator[Session]:
+    """With a context, always as the operator. `writes`: refuse while Ceph is full."""
+    from bob.cloud.connection import connected
+    from bob.projects import clouds_file
+    from bob.vms.session import Session
+
+    if cluster is None or isinstance(cluster, str):
+        member = clouds_file.chosen(cluster)
+        context = None if member else load_context(cluster)
+    else:
+        member, context = None, cluster
+    on_ceph = bool(writes and context and _storage_gate.check_storage(context))
+    with spinner() as own, connected(login(context) if context else member or {}) as cloud:
+        yield Session(cloud, context, say or own, warn, on_ceph)
+
+
+@contextmanager
+def vm_of(cluster: str | None, name: str, *, writes: bool = True) -> Iterator[tuple[Session, Any]]:
+    """A VM, and a session; one that `writes` is in the VM's own project."""
+    from bob.cloud.machines import find
+
+    with connect(cluster, writes=writes) as session:
+        server = find(session.cloud, name)
+        if not writes:
+            yield session, server
+            return
+        with session.as_owner(server) as owner:
+            yield owner, server

@@ -1,0 +1,91 @@
+"""`bob vm disk`."""
+
+from __future__ import annotations
+
+from dataclasses import asdict
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from bob import console
+from bob.commands._cloud import CloudOption, vm_of
+from bob.commands._tables import table
+from bob.commands._vm_options import NameArgument, parse_disk
+from bob.console import Format, OutputOption, YesOption
+
+if TYPE_CHECKING:
+    from bob.vms.session import Session
+
+SCHEMA = "bob/vm-disks/1"
+DiskArgument = Annotated[str, typer.Argument(metavar="DISK", help="Like root, vdb or cd.")]
+SizeArgument = Annotated[str, typer.Argument(metavar="SIZE", help="The total size, like 50GB.")]
+
+app = typer.Typer(no_args_is_help=True, help="List, add, grow and delete a VM's disks.")
+
+
+@app.command()
+def ls(name: NameArgument, cluster: CloudOption = None, output: OutputOption = Format.TEXT) -> None:
+    """List a VM's disks."""
+    with vm_of(cluster, name, writes=False) as (session, server):
+        _show(session, server, output)
+
+
+@app.command()
+def add(
+    name: NameArgument,
+    size: SizeArgument,
+    cluster: CloudOption = None,
+    output: OutputOption = Format.TEXT,
+) -> None:
+    """Add an empty disk. It is deleted with the VM."""
+    from bob.vms import volumes
+
+    gigabytes = parse_disk(size, "SIZE")
+    with vm_of(cluster, name) as (session, server):
+        volumes.add(session, server, gigabytes)
+        _show(session, server, output)
+
+
+@app.command()
+def grow(
+    name: NameArgument,
+    disk: DiskArgument,
+    size: SizeArgument,
+    cluster: CloudOption = None,
+    output: OutputOption = Format.TEXT,
+) -> None:
+    """Grow a disk. For the root disk, a running VM reboots."""
+    from bob.vms import volumes
+
+    gigabytes = parse_disk(size, "SIZE")
+    with vm_of(cluster, name) as (session, server):
+        volumes.grow(session, server, volumes.find(session.cloud, server, disk), gigabytes)
+        _show(session, server, output)
+
+
+@app.command()
+def rm(
+    name: NameArgument,
+    disk: DiskArgument,
+    cluster: CloudOption = None,
+    yes: YesOption = False,
+    output: OutputOption = Format.TEXT,
+) -> None:
+    """Detach and delete a disk, or the CD."""
+    from bob.vms import volumes
+
+    with vm_of(cluster, name) as (session, server):
+        drive = volumes.find(session.cloud, server, disk)
+        which = f"{drive.name} of {name} ({drive.size} GB, serial {drive.volume[:20] or 'none'})"
+        console.confirm(f"Delete {which} with all its data?", yes=yes)
+        volumes.remove(session, server, drive)
+        _show(session, server, output)
+
+
+def _show(session: Session, server: Any, output: Format) -> None:
+    from bob.vms.volumes import drives
+
+    found = drives(session.cloud, session.cloud.compute.get_server(server.id))
+    drawn = table(("DISK", "SIZE", "VOLUME"), ((d.name, f"{d.size} GB", d.volume) for d in found))
+    view = {"schema": SCHEMA, "disks": [asdict(each) for each in found]}
+    console.emit(view, output, lambda: console.out.print(drawn))

@@ -1,0 +1,115 @@
+"""`bob vm import`."""
+
+from __future__ import annotations
+
+from ipaddress import IPv4Address
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from bob import console
+from bob.commands import _vm_options as options
+from bob.commands import _vm_view
+from bob.commands._cloud import CloudOption, connect, spinner, tell
+from bob.commands._passphrase import ask_secret
+from bob.commands._tables import table
+from bob.console import Format, OutputOption
+from bob.errors import UsageError
+
+if TYPE_CHECKING:
+    from bob.diskimages.vcenter import Entry
+
+VCENTER = "vcenter://"
+LIST_SCHEMA = "bob/vcenter/1"
+
+
+def import_(
+    sources: Annotated[
+        list[str],
+        typer.Argument(
+            metavar="SOURCE...",
+            help="An OVA, an OVF, or disks, as files or URLs; or vcenter://USER@HOST/VM. "
+            "Without /VM it lists the vCenter.",
+        ),
+    ],
+    name: Annotated[str, typer.Option(help="The VM's name. Default: its old one.")] = "",
+    cores: options.CoresOption = None,
+    memory: options.MemoryOption = None,
+    network: Annotated[
+        list[str] | None, typer.Option(metavar="NAME", help="The network of each NIC, in order.")
+    ] = None,
+    address: Annotated[
+        str, typer.Option(metavar="IP", help="The first NIC's address, if it is static.")
+    ] = "",
+    new_macs: Annotated[
+        bool, typer.Option("--new-macs", help="For a copy that runs beside the original.")
+    ] = False,
+    opened: options.OpenOption = None,
+    user: Annotated[str, typer.Option(help="The login user, for bob vm ssh and password.")] = "",
+    key: options.KeyOption = None,
+    firmware: options.FirmwareOption = None,
+    secure_boot: options.SecureBootOption = False,
+    tpm: options.TpmOption = False,
+    bus: options.BusOption = None,
+    checksum: options.SumOption = "",
+    max_unpacked: options.UnpackedOption = options.MAX_UNPACKED,
+    snapshot: Annotated[
+        str, typer.Option(metavar="NAME", help="vCenter: import this snapshot; the VM may run.")
+    ] = "",
+    thumbprint: Annotated[
+        str, typer.Option(metavar="SUM", help="vCenter: trust the certificate with this SHA-256.")
+    ] = "",
+    cluster: CloudOption = None,
+    output: OutputOption = Format.TEXT,
+) -> None:
+    """Import a VM with its CPUs, memory, firmware, disks and MAC addresses, and boot it."""
+    from bob.diskimages.files import workspace
+    from bob.diskimages.sources import read
+    from bob.vms import importing
+
+    settings = importing.Settings(
+        options.choices(firmware, secure_boot, tpm, bus), options.ssh_key(key), name, cores or 0,
+        options.parse_memory(memory), options.split(network), _address(address),
+        options.parse_ports(opened), new_macs, user,
+    )  # fmt: skip
+    with spinner() as say, workspace(options.parse_limit(max_unpacked), say) as work:
+        if sources[0].startswith(VCENTER):
+            from bob.diskimages import vcenter
+
+            if sources[1:]:
+                raise UsageError("one VM is imported at a time", cure="Quote a name with spaces.")
+            place = vcenter.Address.parse(sources[0])
+            password = ask_secret(f"Password of {place.user}", twice=False)
+            with vcenter.connected(place, password, thumbprint) as server:
+                entries = server.entries()
+                if not (entry := place.vm_among(entries)):
+                    _list(entries, output)
+                    return
+                with connect(cluster, writes=True, say=say) as session:  # before the download
+                    session.free_names(name or importing.vm_name(entry.path.rpartition("/")[2]))
+                    session.networks(settings.networks)
+                guest = server.export(entry, snapshot, work)
+        else:
+            guest = read(sources, work, checksum)
+        with connect(cluster, writes=True, say=say) as session:
+            machine, properties = importing.create(session, guest, settings, work)
+    kind, bus_used = properties.get("hw_firmware_type", "bios"), properties["hw_disk_bus"]
+    _vm_view.report([machine], output, firmware=kind, bus=bus_used, disks=len(guest.disks))
+    if output is Format.TEXT:
+        macs = ", ".join(machine.macs) or "kept"
+        tell(f"  firmware {kind}, bus {bus_used}, disks {len(guest.disks)}, MAC {macs}")
+        tell(f"  bob vm console {machine.name} --web")
+
+
+def _address(text: str) -> IPv4Address | None:
+    try:
+        return IPv4Address(text) if text else None
+    except ValueError as error:
+        raise UsageError(f"--address: {error}", cure="Write it like 10.0.0.50") from error
+
+
+def _list(entries: list[Entry], output: Format) -> None:
+    fields = "kind", "path", "state", "cores", "memory"
+    rows = [{field: getattr(each, field) for field in fields} for each in entries]
+    drawn = table(("KIND", "PATH", "STATE", "CORES", "MB"), (each.values() for each in rows))
+    console.emit({"schema": LIST_SCHEMA, "entries": rows}, output, lambda: console.out.print(drawn))

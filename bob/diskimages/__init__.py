@@ -1,0 +1,1 @@
+"""Disk images and appliances: unpacked, checked and read on the workstation."""

@@ -1,0 +1,116 @@
+"""What a disk's partitions and boot records say about its guest."""
+
+from __future__ import annotations
+
+import struct
+from dataclasses import dataclass
+from typing import NamedTuple
+from uuid import UUID
+
+from bob.diskimages.disk import Disk
+from bob.diskimages.files import CHUNK, damaged
+from bob.diskimages.formats import SECTOR
+from bob.diskimages.reader import Reader, reading
+
+CD_SECTOR = 2048
+ESP_GUID = UUID("c12a7328-f81f-11d2-ba4b-00a0c93ec93b").bytes_le
+BIOS_BOOT_GUIDS = (b"Hah!IdontNeedEFI", UUID("83bd6b9d-7f41-11dc-be0b-001560b84f0f").bytes_le)
+LEGACY_BOOTABLE, ACTIVE, PROTECTIVE, EFI = 4, 0x80, 0xEE, 0xEF
+ESP_BYTES = 2**30
+# The fallback boot loader of each architecture, as FAT writes its name.
+LOADERS = {b"BOOTX64 EFI": "x86_64", b"BOOTAA64EFI": "aarch64"}
+FILE_SYSTEMS = (
+    (3, b"NTFS", "ntfs"), (3, b"-FVE-FS-", "ntfs"), (0, b"XFSB", "xfs"),
+    (0x438, b"\x53\xef", "ext"), (0x10040, b"_BHRfS_M", "btrfs"),
+)  # fmt: skip
+
+
+class Partition(NamedTuple):
+    """In bytes. `bios`: a BIOS boot loader may continue there."""
+
+    start: int
+    end: int
+    esp: bool
+    bios: bool
+
+
+@dataclass(frozen=True)
+class Boot:
+    """Which firmware can boot it. `loaders` are the architectures with a fallback boot loader."""
+
+    bios: bool = False
+    uefi: bool = False
+    loaders: frozenset[str] = frozenset()
+    file_systems: frozenset[str] = frozenset()
+
+
+def inspect(disk: Disk) -> Boot:
+    """Raises `UsageError` if the disk ends before its content does."""
+    with reading(disk) as reader:
+        reader.check_tail()
+        if disk.format == "iso":
+            return _cd(reader)
+        first, partitions = reader.read(0, SECTOR), _partitions(reader)
+        _check_size(disk, max((each.end for each in partitions), default=0))
+        heads = [reader.read(each.start, 0x10200) for each in partitions]
+        esp = next((each for each in partitions if each.esp), None)
+        has_code = first.endswith(b"\x55\xaa") and any(first[:440])
+        return Boot(
+            bios=has_code and (esp is None or any(each.bios for each in partitions)),
+            uefi=esp is not None,
+            loaders=_loaders(reader, esp) if esp else frozenset(),
+            file_systems=frozenset(
+                name for at, magic, name in FILE_SYSTEMS for h in heads if h.startswith(magic, at)
+            ),
+        )
+
+
+def _check_size(disk: Disk, needed: int) -> None:
+    if needed > disk.size:
+        raise damaged(disk.file.name, f"it has {disk.size} of {needed} bytes")
+
+
+def _partitions(reader: Reader) -> list[Partition]:
+    first, header = reader.read(0, SECTOR), reader.read(SECTOR, SECTOR)
+    table = list(struct.iter_unpack("<B3xB3xII", first[446:510]))
+    if not first.endswith(b"\x55\xaa") or any(flag not in (0, ACTIVE) for flag, *_ in table):
+        return []
+    if all(kind != PROTECTIVE for _, kind, *_ in table):
+        return [
+            Partition(start * SECTOR, (start + count) * SECTOR, kind == EFI, bios=True)
+            for _, kind, start, count in table
+            if kind
+        ]
+    if not header.startswith(b"EFI PART"):
+        return []
+    place, count = struct.unpack_from("<QI", header, 72)
+    entries = reader.read(place * SECTOR, 128 * min(count, 128))
+    return [
+        Partition(
+            start * SECTOR, (last + 1) * SECTOR, kind == ESP_GUID,
+            kind in BIOS_BOOT_GUIDS or bool(flags & LEGACY_BOOTABLE),
+        )
+        for kind, start, last, flags in struct.iter_unpack("<16s16x3Q72x", entries)
+        if any(kind)
+    ]  # fmt: skip
+
+
+def _loaders(reader: Reader, esp: Partition) -> frozenset[str]:
+    """A directory entry never crosses a sector, so chunks need no overlap."""
+    for start in range(esp.start, min(esp.end, esp.start + ESP_BYTES), CHUNK):
+        chunk = reader.read(start, min(CHUNK, esp.end - start))
+        if found := frozenset(arch for name, arch in LOADERS.items() if name in chunk):
+            return found
+    return frozenset()
+
+
+def _cd(reader: Reader) -> Boot:
+    """By the platforms in its El Torito catalog."""
+    volume, record = (reader.read(number * CD_SECTOR, CD_SECTOR) for number in (16, 17))
+    _check_size(reader.disk, struct.unpack_from("<I", volume, 80)[0] * CD_SECTOR)
+    if not record.startswith(b"EL TORITO", 7):
+        return Boot()
+    catalog = reader.read(struct.unpack_from("<I", record, 71)[0] * CD_SECTOR, CD_SECTOR)
+    entries = struct.iter_unpack("BB30x", catalog)
+    platforms = {platform for kind, platform in entries if kind in (1, 0x90, 0x91)}
+    return Boot(bios=0 in platforms, uefi=EFI in platforms)

@@ -1,0 +1,73 @@
+"""Images from a URL, and published checksums."""
+
+from __future__ import annotations
+
+import re
+from pathlib import PurePosixPath
+from urllib.parse import unquote, urlsplit
+
+from bob.diskimages.files import CHUNK, File, Workspace
+from bob.errors import Permanent, Temporary, UsageError
+from bob.machine.caching import Say
+
+ANSWER_SECONDS = 30.0
+
+
+def is_url(source: str) -> bool:
+    """Raises `UsageError` for a URL that Bob cannot download."""
+    scheme = re.match(r"([a-z0-9+.-]+)://", source.lower())
+    if scheme and scheme[1] not in ("http", "https"):
+        raise UsageError(f"{source} is not a supported URL", cure="Use https, or a local file.")
+    return bool(scheme)
+
+
+def file_name(source: str) -> str:
+    """Of a path or a URL."""
+    return PurePosixPath(unquote(urlsplit(source).path) if is_url(source) else source).name
+
+
+def download(url: str, work: Workspace) -> File:
+    """Raises `Temporary`, `UsageError`."""
+    import requests
+
+    try:
+        with requests.get(url, stream=True, timeout=ANSWER_SECONDS) as answer:
+            if not answer.ok:
+                raise UsageError(
+                    f"{url}: the server returned {answer.status_code} {answer.reason}",
+                    cure="Open the URL in a browser: images of old releases are often moved.",
+                )
+            size = int(answer.headers.get("Content-Length") or 0)
+            name = file_name(url) or "disk"
+            if answer.headers.get("Content-Encoding"):
+                return work.unpack(name, answer.iter_content(CHUNK))
+            file = work.save(name, answer.iter_content(CHUNK), size, "downloading")
+    except requests.RequestException as error:
+        raise Temporary(
+            f"cannot download {url}: {error}",
+            cure="Try again, or download it on another machine and pass the file.",
+        ) from error
+    if file.size < size:
+        raise Temporary(
+            f"the download of {name} stopped after {file.size} of {size} bytes", cure="Try again."
+        )
+    return file
+
+
+def algorithm_of(checksum: str) -> str:
+    """Raises `UsageError`."""
+    if not re.fullmatch(r"([0-9a-fA-F]{64}){1,2}", checksum):
+        raise UsageError(
+            f"--sum {checksum!r} is not a checksum",
+            cure="Use the SHA-256 or SHA-512 sum that is published with the image.",
+        )
+    return f"sha{4 * len(checksum)}"
+
+
+def verify(file: File, algorithm: str, checksum: str, say: Say) -> None:
+    """Raises `Permanent`."""
+    if (found := file.digest(algorithm, say)) != checksum.lower():
+        raise Permanent(
+            f"{file.name} does not match the checksum: its {algorithm} is {found}",
+            cure="Download it again; if it still differs, do not use it.",
+        )

@@ -1,0 +1,159 @@
+"""Files that may lie inside an archive, and the scratch directory for those that are unpacked."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import shutil
+import stat
+import tempfile
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+from bob import console, paths
+from bob.errors import Permanent, UsageError
+from bob.machine.caching import Say
+
+CHUNK, BLOCK = 2**22, 2**16
+ZEROS = bytes(BLOCK)
+KEEP_FREE = 2**29
+
+
+def damaged(name: str, how: str) -> UsageError:
+    """The error for a file that cannot be complete."""
+    return UsageError(f"{name} is truncated or damaged: {how}", cure="Download or export it again.")
+
+
+@dataclass(frozen=True)
+class File:
+    """`size` bytes of `path`, from `offset` on. `name` is for messages and references."""
+
+    name: str
+    path: Path
+    size: int
+    offset: int = 0
+
+    @classmethod
+    def of(cls, path: Path) -> File:
+        """Raises `UsageError`."""
+        try:
+            if not stat.S_ISREG(path.stat().st_mode):
+                raise OSError(0, "not a regular file")
+            with path.open("rb") as content:
+                return cls(path.name, path.absolute(), content.seek(0, os.SEEK_END))
+        except OSError as error:
+            raise UsageError(
+                f"cannot read {path}: {error.strerror}", cure="Give the path of a file."
+            ) from error
+
+    def read(self, start: int, length: int) -> bytes:
+        """Fewer bytes at the end of the file."""
+        if not 0 <= start < self.size:
+            return b""
+        with self.path.open("rb") as content:
+            return os.pread(content.fileno(), min(length, self.size - start), self.offset + start)
+
+    def chunks(self) -> Iterator[bytes]:
+        """All of it."""
+        return (self.read(start, CHUNK) for start in range(0, self.size, CHUNK))
+
+    def digest(self, algorithm: str, say: Say) -> str:
+        """In hex."""
+        found = hashlib.new(algorithm)
+        for number, chunk in enumerate(self.chunks()):
+            say(console.progress(f"verifying {self.name}", number * CHUNK, self.size))
+            found.update(chunk)
+        return found.hexdigest()
+
+
+Beside = Callable[[str], File | None]
+"""Finds a file that another one refers to, by its name without a directory."""
+
+
+def referenced(by: File, reference: str, beside: Beside) -> File:
+    """The directories of a reference are ignored, so that an image cannot name any local file."""
+    name = reference.replace("\\", "/").rpartition("/")[2]
+    if name.isprintable() and (found := beside(name)):
+        return found
+    raise UsageError(
+        f"{by.name} needs the file {name!r}, which is not beside it",
+        cure="Put both into one local directory, or into one archive.",
+    )
+
+
+def without_zeros(start: int, chunk: bytes) -> Iterator[tuple[int, memoryview]]:
+    """The offsets and contents of the runs of blocks that hold data."""
+    view, begun = memoryview(chunk), 0
+    for at in range(0, len(chunk), BLOCK):
+        if chunk.startswith(ZEROS, at):
+            if begun < at:
+                yield start + begun, view[begun:at]
+            begun = at + BLOCK
+    if begun < len(chunk):
+        yield start + begun, view[begun:]
+
+
+class Workspace:
+    """Compressed files and archives may unpack to `limit` bytes in all."""
+
+    def __init__(self, directory: Path, limit: int, say: Say) -> None:
+        self.say = say
+        self._directory = directory
+        self._limit = self._left = limit
+
+    def new_directory(self) -> Path:
+        """It goes with the workspace."""
+        return Path(tempfile.mkdtemp(dir=self._directory))
+
+    def expect(self, name: str, size: int) -> None:
+        """Raise `UsageError` if so many more bytes would exceed the limit."""
+        if size > self._left:
+            raise UsageError(
+                f"{name} unpacks to more than the limit of {self._limit / 2**30:g} GB",
+                cure="If you trust the file, raise the limit with --max-unpacked.",
+            )
+
+    def unpack(self, name: str, chunks: Iterable[bytes], size: int = 0) -> File:
+        """Like `save`, within the limit."""
+
+        def counted() -> Iterator[bytes]:
+            for chunk in chunks:
+                self.expect(name, len(chunk))
+                self._left -= len(chunk)
+                yield chunk
+
+        self.expect(name, size)
+        return self.save(name, counted(), size, "unpacking")
+
+    def save(self, name: str, chunks: Iterable[bytes], size: int, doing: str) -> File:
+        """As a sparse file, whose path does not depend on `name`. `size` is 0 if it is unknown."""
+        path, done = self.new_directory() / "file", 0
+        with path.open("wb") as target:
+            for chunk in chunks:
+                if shutil.disk_usage(path).free < KEEP_FREE:
+                    raise Permanent(
+                        f"{self._directory.parent} has no room for {name}",
+                        cure="Free some disk space, or set BOB_CACHE to another directory.",
+                    )
+                for offset, data in without_zeros(done, chunk):
+                    target.seek(offset)
+                    target.write(data)
+                done += len(chunk)
+                self.say(console.progress(f"{doing} {name}", done, size))
+            target.truncate(done)
+        return File(name, path, done)
+
+    def own(self, file: File) -> File:
+        """The same content in a file of its own."""
+        return self.save(file.name, file.chunks(), file.size, "unpacking") if file.offset else file
+
+
+@contextmanager
+def workspace(limit: int, say: Say) -> Iterator[Workspace]:
+    """In the cache directory: /tmp is often small."""
+    parent = paths.cache_dir() / "images"
+    parent.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory(prefix=".import-", dir=parent) as directory:
+        yield Workspace(Path(directory), limit, say)

@@ -1,0 +1,1 @@
+"""Throwaway environments: VMs in a project that the robot deletes when it expires."""

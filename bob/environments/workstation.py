@@ -1,0 +1,93 @@
+"""The workstation's part: it describes a new environment, and reaches its VMs."""
+
+from __future__ import annotations
+
+import base64
+import re
+import time
+from collections.abc import Sequence
+from typing import Any
+
+from bob.clients.consul import Consul
+from bob.cloud import launch, machines, networks
+from bob.cloud.defaults import Cloud
+from bob.cloud.machines import Machine
+from bob.durations import parse_seconds
+from bob.environments import record
+from bob.environments.record import Environment
+from bob.errors import UsageError
+from bob.keys import ENVIRONMENTS
+from bob.operations.record import new_id
+from bob.state.cluster_records import ClusterRecords
+from bob.vms.session import Session
+
+
+def check_name(name: str) -> None:
+    """Raises `UsageError`."""
+    if not re.fullmatch(record.NAME, name):
+        raise UsageError(
+            f"{name!r} is not a valid environment name",
+            cure="Use up to 40 lowercase letters, digits and hyphens.",
+        )
+
+
+def describe(
+    session: Session, name: str, request: launch.LaunchRequest, images: Sequence[str], ttl: int
+) -> Environment:
+    """Raises what would keep its VMs from starting."""
+    cloud, size, network = session.cloud, request.size, request.nics[0].network
+    if network.site_dhcp:
+        raise UsageError(
+            f"an environment needs a network with an address range, unlike {network.name}",
+            cure="Choose another --network.",
+        )
+    if any(cloud.identity.projects(name=record.PROJECT_PREFIX + name, domain_id="default")):
+        raise _exists(name)
+    found = [launch.wanted_image(cloud, each, size, session.say) for each in images]
+    networks.check_addresses(cloud, network, len(request.names))
+    launch.check_hosts(cloud, request, session.warn)
+    server: dict[str, Any] = {"networks": [{"uuid": network.id}], "config_drive": True}
+    if request.user_data:
+        server["user_data"] = base64.b64encode(request.user_data).decode()
+    return Environment(
+        name=name,
+        id=new_id().lower(),
+        expires=time.time() + ttl,
+        images=tuple({"imageRef": i.id, "metadata": launch.metadata_of(request, i)} for i in found),
+        server=server,
+        flavor={"vcpus": size.cores, "ram": size.memory, "disk": size.disk},
+        public_key=request.key.public if request.key else "",
+        ports=request.ports,
+    )
+
+
+def store(management: Consul, new: Environment) -> None:
+    """From here on the robot removes it when it expires."""
+    if not management.kv.put(ENVIRONMENTS + new.name, new.model_dump_json(), cas=0):
+        raise _exists(new.name)
+
+
+def _exists(name: str) -> UsageError:
+    return UsageError(f"the environment {name} already exists", cure="See: bob env ls")
+
+
+def extend(management: Consul, known: Environment, seconds: int) -> None:
+    """Raises `UsageError` once its removal has begun."""
+
+    def later(now: Environment) -> dict[str, Any]:
+        expires = max(now.expires, time.time()) + seconds
+        if now.removing:
+            raise UsageError(f"{now.name} is being removed", cure="Add a new one: bob env add")
+        if expires > time.time() + parse_seconds(record.LONGEST, longest=record.LONGEST):
+            raise UsageError(
+                f"an environment expires within {record.LONGEST}", cure="Extend it by less."
+            )
+        return {"expires": expires}
+
+    record.update(ClusterRecords(management), known, later)
+
+
+def vms(cloud: Cloud, known: Environment) -> list[Machine]:
+    """All in its project."""
+    projects = cloud.identity.projects(tags=known.label)
+    return [vm for each in projects for vm in machines.listed(cloud, project_id=each.id)]

@@ -1,0 +1,59 @@
+"""OpenStack's APIs for the robot, whose bundle has no openstacksdk."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from http import HTTPStatus
+from typing import Any
+
+from bob.operations.step import LeaderContext
+from bob.services.catalogue import own_catalogue
+from bob.services.openstack import environment, login_of
+from computeha.evacuation.nova import VERSION, Entrance, Login
+
+Json = dict[str, Any]
+COMPUTE, IDENTITY, IMAGE, NETWORK, VOLUME = "compute", "identity", "image", "network", "volumev3"
+ANSWER_SECONDS = 60.0
+PREFIXES = {NETWORK: "/v2.0", IMAGE: "/v2"}
+
+
+class Api:
+    """As the user admin, in a project of the default domain. Raises what `Entrance.ask` raises."""
+
+    def __init__(self, context: LeaderContext, project: str = "admin") -> None:
+        admin = environment(own_catalogue(), context.consul, context.nomad.variables)
+        self._login = Login(**login_of(context.consul, admin) | {"project": project})
+        self._context = context
+        self._services: dict[str, Entrance] = {}
+
+    def ask(
+        self, service: str, method: str, path: str, body: object = None,
+        *, query: Mapping[str, str | int] | None = None, accept: Collection[int] = (),
+    ) -> Json:  # fmt: skip
+        """The JSON of the response; empty for none, and for an error that is accepted."""
+        if method != "GET":
+            self._context.clock.sleep(0)  # raises if we no longer lead, or the operation has ended
+        if service not in self._services:
+            self._services[service] = Entrance(self._login, ANSWER_SECONDS, kind=service)
+        version, path = VERSION if service == COMPUTE else "", PREFIXES.get(service, "") + path
+        answer = self._services[service].ask(method, path, version, body, query, accept)
+        return dict(answer.json()) if answer.status not in accept and answer.body else {}
+
+    def listed(self, service: str, path: str, key: str, **query: str | int) -> list[Json]:
+        """All pages of a list."""
+        found: list[Json] = []
+        while True:
+            page = self.ask(service, "GET", path, query=query)
+            found += page[key]
+            links = (link["rel"] for link in page.get(f"{key}_links", ()))
+            if not page[key] or ("next" not in page and "next" not in links):
+                return found
+            query["marker"] = found[-1]["id"]
+
+    def delete(self, service: str, path: str) -> None:
+        """It may be gone already."""
+        self.ask(service, "DELETE", path, accept=(HTTPStatus.NOT_FOUND,))
+
+    def service_types(self) -> set[str]:
+        """Those in Keystone's catalog."""
+        return {each["type"] for each in self.listed(IDENTITY, "/services", "services")}

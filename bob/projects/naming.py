@@ -1,0 +1,55 @@
+"""Finds projects and users by name. A department is a Keystone domain."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from typing import Any
+
+from bob.cloud.defaults import Cloud
+from bob.errors import UsageError
+
+DEFAULT = "default"
+NAME = re.compile(r"\w([\w .@+-]{0,62}\w)?")
+
+
+def check(kind: str, name: str, *, reserved: bool = False) -> None:
+    """Raises `UsageError`."""
+    if not NAME.fullmatch(name):
+        raise UsageError(
+            f"{name!r} is not a valid {kind} name",
+            cure="Use up to 64 letters and digits, with spaces and . @ + _ - between them.",
+        )
+    if reserved:
+        raise UsageError(f"the {kind} name {name} is reserved for the cloud", cure="Use another.")
+
+
+def departments(cloud: Cloud) -> dict[str, str]:
+    """Their names by id; the default domain has none."""
+    return {each.id: "" if each.id == DEFAULT else each.name for each in cloud.identity.domains()}
+
+
+def department_id(cloud: Cloud, name: str) -> str:
+    """Empty if it does not exist. Keystone ignores case."""
+    known = departments(cloud).items()
+    return next((ident for ident, its in known if name.lower() in (its.lower(), ident)), "")
+
+
+def lookup(cloud: Cloud, known: Iterable[Any], name: str, department: str) -> Any:
+    """The project or user, or None. Raises `UsageError` if several departments have one."""
+    found = [each for each in known if each.name.lower() == name.lower()]
+    if department:
+        domain = department_id(cloud, department)
+        found = [each for each in found if each.domain_id == domain]
+    if len(found) > 1:
+        names = departments(cloud)
+        choices = ", ".join(names[each.domain_id] or DEFAULT for each in found)
+        raise UsageError(f"{name} exists more than once", cure=f"Add --department: {choices}")
+    return found[0] if found else None
+
+
+def find(cloud: Cloud, kind: str, name: str, department: str) -> Any:
+    """`kind` is project or user. Raises `UsageError`."""
+    if found := lookup(cloud, getattr(cloud.identity, f"{kind}s")(), name, department):
+        return found
+    raise UsageError(f"there is no {kind} {name!r}", cure=f"See: bob {kind} ls")

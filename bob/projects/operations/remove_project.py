@@ -1,0 +1,69 @@
+"""`bob project rm`. The target is the project's id."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from http import HTTPStatus
+
+from bob.errors import Permanent
+from bob.operations.kind import DATA_LOSS, Kind, SafetyCheck
+from bob.operations.record import Request
+from bob.operations.step import DONE, OperationContext, Probe, Step, needed
+from bob.projects.api import IDENTITY, Api, Json
+from bob.projects.purge import purge
+from bob.state.view import ClusterView
+from bob.waiting import Deadline
+
+RESERVED = ("admin", "service")
+
+
+def _project(api: Api, ident: str) -> Json:
+    found = api.ask(IDENTITY, "GET", f"/projects/{ident}", accept=(HTTPStatus.NOT_FOUND,))
+    return dict(found.get("project", {}))
+
+
+class Purge(Step[OperationContext]):
+    """The project is disabled first, so that its members create nothing meanwhile."""
+
+    name = "purge"
+    title = "Delete the project with its VMs, volumes, images and networks"
+    timeout = 600.0
+
+    def probe(self, context: OperationContext) -> Probe:
+        return needed("it exists") if _project(Api(context), context.target) else DONE
+
+    def apply(self, context: OperationContext, deadline: Deadline) -> None:
+        api = Api(context)
+        if project := _project(api, context.target):
+            if project["name"] in RESERVED and project["domain_id"] == "default":
+                raise Permanent(f"the cloud needs the project {project['name']}")
+            _enable(api, context.target, False)
+            purge(api, context.target, deadline, context.say)
+
+    def undo(self, context: OperationContext, deadline: Deadline) -> None:
+        """What is left becomes usable again."""
+        _enable(Api(context), context.target, True)
+
+
+def _enable(api: Api, ident: str, enabled: bool) -> None:
+    body = {"project": {"enabled": enabled}}
+    api.ask(IDENTITY, "PATCH", f"/projects/{ident}", body, accept=(HTTPStatus.NOT_FOUND,))
+
+
+class RemoveProject(Kind):
+    """The parameter `holds` describes the project's data, if it has any."""
+
+    name = "remove-project"
+
+    def scopes(self, request: Request, view: ClusterView) -> tuple[str, ...]:
+        return (f"project/{request.target}",)
+
+    def guards(self, request: Request, view: ClusterView) -> Iterable[SafetyCheck]:
+        if holds := request.params.get("holds"):
+            yield SafetyCheck(DATA_LOSS, f"the project still has {holds}")
+
+    def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
+        return (Purge(),)
+
+
+KIND = RemoveProject()

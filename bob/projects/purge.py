@@ -1,0 +1,121 @@
+"""Deletes a project with all that it owns. The project goes last, so a rerun finds the rest."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from http import HTTPStatus
+
+from bob.clients.http import Refused
+from bob.errors import Temporary
+from bob.projects.api import COMPUTE, IDENTITY, IMAGE, NETWORK, VOLUME, Api, Json
+from bob.waiting import Deadline, sleep
+
+LOOK_SECONDS = 2.0
+ROUTER_INTERFACES = ("network:router_interface", "network:ha_router_replicated_interface")
+EVERYWHERE = {"all_tenants": 1}
+QUOTAS = {COMPUTE: "/os-quota-sets", VOLUME: "/os-quota-sets", NETWORK: "/quotas"}
+
+
+@dataclass(frozen=True)
+class Resource:
+    """A kind of resource. `owner` is the field with its project, and `by` the filter for it."""
+
+    service: str
+    path: str
+    owner: str = "project_id"
+    by: str = "project_id"
+    query: Mapping[str, str | int] = field(default_factory=dict)
+
+    @property
+    def base(self) -> str:
+        """The path before an id."""
+        return self.path.removesuffix("/detail")
+
+    @property
+    def key(self) -> str:
+        """Of the list in a response."""
+        return self.base[1:].removeprefix("os-").replace("-", "_")
+
+    def owned(self, api: Api, project: str) -> list[Json]:
+        """Each item's owner is compared too: the APIs silently ignore some filters."""
+        query = {**self.query, **({self.by: project} if self.by else {})}
+        found = api.listed(self.service, self.path, self.key, **query)
+        return [each for each in found if each.get(self.owner) == project]
+
+
+SERVERS = Resource(COMPUTE, "/servers/detail", "tenant_id", query=EVERYWHERE)
+ROUTERS, PORTS = Resource(NETWORK, "/routers"), Resource(NETWORK, "/ports")
+IN_ORDER = (
+    SERVERS,
+    Resource(COMPUTE, "/os-server-groups", by="", query={"all_projects": "true"}),
+    Resource(
+        VOLUME, "/snapshots/detail", "os-extended-snapshot-attributes:project_id", query=EVERYWHERE
+    ),
+    Resource(VOLUME, "/volumes/detail", "os-vol-tenant-attr:tenant_id", query=EVERYWHERE),
+    *(
+        Resource(IMAGE, "/images", "owner", "owner", {"visibility": "all", "os_hidden": hidden})
+        for hidden in ("false", "true")
+    ),
+    Resource(NETWORK, "/floatingips"),
+    ROUTERS,
+    PORTS,
+    Resource(NETWORK, "/networks"),
+    Resource(NETWORK, "/security-groups"),
+)
+
+
+def purge(api: Api, project: str, deadline: Deadline, say: Callable[[str], None]) -> None:
+    """Raises `Temporary` with what could not be deleted."""
+    services = api.service_types()
+    for kind in (each for each in IN_ORDER if each.service in services):
+        _delete_all(api, kind, project, deadline, say)
+    for service in services & QUOTAS.keys():
+        api.delete(service, f"{QUOTAS[service]}/{project}")
+    api.delete(IDENTITY, f"/projects/{project}")
+
+
+def is_deleting(item: Json) -> bool:
+    """Whether its deletion is under way."""
+    return "deleting" in (item.get("status"), item.get("OS-EXT-STS:task_state"))
+
+
+def _delete_all(
+    api: Api, kind: Resource, project: str, deadline: Deadline, say: Callable[[str], None]
+) -> None:
+    refusal, before = "", 0
+    while left := _left(api, kind, project):
+        what = f"{len(left)} {kind.key.replace('_', ' ')}"
+        if len(left) != before:
+            deadline.renew()
+        elif deadline.passed():
+            raise Temporary(f"cannot delete {what}: {refusal or 'timed out'}", cure="bob doctor")
+        say(f"deleting {what}")
+        for item in left:
+            try:
+                # A host that has failed meanwhile never finishes: Nova has to be asked again.
+                if not is_deleting(item) or deadline.left() < deadline.seconds / 2:
+                    _delete(api, kind, item)
+            except Refused as error:  # busy, or in use by something that is going too
+                refusal = str(error)
+        if before:
+            sleep(LOOK_SECONDS, deadline.clock)
+        before = len(left)
+
+
+def _left(api: Api, kind: Resource, project: str) -> list[Json]:
+    if kind.key == "security_groups":  # with a filter, Neutron would create `default` again
+        kind = Resource(kind.service, kind.path, by="")
+    return [each for each in kind.owned(api, project) if each.get("device_owner") != "network:dhcp"]
+
+
+def _delete(api: Api, kind: Resource, item: Json) -> None:
+    path = f"{kind.base}/{item['id']}"
+    if kind is ROUTERS:
+        for port in api.listed(NETWORK, PORTS.path, PORTS.key, device_id=item["id"]):
+            if port["device_owner"] in ROUTER_INTERFACES:
+                api.ask(
+                    NETWORK, "PUT", f"{path}/remove_router_interface", {"port_id": port["id"]},
+                    accept=(HTTPStatus.NOT_FOUND,),
+                )  # fmt: skip
+    api.delete(kind.service, path)

@@ -1,0 +1,136 @@
+"""A project with its quota, and a network of its own behind a router. A rerun finishes it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from ipaddress import IPv4Network
+from typing import Any
+
+from bob.cloud import access, defaults, guest, machines, networks, sizes
+from bob.cloud.connection import in_project
+from bob.cloud.defaults import Cloud
+from bob.cloud.networks import PROJECT_TAG, Network
+from bob.errors import UsageError
+from bob.projects import naming
+from bob.projects.operations.remove_project import RESERVED
+
+ENVIRONMENTS = "env-"
+UNFINISHED = "bob-new"  # a tag, until the project has its quota
+DEFAULT_QUOTA = {"cores": 16, "memory": 32 * 1024, "disk": 500, "addresses": 10}
+SPARE_PORTS = 10  # of the router and DHCP, and for second NICs
+SUBNETS = tuple(map(IPv4Network, ("172.30.0.0/22", "10.254.0.0/22", "192.168.252.0/22")))
+
+
+def check_name(name: str) -> None:
+    """Raises `UsageError`."""
+    reserved = name.lower() in RESERVED or name.lower().startswith(ENVIRONMENTS)
+    naming.check("project", name, reserved=reserved)
+
+
+def ensure(
+    cloud: Cloud, name: str, department: str, quota: Mapping[str, int], outside: Network,
+    *, software_checksums: bool,
+) -> Any:  # fmt: skip
+    """An existing project keeps the limits that `quota` lacks. `outside` has its floating IPs."""
+    check_name(name)
+    naming.check("department", department or naming.DEFAULT)
+    keystone = cloud.identity
+    project = naming.lookup(cloud, keystone.projects(), name, department)
+    if project is None:
+        if outside.site_dhcp:
+            raise UsageError(
+                f"a project's router needs a network with an address range, unlike {outside.name}",
+                cure="Choose one: bob project add NAME --network NAME",
+            )
+        networks.check_addresses(cloud, outside, 1)
+        domain = (
+            naming.department_id(cloud, department) or keystone.create_domain(name=department).id
+        )
+        project = keystone.create_project(name=name, domain_id=domain, tags=[UNFINISHED])
+    new = UNFINISHED in project.tags
+    set_quota(cloud, project, {**DEFAULT_QUOTA, **quota} if new else quota)
+    if new:
+        keystone.update_project(project, tags=[])
+    with in_project(cloud, project.id) as inside:
+        defaults.ensure_group(inside)
+        _ensure_network(inside, f"{project.name}-net", outside, software_checksums)
+    return project
+
+
+def set_quota(cloud: Cloud, project: Any, quota: Mapping[str, int]) -> None:
+    """Cores and GB are the limits, not the numbers of VMs and volumes. `memory` is in MiB."""
+    nova = {"cores": quota["cores"], "instances": -1} if "cores" in quota else {}
+    if nova := nova | ({"ram": quota["memory"]} if "memory" in quota else {}):
+        cloud.compute.update_quota_set(project.id, **nova)
+    if "disk" in quota and access.has(cloud, access.VOLUMES):
+        cloud.block_storage.update_quota_set(
+            project.id, gigabytes=quota["disk"], volumes=-1, snapshots=-1
+        )
+    if "addresses" in quota:
+        count = quota["addresses"]
+        cloud.network.update_quota(
+            project.id, floating_ips=count, ports=2 * count + SPARE_PORTS, security_groups=100,
+            security_group_rules=1000,
+        )  # fmt: skip
+
+
+def _ensure_network(cloud: Cloud, name: str, outside: Network, software_checksums: bool) -> None:
+    neutron, own = cloud.network, {"project_id": cloud.current_project_id, "name": name}
+    network = next(neutron.networks(**own), None) or neutron.create_network(**own)
+    if PROJECT_TAG in network.tags:
+        return
+    taken = [each.subnet for each in networks.listed(cloud) if each.subnet]
+    cidr = next((each for each in SUBNETS if not any(map(each.overlaps, taken))), "100.64.0.0/22")
+    subnet = next(neutron.subnets(network_id=network.id), None) or neutron.create_subnet(
+        network_id=network.id, ip_version=4, cidr=str(cidr), **own
+    )
+    gateway = {} if outside.site_dhcp else {"external_gateway_info": {"network_id": outside.id}}
+    router = next(neutron.routers(**own), None) or neutron.create_router(**own, **gateway)
+    if not any(neutron.ports(device_id=router.id, network_id=network.id)):
+        neutron.add_interface_to_router(router, subnet=subnet.id)
+    neutron.set_tags(network, [PROJECT_TAG, *([guest.FINISHED] if software_checksums else [])])
+
+
+def row(cloud: Cloud, project: Any) -> dict[str, Any]:
+    """Its use and its quota; -1 is unlimited."""
+    servers = machines.servers(cloud, project_id=project.id)
+    nova = cloud.compute.get_quota_set(project.id)
+    volumes = {"in_use": 0, "limit": -1}
+    if access.has(cloud, access.VOLUMES):
+        answer = cloud.block_storage.get(f"/os-quota-sets/{project.id}?usage=true")
+        volumes = answer.json()["quota_set"]["gigabytes"]
+    return {
+        "name": project.name,
+        "id": project.id,
+        "department": naming.departments(cloud)[project.domain_id],
+        "vms": len(servers),
+        "used": {
+            "cores": sum(machines.size_of(each).cores for each in servers),
+            "memory": sum(machines.size_of(each).memory for each in servers),
+            "disk": sizes.root_disks(servers) + volumes["in_use"],
+            "addresses": len(list(cloud.network.ips(project_id=project.id))),
+        },
+        "quota": {
+            "cores": nova.cores,
+            "memory": nova.ram,
+            "disk": volumes["limit"],
+            "addresses": cloud.network.get_quota(project.id).floating_ips,
+        },
+    }
+
+
+def holdings(cloud: Cloud, project: Any) -> str:
+    """Its data, like "VMs (2), images (1)"; empty if it has none."""
+    images = cloud.image.images
+    found = {
+        "VMs": machines.servers(cloud, project_id=project.id),
+        "images": [
+            each for hidden in (False, True)
+            for each in images(owner=project.id, visibility="all", is_hidden=hidden)
+        ],
+    }  # fmt: skip
+    if access.has(cloud, access.VOLUMES):
+        found["volumes"] = list(
+            cloud.block_storage.volumes(all_projects=True, project_id=project.id)
+        )
+    return ", ".join(f"{kind} ({len(items)})" for kind, items in found.items() if items)

@@ -1,0 +1,190 @@
+"""Power, size and host of a VM.
+
+Nova accepts an action before it knows whether it will work, and leaves the VM as it was if it does
+not. Only the action's own record tells.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from openstack.exceptions import HttpException, raise_from_response
+
+from bob.cloud import access, launch, machines, room, sizes
+from bob.cloud.defaults import Size
+from bob.errors import Permanent, UsageError
+from bob.vms.session import Session
+from bob.waiting import wait_for
+
+SECONDS = 3600.0
+ACTIVE, STOPPED, RESIZED, ERROR = "ACTIVE", "SHUTOFF", "VERIFY_RESIZE", "ERROR"
+STARTS: Mapping[str, Mapping[str, Any]] = {
+    STOPPED: {"os-start": None},
+    "PAUSED": {"unpause": None},
+    "SUSPENDED": {"resume": None},
+    "SHELVED": {"unshelve": None},
+    "SHELVED_OFFLOADED": {"unshelve": None},
+    ERROR: {"reboot": {"type": "HARD"}},
+}
+
+
+def request(session: Session, server: Any, body: Mapping[str, Any]) -> Any:
+    """Nova's response to an action."""
+    answer = session.cloud.compute.post(f"/servers/{server.id}/action", json=body)
+    raise_from_response(answer)
+    return answer
+
+
+def settled(session: Session, server: Any, doing: str, leaving: str = "") -> Any:
+    """The VM once it has no task, and no longer the status `leaving`."""
+
+    def idle() -> Any:
+        found = launch.look(session.cloud, server)
+        return found if found and not found.task_state and found.status != leaving else None
+
+    session.say(f"{doing} {server.name}")
+    return wait_for(
+        idle, what=f"the end of {doing} {server.name}", deadline=SECONDS, interval=0.4, longest=3,
+        cure=f"Nova continues with it. See: bob vm show {server.name}",
+    )  # fmt: skip
+
+
+def failure(session: Session, server: Any, doing: str, answer: Any) -> Permanent | None:
+    """Why the action with this response has failed, if it has."""
+    path = f"/servers/{server.id}/os-instance-actions/{answer.headers['x-openstack-request-id']}"
+    events = session.cloud.compute.get(path).json().get("instanceAction", {}).get("events", ())
+    reasons = [each.get("details") or each["event"] for each in events if each["result"] == "Error"]
+    if server.status == ERROR:
+        reasons.append((server.fault or {}).get("message", "the VM is in the state ERROR"))
+    if not reasons:
+        return None
+    reason = room.in_words(reasons[-1])
+    return Permanent(f"{doing} {server.name} failed: {reason}", cure=reason.cure)
+
+
+def act(session: Session, server: Any, doing: str, body: Mapping[str, Any], *expected: str) -> Any:
+    """The VM after the action, in one of the `expected` states. Raises `Permanent`."""
+    answer = request(session, server, body)
+    passing = RESIZED if "confirmResize" in body else ""
+    if "rebuild" in body and server.status == STOPPED:
+        passing = ACTIVE  # Nova starts it, and has no task for a moment before it stops it again
+    server = settled(session, server, doing, passing)
+    if error := failure(session, server, doing, answer):
+        raise error
+    if server.status not in expected:
+        raise Permanent(
+            f"{doing} {server.name} failed: its status is {server.status}",
+            cure=f"See: openstack server event list {server.id}",
+        )
+    return server
+
+
+def start(session: Session, server: Any) -> Any:
+    """Also one that is paused, suspended, shelved or has failed."""
+    server = _ready(session, server)
+    if server.status == ACTIVE:
+        return server
+    return act(session, server, "starting", STARTS.get(server.status, STARTS[STOPPED]), ACTIVE)
+
+
+def stop(session: Session, server: Any) -> Any:
+    """By the power button; Nova cuts the power after 60 s."""
+    server = _ready(session, server)
+    if server.status == STOPPED:
+        return server
+    return act(session, server, "stopping", {"os-stop": None}, STOPPED)
+
+
+def restart(session: Session, server: Any, *, hard: bool) -> Any:
+    """`hard` is the reset button, and also ends a task that hangs."""
+    if not hard and (server := _ready(session, server)).status != ACTIVE:
+        return start(session, server)
+    kind = "HARD" if hard else "SOFT"
+    return act(session, server, "restarting", {"reboot": {"type": kind}}, ACTIVE)
+
+
+def resize(session: Session, server: Any, cores: int, memory: int, disk: int) -> Any:
+    """0 keeps a value. A rerun finishes a resize that was interrupted."""
+    server = _confirmed(session, _ready(session, server))
+    old, cloud = machines.size_of(server), session.cloud
+    new = Size(cores or old.cores, memory or old.memory, disk or old.disk)
+    if disk and not (server.image or {}).get("id"):
+        raise UsageError(f"{server.name} boots from a volume", cure="Use: bob vm disk grow")
+    if new.disk < old.disk:
+        raise UsageError(
+            f"the disk of {server.name} has {old.disk} GB and cannot shrink",
+            cure="Give a larger size.",
+        )
+    if server.flavor.get("ephemeral") or server.flavor.get("swap"):
+        raise UsageError(
+            f"the flavor of {server.name} has an ephemeral or swap disk",
+            cure="Choose one that has too: openstack server resize --flavor",
+        )
+    if new == old:
+        return server
+    if access.is_admin(cloud):
+        room.refuse(new, rooms := room.look(cloud))
+        if session.on_ceph and new.disk > old.disk:
+            room.refuse_shared_disk(new.disk - old.disk, rooms)
+    flavor = sizes.flavor_for(cloud, new, server.flavor.get("extra_specs") or {})
+    if (new := sizes.of_flavor(flavor)) == old:
+        session.warn("no smaller flavor is large enough")
+        return server
+    more = Size(new.cores - old.cores, new.memory - old.memory, new.disk - old.disk)
+    sizes.check_quota(cloud, more)
+    body = {"resize": {"flavorRef": flavor.id}}
+    return _confirmed(session, act(session, server, "resizing", body, RESIZED))
+
+
+def move(session: Session, server: Any, host: str, *, cold: bool) -> Any:
+    """By live migration if it runs. Without a `host`, the scheduler chooses."""
+    if not access.is_admin(session.cloud):
+        raise UsageError("only the operator can move VMs", cure="Ask the operator.")
+    server = _confirmed(session, _ready(session, server))
+    source = server.compute_host
+    if host == source:
+        return server
+    rooms = room.look(session.cloud)
+    targets = [each for each in rooms if each.host != source and host in ("", each.host)]
+    if not targets:
+        raise UsageError(
+            f"there is no host {host!r}" if host else "there is no other host",
+            cure=f"Available: {', '.join(each.host for each in rooms)}.",
+        )
+    room.refuse(machines.size_of(server), targets)
+    if cold or server.status == STOPPED:
+        body = {"migrate": {"host": host or None}}
+        return _confirmed(session, act(session, server, "migrating", body, RESIZED))
+    live = {"os-migrateLive": {"host": host or None, "block_migration": "auto"}}
+    server = act(session, server, "live-migrating", live, server.status)
+    if server.compute_host == source:
+        raise Permanent(
+            f"the live migration of {server.name} was rolled back",
+            cure=f"See why: bob on {source} -- journalctl -u nova-compute. Or add --cold.",
+        )
+    return server
+
+
+def set_password(session: Session, server: Any, password: str) -> None:
+    """Of the image's login user, through the guest agent."""
+    try:
+        request(session, server, {"changePassword": {"adminPass": password}})
+    except HttpException as error:
+        if error.status_code not in (409, 501):
+            raise
+        raise Permanent(
+            f"cannot set the password of {server.name}: {error.details}",
+            cure="The VM has to run qemu-guest-agent. Without it, boot a rescue system and mount "
+            f"the disk: openstack server rescue --image 'Debian 12' {server.id}",
+        ) from error
+
+
+def _ready(session: Session, server: Any) -> Any:
+    return settled(session, server, "waiting for") if server.task_state else server
+
+
+def _confirmed(session: Session, server: Any) -> Any:
+    if server.status != RESIZED:
+        return server
+    return act(session, server, "confirming", {"confirmResize": None}, ACTIVE, STOPPED)

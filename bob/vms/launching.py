@@ -1,0 +1,67 @@
+"""`bob launch` with a cloud image: from the request to a login."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from bob.cloud import guest_ssh, launch, machines
+from bob.cloud.machines import Machine
+from bob.diskimages.hardware import Choices
+from bob.errors import UsageError
+from bob.vms.session import Session
+
+
+@dataclass(frozen=True)
+class Launched:
+    """When it ran and when SSH answered, by the monotonic clock; why the login is `untested`."""
+
+    machine: Machine
+    started: float
+    answered: float
+    untested: str
+
+
+def pci_specs(aliases: Sequence[str]) -> dict[str, str]:
+    """A flavor's extra specs for PCI devices. Raises `UsageError`."""
+    if wrong := [each for each in aliases if not re.fullmatch(r"[\w-]{1,40}", each)]:
+        raise UsageError(f"--pci {wrong[0]!r} is not an alias", cure="See: bob config get nova")
+    wanted = ",".join(f"{alias}:{count}" for alias, count in sorted(Counter(aliases).items()))
+    return {"pci_passthrough:alias": wanted} if wanted else {}
+
+
+def hardware_specs(image: Any, chosen: Choices) -> dict[str, str]:
+    """The same for Secure Boot and a TPM. Firmware and bus belong to the image."""
+    has = machines.properties(image).get("hw_firmware_type", "bios"), image.hw_disk_bus or "virtio"
+    wanted = "uefi" if chosen.secure_boot else chosen.firmware, chosen.bus
+    for option, own, other in zip(("--firmware", "--bus"), has, wanted, strict=True):
+        if other not in ("", own):
+            raise UsageError(
+                f"the image {image.name} is set up for {own}",
+                cure=f"Add it again: bob images add FILE {option} {other}",
+            )
+    specs = {"hw:tpm_version": "2.0", "hw:tpm_model": "tpm-crb"} if chosen.tpm else {}
+    return specs | ({"os:secure_boot": "required"} if chosen.secure_boot else {})
+
+
+def run(
+    session: Session, request: launch.LaunchRequest, image: Any, chosen: Choices, *, wait: bool
+) -> Iterator[Launched]:
+    """Each VM as soon as it is ready. `wait`: for SSH."""
+    cloud, say, key = session.cloud, session.say, request.key
+    request = replace(request, specs={**request.specs, **hardware_specs(image, chosen)})
+    properties = {**machines.properties(image), "architecture": image.architecture or ""}
+    flavor = launch.check(cloud, request, session.warn, properties)
+    servers = list(launch.start(cloud, request, image, flavor))
+    running = [(launch.await_running(cloud, s, request, say), time.monotonic()) for s in servers]
+    for machine, started in running:
+        untested = "Bob did not wait for the guest"
+        if wait and key and image.os_type != "windows" and image.disk_format != "iso":
+            machine = launch.with_address(cloud, machine, request.nics[0].network, say)
+            works = guest_ssh.await_login(machine, key, say)
+            untested = "" if works else guest_ssh.untested(machine, key)
+        yield Launched(machine, started, time.monotonic(), untested)

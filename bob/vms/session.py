@@ -1,0 +1,62 @@
+"""A login to the cloud: the operator's, or a project member's."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Any
+
+from bob.cloud import first_use, launch, machines, networks
+from bob.cloud.connection import in_project, warm_up
+from bob.cloud.defaults import Cloud
+from bob.cloud.machines import Machine
+from bob.cloud.networks import Network
+from bob.machine.caching import Say
+from bob.state.cluster_records import ClusterRecords
+
+if TYPE_CHECKING:
+    from bob.state.operator_context import Context
+
+
+@dataclass(frozen=True)
+class Session:
+    """A member has no `context`, and does not know whether the cloud is `on_ceph`."""
+
+    cloud: Cloud
+    context: Context | None
+    say: Say
+    warn: Say
+    on_ceph: bool = False
+
+    def networks(self, names: Sequence[str]) -> tuple[list[Network], bool]:
+        """Those of the names, or the default; and whether guests need software checksums."""
+        warm_up(self.cloud)
+        if self.context is None:
+            known, checksums = networks.of_project(self.cloud)
+            return [networks.named(known, name) for name in names or [""]], checksums
+        known, checksums = first_use.ready(self.context, self.cloud, self.say)
+        default = networks.default(known, ClusterRecords(self.context.consul()).cluster())
+        known.sort(key=lambda each: each != default)
+        return [networks.named(known, name) for name in names or [""]], checksums
+
+    def free_names(self, name: str, count: int = 1) -> tuple[str, ...]:
+        """See `launch.free_names`."""
+        taken = {each.name for each in machines.servers(self.cloud, details=False)}
+        return launch.free_names(name, count, taken)
+
+    @contextmanager
+    def as_owner(self, server: Any) -> Iterator[Session]:
+        """What an admin creates for a VM has to belong to that VM's project."""
+        with in_project(self.cloud, server.project_id) as cloud:
+            yield replace(self, cloud=cloud)
+
+    def create(self, request: launch.LaunchRequest, image: Any, flavor: Any) -> list[Machine]:
+        """VMs from temporary images, until they run. After a failure none is left."""
+        started: list[Any] = []
+        try:
+            started.extend(launch.start(self.cloud, request, image, flavor))
+            return [launch.await_running(self.cloud, each, request, self.say) for each in started]
+        except BaseException:
+            machines.remove(self.cloud, started)
+            raise

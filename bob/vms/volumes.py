@@ -1,0 +1,162 @@
+"""A VM's disks. All but the root disk are Cinder volumes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any
+
+from openstack.exceptions import NotFoundException, raise_from_response
+
+from bob.cloud import access, machines, sizes
+from bob.cloud.defaults import Cloud, Size
+from bob.errors import Permanent, UsageError
+from bob.vms import actions
+from bob.vms.session import Session
+from bob.waiting import wait_for
+
+ROOT, CD = "root", "cd"
+SECONDS = 3600.0
+BUSY = ("reserved", "creating", "attaching", "detaching", "extending", "reverting", "deleting")
+STOP_FIRST = "SATA and IDE drives change only while the VM is stopped: bob vm stop"
+
+
+@dataclass(frozen=True)
+class Drive:
+    """`name` is like vdb. `size` is in GiB. `owned`: it is deleted with the VM."""
+
+    name: str
+    size: int
+    volume: str = ""
+    owned: bool = True
+
+
+def mapping(source: str, size: int, ident: str = "", **more: Any) -> dict[str, Any]:
+    """A new volume in Nova's request for a VM. `source` is blank, image or snapshot."""
+    return {
+        "source_type": source, "destination_type": "volume", "volume_size": size,
+        "delete_on_termination": True, "boot_index": -1, **({"uuid": ident} if ident else {}),
+        **more,
+    }  # fmt: skip
+
+
+def attached(cloud: Cloud, server: Any) -> list[Drive]:
+    """Its volumes, in the order of their devices."""
+    found = cloud.compute.volume_attachments(server) if server.attached_volumes else ()
+    return [
+        Drive(
+            CD if each.tag == CD else each.device.removeprefix("/dev/"),
+            cloud.block_storage.get_volume(each.volume_id).size,
+            each.volume_id,
+            each.delete_on_termination,
+        )
+        for each in sorted(found, key=lambda each: (len(each.device), each.device))
+    ]
+
+
+def drives(cloud: Cloud, server: Any) -> list[Drive]:
+    """With the root disk."""
+    root = [Drive(ROOT, machines.size_of(server).disk)] if (server.image or {}).get("id") else []
+    return root + attached(cloud, server)
+
+
+def find(cloud: Cloud, server: Any, name: str) -> Drive:
+    """By its name or its volume's id. Raises `UsageError`."""
+    known = drives(cloud, server)
+    for each in known:
+        if name and name.removeprefix("/dev/") in (each.name, each.volume):
+            return each
+    raise UsageError(
+        f"{server.name} has no disk {name!r}",
+        cure=f"Available: {', '.join(each.name for each in known)}.",
+    )
+
+
+def idle(get: Callable[[str], Any], ident: str) -> Any:
+    """A volume or snapshot once Cinder is done with it; None if it is gone. Raises `Permanent`."""
+
+    def ready() -> Any:
+        return None if (found := get(ident)).status in BUSY else found
+
+    try:
+        found = wait_for(
+            ready, what=f"Cinder done with {ident}", deadline=SECONDS, interval=0.4, longest=3
+        )
+    except NotFoundException:
+        return None
+    if found.status.startswith("error"):
+        raise Permanent(
+            f"Cinder reports {found.status} for {ident}", cure="See why: bob service logs cinder"
+        )
+    return found
+
+
+def add(session: Session, server: Any, size: int) -> Drive:
+    """An empty one. If it cannot be attached it is deleted again."""
+    cloud = session.cloud
+    access.require(cloud, access.VOLUMES, "another disk")
+    sizes.check_quota(cloud, Size(0, 0, size))
+    session.say(f"adding a disk to {server.name}")
+    volume = cloud.block_storage.create_volume(size=size, name=f"{server.name}-data")
+    try:
+        idle(cloud.block_storage.get_volume, volume.id)
+        return Drive(attach(cloud, server, volume.id), size, volume.id)
+    except BaseException:
+        with suppress(Exception):  # the first error is the one to report
+            cloud.block_storage.delete_volume(volume.id)
+        raise
+
+
+def attach(cloud: Cloud, server: Any, volume: str, *, owned: bool = True) -> str:
+    """The name of its device."""
+    made = cloud.compute.create_volume_attachment(server, volume, delete_on_termination=owned)
+    if idle(cloud.block_storage.get_volume, volume).status != "in-use":
+        raise Permanent(f"cannot attach the disk to {server.name}", cure=STOP_FIRST)
+    return str(made.device).removeprefix("/dev/")
+
+
+def detach(cloud: Cloud, server: Any, volume: str) -> None:
+    """Nova forgets it a moment after Cinder."""
+
+    def forgotten() -> bool:
+        return all(each.volume_id != volume for each in cloud.compute.volume_attachments(server))
+
+    raise_from_response(
+        cloud.compute.delete(f"/servers/{server.id}/os-volume_attachments/{volume}")
+    )
+    if idle(cloud.block_storage.get_volume, volume).status != "available":
+        raise Permanent(f"{server.name} does not release the disk", cure=STOP_FIRST)
+    wait_for(forgotten, what="the disk detached", deadline=60.0, interval=0.3)
+
+
+def grow(session: Session, server: Any, drive: Drive, size: int) -> None:
+    """A volume grows while the VM runs. The root disk needs a resize, which restarts it."""
+    if size < drive.size:
+        raise UsageError(
+            f"{drive.name} has {drive.size} GB and cannot shrink", cure="Give the new total size."
+        )
+    if not drive.volume:
+        actions.resize(session, server, 0, 0, size)
+    elif size > drive.size:
+        sizes.check_quota(session.cloud, Size(0, 0, size - drive.size))
+        session.cloud.block_storage.extend_volume(drive.volume, size)
+        if idle(session.cloud.block_storage.get_volume, drive.volume).size != size:
+            raise Permanent(f"Cinder did not grow {drive.name}", cure="See: bob storage status")
+
+
+def remove(session: Session, server: Any, drive: Drive) -> None:
+    """Detach and delete it."""
+    cinder = session.cloud.block_storage
+    if not drive.volume:
+        raise UsageError("the root disk goes only with its VM", cure=f"bob vm rm {server.name}")
+    if any(cinder.snapshots(volume_id=drive.volume)):
+        raise UsageError(
+            f"{drive.name} has snapshots", cure=f"Delete them first: bob vm snapshots {server.name}"
+        )
+    if drive.name == CD and server.status != actions.STOPPED:
+        raise UsageError(f"{server.name} is running", cure=f"First: bob vm stop {server.name}")
+    session.say(f"deleting {drive.name} of {server.name}")
+    detach(session.cloud, server, drive.volume)
+    cinder.delete_volume(drive.volume)
+    idle(cinder.get_volume, drive.volume)

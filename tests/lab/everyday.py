@@ -1,0 +1,58 @@
+"""What the tests of the everyday commands share."""
+
+import subprocess
+
+import pytest
+
+from tests.lab import tiny_guest
+from tests.lab.clouds import BUILD_SECONDS, Cloud
+from tests.lab.harness import LONG, await_true
+
+MARKS = [
+    pytest.mark.vms, pytest.mark.alone, pytest.mark.full, pytest.mark.timeout(3 * BUILD_SECONDS),
+]  # fmt: skip
+TINY = ("--image", "tiny", "--memory", "128MB", "--disk", "1", "--no-wait")
+
+
+def tiny(cloud: Cloud, key: str, *words: str) -> list[dict]:
+    tiny_guest.image(cloud.openstack())
+    return cloud.asked("launch", "--key", key, *TINY, *words)["machines"]
+
+
+def shown(cloud: Cloud, name: str) -> dict:
+    return cloud.asked("vm", "show", name)["machines"][0]
+
+
+def run(cloud: Cloud, *words: str, text: str = "") -> subprocess.CompletedProcess:
+    """For a command that reads its standard input, takes `--`, or may fail."""
+    environment = {**cloud.lab.environment, "BOB_CLUSTER": cloud.lab.sandbox.name}
+    return subprocess.run(
+        cloud.lab.command(*words), input=text, env=environment, capture_output=True, text=True,
+        timeout=3 * LONG,
+    )  # fmt: skip
+
+
+def inside(cloud: Cloud, name: str, command: str) -> list[str]:
+    """The words that it prints, once the guest has booted."""
+
+    def printed():
+        done = run(cloud, "vm", "ssh", name, "--", command)
+        assert done.returncode in (0, 255), done.stderr
+        return done if done.returncode == 0 else None
+
+    return await_true(printed, what=command, deadline=2 * LONG, interval=8).stdout.split()
+
+
+def await_console(cloud: Cloud, vm: dict, text: str) -> str:
+    """The console's output from that text on."""
+    nova = cloud.openstack().compute
+
+    def printed():
+        return "".join(nova.get_server_console_output(vm["id"])["output"].partition(text)[1:])
+
+    return await_true(printed, what=text, deadline=LONG, interval=3)
+
+
+def rbd_images(cloud: Cloud) -> set[str]:
+    script = "for pool in vms volumes images; do rbd ls $pool; rbd trash ls $pool; done"
+    return set(cloud.lab.on("n1", script).splitlines())
