@@ -6,7 +6,7 @@ SHELL := /bin/bash
 BIN := .venv/bin
 APT_RUN := ca-certificates curl gcc libc6-dev qemu-utils util-linux
 APT_TEST := busybox-static bzip2 chromium chromium-driver gdisk haproxy influxdb iputils-ping keepalived libvirt-clients mtools \
-  openssh-server openvswitch-switch qemu-system-x86 redis-tools sshfs systemd-boot-efi xorriso xz-utils zstd
+  openssh-server openvswitch-switch qemu-system-x86 redis-tools restic sshfs systemd-boot-efi xorriso xz-utils zstd
 
 # Minutes that all tests may take on two busy cores.
 BUDGET := $(if $(BOB_TESTS),120,40)
@@ -80,7 +80,7 @@ else
 	@$(BIN)/python tests/sim/computeha/ha_campaign.py $(SEEDS) $(FIRST)
 endif
 
-bench: setup ## Measure commands, init, failover, services and operations
+bench: setup apt-test ## Measure commands, init, failover, services and operations
 	@$(BIN)/python tests/bench/init.py
 	@$(BIN)/python tests/bench/healing.py
 	@$(BIN)/python tests/bench/operations.py
@@ -88,6 +88,7 @@ bench: setup ## Measure commands, init, failover, services and operations
 	@$(BIN)/python tests/bench/services.py
 	@$(BIN)/python -m tests.bench.database
 	@$(BIN)/python -m tests.bench.storage
+	@$(BIN)/python -m tests.bench.backups
 	@$(BIN)/python -m tests.bench.monitoring
 	@$(BIN)/python -m tests.bench.metrics_store
 	@$(BIN)/python -m tests.bench.cloud

@@ -231,3 +231,15 @@ def follow(context: Context, request: Request) -> str | None:
     if error := failure(attend(context, submitted.operation.id)):
         raise error
     return submitted.operation.id
+
+
+def quietly(context: Context, request: Request, doing: str) -> None:
+    """The same behind a spinner, for an operation that only looks."""
+    from bob.operations import watch
+
+    with console.err.status(doing):
+        submitted = record(context, request, yes=True, show=False)
+        if not isinstance(submitted, str):
+            *_, last = watch.follow(context.consul(), submitted.operation.id, Deadline(1800.0))
+            if error := watch.failure(last.operation):
+                raise error

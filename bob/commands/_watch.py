@@ -56,8 +56,9 @@ def watch(
     operation_id: str,
     timeout: float | None = None,
     renew: Callable[[], Consul | None] = lambda: None,
+    through: str = "",
 ) -> Operation:
-    """Show an operation until it is over; Ctrl-C leaves. Progress goes to stderr.
+    """Show an operation on stderr until it, or the step `through`, is over; Ctrl-C leaves.
 
     When Consul refuses the token, `renew` may give a client with another one. Raises `Unfinished`
     when the operator leaves, `DeadlinePassed` after `timeout` seconds; the robot goes on then.
@@ -74,6 +75,8 @@ def watch(
                 try:
                     for sight in follow(consul, operation_id, deadline):
                         view.show(sight)
+                        if through and sight.operation.step(through).finished:
+                            break
                     return sight.operation
                 except Refused:  # the operation itself may have replaced the tokens
                     if (renewed := renew()) is None:

@@ -1,4 +1,4 @@
-"""`bob backup`: everything that cannot be made again, in one encrypted file."""
+"""`bob backup`: the cluster's own state in one encrypted file."""
 
 from __future__ import annotations
 
@@ -50,6 +50,8 @@ def backup(
         text += f"\nNot included: the data of {', '.join(left_out)}."
     if DATABASE in left_out:
         text += " For the database: bob db backup --to DIRECTORY"
+    if "ceph" in left_out:
+        text += "\nFor VM disks, volumes and images: bob backups"
     console.emit(view, output, lambda: console.out.print(text))
 
 

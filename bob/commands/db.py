@@ -107,6 +107,7 @@ def backup(
     context, database = _look(options.cluster)
     refuse_plain(database.plain)
     options.run("db-backup", SERVICE, question="Back up the database to another node?")
+    console.err.print("Not included: VM disks, volumes, images and secrets. For all: bob backups")
     if to is None:
         return
     newest = backups.read(context.consul(), SERVICE).find("last")

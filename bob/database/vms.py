@@ -12,9 +12,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from bob.errors import BobError, Permanent
 from bob.keys import CLOUD_AUDIT_KEY
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
-from bob.services.catalogue import own_catalogue
 from bob.services.nova import NovaReader
-from bob.services.openstack import environment, login_of
+from bob.services.openstack import admin_login
 from bob.state.view import ClusterView
 from bob.waiting import Deadline, sleep
 
@@ -110,8 +109,7 @@ class ReconcileVms(Step[OperationContext]):
         self, context: OperationContext, running: Mapping[str, Sequence[str]]
     ) -> dict[str, list[str]]:
         strays: dict[str, list[str]] = {}
-        variables = environment(own_catalogue(), context.consul, context.nomad.variables)
-        nova = NovaReader(login_of(context.consul, variables))
+        nova = NovaReader(admin_login(context))
         for host, vms in running.items():
             for vm in vms:
                 server = nova.server(vm)

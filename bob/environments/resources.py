@@ -29,9 +29,7 @@ def ensure_project(api: Api, known: Environment) -> str:
     new = {"name": known.project, "domain_id": "default", "tags": [known.label]}
     project = project_id(api, known)
     project = project or api.ask(IDENTITY, "POST", "/projects", {"project": new})["project"]["id"]
-    (user,) = api.listed(IDENTITY, "/users", "users", name="admin", domain_id="default")
-    (role,) = api.listed(IDENTITY, "/roles", "roles", name="admin")
-    api.ask(IDENTITY, "PUT", f"/projects/{project}/users/{user['id']}/roles/{role['id']}")
+    api.join(project)
     unlimited = {"quota_set": dict.fromkeys(SHIPPED_QUOTA, -1)}
     api.ask(COMPUTE, "PUT", f"/os-quota-sets/{project}", unlimited)
     flavor = {"id": known.label, "name": known.label, "os-flavor-access:is_public": False}

@@ -52,12 +52,12 @@ def check_name(name: str) -> None:
         )
 
 
-def report(consul: Consul, name: str, finding: Finding | None) -> None:
-    """Have `bob doctor` show a finding until it is reported as None."""
+def report(consul: Consul, name: str, *findings: Finding | None) -> None:
+    """Have `bob doctor` show these findings, until others or none are reported."""
     key = HEALTH_REPORTS + name
     known = consul.kv.get(key)
-    if finding:
-        content = records.dump(records.Record("", True, (finding,)))
+    if found := tuple(filter(None, findings)):
+        content = records.dump(records.Record("", True, found))
         if known is None or known.value != content:
             consul.kv.put(key, content)
     elif known:

@@ -7,8 +7,7 @@ from http import HTTPStatus
 from typing import Any
 
 from bob.operations.step import LeaderContext
-from bob.services.catalogue import own_catalogue
-from bob.services.openstack import environment, login_of
+from bob.services.openstack import admin_login
 from computeha.evacuation.nova import VERSION, Entrance, Login
 
 Json = dict[str, Any]
@@ -18,24 +17,26 @@ PREFIXES = {NETWORK: "/v2.0", IMAGE: "/v2"}
 
 
 class Api:
-    """As the user admin, in a project of the default domain. Raises what `Entrance.ask` raises."""
+    """As the user admin, in a project. Raises what `Entrance.ask` raises."""
 
-    def __init__(self, context: LeaderContext, project: str = "admin") -> None:
-        admin = environment(own_catalogue(), context.consul, context.nomad.variables)
-        self._login = Login(**login_of(context.consul, admin) | {"project": project})
+    def __init__(
+        self, context: LeaderContext, project: str = "admin", domain: str = "default"
+    ) -> None:
+        self._login = Login(**admin_login(context) | {"project": project, "project_domain": domain})
         self._context = context
         self._services: dict[str, Entrance] = {}
 
     def ask(
         self, service: str, method: str, path: str, body: object = None,
         *, query: Mapping[str, str | int] | None = None, accept: Collection[int] = (),
+        version: str = VERSION,
     ) -> Json:  # fmt: skip
         """The JSON of the response; empty for none, and for an error that is accepted."""
         if method != "GET":
             self._context.clock.sleep(0)  # raises if we no longer lead, or the operation has ended
         if service not in self._services:
             self._services[service] = Entrance(self._login, ANSWER_SECONDS, kind=service)
-        version, path = VERSION if service == COMPUTE else "", PREFIXES.get(service, "") + path
+        version, path = version if service == COMPUTE else "", PREFIXES.get(service, "") + path
         answer = self._services[service].ask(method, path, version, body, query, accept)
         return dict(answer.json()) if answer.status not in accept and answer.body else {}
 
@@ -57,3 +58,21 @@ class Api:
     def service_types(self) -> set[str]:
         """Those in Keystone's catalog."""
         return {each["type"] for each in self.listed(IDENTITY, "/services", "services")}
+
+    def user_id(self) -> str:
+        """That of admin."""
+        (user,) = self.listed(IDENTITY, "/users", "users", name="admin", domain_id="default")
+        return str(user["id"])
+
+    def join(self, project: str) -> None:
+        """Give admin its role in a project."""
+        (role,) = self.listed(IDENTITY, "/roles", "roles", name="admin")
+        self.ask(IDENTITY, "PUT", f"/projects/{project}/users/{self.user_id()}/roles/{role['id']}")
+
+    def in_project(self, ident: str) -> Api | None:
+        """Logged in to another project; None if that is deleted."""
+        found = self.ask(IDENTITY, "GET", f"/projects/{ident}", accept=(HTTPStatus.NOT_FOUND,))
+        if "project" not in found:
+            return None
+        self.join(ident)
+        return Api(self._context, found["project"]["name"], found["project"]["domain_id"])

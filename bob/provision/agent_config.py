@@ -177,3 +177,8 @@ def health_config(cluster: Cluster, node: Node, servers: Sequence[str], token: S
         "nomad_ca": f"{NOMAD_CONFIG_DIR}/{nomad_config.CA_FILE}",
     }
     return json.dumps(document, indent=2).encode() + b"\n"
+
+
+def own_node() -> str:
+    """The name of the node that this runs on."""
+    return AgentConfig.load(Path(CONFIG_FILE)).node

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from bob.clients.consul import Consul, KvEntry
 from bob.clients.nomad import Variables
 from bob.keys import HA_NOVA_LOGIN_KEY
-from bob.services.catalogue import Catalogue
+from bob.services.catalogue import Catalogue, own_catalogue
 from bob.services.catalogue.render import default
 from bob.services.configuration.store import newest, reveal
 from bob.services.tls.endpoint import (
@@ -76,6 +76,12 @@ def login_of(consul: Consul, found: Mapping[str, str]) -> dict[str, str]:
         "region": found["OS_REGION_NAME"],
         "interface": "internal",
     }
+
+
+def admin_login(context: LeaderContext) -> dict[str, str]:
+    """The same for the robot."""
+    admin = environment(own_catalogue(), context.consul, context.nomad.variables)
+    return login_of(context.consul, admin)
 
 
 def upgrade_ha_login(context: LeaderContext) -> None:

@@ -42,6 +42,7 @@ from bob.keys import (
     HA_LEASES,
     HEALTH_NODES,
     NODES,
+    ROUTINES,
     SATURATED_CPU,
     SECRETS,
     SECRETS_KEY,
@@ -302,6 +303,7 @@ def _view(
             e.key.removeprefix(ENVIRONMENTS): e.value for e in mgmt.kv.list(ENVIRONMENTS)
         },
         compute=compute_hosts(mgmt) if cluster.compute_ha else {},
+        routines=_documents(mgmt, ROUTINES),
         storage=_documents(mgmt, STORAGE),
         held={
             entry.key.removeprefix(ACTIVE): entry.value.decode() for entry in mgmt.kv.list(ACTIVE)

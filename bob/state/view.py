@@ -108,6 +108,7 @@ class ClusterView:
     certificates_until: float | None = None
     backups: Mapping[str, bytes] = field(default_factory=dict)
     environments: Mapping[str, bytes] = field(default_factory=dict)
+    routines: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
     compute: Mapping[str, ComputeHost] = field(default_factory=dict)
     storage: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
     held: Mapping[str, str] = field(default_factory=dict)

@@ -320,6 +320,8 @@ class Entrance:
 
         def send(entry: Pass, deadline: Deadline) -> Answer:
             headers = {"X-Auth-Token": entry.token}
+            if isinstance(body, bytes):
+                headers["Content-Type"] = "application/octet-stream"
             if version:
                 headers["OpenStack-API-Version"] = f"{self._kind} {version}"
             url = urlsplit(entry.endpoint + path)

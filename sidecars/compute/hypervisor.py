@@ -18,6 +18,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+from sidecars.compute import guests
 from sidecars.runtime.files import write_if_changed
 from sidecars.runtime.process import run
 
@@ -140,6 +141,14 @@ def give_way() -> None:
         run("systemctl", "set-property", VMS, SHARE)
 
 
+def stop_guests_with_host() -> None:
+    """See `guests`."""
+    unit = guests.UNIT.format(program="/var/lib/bob/compute/guests.py")
+    changed = write_if_changed(Path("/etc/systemd/system", guests.NAME), unit)
+    if changed or run("systemctl", "is-active", guests.NAME, check=False) != "active":
+        run("systemctl", "enable", "--now", "--no-block", guests.NAME)
+
+
 def give_key(ceph: str) -> None:
     """Store the key under the id of the storage."""
     ident = setting(ceph, "fsid")
@@ -156,6 +165,7 @@ def main(address: str, secrets: Path) -> None:
     os.umask(0o077)
     listen(address, restart=secure_qemu(secrets))
     give_way()
+    stop_guests_with_host()
     if text := (secrets / "ceph.conf").read_text():
         give_key(text)
 

@@ -16,7 +16,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
-from sidecars.compute import allocations, ceph_queries, disk_bus, remotefs, snapshots
+from sidecars.compute import allocations, backups, ceph_queries, disk_bus, remotefs, snapshots
 from sidecars.runtime.files import write_durably
 
 IDENTITY = Path("/var/lib/nova/compute_id")
@@ -62,6 +62,7 @@ def main() -> None:
 
     libvirt.virEventRegisterDefaultImpl()
     allocations.install()
+    backups.install()
     ceph_queries.install()
     disk_bus.install()
     remotefs.install()

@@ -29,19 +29,28 @@ def run(work: Work) -> dict[str, Any]:
     """Raises `Temporary` when a VM does not stop."""
     if not work.machine.path(COMPUTE_HOME).exists():
         return {"vms": []}
-    units = Units(work.machine, work.deadline)
     _stop(work, set(work.names("stop")))
-    if work.args["hold"]:
-        condition = f"[Unit]\nConditionPathExists=!{DROP_IN}\n"
-        files.replace(work.machine, NodeFile(DROP_IN, condition.encode()))
-        units.reload()
-        units.stop(UNIT)
-    else:
-        work.machine.path(DROP_IN).unlink(missing_ok=True)
-        units.reload()
-        work.machine.run("systemctl", "try-restart", "--no-block", *AGENTS, timeout=QUICK_SECONDS)
-        work.machine.run("systemctl", "start", "--no-block", UNIT, timeout=QUICK_SECONDS)
+    (hold if work.args["hold"] else release)(work)
     return {"vms": sorted(_running(work))}
+
+
+def hold(work: Work) -> None:
+    """Stop nova-compute, and keep it from starting."""
+    units, condition = (
+        Units(work.machine, work.deadline),
+        f"[Unit]\nConditionPathExists=!{DROP_IN}\n",
+    )
+    files.replace(work.machine, NodeFile(DROP_IN, condition.encode()))
+    units.reload()
+    units.stop(UNIT)
+
+
+def release(work: Work) -> None:
+    """Start it again."""
+    work.machine.path(DROP_IN).unlink(missing_ok=True)
+    Units(work.machine, work.deadline).reload()
+    work.machine.run("systemctl", "try-restart", "--no-block", *AGENTS, timeout=QUICK_SECONDS)
+    work.machine.run("systemctl", "start", "--no-block", UNIT, timeout=QUICK_SECONDS)
 
 
 def _running(work: Work) -> set[str]:

@@ -2,48 +2,34 @@
 
 from __future__ import annotations
 
-from abc import abstractmethod
 from collections.abc import Iterable
 
 from bob.cloud.upgrade.plan import UpgradePlan, clients
 from bob.errors import Permanent, Temporary
+from bob.operations.once import Once
 from bob.operations.record import StepState
-from bob.operations.step import DONE, OperationContext, Probe, Step, impossible, needed
+from bob.operations.step import OperationContext, Probe, impossible
 from bob.services.catalogue import Catalogue
 from bob.services.jobs import definition
 from bob.services.operations.deploy import built
 from bob.services.specs import RecordedSpec, ServiceSpec, read_spec
 from bob.services.steps import catalogue_in
 from bob.state import backups
-from bob.waiting import Deadline
 
 
-class Stage(Step[OperationContext]):
-    """Later steps reverse the effects of earlier ones, like stopping the APIs. So a stage is done
-    when the operation's record says so. An interrupted one runs again from its start."""
-
-    timeout = 1800.0
+class Stage(Once):
+    """Later steps reverse the effects of earlier ones, like stopping the APIs."""
 
     def __init__(self, catalogue: Catalogue, plan: UpgradePlan) -> None:
         self._own = catalogue
         self.plan = plan
-        self._over = False
-
-    @abstractmethod
-    def run(self, context: OperationContext, deadline: Deadline) -> None:
-        """Do it. Safe to repeat."""
 
     def probe(self, context: OperationContext) -> Probe:
         if rolling_back(context):
             return impossible(
                 f"the rollback has begun; finish it: bob op abort {context.operation.id}"
             )
-        done = self._over or context.operation.step(self.name).state is StepState.DONE
-        return DONE if done else needed("it has not run yet")
-
-    def apply(self, context: OperationContext, deadline: Deadline) -> None:
-        self.run(context, deadline)
-        self._over = True
+        return super().probe(context)
 
     def catalogue(self, context: OperationContext) -> Catalogue:
         """With the operator's own services."""

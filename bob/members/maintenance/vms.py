@@ -12,8 +12,9 @@ from collections.abc import Collection, Mapping, Sequence
 from bob import logs
 from bob.clients.http import Refused
 from bob.errors import DeadlinePassed, Permanent
-from bob.keys import HA_LEASES, HA_NOVA_LOGIN_KEY
+from bob.keys import HA_LEASES, HA_NOVA_LOGIN_KEY, SERVICES
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
+from bob.services.openstack import admin_login
 from bob.waiting import Deadline, sleep
 from computeha.evacuation.facts import Call, HostFacts, Service, Verb, Vm
 from computeha.evacuation.nova import NovaApi
@@ -97,18 +98,19 @@ class Reopen(Step[OperationContext]):
 
 
 def nova_of(context: OperationContext) -> NovaApi | None:
-    """Nova, when the target is a compute node and a login is stored."""
+    """Nova, when the target is a compute node and there is a login."""
     login = login_of(context)
     return NovaApi(login, timeout=ANSWER_SECONDS) if login else None
 
 
 def login_of(context: OperationContext) -> Mapping[str, str] | None:
-    """The fields of `Login`, when the target is a compute node and one is stored."""
+    """The fields of `Login`, for a compute node: compute HA's, or else that of Bob's own cloud."""
     nodes = context.records.cluster().nodes
     if context.target not in {node.name for node in nodes if COMPUTE in node.roles}:
         return None
-    stored = context.consul.kv.get(HA_NOVA_LOGIN_KEY)
-    return stored.json() if stored else None
+    if stored := context.consul.kv.get(HA_NOVA_LOGIN_KEY):
+        return dict(stored.json())
+    return admin_login(context) if context.consul.kv.get(SERVICES + COMPUTE) else None
 
 
 def choose(left: Sequence[Vm], tries: Mapping[str, int], refusals: Mapping[str, str]) -> Vm:

@@ -41,7 +41,7 @@ END = bytes(1024)  # of a tar archive
 UNCHECKED = (1).to_bytes(4, "little")  # PEP 552: the source is not looked at, so times do not count
 OPTIMIZE = 2  # without docstrings: 2 MB less in memory; must agree with `-OO` below
 
-IMPORTED = ("sidecars/runtime/", "sidecars/monitoring/")  # by the daemons, too
+IMPORTED = ("sidecars/runtime/", "sidecars/monitoring/", "sidecars/compute/")  # by the daemons, too
 LAUNCHER = "bob-agent"
 # -I -S: nothing of the host but the standard library is ever imported. no_debug_ranges: no columns
 # in tracebacks, and 10 % less memory. A host whose Debian was upgraded in place has another python3

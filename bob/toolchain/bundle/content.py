@@ -29,6 +29,8 @@ OWN = (
 # What people use on their own machine: the command line, and emulated hosts.
 NOT_ON_NODES = (
     "bob/__main__.py",
+    "bob/backups/files.py",
+    "bob/backups/recovery.py",
     "bob/cloud/connection.py",
     "bob/cloud/first_use.py",
     "bob/commands",

@@ -12,22 +12,26 @@ import io
 import json
 import tarfile
 import tempfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path, PurePosixPath
 from typing import BinaryIO
 
 from bob.clients.api import Operator
+from bob.clients.consul import Consul
 from bob.clients.snapshots import snapshot_fault
 from bob.errors import UsageError
 from bob.operations.record import ConsulStore
+from bob.operations.step import OperationContext
 from bob.paths import private_folder, write_private
+from bob.provision.secrets import dump
 from bob.state.operator_context import (
     CLUSTER_ID_FILE,
     CONTEXT_FILE,
     INVENTORY_FILE,
     SECRETS_FILE,
     Context,
+    inventory_content,
 )
 from inventory import Cluster, NetworkName
 
@@ -52,19 +56,47 @@ def network_of(member: str) -> NetworkName | None:
 
 
 def pack(context: Context, sink: BinaryIO) -> None:
-    """Write the archive. Consul's main network comes first: the robot's records are in it."""
-    under_way = _under_way(context)
+    """Write the archive on a workstation."""
+    places = {name: context.folder / name for name in OWN_FILES}
+    files = {name: place.read_bytes() for name, place in places.items() if place.exists()}
+    _pack(rafts(context), lambda: _under_way(context.management()), files, sink)
+
+
+def pack_as_robot(context: OperationContext, cluster_id: str, sink: BinaryIO) -> None:
+    """The same on the leader, which makes the workstation's files from Consul's records."""
+    view, authorities = context.view(), context.records.authorities()
+    pairs = authorities.consul, authorities.nomad
+    files = {
+        CLUSTER_ID_FILE: f"{cluster_id}\n".encode(),
+        SECRETS_FILE: dump(context.records.secrets()),
+        INVENTORY_FILE: inventory_content(view.cluster),
+        CONTEXT_FILE: Context.of(view.cluster, view.servers).content(),
+        **dict(zip(AUTHORITIES, (h for p in pairs for h in (p.certificate, p.key)), strict=True)),
+    }
+    operators: dict[str, Operator] = {
+        _member_of(net): consul.operator for net, consul in context.networks.items()
+    }
+    operators[f"nomad{SNAPSHOT_ENDING}"] = context.nomad.operator
+    _pack(operators, lambda: _under_way(context.consul), files, sink)
+
+
+def _pack(
+    operators: Mapping[str, Operator],
+    unfinished: Callable[[], dict[str, str]],
+    files: Mapping[str, bytes],
+    sink: BinaryIO,
+) -> None:
+    """Consul's main network comes first: the robot's records are in it."""
+    under_way = unfinished()
     with tarfile.open(fileobj=sink, mode="w") as archive:
-        for name, operator in rafts(context).items():
+        for name, operator in operators.items():
             with private_temporary() as snapshot:
                 operator.save_snapshot(snapshot)
                 _add(archive, name, snapshot)
-        under_way |= _under_way(context)  # one that began between the two may be in the snapshot
+        under_way |= unfinished()  # one that began between the two may be in the snapshot
         _add(archive, OPERATIONS, io.BytesIO(json.dumps(under_way).encode()))
-        for name in OWN_FILES:
-            path = context.folder / name
-            if path.exists():
-                _add(archive, f"{OPERATOR}/{name}", io.BytesIO(path.read_bytes()))
+        for name, content in files.items():
+            _add(archive, f"{OPERATOR}/{name}", io.BytesIO(content))
 
 
 def snapshots(archive: BinaryIO, name: str) -> dict[str, BinaryIO]:
@@ -125,8 +157,8 @@ def private_temporary() -> Iterator[BinaryIO]:
         yield handle
 
 
-def _under_way(context: Context) -> dict[str, str]:
-    unfinished = ConsulStore(context.management()).unfinished()
+def _under_way(consul: Consul) -> dict[str, str]:
+    unfinished = ConsulStore(consul).unfinished()
     return {operation.id: f"{operation.kind} {operation.target}" for operation in unfinished}
 
 

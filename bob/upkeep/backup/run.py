@@ -69,13 +69,19 @@ def know_again(file: Path, passphrase: bytes) -> str:
 
 
 def restore(
-    context: Context, file: Path, passphrase: bytes, accepted: Collection[str], say: Say
+    context: Context,
+    file: Path,
+    passphrase: bytes,
+    accepted: Collection[str],
+    say: Say,
+    adapt: Callable[[], None] = lambda: None,
 ) -> sealing.Label:
     """Put a backup back into the cluster that it was made of.
 
     Raises `UsageError` (another passphrase, another cluster), `GuardRefused`, `ScopeHeld` when an
     operation is under way, or another process puts a backup back; then nothing is changed. May be
     run again after any failure. It ends when the nodes are healthy; see `await_services`.
+    `adapt` is called as soon as the KV is back.
     """
     with (
         alone(context.folder, context.cluster),
@@ -109,6 +115,7 @@ def restore(
                 keys.keep_present(context, network, present, secrets)
             if network is NetworkName.MGMT:
                 keys.keep_records(context, document)
+                adapt()
         (context.folder / keys.BEFORE).unlink(missing_ok=True)
     say("waiting until the nodes are healthy")
     _await_healthy(context, services=False)

@@ -15,12 +15,12 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from bob.paths import cache_dir
+from bob.paths import cache_dir, exclusive
 from bob.storage.files import keyring
 from bob.storage.record import new_key
 from bob.waiting import wait_for
 
-PACKAGES = ("ceph-mon", "ceph-osd", "python3-rados")
+PACKAGES = ("ceph-mon", "ceph-osd", "ceph-common", "python3-rados", "radosgw")
 PYTHON = "/usr/bin/python3"
 ADDRESS, OTHER = "10.99.0.1", "10.99.0.2"  # of the cluster, and of a host that uses it
 SOON = 120.0
@@ -38,8 +38,11 @@ os._exit(-code)
 
 def programs() -> Path:
     """Where the packages are unpacked."""
-    target = cache_dir() / "ceph-packages"
-    if not target.exists():
+    target = cache_dir() / "ceph-programs"
+    cache_dir().mkdir(parents=True, exist_ok=True)
+    with exclusive(target.with_suffix(".lock"), seconds=1800):
+        if target.exists():
+            return target
         archives, new = target.with_suffix(".debs"), target.with_suffix(".new")
         (archives / "partial").mkdir(parents=True, exist_ok=True)
         subprocess.run(
@@ -59,8 +62,8 @@ def programs() -> Path:
 class SmallCeph:
     """`home` is for all that it writes. Belongs to the network of the thread that makes it."""
 
-    def __init__(self, home: Path) -> None:
-        self._home = home
+    def __init__(self, home: Path, address: str = ADDRESS) -> None:
+        self._home, self._address = home, address
         root = programs()
         libraries = root / "usr/lib/x86_64-linux-gnu"
         self.environment = {
@@ -73,8 +76,8 @@ class SmallCeph:
         self.config.write_text(
             f"""[global]
 fsid = {uuid.uuid4()}
-mon_host = [v2:{ADDRESS}:3300/0]
-public_addr = {ADDRESS}
+mon_host = [v2:{address}:3300/0]
+public_addr = {address}
 run_dir = {home}
 admin_socket =
 keyring = {home}/admin
@@ -85,8 +88,10 @@ auth_allow_insecure_global_id_reclaim = false
 osd_pool_default_size = 1
 osd_pool_default_min_size = 1
 osd_pool_default_pg_autoscale_mode = off
+osd_pool_default_pg_num = 4
 osd_crush_chooseleaf_type = 0
 osd_objectstore = memstore
+memstore_device_bytes = 16G
 osd_class_dir = {libraries}/rados-classes
 erasure_code_dir = {libraries}/ceph/erasure-code
 plugin_dir = {libraries}/ceph
@@ -107,7 +112,7 @@ mon_data_avail_crit = 0
         self._run("ceph-authtool", keys, "--import-keyring", self._home / "admin")
         place, map_ = self._home / "mon", self._home / "monmap"
         fsid = self.config.read_text().split()[3]
-        first = ("a", f"[v2:{ADDRESS}:3300/0]")
+        first = ("a", f"[v2:{self._address}:3300/0]")
         self._run("monmaptool", "--create", "--fsid", fsid, "--addv", *first, map_)
         place.mkdir()
         mon = ("ceph-mon", "-i", "a", "--mon-data", place)
@@ -124,6 +129,11 @@ mon_data_avail_crit = 0
             lambda: sum(each["up"] for each in self.get("osd dump")["osds"]) == 2,
             what="two OSDs are up", deadline=SOON, interval=0.2,
         )  # fmt: skip
+
+    def serve_s3(self, port: int, user: str, secret: str) -> None:
+        keys = f"--access-key={user}", f"--secret={secret}"
+        self._run("radosgw-admin", "user", "create", "--uid=bob", "--display-name=Bob", *keys)
+        self._start("s3", "radosgw", "-f", f"--rgw-frontends=beast endpoint={self._address}:{port}")
 
     def stop(self) -> None:
         for process in self._running.values():

@@ -1,0 +1,80 @@
+"""The steps of a reboot or a shutdown on this host.
+
+args      {"action": one of ACTIONS, "boot": a boot id}; in any other boot nothing is done
+result    {"boot": the present boot id, "forced": VMs that ignored the power button}
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from bob.agent.tasks import hold_compute, vms
+from bob.agent.work import Work
+from bob.errors import Temporary
+from bob.power.host import BOOT_ID, TIMER, later
+from bob.provision.agents import HA_UNIT, NOMAD_UNIT
+from sidecars.compute import guests
+from sidecars.compute.units import HOME
+
+NAME = "power"
+
+
+def run(work: Work) -> dict[str, Any]:
+    """See above."""
+    boot = work.machine.path(BOOT_ID).read_text().strip()
+    action = work.args.get("action") if work.args.get("boot") == boot else None
+    return {"boot": boot, "forced": (ACTIONS[action](work) if action else None) or []}
+
+
+def _do(work: Work, *argv: str) -> str:
+    if (ended := work.machine.run(*argv, timeout=work.deadline.left())).code:
+        raise Temporary(f"{argv[0]}: {ended.output}")
+    return ended.output
+
+
+def _units(work: Work, verb: str, *names: str) -> None:
+    """Not every host has them all."""
+    for name in names:
+        work.machine.run("systemctl", *verb.split(), name, timeout=work.deadline.left())
+
+
+def _stop_guests(work: Work) -> list[str]:
+    """Nova does not see them stop, so it starts them again with the host."""
+    if not work.machine.path(HOME).exists():
+        return []
+    hold_compute.hold(work)
+    return guests.shut_down(work.args["grace"])
+
+
+def _stop_service(work: Work) -> None:
+    if found := _do(work, "docker", "ps", "-q", f"--filter=name=^{work.args['service']}-").split():
+        _do(work, "docker", "stop", "--time=60", *found)
+
+
+def _later(work: Work, verb: str, seconds: int) -> None:
+    _units(work, "stop", TIMER)
+    _do(work, *later(verb, seconds))
+
+
+def _reboot(work: Work) -> None:
+    vms.run(work)
+    _later(work, "reboot", 2)
+
+
+def _resume(work: Work) -> None:
+    _units(work, "stop", TIMER)
+    _units(work, "start --no-block", HA_UNIT, NOMAD_UNIT)
+    if work.machine.path(hold_compute.DROP_IN).exists():
+        hold_compute.release(work)
+
+
+ACTIONS: Mapping[str, Callable[[Work], list[str] | None]] = {
+    "reboot": _reboot,
+    "stop-guests": _stop_guests,
+    # computeha disarms the watchdog only while the servers answer. Armed, it would reset the host.
+    "stop-agents": lambda work: _units(work, "stop", NOMAD_UNIT, HA_UNIT),
+    "stop-service": _stop_service,
+    "off": lambda work: _later(work, "poweroff", work.args["delay"]),
+    "resume": _resume,
+}

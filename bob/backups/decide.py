@@ -1,0 +1,99 @@
+"""When backups and drills are due, and what is wrong with them. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from datetime import UTC, datetime, timedelta
+
+from bob.backups.catalog import Backup
+from bob.backups.records import Status
+from bob.durations import parse_seconds, timestamp
+from bob.errors import UsageError
+from bob.state.routines import DAY, HOUR, last_due
+from healthcheck.findings import Finding, Level
+
+ATTEMPTS, RETRY_SECONDS = 3, HOUR
+BACKUP, VM_BACKUP = "backup", "VM backup"
+DRILL, RESTORE, VERIFY = "drill", "restore", "verification"
+RETRIES = {
+    BACKUP: "bob backups run", VM_BACKUP: "bob vm backup NAME", DRILL: "bob backups drill",
+    RESTORE: "bob vm restore NAME, or bob backups drill", VERIFY: "bob backups verify",
+}  # fmt: skip
+
+
+def backup_due(status: Status, now: float) -> int | None:
+    """The scheduled time that has no complete backup yet, if one should start now."""
+    if not status.period or status.complete >= (due := last_due(now, status.period, status.offset)):
+        return None
+    retry = status.attempts < ATTEMPTS and now - status.attempted >= RETRY_SECONDS
+    return due if status.attempted < due or retry else None
+
+
+def drill_due(status: Status, now: float) -> bool:
+    """The first one follows the first backup. One that has failed is repeated daily."""
+    pause = min(status.drill_period, DAY) if DRILL in status.errors else status.drill_period
+    return bool(status.period and pause and status.vms) and now - status.drill_attempted >= pause
+
+
+def findings(name: str, status: Status, now: float) -> Iterator[Finding]:
+    """For `bob doctor` and the alerts."""
+    subject = f"backups on {name}"
+    for work, error in status.errors.items():
+        cure = f"Fix the cause, then: {RETRIES.get(work, 'bob backups run')}"
+        yield Finding(Level.WARNING, f"last {work} with {name}", f"failed: {error}", cure)
+    if status.damaged:
+        yield Finding(
+            Level.CRITICAL, f"backup target {name}", f"{len(status.damaged)} backups are damaged",
+            "bob backups ls marks them. Check the target's disks, and add another target.",
+        )  # fmt: skip
+    if not status.period:
+        yield Finding(Level.NOTE, subject, "there is no schedule", "bob backups schedule daily")
+        return
+    if now - (status.complete or status.since) > status.period + min(status.period, DAY):
+        last = f"is from {timestamp(status.complete)}" if status.complete else "does not exist"
+        yield Finding(Level.WARNING, subject, f"the last complete one {last}", "See: bob op ls")
+    drill, what = status.drill, ""
+    if not drill and status.vms:
+        what = "no backup was ever test-restored"
+    elif drill and status.vms and 0 < 2 * status.drill_period < now - drill.time:
+        what = f"the last test restore is from {timestamp(drill.time)}"
+    if what and DRILL not in status.errors:
+        level = Level.WARNING if now - status.since > 2 * DAY else Level.NOTE
+        yield Finding(level, f"drills with {name}", what, "Run one: bob backups drill")
+
+
+def parse_time(text: str, now: float) -> float:
+    """The end of a day, minute or second in UTC, or a time like "2d" ago. Raises `UsageError`."""
+    if not text:
+        return float("inf")
+    if text[-1] in "smhd" and text[:-1].isdigit():
+        return now - parse_seconds(text, "--at", "36500d")
+    try:
+        moment = datetime.fromisoformat(text := text.removesuffix(" UTC"))
+        span = DAY if len(text) <= len("2026-01-31") else 1 if text[16:17] == ":" else 60
+        end = moment.replace(tzinfo=moment.tzinfo or UTC) + timedelta(seconds=span - 0.0005)
+    except (ValueError, OverflowError):
+        cure = "Write it like 2026-01-31, '2026-01-31 14:30' (UTC) or 2d, or give a backup's id."
+        raise UsageError(f"--at {text!r} is not a time", cure=cure) from None
+    return end.timestamp()
+
+
+def named(backups: Sequence[Backup], name: str) -> list[Backup]:
+    """The backups of a name or id, oldest first. Raises `UsageError` if there are none."""
+    subjects = {each.subject for each in backups if name in (each.name, each.subject)}
+    if found := [each for each in backups if each.subject in subjects or each.id == name]:
+        return sorted(found, key=lambda each: each.id)
+    raise UsageError(f"there is no backup of {name!r}", cure="See: bob backups ls")
+
+
+def choose(backups: Sequence[Backup], name: str, at: str, now: float) -> Backup:
+    """The newest one up to a time, or the one with the id `at`. Raises `UsageError`."""
+    found, cure = named(backups, name), f"See: bob backups ls {name}"
+    if exact := [each for each in found if each.id == at]:
+        return exact[0]
+    if len({(each.kind, each.project) for each in found}) > 1:
+        raise UsageError(f"the name {name} is ambiguous: give a backup's id", cure=cure)
+    until = parse_time(at, now)
+    if earlier := [each for each in found if each.time <= until]:
+        return earlier[-1]
+    raise UsageError(f"the oldest backup of {name} is from {timestamp(found[0].time)}", cure=cure)

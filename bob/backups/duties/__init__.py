@@ -1,0 +1,1 @@
+"""The robot's schedule of backups and drills."""

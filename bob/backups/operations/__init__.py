@@ -1,0 +1,1 @@
+"""The robot's operations on backups."""

@@ -1,0 +1,97 @@
+"""Restores a VM without a network, boots it and deletes it: that of `backup`, or each in turn."""
+
+from __future__ import annotations
+
+import time
+
+from bob.backups import decide, records, steps
+from bob.backups.catalog import VM, Backup, time_of
+from bob.backups.restoring import TASK_SECONDS, Create, Fetch, Start, Stop, Swap, server_of
+from bob.backups.steps import OnTarget
+from bob.backups.store import Store
+from bob.backups.subjects import HOST
+from bob.backups.taking import GUEST
+from bob.errors import Permanent
+from bob.operations.once import Once, recall, run_task
+from bob.operations.record import Request
+from bob.operations.step import OperationContext, Step
+from bob.projects.api import Api
+from bob.waiting import Deadline, wait_for
+from computeha.evacuation.nova import host_name
+
+BOOT_WRITES = 256 * 1024  # bytes; a boot loader writes far less
+
+
+class Choose(Fetch):
+    """After a failure the same VM is tried again."""
+
+    work = decide.DRILL
+    distrusts_cache = True
+
+    def run(self, context: OperationContext, deadline: Deadline) -> None:
+        records.update(context.records, context.target, drill_attempted=time.time())
+        super().run(context, deadline)
+
+    def chosen(self, context: OperationContext, store: Store) -> Backup:
+        if "backup" in context.request.params:
+            return super().chosen(context, store)
+        if noted := recall(context, "backup"):
+            return Backup.model_validate(noted)
+        status = steps.status_of(context)
+        newest = [known[-1] for known in store.catalog.history.values() if known[-1].kind == VM]
+        if not newest:
+            raise Permanent("no VM has a backup yet")
+        current = [each for each in newest if each.time >= status.complete] or newest
+        return min(current, key=lambda each: (each.subject <= status.drill_subject, each.subject))
+
+
+class AwaitBoot(Once):
+    """A guest that had an agent at its backup has booted only when that answers."""
+
+    name = "boot"
+    title = "Wait until it has booted"
+    timeout = 900.0
+
+    def run(self, context: OperationContext, deadline: Deadline) -> None:
+        backup, api = Backup.model_validate(recall(context, "backup")), Api(context)
+
+        def proof() -> str:
+            if not (server := server_of(context, api)):
+                raise Permanent("the drill's VM has been deleted")
+            host = host_name(server[HOST])
+            seen = run_task(context, host, GUEST, TASK_SECONDS, action="look", vm=server["id"])
+            if seen["agent"]:
+                return "its guest agent answered"
+            wrote = seen["written"] >= BOOT_WRITES and not backup.frozen
+            return "its system wrote to its disk" if wrote else ""
+
+        found = wait_for(proof, what=f"the boot of {backup.name}", deadline=deadline, interval=5.0)
+        seconds = round(time.time() - time_of(context.operation.id))
+        drill = records.Drill(name=backup.name, time=time.time(), seconds=seconds, proof=found)
+        records.update(context.records, context.target, drill=drill, drill_subject=backup.subject)
+        context.say(f"{backup.name} has booted: {found}")
+
+
+class Delete(Once):
+    """With all that was created for it."""
+
+    name = "delete"
+    title = "Delete the VM"
+
+    def run(self, context: OperationContext, deadline: Deadline) -> None:
+        steps.remove_scratch(context)
+        Create().undo(context, deadline)
+        for work in (decide.DRILL, decide.RESTORE):
+            records.report(context.records, context.target, work, "")
+
+
+class Drill(OnTarget):
+    """See the module."""
+
+    name = "drill"
+
+    def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
+        return (Choose(), Create(), Stop(), Swap(), Start(), AwaitBoot(), Delete())
+
+
+KIND = Drill()

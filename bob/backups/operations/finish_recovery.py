@@ -1,0 +1,55 @@
+"""The end of a disaster recovery, once the database is back."""
+
+from __future__ import annotations
+
+from bob.backups import records, steps
+from bob.keys import ROUTINES
+from bob.operations.kind import Kind
+from bob.operations.once import Once
+from bob.operations.record import Request
+from bob.operations.step import OperationContext, Step
+from bob.projects.api import VOLUME, Api
+from bob.state.view import ClusterView
+from bob.updates.health import await_health
+from bob.waiting import Deadline
+
+
+class AwaitCloud(Once):
+    """nova-compute starts the VMs that were running."""
+
+    name = "health"
+    title = "Wait until the cloud is healthy"
+
+    def run(self, context: OperationContext, deadline: Deadline) -> None:
+        await_health(context, deadline)
+
+
+class Finish(Once):
+    """Backups do not hold the snapshots of volumes, but the database still lists them."""
+
+    name = "finish"
+    title = "Forget the snapshots of volumes, and resume the backups"
+
+    def run(self, context: OperationContext, deadline: Deadline) -> None:
+        if "cinder" in context.view().services:
+            api = Api(context)
+            there = {name for _, name in steps.rbd_of(context).all_snapshots("volumes")}
+            for each in api.listed(VOLUME, "/snapshots", "snapshots", all_tenants=1):
+                if each["status"] == "available" and f"snapshot-{each['id']}" not in there:
+                    api.delete(VOLUME, f"/snapshots/{each['id']}")
+        context.records.put(ROUTINES + records.RECOVERY, None)
+
+
+class FinishRecovery(Kind):
+    """The target is a backup target."""
+
+    name = "finish-recovery"
+
+    def scopes(self, request: Request, view: ClusterView) -> tuple[str, ...]:
+        return (records.scope(request.target),)
+
+    def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
+        return (AwaitCloud(), Finish())
+
+
+KIND = FinishRecovery()

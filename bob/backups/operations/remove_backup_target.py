@@ -1,0 +1,42 @@
+"""Stops using a target. Its repository is not touched."""
+
+from __future__ import annotations
+
+from bob.backups import steps
+from bob.backups.operations.add_backup_target import forget
+from bob.backups.steps import OnTarget
+from bob.keys import BACKUP_TARGETS
+from bob.operations.once import Once
+from bob.operations.record import Request
+from bob.operations.step import OperationContext, Step
+from bob.state.view import ClusterView
+from bob.waiting import Deadline
+
+
+class Forget(Once):
+    """The secrets go last."""
+
+    name = "forget"
+    title = "Delete its RBD snapshots, its schedule and the cluster's copy of its key"
+
+    def run(self, context: OperationContext, deadline: Deadline) -> None:
+        if steps.has_ceph(context) and context.consul.kv.get(BACKUP_TARGETS + context.target):
+            with steps.store_of(context) as store:
+                store.sweep(())
+        forget(context)
+
+
+class RemoveTarget(OnTarget):
+    """See the module."""
+
+    name = "remove-backup-target"
+
+    def check(self, request: Request, view: ClusterView) -> None:
+        super().check(request, view)
+        steps.refuse_during_restore(view)
+
+    def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
+        return (Forget(),)
+
+
+KIND = RemoveTarget()

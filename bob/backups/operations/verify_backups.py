@@ -1,0 +1,45 @@
+"""Reads all backups from the target, or those with these `ids`."""
+
+from __future__ import annotations
+
+from bob.backups import decide, records, steps
+from bob.backups.restic import Damaged
+from bob.backups.steps import OnTarget, StoreStep
+from bob.backups.store import Store
+from bob.operations.record import Request
+from bob.operations.step import OperationContext, Step
+
+MOST_NOTED = 5000  # the newest; a Consul value holds 512 kB
+
+
+class Verify(StoreStep):
+    """A damaged backup is marked, so that it is no base and expires no older one."""
+
+    name, work = "verify", decide.VERIFY
+    distrusts_cache = True
+    title = "Read the backups, and compare their checksums"
+
+    def use(self, context: OperationContext, store: Store) -> None:
+        ids = context.request.params.get("ids")
+        chosen = [each for each in store.catalog.backups if not ids or each.id in ids]
+        faults = store.verify(chosen)
+        damaged = {*store.damaged} - {each.id for each in chosen} | faults.keys()
+        records.update(context.records, store.name, damaged=tuple(sorted(damaged)[-MOST_NOTED:]))
+        steps.publish(context, store)
+        if faults:
+            names = ", ".join(sorted({each.name for each in chosen if each.id in faults})[:5])
+            raise Damaged(f"{len(faults)} backups of {names} are damaged: {min(faults.values())}")
+        store.repository.check()
+        records.report(context.records, store.name, self.work, "")
+
+
+class VerifyBackups(OnTarget):
+    """See the module."""
+
+    name = "verify-backups"
+
+    def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
+        return (Verify(),)
+
+
+KIND = VerifyBackups()

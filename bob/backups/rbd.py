@@ -1,0 +1,97 @@
+"""Ceph's images, by the command `rbd`. Names are POOL/IMAGE."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any
+
+from bob.backups.processes import Command, Runner
+from bob.errors import BobError, Permanent, Temporary
+
+SECONDS, LONG_SECONDS = 300.0, 86400.0
+SNAPSHOT = "backup.bob-"
+"""Cinder, and Nova with `sidecars.compute.backups`, delete such snapshots with their disk."""
+
+
+class Gone(Permanent):
+    """The image or snapshot does not exist."""
+
+
+def snapshot_name(target: str, version: str = "") -> str:
+    """Without a version, how those of the target begin."""
+    return f"{SNAPSHOT}{target}.snap.{version}"
+
+
+def _explain(errors: str) -> BobError:
+    said = " ".join(errors.strip().splitlines()[-2:])[-300:]
+    # A missing keyring or configuration gives the same errno.
+    absent = "(2) No such file" in said and "connect" not in errors
+    return Gone(said) if absent else Temporary(f"Ceph: {said}", delay=5.0)
+
+
+@dataclass(frozen=True)
+class Rbd:
+    """With the admin key of this server."""
+
+    runner: Runner
+    environment: Mapping[str, str] | None = None
+
+    def command(self, *words: str) -> Command:
+        """For a pipe."""
+        return Command(("rbd", *words), _explain, self.environment)
+
+    def do(self, *words: str, seconds: float = SECONDS) -> None:
+        """Raises `Gone` or `Temporary`."""
+        self.runner.run(self.command(*words), seconds)
+
+    def ask(self, *words: str) -> Any:
+        """The same with an answer."""
+        return json.loads(self.runner.run(self.command(*words, "--format=json"), SECONDS))
+
+    def images(self, pool: str) -> list[str]:
+        """All of a pool."""
+        return [f"{pool}/{name}" for name in self.ask("ls", pool)]
+
+    def exists(self, image: str) -> bool:
+        """By the pool's list, so that a failed read never means no."""
+        return image in self.images(image.partition("/")[0])
+
+    def snapshots(self, image: str) -> dict[str, int]:
+        """The image's size at each one, by name."""
+        return {each["name"]: each["size"] for each in self.ask("snap", "ls", "--all", image)}
+
+    def all_snapshots(self, pool: str) -> Iterator[tuple[str, str]]:
+        """Image and name of each one in a pool."""
+        listed = self.ask("ls", "--long", pool)
+        return ((f"{pool}/{e['image']}", e["snapshot"]) for e in listed if "snapshot" in e)
+
+    def remove_snapshot(self, image: str, name: str) -> None:
+        """It may be gone already."""
+        with suppress(Gone):
+            self.do("snap", "rm", "--no-progress", f"{image}@{name}")
+
+    def remove(self, image: str) -> None:
+        """With its snapshots. It may be gone already."""
+        for words in (("snap", "purge"), ("rm",)):
+            with suppress(Gone):
+                self.do(*words, "--no-progress", image, seconds=LONG_SECONDS)
+
+    def replace(self, image: str, new: str) -> None:
+        """Give `image` the content of `new`, which goes. It never shrinks. Safe to repeat."""
+        if self.exists(new) and self.exists(image):
+            if self.ask("status", image)["watchers"]:
+                raise Temporary(f"{image} is still in use", delay=15.0)
+            size = self.ask("info", image)["size"]
+            if size > self.ask("info", new)["size"]:
+                self.do("resize", "--no-progress", f"--size={size}B", new)
+            if all(name.startswith(SNAPSHOT) for name in self.snapshots(image)):
+                self.do("rename", image, f"{new}-old")
+            else:  # its owner's snapshots have to survive
+                copy = "qemu-img", "convert", "-nW", "-fraw", "-Oraw", f"rbd:{new}", f"rbd:{image}"
+                self.runner.run(Command(copy, _explain, self.environment), LONG_SECONDS)
+                self.do("rename", new, f"{new}-old")
+        if self.exists(new):
+            self.do("rename", new, image)

@@ -1,0 +1,165 @@
+"""The workstation's part of a disaster recovery: its files, its inventory, and its progress."""
+
+from __future__ import annotations
+
+import shutil
+import tempfile
+import time
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+
+import yaml
+from pydantic import BaseModel
+
+from bob import paths
+from bob.backups import decide, records, restic
+from bob.backups.catalog import CLOUD, Backup
+from bob.backups.cloud_state import CLUSTER
+from bob.backups.processes import Runner
+from bob.backups.rbd import Rbd
+from bob.backups.store import Store
+from bob.backups.target import Target
+from bob.clients.consul import Consul
+from bob.clients.ssh import Host, make_fleet
+from bob.durations import timestamp
+from bob.errors import GuardRefused, UsageError
+from bob.keys import (
+    ACTIVE,
+    BACKUP_TARGETS,
+    BACKUPS,
+    OPERATIONS,
+    ROUTINES,
+    STORAGE_REPORT_KEY,
+    TASKS,
+)
+from bob.provision.host_report import CLAIM_FILE
+from bob.state.cluster_records import ClusterRecords
+from bob.storage import record as storage
+from bob.upkeep.backup import content, sealing
+from inventory import Cluster
+
+PROGRESS = "progress.json"
+
+
+class Recovery(BaseModel):
+    """`target` is the name that the cluster has for it. `until` is 0 for the newest data."""
+
+    backup: Backup
+    target: str
+    until: float
+    done: list[str] = []
+
+    @property
+    def directory(self) -> Path:
+        """It holds a file for each part of the backup."""
+        return _directory(self.backup)
+
+    def once(self, phase: str, work: Callable[[], object]) -> None:
+        """Do it, unless an earlier run has."""
+        if phase not in self.done:
+            work()
+            self.done.append(phase)
+            paths.write_private(self.directory / PROGRESS, self.model_dump_json().encode())
+
+    def former(self, key: str) -> Cluster:
+        """The inventory in the backup."""
+        with (self.directory / CLUSTER).open("rb") as sealed, content.private_temporary() as plain:
+            sealing.unseal(sealed, plain, CLUSTER, key.encode())
+            return content.inventory(plain, CLUSTER)
+
+    def close(self) -> None:
+        """The database's file is not encrypted."""
+        shutil.rmtree(self.directory)
+
+
+def _directory(backup: Backup) -> Path:
+    return paths.state_dir() / f"recovery-{backup.name}"
+
+
+def download(target: Target, at: str) -> tuple[Target, Recovery]:
+    """Fetch the cloud's state, or take up the recovery that has begun."""
+    with restic.opened(target, Runner()) as repository:
+        found = _begin(Store("", repository, Rbd(repository.runner)), at)
+        return repository.pinned(), found
+
+
+def _begin(store: Store, at: str) -> Recovery:
+    clouds = [each for each in store.catalog.backups if each.kind == CLOUD]
+    if not clouds:
+        raise UsageError("the target has no backup of a whole cloud", cure="Check its URL.")
+    backup = decide.choose(clouds, clouds[0].subject, at, time.time())
+    if noted := paths.read_private(_directory(backup) / PROGRESS):
+        begun = Recovery.model_validate_json(noted)
+        if begun.backup.id != backup.id:
+            raise UsageError(
+                f"a recovery to {timestamp(begun.backup.time)} is unfinished",
+                cure=f"Continue it with --at {begun.backup.id}, or reinstall the hosts and "
+                f"delete {begun.directory}.",
+            )
+        return begun
+    for part in backup.parts:
+        with (paths.private_folder(_directory(backup)) / part.source).open("wb") as sink:
+            store.fetch(part, sink)
+    later = min((each.time for each in clouds if each.id > backup.id), default=0.0)
+    return Recovery(backup=backup, target=store.description(backup)["target"], until=later)
+
+
+def refuse_living(cluster: Cluster) -> None:
+    """A recovery would take a working cloud back in time."""
+
+    def claim(host: Host) -> None:
+        if host.run(f"cat {CLAIM_FILE} 2>/dev/null || true", timeout=60.0).stdout.strip():
+            claimed.append(host.name)
+
+    claimed: list[str] = []
+    with tempfile.TemporaryDirectory() as pins, closing(make_fleet(cluster, Path(pins))) as fleet:
+        fleet.each(claim)
+    if claimed:
+        raise GuardRefused(
+            f"{', '.join(sorted(claimed))} still belong to a cluster",
+            cure="A recovery needs freshly installed hosts. For one VM: bob vm restore",
+        )
+
+
+def inventory_text(former: Cluster, key: Path | None) -> str:
+    """For new hardware: any empty disks, no BMCs, and nothing of the old workstation."""
+    found = former.model_dump(mode="json", by_alias=True, exclude_defaults=True)
+    found.pop("toolchain", None)
+    found["ssh"] = {"user": former.ssh.user, "port": former.ssh.port}
+    found["ssh"] |= {"key": str(key.absolute())} if key else {}
+    for node in found["nodes"]:
+        node.pop("bmc", None)
+        if disks := node.get("disks"):
+            node["disks"] = [each for each in disks if not each.startswith("/")] or ["empty"]
+    return yaml.safe_dump(found, sort_keys=False)
+
+
+def check_inventory(new: Cluster, former: Cluster, file: Path) -> None:
+    """Certificates, Consul, Nova and Neutron all know the hosts by name and address."""
+
+    def identity(cluster: Cluster) -> object:
+        return cluster.name, {node.name: dict(node.addresses) for node in cluster.nodes}
+
+    if identity(new) != identity(former):
+        raise UsageError(
+            f"{file} differs from the backup in the cluster's name, its hosts or their addresses",
+            cure="Give a new file name with -f, and Bob writes the backup's inventory there.",
+        )
+
+
+def adapt(consul: Consul, name: str, target: Target) -> None:
+    """Remove from a restored Consul what was lost with the old hosts.
+
+    Ceph keeps its id and keys, because Glance, Cinder and Nova have stored them.
+    """
+    cluster = ClusterRecords(consul)
+    cluster.put(ROUTINES + records.RECOVERY, "{}")
+    if entry := consul.kv.get(storage.RECORD):
+        old = storage.Storage.model_validate_json(entry.value)
+        cluster.put(storage.RECORD, storage.Storage(fsid=old.fsid).model_dump_json())
+    for prefix in (OPERATIONS, ACTIVE, TASKS, BACKUPS):
+        cluster.delete_tree(prefix)
+    cluster.put(STORAGE_REPORT_KEY, None)
+    cluster.put(BACKUP_TARGETS + name, target.model_dump_json())
+    records.update(cluster, name, url=target.url)

@@ -1,0 +1,180 @@
+"""A restic repository whose snapshots each hold one file."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import tempfile
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import IO, Any
+from urllib.parse import urlsplit
+
+from bob.backups.processes import Command, Progress, Runner
+from bob.backups.target import Target
+from bob.errors import BobError, Permanent, UsageError
+from bob.paths import write_private
+
+OPEN_SECONDS, SECONDS, LONG_SECONDS = 120.0, 3600.0, 2 * 86400.0
+HOST = "bob"  # restic's host name, whichever server leads
+AT_ONCE = 1000
+
+
+class TargetFault(Permanent):
+    """Nothing more can be done with the target now."""
+
+
+class NoRepository(TargetFault):
+    """It has none, or is not mounted."""
+
+
+class Locked(TargetFault):
+    """Another restic process is using it, or has died in the last 30 minutes."""
+
+
+class Damaged(Permanent):
+    """Some data in it is missing or fails its checksum."""
+
+
+FAULTS: Sequence[tuple[str, type[BobError], str]] = (
+    (r"wrong password", TargetFault, "does not open with this recovery key"),
+    (r"no space left|quota|insufficient storage", TargetFault, "is full"),
+    (r"read-only file", TargetFault, "is read-only"),
+    (r"already locked", Locked, "is locked; a stale lock expires after 30 minutes"),
+    (r"host key verification", TargetFault, "has a new SSH host key; if rightly, add it again"),
+    (r"\(publickey|signature|access ?key|access ?denied", TargetFault, "rejects the credentials"),
+    (r"permission denied|not permitted", TargetFault, "is read-only, or denies access"),
+    (r"x509", TargetFault, "has a certificate that is not trusted; give its --ca"),
+    (r"timed out|timeout|connect|resolve|no such host|sftp session", TargetFault, "is unreachable"),
+    (r"unable to open config", NoRepository, "has no repository; check its path and its mount"),
+    (r"ssh_fx_failure", TargetFault, "refuses the write; it may be full or read-only"),
+    (r"ciphertext|hash|invalid data|not found|not exist|no such|contains errors|eof|loading blob",
+     Damaged, "has damaged data"),
+)  # fmt: skip
+
+
+def explain(url: str, errors: str) -> BobError:
+    """The cause, and restic's own line about it. Pure."""
+    lines = [line.replace(url, "…").strip()[-240:] for line in errors.splitlines() if line.strip()]
+    for pattern, kind, words in FAULTS:
+        for line in lines:
+            if re.search(pattern, re.sub(r"\S*/\S*", "", line), re.IGNORECASE):
+                return kind(f"the backup target {url} {words} ({line})")
+    return TargetFault(f"restic failed on {url}: {' '.join(lines[:3])}")
+
+
+class Repository:
+    """Reading takes no lock, so a full or read-only target can still be restored from."""
+
+    def __init__(self, target: Target, runner: Runner, private: Path, cache: Path | None) -> None:
+        self.target, self.runner, self._private = target, runner, private
+        self._options = [f"--cache-dir={cache}" if cache else "--no-cache"]
+        self._environment = {
+            "PATH": os.environ.get("PATH", os.defpath), "RESTIC_PASSWORD": target.key,
+            "RESTIC_REPOSITORY": self._location(), "AWS_ACCESS_KEY_ID": target.access_key,
+            "AWS_SECRET_ACCESS_KEY": target.secret_key, "AWS_DEFAULT_REGION": target.region,
+        }  # fmt: skip
+
+    def _location(self) -> str:
+        target, url = self.target, urlsplit(self.target.url)
+        if url.scheme == "sftp":
+            known = self._file("known_hosts", target.known_hosts)
+            self._options += ["-o", (
+                f'sftp.command=ssh -F none -i {self._file("key", target.ssh_key)} '
+                f"-oUserKnownHostsFile={known} -oIdentitiesOnly=yes -oBatchMode=yes "
+                f"-oStrictHostKeyChecking={'yes' if target.known_hosts else 'accept-new'} "
+                "-oConnectTimeout=20 -oServerAliveInterval=30 -oLogLevel=ERROR "
+                f"-p {url.port or 22} -l {url.username} {url.hostname} -s sftp"
+            )]  # fmt: skip
+            return f"sftp:target:{url.path.removeprefix('/~/')}"
+        if url.scheme:
+            if not (target.access_key and target.secret_key):
+                cure = "Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY."
+                raise UsageError("S3 needs credentials", cure=cure)
+            self._options += [f"--cacert={self._file('ca', target.ca)}"] if target.ca else []
+            return f"s3:{'https' if url.scheme == 's3' else 'http'}://{url.netloc}{url.path}"
+        return f"local:{target.url}"
+
+    def _file(self, name: str, text: str) -> Path:
+        write_private(self._private / name, text.encode(), durable=False)
+        return self._private / name
+
+    def _command(self, *words: str) -> Command:
+        argv = "restic", *self._options, *words
+        return Command(argv, lambda errors: explain(self.target.url, errors), self._environment)
+
+    def pinned(self) -> Target:
+        """The target with the SSH host key of the first connection."""
+        known = self._private / "known_hosts"
+        pins = {"known_hosts": known.read_text()} if known.exists() else {}
+        return self.target.model_copy(update=pins)
+
+    def ensure(self) -> None:
+        """Create it, unless it exists."""
+        try:
+            self.runner.run(self._command("--no-lock", "cat", "config"), OPEN_SECONDS)
+        except NoRepository:
+            self.runner.run(self._command("init"), SECONDS)
+
+    def snapshots(self) -> list[dict[str, Any]]:
+        """Those of Bob."""
+        words = "--no-lock", "snapshots", "--json", f"--host={HOST}"
+        return json.loads(self.runner.run(self._command(*words), SECONDS)) or []
+
+    def writer(self, name: str, *tags: str) -> Command:
+        """Stores its input. `snapshot_of` reads its output."""
+        return self._command(
+            "backup", "--json", "--quiet", "--force", f"--host={HOST}", "--stdin",
+            f"--stdin-filename={name}", *(f"--tag={tag}" for tag in tags),
+        )  # fmt: skip
+
+    def reader(self, snapshot: str, name: str) -> Command:
+        """Prints a file, and fails if any of it is damaged."""
+        return self._command("--no-lock", "dump", snapshot, f"/{name}")
+
+    def put(self, name: str, source: IO[bytes], *tags: str) -> str:
+        """The id of the new snapshot."""
+        source.flush()
+        os.lseek(source.fileno(), 0, os.SEEK_SET)
+        return snapshot_of(self.runner.run(self.writer(name, *tags), LONG_SECONDS, source=source))
+
+    def get(self, snapshot: str, name: str, sink: IO[bytes] | None = None) -> bytes:
+        """A file's content, unless that goes to `sink`."""
+        return self.runner.run(self.reader(snapshot, name), LONG_SECONDS, sink=sink)
+
+    def verify(self, snapshot: str, name: str, progress: Progress) -> int:
+        """Read a file back from the target; its size."""
+        return self.runner.pipe(self.reader(snapshot, name), None, progress)[0]
+
+    def unlock(self) -> None:
+        """Remove stale locks."""
+        self.runner.run(self._command("unlock"), OPEN_SECONDS)
+
+    def check(self) -> None:
+        """Raise `Damaged` unless every file that a snapshot needs is on the target."""
+        self.runner.run(self._command("--no-lock", "check"), LONG_SECONDS)
+
+    def forget(self, snapshots: Sequence[str]) -> None:
+        """Their data stays until `prune`."""
+        for first in range(0, len(snapshots), AT_ONCE):
+            self.runner.run(self._command("forget", *snapshots[first : first + AT_ONCE]), SECONDS)
+
+    def prune(self) -> None:
+        """Free the space of data that no snapshot needs."""
+        self.runner.run(self._command("prune", "--quiet"), LONG_SECONDS)
+
+
+def snapshot_of(output: bytes) -> str:
+    """The id that `writer` has printed. Older restic abbreviates it."""
+    return str(json.loads(output.splitlines()[-1])["snapshot_id"])
+
+
+@contextmanager
+def opened(
+    target: Target, runner: Runner, cache: Path | None = None, scratch: Path | None = None
+) -> Iterator[Repository]:
+    """Its SSH key is in a private directory below `scratch` meanwhile."""
+    with tempfile.TemporaryDirectory(dir=scratch) as private:
+        yield Repository(target, runner, Path(private), cache)

@@ -1,0 +1,121 @@
+"""What there is to back up, as OpenStack describes it."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
+from http import HTTPStatus
+
+from bob.backups import catalog
+from bob.errors import Permanent
+from bob.projects.api import COMPUTE, IMAGE, NETWORK, VOLUME, Api, Json
+from computeha.evacuation.nova import NO
+
+OPT_OUT = "backup"
+MISSING = (HTTPStatus.NOT_FOUND,)
+WITH_HARDWARE = "2.98"  # Nova shows the image's properties, also when the image is deleted
+HARDWARE = ("hw_", "os_type", "os_secure_boot", "os_admin_user", "os_distro", "architecture")
+HOST, TASK = "OS-EXT-SRV-ATTR:host", "OS-EXT-STS:task_state"
+ATTACHED = "os-extended-volumes:volumes_attached"
+
+
+@dataclass(frozen=True)
+class Subject:
+    """A VM with its volumes, a volume on its own, or an image."""
+
+    kind: str
+    id: str
+    name: str
+    project: str
+
+    @property
+    def address(self) -> tuple[str, str]:
+        """Its service and path."""
+        service, plural = {
+            catalog.VM: (COMPUTE, "servers"),
+            catalog.VOLUME: (VOLUME, "volumes"),
+            catalog.IMAGE: (IMAGE, "images"),
+        }[self.kind]
+        return service, f"/{plural}/{self.id}"
+
+
+def of_server(server: Json) -> Subject:
+    """From Nova's document."""
+    return Subject(catalog.VM, server["id"], server["name"], server["tenant_id"])
+
+
+def opts_out(metadata: Json) -> bool:
+    """By the property backup=off."""
+    return str(metadata.get(OPT_OUT, "")).lower() in NO
+
+
+def covered(api: Api) -> Iterator[Subject]:
+    """A shelved VM's root disk is an image, so that and its volumes stand for it."""
+    with_vms = set()
+    for each in api.listed(COMPUTE, "/servers/detail", "servers", all_tenants=1):
+        if each["status"] == "UNKNOWN":
+            raise Permanent("Nova cannot read all its VMs: see bob doctor")
+        if each["OS-SRV-USG:launched_at"] and each["status"] != "SHELVED_OFFLOADED":
+            with_vms |= {volume["id"] for volume in each[ATTACHED]}
+            if not opts_out(each["metadata"]):
+                yield of_server(each)
+    if VOLUME in api.service_types():
+        for each in api.listed(VOLUME, "/volumes/detail", "volumes", all_tenants=1):
+            empty = each["status"] in ("creating", "downloading", "deleting", "error")
+            if not (empty or each["id"] in with_vms or opts_out(each["metadata"])):
+                project = each["os-vol-tenant-attr:tenant_id"]
+                yield Subject(catalog.VOLUME, each["id"], each["name"] or each["id"], project)
+    for hidden in ("false", "true"):
+        for each in api.listed(IMAGE, "/images", "images", visibility="all", os_hidden=hidden):
+            if each["status"] in ("active", "deactivated") and each["size"] and not opts_out(each):
+                yield Subject(catalog.IMAGE, each["id"], each["name"] or "", each["owner"] or "")
+
+
+def fetch(api: Api, subject: Subject) -> Json:
+    """Its document; empty if it is deleted, or being deleted."""
+    service, path = subject.address
+    found = api.ask(service, "GET", path, accept=MISSING)
+    found = found if service == IMAGE else next(iter(found.values()), {})
+    return {} if "deleting" in (found.get(TASK), found.get("status")) else found
+
+
+def describe_vm(api: Api, server: Json) -> Json:
+    """All that it takes to create it again."""
+    path = f"/servers/{server['id']}"
+    ports = api.listed(NETWORK, "/ports", "ports", device_id=server["id"])
+    macs = [a["OS-EXT-IPS-MAC:mac_addr"] for each in server["addresses"].values() for a in each]
+    ports.sort(key=lambda port: [*macs, port["mac_address"]].index(port["mac_address"]))
+    for port in ports:
+        port["floating"] = api.listed(NETWORK, "/floatingips", "floatingips", port_id=port["id"])
+    volumes = [
+        each | api.ask(VOLUME, "GET", f"/volumes/{each['volumeId']}")["volume"]
+        for each in api.ask(COMPUTE, "GET", f"{path}/os-volume_attachments")["volumeAttachments"]
+    ]
+    volumes.sort(key=lambda each: (len(each["device"]), each["device"]))
+    if server["image"]:
+        old = (HTTPStatus.NOT_ACCEPTABLE,)
+        shown = api.ask(COMPUTE, "GET", path, version=WITH_HARDWARE, accept=old)
+        image = f"/images/{server['image']['id']}"
+        known = (
+            shown["server"]["image"].get("properties", {})
+            if shown
+            else api.ask(IMAGE, "GET", image, accept=MISSING)
+        )
+    else:
+        known = volumes[0].get("volume_image_metadata", {})
+    hardware = {key: str(value) for key, value in known.items() if key.startswith(HARDWARE)}
+    return {"server": server, "ports": ports, "volumes": volumes, "hardware": hardware}
+
+
+def volume_image(volume: Json) -> str:
+    """Its RBD image."""
+    return f"volumes/volume-{volume.get('os-vol-mig-status-attr:name_id') or volume['id']}"
+
+
+def disks_of(description: Json, images: Collection[str]) -> list[str]:
+    """A VM's RBD images, given those of the pool vms. Raises `Permanent` for a local disk."""
+    root = f"vms/{description['server']['id']}_disk"
+    if description["server"]["image"] and root not in images:
+        raise Permanent("its disk is not on Ceph")
+    own = sorted(each for each in images if each.startswith(root))
+    return [*own, *map(volume_image, description["volumes"])]

@@ -1,0 +1,73 @@
+"""Where backups go, and the secrets that open it."""
+
+from __future__ import annotations
+
+import base64
+import re
+import secrets
+from urllib.parse import urlsplit
+
+from pydantic import BaseModel, ConfigDict, Field
+
+from bob.clients.consul import Consul
+from bob.errors import UsageError
+from bob.keys import BACKUP_TARGETS
+
+NAME = r"[a-z][a-z0-9-]{0,30}"  # part of RBD snapshot names, which Cinder has to recognize
+_HOST = r"([A-Za-z0-9][A-Za-z0-9.-]*|\[[0-9a-fA-F:]+\])(:[0-9]{1,5})?"
+_URL = re.compile(rf"(sftp://\w[\w.-]*@{_HOST}|s3(\+http)?://{_HOST})?/[^?#]+")
+FORMS = "Write /DIRECTORY, sftp://USER@HOST/DIRECTORY or s3://HOST/BUCKET, without a password."
+
+
+class Target(BaseModel):
+    """`key` is the recovery key, which is restic's password."""
+
+    model_config = ConfigDict(frozen=True, extra="ignore", hide_input_in_errors=True)
+
+    url: str
+    key: str = Field(default="", repr=False)
+    ssh_key: str = Field(default="", repr=False)
+    known_hosts: str = ""
+    access_key: str = ""
+    secret_key: str = Field(default="", repr=False)
+    region: str = ""
+    ca: str = ""
+
+    @property
+    def scheme(self) -> str:
+        """Empty for a directory."""
+        return urlsplit(self.url).scheme
+
+
+def checked_url(url: str) -> str:
+    """Raises `UsageError`, without quoting it: it may hold a password."""
+    url = url.removeprefix("file://").rstrip("/")
+    if url.startswith("nfs:"):
+        raise UsageError("Bob does not mount NFS", cure="Mount it on all servers; give that path.")
+    try:
+        valid = _URL.fullmatch(url) and url.isprintable() and urlsplit(url).port != 0
+    except ValueError:
+        valid = False
+    if not valid or len(url) > 1000:
+        raise UsageError("the target's URL is not valid", cure=FORMS)
+    return url
+
+
+def check_name(name: str) -> None:
+    """Raises `UsageError`."""
+    if not re.fullmatch(NAME, name):
+        raise UsageError(
+            f"{name!r} is not a valid name", cure="Use up to 31 lowercase letters, digits and -."
+        )
+
+
+def new_key() -> str:
+    """160 random bits, in groups that can be copied by hand."""
+    return "-".join(re.findall("....", base64.b32encode(secrets.token_bytes(20)).decode()))
+
+
+def read(consul: Consul, name: str) -> Target:
+    """Raises `UsageError`."""
+    if entry := consul.kv.get(BACKUP_TARGETS + name):
+        return Target.model_validate_json(entry.value)
+    raise UsageError(f"there is no backup target {name}", cure="See: bob backups target ls")

@@ -1,0 +1,105 @@
+"""`bob backups recover`: the whole cloud on new hosts."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from bob import console
+from bob.commands import _backup_targets as targets
+from bob.commands._cloud import spinner, tell
+from bob.commands._operation import Options, follow
+from bob.commands._passphrase import ask_secret
+from bob.console import YesOption
+from bob.durations import timestamp
+from bob.errors import Degraded, UsageError
+
+if TYPE_CHECKING:
+    from bob.backups.recovery import Recovery
+    from bob.backups.target import Target
+    from bob.state.operator_context import Context
+
+
+def recover(
+    url: targets.UrlArgument,
+    at: targets.AtOption = "",
+    file: Annotated[
+        Path, typer.Option("--file", "-f", help="The inventory. Bob writes it if it is missing.")
+    ] = Path("cluster.yaml"),
+    ssh_key: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="For the hosts. Default: your own keys.")
+    ] = None,
+    key_file: targets.KeyFileOption = None,
+    sftp_key: targets.SftpKeyOption = None,
+    ca: targets.CaOption = None,
+    yes: YesOption = False,
+) -> None:
+    """Rebuild a lost cloud on bare hosts with the old addresses. A rerun continues."""
+    from bob.backups import decide, records, recovery
+    from bob.backups.cloud_state import CLUSTER
+    from bob.commands.init import init
+    from bob.discovery.writing import write
+    from bob.state.operator_context import Context
+    from bob.upkeep.backup.run import know_again
+    from inventory import load
+
+    target = targets.login(url, sftp_key, ca)
+    key = targets.text_of(key_file) if key_file else ask_secret("Recovery key", twice=False).strip()
+    if not key:
+        raise UsageError("the recovery key is empty", cure="Type it, or give --key-file FILE.")
+    with console.err.status("reading the target"):
+        target, state = recovery.download(target.model_copy(update={"key": key}), at)
+    name, when = state.backup.name, timestamp(state.backup.time)
+    try:
+        former = state.former(key)
+        if not file.exists():
+            write(file, recovery.inventory_text(former, ssh_key))
+        recovery.check_inventory(cluster := load(file).cluster, former, file)
+        if not state.done:
+            recovery.refuse_living(cluster)
+            console.confirm(f"Rebuild {name} as of {when} on the hosts in {file}?", yes=yes)
+        state.once("workstation", lambda: know_again(state.directory / CLUSTER, key.encode()))
+    finally:
+        if not state.done:
+            state.close()
+    state.once("init", lambda: init(file=file, accept=["inventory-change"], yes=True))
+    _rebuild(context := Context.load(name), state, target)
+    state.close()
+    tell(f"{name} is back as of {when}. See: bob vm ls")
+    if losses := records.read_all(context.consul())[state.target].errors.get(decide.RESTORE):
+        raise Degraded(losses, cure="Delete what has no disk: bob vm rm, bob images rm.")
+
+
+def _rebuild(context: Context, state: Recovery, target: Target) -> None:
+    """The disks come before the database, because Nova then starts the VMs."""
+    from bob.backups import recovery
+    from bob.backups.cloud_state import CLUSTER, DATABASE
+    from bob.commands import _reinstall, db
+    from bob.operations.kind import DATA_LOSS
+    from bob.operations.record import Request
+    from bob.storage.record import RECORD
+    from bob.upkeep.backup import run
+
+    def restore_cluster() -> None:
+        with spinner() as say:
+            run.restore(
+                context, state.directory / CLUSTER, target.key.encode(),
+                (DATA_LOSS, run.OLD_OPERATIONS), say,
+                lambda: recovery.adapt(context.management(), state.target, target),
+            )  # fmt: skip
+
+    def restore_database() -> None:
+        options = Options(accept=[DATA_LOSS], cluster=context.cluster, yes=True)
+        db.restore(backup=str(state.directory / DATABASE), **vars(options))
+
+    state.once("cluster", restore_cluster)
+    if context.consul().kv.get(RECORD):
+        state.once("ceph", lambda: follow(context, Request("deploy-storage", "ceph")))
+        params = {"backup": state.backup.id, "until": state.until}
+        state.once("disks", lambda: follow(context, Request("recover-disks", state.target, params)))
+    state.once("services", lambda: _reinstall.reinstall(context))
+    if (state.directory / DATABASE).exists():
+        state.once("database", restore_database)
+    follow(context, Request("finish-recovery", state.target))

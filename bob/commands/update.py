@@ -1,0 +1,102 @@
+"""`bob update`: Debian's package updates, one host at a time."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from bob import console
+from bob.commands._cloud import tell, warn
+from bob.commands._cluster import load_context
+from bob.commands._operation import Options, operation, quietly
+from bob.commands._tables import table
+from bob.console import Format
+from bob.durations import parse_seconds, rounded
+from bob.errors import Permanent, UsageError
+from bob.keys import ACTIVE
+
+if TYPE_CHECKING:
+    from bob.updates.packages import Pending
+
+
+@operation()
+def update(
+    hosts: Annotated[
+        list[str] | None, typer.Argument(metavar="[NODE...]", help="Default: all.")
+    ] = None,
+    check: Annotated[bool, typer.Option("--check", help="Only show what is pending.")] = False,
+    window: Annotated[
+        str, typer.Option(metavar="WHEN", help="Instead, update weekly: 'sun 03:00' (UTC), or off.")
+    ] = "",
+    length: Annotated[
+        str, typer.Option("--for", metavar="DURATION", help="The length of the window.")
+    ] = "4h",
+    *,
+    options: Options,
+) -> None:
+    """Install the hosts' package updates, and reboot those that need it. No VM stops."""
+    from bob.operations.record import Request
+    from bob.updates import sensing, settings
+
+    if window:
+        if hosts or check:
+            raise UsageError("--window is for all nodes", cure="Give no node and no --check.")
+        _set_window(window, length, options)
+        return
+    context = load_context(options.cluster)
+    params = {"hosts": list(dict.fromkeys(hosts or (each.name for each in context.nodes)))}
+    quietly(context, Request("check-updates", context.cluster, params), "looking for updates")
+    known = sensing.pending(context.consul())
+    found = {host: known[host] for host in params["hosts"]}
+    saved = settings.Settings.read(context.consul(), settings.NAME)
+    unfinished = saved.error or context.consul().kv.get(ACTIVE + settings.SCOPE)
+    errors = [each.error for each in found.values() if each.error]
+    acts = not (check or errors) and (unfinished or any(each.due for each in found.values()))
+    if not acts or options.output is Format.TEXT:
+        _show(found, options.output)
+    for host, each in found.items():
+        if each.due and each.stuck:
+            warn(f"{host} is not rebooted while it runs {', '.join(each.stuck)}")
+    if errors:
+        raise Permanent(console.first_of(errors), cure="Fix that, or name the other nodes.")
+    if acts:
+        options.run("update", context.cluster, params=params, question="Update these hosts?")
+        if left := settings.Settings.read(context.consul(), settings.NAME).error:
+            raise Permanent(left, cure="Remove the obstacle, then run the command again.")
+
+
+def _show(found: Mapping[str, Pending], output: Format) -> None:
+    rows = [
+        {"host": h, **each.model_dump(), "reboot": each.disruption} for h, each in found.items()
+    ]
+    cells = (
+        (host, "unknown", None)
+        if each.error
+        else (
+            host,
+            "half-installed" if each.broken else len(each.packages),
+            each.disruption or "no",
+        )
+        for host, each in found.items()
+    )
+    drawn = table(("HOST", "UPDATES", "REBOOT"), cells)
+    console.emit(
+        {"schema": "bob/update/1", "hosts": rows}, output, lambda: console.out.print(drawn)
+    )
+
+
+def _set_window(window: str, length: str, options: Options) -> None:
+    from bob.state.cluster_records import ClusterRecords
+    from bob.state.routines import WEEK, describe, parse_offset
+    from bob.updates import settings
+
+    start = None if window == "off" else parse_offset(window, WEEK)
+    seconds = parse_seconds(length, "--for", "6d")
+    records = ClusterRecords(load_context(options.cluster).management())
+    settings.Settings.change(records, settings.NAME, lambda _: {"window": start, "length": seconds})
+    when = None if start is None else describe(WEEK, start)
+    line = f"Hosts are updated {f'{when}, for {rounded(seconds)}' if when else 'only on request'}."
+    view = {"schema": "bob/update-window/1", "window": when, "seconds": seconds}
+    console.emit(view, options.output, lambda: tell(line))

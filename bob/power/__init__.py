@@ -1,0 +1,1 @@
+"""Switching the whole site off and on."""

@@ -1,0 +1,14 @@
+"""This host's own power."""
+
+from __future__ import annotations
+
+BOOT_ID = "/proc/sys/kernel/random/boot_id"
+TIMER = "bob-power.timer"
+
+
+def later(verb: str, seconds: int) -> tuple[str, ...]:
+    """The command that schedules a reboot or poweroff. Stopping `TIMER` cancels it."""
+    return (
+        "systemd-run", "--collect", f"--unit={TIMER}", f"--on-active={seconds}",
+        "--timer-property=AccuracySec=1", "systemctl", verb,
+    )  # fmt: skip

@@ -1,0 +1,1 @@
+"""The robot's operation that switches the site off."""

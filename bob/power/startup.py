@@ -1,0 +1,39 @@
+"""Powers hosts on through their BMCs, from the workstation."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+
+from bob.errors import BobError
+from bob.waiting import wait_for
+from computeha.bmc.session import Account, Session, program
+from inventory import Node, PasswordUnavailable
+
+AT_ONCE, SECONDS = 8, 30.0
+
+
+def power_on(nodes: Sequence[Node]) -> dict[str, str]:
+    """For each host why it is not on; empty if it is."""
+    with ThreadPoolExecutor(AT_ONCE) as pool:
+        return dict(zip((node.name for node in nodes), pool.map(_one, nodes), strict=True))
+
+
+def _one(node: Node) -> str:
+    def is_on() -> bool:
+        return session.ask("status") == "on"
+
+    if (bmc := node.bmc) is None:
+        return "the inventory has no BMC for it"
+    try:
+        with closing(Session(program())) as session:
+            login = {"user": bmc.user, "password": bmc.read_password()}
+            session.login(Account(address=str(bmc.address), port=bmc.port, **login))
+            wait_for(
+                is_on, what="its power", deadline=SECONDS, interval=2.0,
+                meanwhile=lambda: session.ask("on"),
+            )  # fmt: skip
+    except (BobError, PasswordUnavailable) as error:
+        return str(error)
+    return ""

@@ -1,0 +1,1 @@
+"""Rolling package updates of the hosts, and the balancing of VMs afterwards."""

@@ -1,0 +1,1 @@
+"""The update window, and automatic balancing."""

@@ -1,0 +1,1 @@
+"""The robot's operations that update hosts and balance VMs."""

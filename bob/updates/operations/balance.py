@@ -1,0 +1,98 @@
+"""Plans live migrations that even the hosts out, and carries them out.
+
+With `plan` it only records the plan. With `moves` it carries those out.
+"""
+
+from __future__ import annotations
+
+import json
+from http import HTTPStatus
+
+from bob.errors import Permanent, UsageError
+from bob.keys import BALANCE_KEY
+from bob.members.maintenance.vms import MOVING_SECONDS
+from bob.operations.kind import Kind
+from bob.operations.once import Once, note, recall
+from bob.operations.record import Request
+from bob.operations.step import OperationContext, Step
+from bob.projects.api import COMPUTE, Api, Json
+from bob.state.view import ClusterView
+from bob.updates import placement, sensing, settings
+from bob.updates.placement import Move
+from bob.updates.settings import Settings
+from bob.waiting import Deadline, wait_for
+from computeha.evacuation.nova import host_name
+
+
+class Plan(Once):
+    """With each host's fill before and after."""
+
+    name = "plan"
+    title = "Plan the live migrations"
+
+    def run(self, context: OperationContext, deadline: Deadline) -> None:
+        if not context.request.params:
+            Settings.change(context.records, settings.NAME, lambda _: {"unbalanced": False})
+        layout = sensing.layout(context)
+        before = {host: layout.fill(host) for host in sorted(layout.free)}
+        moves = [each._asdict() for each in placement.balance(layout)]
+        hosts = [{"host": h, "before": fill, "after": layout.fill(h)} for h, fill in before.items()]
+        plan = {"hosts": hosts, "moves": moves, "stranded": layout.stranded()}
+        note(context, "moves", moves)
+        context.records.put(BALANCE_KEY, json.dumps(plan))
+
+
+class Migrate(Once):
+    """A VM that has stopped or moved since the plan is left alone."""
+
+    name = "migrate"
+    title = "Live-migrate the VMs, one at a time"
+    timeout = MOVING_SECONDS
+
+    def run(self, context: OperationContext, deadline: Deadline) -> None:
+        api = Api(context)
+        for each in context.request.params.get("moves") or recall(context, "moves"):
+            move = Move(**each)
+            if any(host.waits for host in context.view().compute.values()):
+                raise Permanent("a host has failed, and its evacuation comes first")
+            if _is_at_source(api, move, deadline.again()):
+                context.say(f"{move.name}: {move.source} to {move.destination}")
+                body = {"os-migrateLive": {"host": move.destination, "block_migration": "auto"}}
+                api.ask(COMPUTE, "POST", f"/servers/{move.id}/action", body)
+                if _is_at_source(api, move, deadline.again()):
+                    raise Permanent(
+                        f"{move.name} stays on {move.source}: openstack server event list {move.id}"
+                    )
+
+
+def _is_at_source(api: Api, move: Move, deadline: Deadline) -> bool:
+    def idle() -> list[Json]:
+        found = api.ask(COMPUTE, "GET", f"/servers/{move.id}", accept=(HTTPStatus.NOT_FOUND,))
+        server = found.get("server", {})
+        return [] if server.get("OS-EXT-STS:task_state") else [server]
+
+    (server,) = wait_for(idle, what=f"the end of {move.name}'s task", deadline=deadline, interval=1)
+    runs = server.get("status") in ("ACTIVE", "PAUSED")
+    return runs and host_name(server["OS-EXT-SRV-ATTR:host"]) == move.source
+
+
+class Balance(Kind):
+    """The target is the cluster."""
+
+    name = "balance"
+    rolls_back = True
+
+    def scopes(self, request: Request, view: ClusterView) -> tuple[str, ...]:
+        return (settings.SCOPE,)
+
+    def check(self, request: Request, view: ClusterView) -> None:
+        if "compute" not in view.services:
+            raise UsageError("this cluster has no cloud", cure="Deploy one: bob deploy cloud")
+
+    def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
+        if "moves" in request.params:
+            return (Migrate(),)
+        return (Plan(),) if "plan" in request.params else (Plan(), Migrate())
+
+
+KIND = Balance()

@@ -1,0 +1,151 @@
+"""Which VMs can leave a host, and which live migrations even the hosts out. Pure.
+
+Load is what Nova has allocated, not what guests use at the moment: that decides whether a host's
+VMs fit elsewhere, and it does not make VMs move back and forth.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from bob.cloud import failover
+from bob.cloud.failover import Load
+
+TOLERANCE = 0.05  # of a host's capacity: a smaller difference is not worth a live migration
+MOST_MOVES = 50
+SEARCHED = 8  # hosts at each end of the ranking
+
+
+@dataclass(frozen=True)
+class Vm:
+    """`obstacle` is why it cannot be live-migrated. `apart` is its anti-affinity group."""
+
+    id: str
+    name: str
+    host: str
+    load: Load
+    running: bool = True
+    obstacle: str = ""
+    apart: str = ""
+    pinned: bool = False
+
+
+class Move(NamedTuple):
+    """One live migration."""
+
+    id: str
+    name: str
+    source: str
+    destination: str
+
+
+class Layout:
+    """`capacities` has the hosts that take VMs."""
+
+    def __init__(self, capacities: Mapping[str, Load], vms: Iterable[Vm]) -> None:
+        self.capacities, self.free = capacities, dict(capacities)
+        self.vms: dict[str, list[Vm]] = {host: [] for host in capacities}
+        for vm in vms:
+            self.vms.setdefault(vm.host, []).append(vm)
+            if vm.host in self.free:
+                self.free[vm.host] = self.free[vm.host].minus(vm.load)
+
+    def fill(self, host: str, more: Load | None = None) -> float:
+        """The allocated share of its memory or of its cores, whichever is larger."""
+        free = self.free[host].minus(more) if more else self.free[host]
+        pairs = zip(free, self.capacities[host], strict=True)
+        return max(1 - left / max(total, 1) for left, total in pairs)
+
+    def accepts(self, host: str, vm: Vm) -> bool:
+        """Whether Nova would let it move there."""
+        rival = vm.apart and any(each.apart == vm.apart for each in self.vms[host])
+        return host != vm.host and not rival and min(self.free[host].minus(vm.load)) >= 0
+
+    def move(self, vm: Vm, source: str, destination: str) -> None:
+        """The VM keeps its original `host`."""
+        self.vms[source].remove(vm)
+        self.vms[destination].append(vm)
+        for host, load in ((source, Load(0, 0).minus(vm.load)), (destination, vm.load)):
+            if host in self.free:
+                self.free[host] = self.free[host].minus(load)
+
+    def stranded(self) -> list[str]:
+        """The hosts whose VMs would not all fit elsewhere."""
+        loads = {host: [vm.load for vm in vms] for host, vms in self.vms.items()}
+        return failover.stranded(self.free, loads)
+
+
+def stuck(layout: Layout, host: str) -> list[str]:
+    """The running VMs that could not leave a host, each with the reason."""
+    found, moved = [], []
+    running = (vm for vm in layout.vms.get(host, ()) if vm.running)
+    for vm in sorted(running, key=lambda each: each.load, reverse=True):
+        places = [each for each in layout.free if layout.accepts(each, vm)]
+        if vm.obstacle or not places:
+            found.append(f"{vm.name} ({vm.obstacle or 'no other host can take it'})")
+        else:
+            moved.append((vm, max(places, key=layout.free.__getitem__)))
+            layout.move(vm, host, moved[-1][1])
+    for vm, place in moved:
+        layout.move(vm, place, host)
+    return found
+
+
+def balance(layout: Layout) -> list[Move]:
+    """Applies them to the layout. No VM moves twice, and the room to lose a host comes first."""
+    moves: list[Move] = []
+    stranded = len(layout.stranded())
+    while len(moves) < MOST_MOVES:
+        for steps, evens in _candidates(layout, makes_room=stranded > 0):
+            for vm, host in steps:
+                layout.move(vm, vm.host, host)
+            if (after := len(layout.stranded())) < stranded + evens:
+                moves += [Move(vm.id, vm.name, vm.host, host) for vm, host in steps]
+                stranded = after
+                break
+            for vm, host in steps:
+                layout.move(vm, host, vm.host)
+        else:
+            break
+    return moves
+
+
+def _candidates(layout: Layout, *, makes_room: bool) -> Iterator[tuple[list[tuple[Vm, str]], bool]]:
+    """Moves, best first, and whether they even the load."""
+    ranked = sorted(layout.free, key=layout.fill)
+    sources = [host for host in ranked if _movable(layout, host)]
+    gains = [
+        (layout.fill(source) - _higher(layout, vm, host), vm, host)
+        for source in sources[-SEARCHED:]
+        for host in ranked[:SEARCHED]
+        if layout.fill(source) - layout.fill(host) > TOLERANCE
+        for vm in _movable(layout, source)
+        if layout.accepts(host, vm)
+    ]
+    gains = [each for each in gains if each[0] > 1e-9]
+    gains.sort(key=lambda each: (layout.fill(each[2]), -layout.fill(each[1].host), -each[0]))
+    yield from (([(vm, host)], True) for _, vm, host in gains[: 4 * SEARCHED])
+    # A large VM needs its spare room on one host, so that has to become emptier than the others.
+    for source in sources[:SEARCHED] if makes_room else ():
+        steps = []
+        for vm in _movable(layout, source)[:SEARCHED]:
+            if places := [host for host in ranked if layout.accepts(host, vm)]:
+                layout.move(vm, source, places[-1])
+                steps.append((vm, places[-1]))
+        for vm, host in steps:
+            layout.move(vm, host, source)
+        yield from ((steps[: number + 1], False) for number in range(len(steps)))
+
+
+def _movable(layout: Layout, host: str) -> list[Vm]:
+    """Largest first."""
+    own = (vm for vm in layout.vms[host] if vm.host == host and vm.running)
+    free = (vm for vm in own if not (vm.obstacle or vm.pinned))
+    return sorted(free, key=lambda vm: (vm.load, vm.id), reverse=True)
+
+
+def _higher(layout: Layout, vm: Vm, host: str) -> float:
+    """The fill of the fuller of the two hosts after the move."""
+    return max(layout.fill(host, vm.load), layout.fill(vm.host, Load(0, 0).minus(vm.load)))

@@ -1,0 +1,94 @@
+"""Asks the hosts for their updates, and Nova for the places of the VMs."""
+
+from __future__ import annotations
+
+from bob.clients.consul import Consul
+from bob.cloud.failover import Load
+from bob.errors import BobError
+from bob.keys import UPDATES
+from bob.operations.once import INTERRUPTIONS, Once, await_task, start_task
+from bob.operations.step import OperationContext
+from bob.projects.api import COMPUTE, Api, Json
+from bob.services.nova import NovaReader
+from bob.services.openstack import admin_login
+from bob.updates import placement
+from bob.updates.packages import Pending
+from bob.updates.placement import Layout, Vm
+from bob.waiting import Deadline
+from computeha.evacuation.nova import NO, TPM, host_name
+
+TASK = "updates"
+ON = (1, 3)  # Nova's power states running and paused
+
+
+def layout(context: OperationContext) -> Layout:
+    """Empty without a cloud."""
+    if "compute" not in context.view().services:
+        return Layout({}, ())
+    api, nova = Api(context), NovaReader(admin_login(context))
+    capacities = {
+        host: Load(units["MEMORY_MB"], units["VCPU"])
+        for host, units in nova.capacities().items()
+        if units.get("DISK_GB") != 0
+    }
+    groups = api.listed(COMPUTE, "/os-server-groups", "server_groups", all_projects=1)
+    group_of = {member: group for group in groups for member in group["members"]}
+    servers = api.listed(COMPUTE, "/servers/detail", "servers", all_tenants=1)
+    return Layout(capacities, (vm_of(each, group_of.get(each["id"], {})) for each in servers))
+
+
+def vm_of(server: Json, group: Json) -> Vm:
+    """From Nova's documents. Pure."""
+    flavor, status = server["flavor"], server["status"]
+    specs = " ".join(flavor["extra_specs"])
+    obstacles = {
+        "it has a TPM": TPM in server["metadata"] or "hw:tpm" in specs,
+        "it has a PCI device": "pci_passthrough" in specs,
+        "it is in an affinity group": group.get("policy") == "affinity" and group["members"][1:],
+        f"its status is {status}": status not in ("ACTIVE", "PAUSED", "MIGRATING"),
+    }
+    return Vm(
+        server["id"], server["name"], host_name(server["OS-EXT-SRV-ATTR:host"]),
+        Load(flavor["ram"], flavor["vcpus"]), running=server["OS-EXT-STS:power_state"] in ON,
+        obstacle=next((reason for reason, holds in obstacles.items() if holds), ""),
+        apart=group["id"] if group.get("policy") == "anti-affinity" else "",
+        pinned=server["metadata"].get("balance", "").lower() in NO,
+    )  # fmt: skip
+
+
+def pending(consul: Consul) -> dict[str, Pending]:
+    """Of each host at its last check."""
+    entries = consul.kv.list(UPDATES)
+    return {e.key.removeprefix(UPDATES): Pending.model_validate_json(e.value) for e in entries}
+
+
+def record(context: OperationContext, host: str, found: Pending) -> Pending:
+    """For `pending`."""
+    context.records.put(UPDATES + host, found.model_dump_json())
+    return found
+
+
+class Check(Once):
+    """Parameter: `hosts`. One that cannot be checked is recorded with its error."""
+
+    name = "check"
+    title = "Look for updates on the hosts"
+    timeout = 900.0
+
+    def run(self, context: OperationContext, deadline: Deadline) -> None:
+        view, hosts = context.view(), context.request.params["hosts"]
+        for host in filter(view.alive, hosts):
+            start_task(context, host, TASK, refresh=True, seconds=self.timeout)
+        vms = layout(context)
+        for host in hosts:
+            found = {"error": f"{host} is down"}
+            try:
+                found = await_task(context, host, TASK, deadline) if view.alive(host) else found
+            except INTERRUPTIONS:
+                raise
+            except BobError as error:
+                found = {"error": str(error)}
+            stuck = placement.stuck(vms, host)
+            record(context, host, Pending.model_validate({**found, "stuck": stuck}))
+        for gone in pending(context.consul).keys() - view.specs.keys():
+            context.records.put(UPDATES + gone, None)

@@ -1,0 +1,58 @@
+"""Shuts the guests down cleanly. As a program, only while their host is shutting down.
+
+libvirt-guests presses the power button once, which a booting guest misses, and it would also stop
+the VMs whenever its unit is restarted.
+"""
+
+from __future__ import annotations
+
+import time
+
+from sidecars.runtime.process import run
+
+GRACE_SECONDS, PRESS_SECONDS = 180.0, 10.0
+NAME = "bob-vm-guests.service"
+# Units stop in reverse order: nova-compute first, so that Nova still has the VMs as running.
+UNIT = f"""\
+[Unit]
+Description=Clean shutdown of the VMs
+Wants=virt-guest-shutdown.target
+After=virt-guest-shutdown.target libvirtd.service systemd-machined.service network-online.target
+After=ceph.target ceph-mon.target ceph-osd.target bob-vm-switch.service computeha.service
+After=consul-mgmt.service consul-storage.service consul-tenant.service
+Before=nova-compute.service
+
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStop=/usr/bin/python3 {{program}}
+TimeoutStopSec={GRACE_SECONDS + 120:.0f}
+
+[Install]
+WantedBy=multi-user.target
+"""
+
+
+def _running() -> list[str]:
+    return run("virsh", "list", "--uuid").split()
+
+
+def shut_down(grace: float) -> list[str]:
+    """All at once; those whose power had to be cut. Raises `OSError`."""
+    end, press = time.monotonic() + grace, 0.0
+    for vm in run("virsh", "list", "--uuid", "--state-paused").split():
+        run("virsh", "resume", vm, check=False)
+    while (left := _running()) and time.monotonic() < end:
+        if time.monotonic() >= press:
+            mode = [] if press else ["--mode=acpi"]  # later through the guest agent, if it runs
+            for vm in left:
+                run("timeout", "3", "virsh", "shutdown", *mode, vm, check=False)
+            press = time.monotonic() + PRESS_SECONDS
+        time.sleep(1.0)
+    for vm in left:
+        run("virsh", "destroy", vm, check=False)
+    return left
+
+
+if __name__ == "__main__" and run("systemctl", "is-system-running", check=False) == "stopping":
+    shut_down(GRACE_SECONDS)

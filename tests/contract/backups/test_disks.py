@@ -1,0 +1,166 @@
+"""Real RBD images through real restic, and back."""
+
+from __future__ import annotations
+
+import hashlib
+import random
+import struct
+import tempfile
+import uuid
+from dataclasses import replace
+
+import pytest
+
+from bob.backups import restic
+from bob.backups.catalog import Backup
+from bob.backups.processes import Runner
+from bob.backups.rbd import Gone, Rbd, snapshot_name
+from bob.backups.restic import Damaged, TargetFault
+from bob.backups.store import Store
+from bob.backups.target import Target
+from bob.operations.record import new_id
+from tests.contract.computeha.small_ceph import SmallCeph
+from tests.sftp import await_port
+
+pytestmark = pytest.mark.day_two
+ADDRESS, MB = "127.44.0.1", 2**20
+
+
+@pytest.fixture(scope="module")
+def ceph(tmp_path_factory):
+    made = SmallCeph(tmp_path_factory.mktemp("ceph"), ADDRESS)
+    try:
+        made.start()
+        made.ask("osd pool create", pool="volumes", pg_num=4)
+        yield made
+    finally:
+        made.stop()
+
+
+@pytest.fixture
+def rbd(ceph):
+    return Rbd(Runner(), ceph.environment | {"CEPH_CONF": str(ceph.config)})
+
+
+@pytest.fixture
+def store(rbd, tmp_path):
+    with restic.opened(Target(url=str(tmp_path), key="key"), Runner()) as repository:
+        repository.ensure()
+        yield Store("nas", repository, rbd)
+
+
+@pytest.fixture
+def disk(rbd):
+    """A clone, like a VM's."""
+    rbd.do("create", "--size=32M", parent := f"vms/{uuid.uuid4()}")
+    change(rbd, parent, written(0, 14 * MB))
+    rbd.do("snap", "create", f"{parent}@snap")
+    rbd.do("clone", "--rbd-default-clone-format=2", f"{parent}@snap", f"{parent}_disk")
+    return f"{parent}_disk"
+
+
+def written(offset, size):
+    return struct.pack("<cQQ", b"w", offset, size) + random.Random(offset).randbytes(size)
+
+
+def trimmed(offset, size):
+    return struct.pack("<cQQ", b"z", offset, size)
+
+
+def change(rbd, image, *records):
+    with tempfile.NamedTemporaryFile(buffering=0) as file:
+        file.write(b"".join((b"rbd diff v1\n", *records, b"e")))
+        rbd.do("import-diff", file.name, image)
+
+
+def digest(rbd, image):
+    return hashlib.sha256(rbd.runner.run(rbd.command("export", image, "-"), 60)).hexdigest()
+
+
+def back_up(store, image):
+    backup = Backup(id=new_id(), kind="vm", subject="id", name='a, "b" ü%2C')
+    store.rbd.do("snap", "create", f"{image}@{snapshot_name('nas', backup.id)}")
+    return store.save(backup, [image], {"note": "kept"})
+
+
+def restored(store, backup):
+    store.restore(backup.parts[0], image := f"vms/{uuid.uuid4()}", "vms/part", int)
+    return digest(store.rbd, image)
+
+
+def test_every_state_comes_back_through_writes_trims_growth_and_rollback(store, rbd, disk):
+    states = []
+
+    def keep():
+        states.append((back_up(store, disk), digest(rbd, disk)))
+        return states[-1][0].read
+
+    rbd.do("snap", "create", f"{disk}@own")
+    assert keep() > 14 * MB
+    assert keep() == 0
+    change(rbd, disk, written(20 * MB, 4096))
+    assert 4096 < keep() < 5000
+    change(rbd, disk, written(MB, 512), trimmed(4 * MB, 6 * MB), trimmed(20 * MB, 4 * MB))
+    rbd.do("resize", "--size=40M", disk)
+    keep()
+    rbd.do("snap", "rollback", f"{disk}@own")
+    keep()
+    assert len(rbd.snapshots(disk)) == 2
+    store = replace(store)  # as on another leader
+    assert store.catalog.backups == [backup for backup, _ in states]
+    store.remove([states.pop(0)[0]])
+    assert [restored(store, backup) for backup, _ in states] == [known for _, known in states]
+    assert store.description(states[0][0]) == {"note": "kept"}
+    store.sweep(())
+    assert list(rbd.snapshots(disk)) == ["own"]
+
+
+def test_a_disk_whose_snapshot_is_deleted_meanwhile_gets_no_backup(store, rbd, disk, monkeypatch):
+    def progress(total):
+        if MB < total <= 2 * MB:
+            rbd.do("snap", "purge", disk)
+
+    monkeypatch.setattr(store, "_progress", lambda _: progress)
+    with pytest.raises(Gone):
+        back_up(store, disk)
+    del store.catalog
+    store.remove(())
+    assert store.repository.snapshots() == []
+
+
+def test_damage_is_found_in_all_backups_that_need_it_and_restores_nothing(store, disk, tmp_path):
+    backups = [back_up(store, disk), back_up(store, disk)]
+    pack = max(tmp_path.glob("data/*/*"), key=lambda each: each.stat().st_size)
+    with pack.open("r+b") as file:
+        file.write(b"rot")
+    assert list(store.verify(backups)) == [each.id for each in backups]
+    with pytest.raises(Damaged):
+        store.restore(backups[1].parts[0], "vms/never", "vms/part", int)
+    assert not store.rbd.exists("vms/never")
+    pack.unlink()
+    with pytest.raises(Damaged):
+        store.remove(backups[:1])
+    assert replace(store).catalog.backups == backups
+
+
+def test_a_replacement_can_be_repeated_and_keeps_the_size(rbd, disk):
+    rbd.do("create", "--size=8M", "vms/new")
+    before = digest(rbd, disk)
+    for _ in range(2):
+        rbd.replace(disk, "vms/new")
+    assert digest(rbd, disk) == hashlib.sha256(bytes(32 * MB)).hexdigest()
+    assert digest(rbd, "vms/new-old") == before
+
+
+@pytest.mark.full
+def test_s3(ceph, rbd, disk):
+    ceph.serve_s3(7480, "user", "secret")
+    await_port(ADDRESS, 7480)
+    login = {"url": f"s3+http://{ADDRESS}:7480/bucket/prod", "key": "key", "access_key": "user"}
+    with restic.opened(Target(**login, secret_key="secret"), Runner()) as repository:
+        repository.ensure()
+        store = Store("nas", repository, rbd)
+        assert restored(store, back_up(store, disk)) == digest(rbd, disk)
+    wrong = restic.opened(Target(**login, secret_key="wrong"), Runner())
+    with wrong as repository, pytest.raises(TargetFault, match="rejects the credentials"):
+        repository.ensure()

@@ -1,0 +1,137 @@
+"""Backups, restores and drills of real VMs."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.lab import day_two
+from tests.lab.everyday import MARKS, inside, rbd_images, run, shown, tiny
+
+pytestmark = [*MARKS[1:], pytest.mark.day_two]
+READ = "sudo mount /dev/vdb /mnt; cat note /mnt/note"
+
+
+@pytest.fixture(scope="module", autouse=True)
+def target(cloud, tmp_path_factory):
+    directory = tmp_path_factory.mktemp("target")
+    with day_two.outside(cloud.lab, directory) as words:
+        cloud.bob("backups", "target", "add", "nas", *words)
+        yield directory / "repository"
+        cloud.bob("backups", "target", "rm", "nas", "--yes")
+    assert snapshots(cloud) == []
+    assert "bob-restore" not in str(rbd_images(cloud))
+
+
+def snapshots(cloud):
+    listed = cloud.lab.on("n1", "rbd ls -l vms; rbd ls -l volumes").split()
+    return [each for each in listed if "@backup." in each]
+
+
+def backups(cloud, *name):
+    return cloud.asked("backups", "ls", *name)["backups"]
+
+
+def with_data(cloud, key, name):
+    """A tiny VM with a volume that has 100 MB."""
+    (vm,) = tiny(cloud, key, name)
+    volume = cloud.asked("vm", "disk", "add", name, "1")["disks"][1]["volume"]
+    fill = "--io-type write --io-size 4M --io-total 100M"
+    cloud.lab.on("n1", f"rbd bench {fill} volumes/volume-{volume}")
+    return vm, volume
+
+
+def test_a_vm_comes_back_in_place_after_its_deletion_and_in_a_drill(cloud, key):
+    vm = cloud.launch(key, "web")
+    cloud.bob("vm", "disk", "add", "web", "1")
+    inside(cloud, "web", "sudo sh -ec 'mkfs.ext4 -q /dev/vdb; mount /dev/vdb /mnt'")
+    for word in ("first", "second"):  # no sync: only the freeze brings it to the disks
+        inside(cloud, "web", f"echo {word} | sudo tee note /mnt/note")
+        cloud.bob("vm", "backup", "web")
+    first, second = backups(cloud, "web")
+    assert (first["frozen"], second["read"] < first["read"] / 10) == (True, True)
+    cloud.bob("vm", "snapshot", "web", "kept")
+    cloud.bob("vm", "restore", "web", "--at", first["time"], "--yes")
+    assert inside(cloud, "web", READ) == ["first", "first"]
+    cloud.bob("vm", "backup", "web")
+    cloud.bob("vm", "rollback", "web", "kept", "--yes")
+    assert inside(cloud, "web", READ) == ["second", "second"]
+    cloud.bob("vm", "rm", "web", "--yes")
+    assert vm["id"] not in str(rbd_images(cloud))
+    cloud.bob("vm", "restore", "web", "--at", second["id"])
+    assert shown(cloud, "web")["address"] == vm["address"]
+    assert inside(cloud, "web", READ) == ["second", "second"]
+    cloud.bob("vm", "snapshot", "web", "works")
+    cloud.bob("vm", "rm", "web", "--yes")
+
+    cloud.bob("backups", "drill")
+    (known,) = cloud.asked("backups", "target", "ls")["targets"]
+    assert known["drill"]["proof"] == "its guest agent answered"
+    assert "bob-drill" not in cloud.bob("vm", "ls")
+
+
+def test_single_files(cloud, key, tmp_path):
+    # libguestfs boots the host's kernel, and emulated hosts have none.
+    kernel = "INITRD=No apt-get install -qy --no-install-recommends linux-image-cloud-amd64"
+    cloud.lab.on("n1", f"apt-get update -q && {kernel}")
+    cloud.launch(key, "files")
+    inside(cloud, "files", "echo kept >'my note'")
+    cloud.bob("vm", "backup", "files")
+    cloud.bob("vm", "rm", "files", "--yes")
+    words = "vm", "restore", "files", "--to", str(tmp_path), "--file"
+    for path in ("/home/debian", "/dev/sda1:/home/debian/my note"):
+        cloud.bob(*words, path)
+    assert [each.read_text() for each in tmp_path.rglob("my note")] == ["kept\n"] * 2
+    assert "already exists" in run(cloud, *words, "/home/debian").stderr
+    assert "No such file" in run(cloud, *words, "/nothing").stderr
+
+
+def test_a_run_survives_its_leader_and_a_deleted_vm(cloud, key):
+    tiny(cloud, key, "cache")
+    cloud.bob("vm", "backup", "cache", "--exclude")
+    doomed, volume = with_data(cloud, key, "doomed")
+    with_data(cloud, key, "stays")
+    spare = cloud.openstack().create_volume(1, name="spare")
+    cloud.bob("backups", "schedule", "daily", "--limit", "8", "--drills", "off")
+    day_two.await_said(cloud.lab, "backing up stays: ")
+    cloud.lab.on(day_two.leader(cloud.lab), "systemctl kill --signal KILL bob-agent")
+    day_two.await_said(cloud.lab, "backing up doomed: ")
+    cloud.bob("vm", "rm", "doomed", "--yes")
+    day_two.await_idle(cloud.lab)
+    cloud.bob("backups", "schedule", "off", "--limit", "0")
+    (known,) = cloud.asked("backups", "target", "ls")["targets"]
+    assert (known["errors"], bool(known["last_complete"])) == ({}, True)
+    names = {each["name"] for each in backups(cloud)}
+    assert (names >= {"stays", "spare", "tiny"}, "cache" in names) == (True, False)
+    assert len(backups(cloud, cloud.lab.sandbox.name)) == 1
+    assert not any(ident in str(rbd_images(cloud)) for ident in (doomed["id"], volume))
+    disks = [each.partition("@")[0] for each in snapshots(cloud)]
+    assert len(disks) == len(set(disks))
+
+    cloud.bob("vm", "restore", "stays", "--as", "copy")
+    assert shown(cloud, "copy")["address"] != shown(cloud, "stays")["address"]
+    cloud.bob("backups", "restore", "tiny", "--as", "from-image")
+    made = cloud.openstack().get_volume("from-image")
+    assert "tiny guest" in cloud.lab.on(
+        "n1", f"rbd export volumes/volume-{made.id} - | head -c 512 | cat -v"
+    )
+    for each in (spare, made):
+        cloud.openstack().delete_volume(each.id)
+    cloud.bob("vm", "rm", "cache", "stays", "copy", "--yes")
+
+
+def test_a_lost_target_and_a_damaged_backup_are_reported_and_harm_no_vm(cloud, key, target):
+    with_data(cloud, key, "small")
+    old = set(target.glob("data/*/*"))
+    cloud.bob("vm", "backup", "small")
+    before = snapshots(cloud)
+    away = target.rename(target.with_name("away"))
+    assert "has no repository" in run(cloud, "vm", "backup", "small").stderr
+    day_two.await_finding(cloud.lab, "has no repository")
+    away.rename(target)
+    for pack in set(target.glob("data/*/*")) - old:
+        pack.write_bytes(bytes(pack.stat().st_size))
+    assert "damaged" in run(cloud, "vm", "restore", "small", "--yes").stderr
+    assert (shown(cloud, "small")["state"], snapshots(cloud)) == ("runs", before)
+    assert "1 backups of small are damaged" in run(cloud, "backups", "verify", "small").stderr
+    assert backups(cloud, "small")[0]["damaged"]
+    cloud.bob("vm", "rm", "small", "--yes")

@@ -1,0 +1,42 @@
+"""The whole sandbox is destroyed, and its cloud comes back from the backup target."""
+
+from __future__ import annotations
+
+import time
+
+import pytest
+
+from tests.lab import day_two
+from tests.lab.clouds import BUILD_SECONDS, SMALL, given_or_new, new_key
+from tests.lab.everyday import MARKS, inside, run
+
+pytestmark = [*MARKS[1:], pytest.mark.day_two]
+
+
+def test_a_file_is_read_over_ssh_on_new_hosts(without_orphans, tmp_path):
+    with given_or_new("disaster") as cloud:
+        lab, key = cloud.lab, new_key(tmp_path)
+        cloud.bob("user", "add", "dev", "--project", "lab", "--file", f"{tmp_path}/clouds.yaml")
+        member = "--cluster", f"{tmp_path}/clouds.yaml"
+        lab.bob("launch", "precious", "--key", key, *SMALL, *member)
+        cloud.bob("vm", "disk", "add", "precious", "1")
+        inside(cloud, "precious", "echo survives | sudo tee note /dev/vdb")
+        cloud.bob("vm", "snapshot", "precious", "old")
+        with day_two.outside(lab, tmp_path) as target:
+            cloud.bob("backups", "target", "add", "offsite", *target)
+            cloud.bob("backups", "run", "--target", "offsite")
+        day_two.lose_everything(lab)
+
+        with day_two.outside(lab, tmp_path) as target:
+            hosts = f"--ssh-key={lab.sandbox.layout.ssh_key}", f"--file={tmp_path}/new.yaml"
+            began = time.monotonic()
+            lab.bob("backups", "recover", *target, *hosts, "--yes", seconds=2 * BUILD_SECONDS)
+            print(f"recovery: {time.monotonic() - began:.0f} s")
+            assert inside(cloud, "precious", "sudo head -qn1 note /dev/vdb") == ["survives"] * 2
+            assert "precious" in lab.bob("vm", "ls", *member).stdout
+            assert "incomplete" in run(cloud, "vm", "rollback", "precious", "--yes").stderr
+            cloud.launch(key, "fresh", "--no-wait")
+            cloud.bob("vm", "rm", "fresh", "--yes")
+            cloud.bob("vm", "restore", "precious", "--as", "copy", "--target", "offsite")
+            assert "copy" in lab.bob("vm", "ls", *member).stdout
+            cloud.bob("vm", "backup", "precious", "--target", "offsite")
