@@ -19,11 +19,12 @@ from bob.clients.api import majority
 from bob.members.servers import judge
 from bob.operations.duty import Action, Memory, Say, Submit
 from bob.operations.record import Request
-from bob.state.view import ClusterView
+from bob.state.view import MAINTENANCE, ClusterView
 
 SCOPES = ("servers", "cluster")
 INTERVAL = 2.0
 UNABLE_SECONDS = 3600.0  # what kept a client from becoming a server may be mended by then
+BOOT_SECONDS = 1200
 TIMES = ("lost", "strayed", "quiet")
 
 
@@ -106,7 +107,7 @@ def _spec(
         if seconds >= judge.STABLE_SECONDS and _strays(view, name):
             return Submit(Request("promote", name), f"{name} should be a server but is not")
     for name in sorted(lost, key=lost.__getitem__, reverse=True):
-        if lost[name] >= view.cluster.server_grace and trouble(view, name):
+        if lost[name] >= _grace(view, name) and trouble(view, name):
             return _replacement(view, name, last, f"{name} has been down for {lost[name]:.0f} s")
     for name in view.clients:
         if judge.acts(view, name) and not judge.stranded(view, name) and _can_leave(view, name):
@@ -122,6 +123,12 @@ def _spec(
         zone = view.specs[worst].zone
         return _replaced(worst, other, f"zone {zone} has more servers than that of {other}")
     return None
+
+
+def _grace(view: ClusterView, node: str) -> int:
+    """Longer for a server that is booting after an update or a shutdown."""
+    updated = "hosts" in view.held and view.specs[node].state == MAINTENANCE
+    return max(view.cluster.server_grace, BOOT_SECONDS if updated or "power" in view.held else 0)
 
 
 def _replacement(view: ClusterView, lost: str, last: Collection[str], reason: str) -> Submit | None:
@@ -148,11 +155,11 @@ def _strays(view: ClusterView, node: str) -> bool:
 
 
 def _tell(view: ClusterView, lost: dict[str, float]) -> Iterator[Say]:
-    count, wanted, grace = len(view.servers), judge.wanted_servers(view), view.cluster.server_grace
+    count, wanted = len(view.servers), judge.wanted_servers(view)
     for name, seconds in lost.items():
         if why := trouble(view, name):
             after = f"server {name} has been {why} for {seconds:.0f} s"
-            if seconds < grace:
+            if seconds < (grace := _grace(view, name)):
                 yield Say(f"{after}; replaced after {grace} s")
             elif not judge.best(view, name):
                 yield Say(f"{after}; no other node can replace it")

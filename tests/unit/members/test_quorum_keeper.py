@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import replace
 
 import pytest
 
@@ -91,6 +92,14 @@ def test_a_lost_server_has_its_grace() -> None:
         ["server n3 has been down on mgmt for 59 s; replaced after 60 s"],
     )
     assert after(found, 60)[0] == ["replace-server n3 n4"]
+
+
+def test_a_server_that_reboots_for_an_update_has_time_to_boot() -> None:
+    found = replace(view(down=["n3"], server_grace=60), held={"hosts": "1"})
+    assert after(found, 60)[0] == ["replace-server n3 n4"]
+    drained = found.specs["n3"].model_copy(update={"state": "maintenance"})
+    found = replace(found, specs={**found.specs, "n3": drained})
+    assert (after(found, 600)[0], after(found, 1200)[0]) == ([], ["replace-server n3 n4"])
 
 
 def test_nobody_is_left_to_replace_it() -> None:
