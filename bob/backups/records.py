@@ -16,8 +16,6 @@ from bob.state.cluster_records import ClusterRecords
 from bob.state.routines import Routine
 
 PREFIX = "backups/"
-RECOVERY = "recovery"
-"""A routine that exists during a disaster recovery."""
 _HISTORY = TypeAdapter(list[Backup])
 
 

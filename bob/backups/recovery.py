@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 import tempfile
 import time
@@ -28,15 +29,22 @@ from bob.keys import (
     ACTIVE,
     BACKUP_TARGETS,
     BACKUPS,
+    HA_ASKED,
+    HA_EVACUATIONS,
+    HA_HOSTS,
     OPERATIONS,
     ROUTINES,
     STORAGE_REPORT_KEY,
     TASKS,
 )
 from bob.provision.host_report import CLAIM_FILE
+from bob.services.specs import read_specs
 from bob.state.cluster_records import ClusterRecords
+from bob.state.operator_context import Context
+from bob.state.view import RECOVERY
 from bob.storage import record as storage
 from bob.upkeep.backup import content, sealing
+from bob.waiting import wait_for
 from inventory import Cluster
 
 PROGRESS = "progress.json"
@@ -149,17 +157,39 @@ def check_inventory(new: Cluster, former: Cluster, file: Path) -> None:
 
 
 def adapt(consul: Consul, name: str, target: Target) -> None:
-    """Remove from a restored Consul what was lost with the old hosts.
+    """Remove from a restored Consul what was lost with the old hosts, like their fencing.
 
     Ceph keeps its id and keys, because Glance, Cinder and Nova have stored them.
     """
     cluster = ClusterRecords(consul)
-    cluster.put(ROUTINES + records.RECOVERY, "{}")
+    _run_only(consul)
     if entry := consul.kv.get(storage.RECORD):
         old = storage.Storage.model_validate_json(entry.value)
         cluster.put(storage.RECORD, storage.Storage(fsid=old.fsid).model_dump_json())
-    for prefix in (OPERATIONS, ACTIVE, TASKS, BACKUPS):
+    for prefix in (OPERATIONS, ACTIVE, TASKS, BACKUPS, HA_HOSTS, HA_EVACUATIONS, HA_ASKED):
         cluster.delete_tree(prefix)
     cluster.put(STORAGE_REPORT_KEY, None)
     cluster.put(BACKUP_TARGETS + name, target.model_dump_json())
     records.update(cluster, name, url=target.url)
+
+
+def _run_only(consul: Consul, *services: str) -> None:
+    stopped = sorted(read_specs(consul).keys() - {*services})
+    consul.kv.put(ROUTINES + RECOVERY, json.dumps({"stopped": stopped}))
+
+
+def stop_services(context: Context) -> None:
+    """Without their images and data they would restart for hours, and slow the restore down."""
+    for name in read_specs(context.consul()):
+        if context.nomad().jobs.get(name):
+            context.nomad().jobs.deregister(name)
+
+
+def start_services(context: Context, *services: str) -> None:
+    """Wait until the robot has registered those that the cluster has."""
+    _run_only(context.management(), *services)
+    wanted, jobs = read_specs(context.consul()).keys() & {*services}, context.nomad().jobs
+    wait_for(
+        lambda: all(job and not job["Stop"] for job in map(jobs.get, wanted)),
+        what=f"the start of {', '.join(wanted)}", deadline=600.0, interval=2.0,
+    )  # fmt: skip

@@ -23,7 +23,7 @@ from bob.operations.step import OperationContext
 from bob.provision.agent_config import own_node
 from bob.provision.agents import BOB_DATA_DIR, BOB_RUN_DIR, BOB_UNIT
 from bob.state.routines import DAY
-from bob.state.view import ClusterView
+from bob.state.view import RECOVERY, ClusterView
 from bob.storage import record as storage
 from bob.waiting import Deadline
 
@@ -51,7 +51,7 @@ class OnTarget(Kind):
     def check(self, request: Request, view: ClusterView) -> None:
         if records.scope(request.target) not in view.routines:
             raise UsageError(f"there is no backup target {request.target}")
-        if records.RECOVERY in view.routines:
+        if RECOVERY in view.routines:
             raise PreflightRefused(
                 "a disaster recovery is unfinished", cure="Run bob backups recover again."
             )

@@ -64,7 +64,8 @@ def recover(
     finally:
         if not state.done:
             state.close()
-    state.once("init", lambda: init(file=file, accept=["inventory-change"], yes=True))
+    with console.out.capture():  # its advice to deploy a cloud would mislead
+        state.once("init", lambda: init(file=file, accept=["inventory-change"], yes=True))
     _rebuild(context := Context.load(name), state, target)
     state.close()
     tell(f"{name} is back as of {when}. See: bob vm ls")
@@ -89,8 +90,14 @@ def _rebuild(context: Context, state: Recovery, target: Target) -> None:
                 (DATA_LOSS, run.OLD_OPERATIONS), say,
                 lambda: recovery.adapt(context.management(), state.target, target),
             )  # fmt: skip
+        recovery.stop_services(context)
+
+    def restore_images() -> None:
+        recovery.start_services(context, "registry")
+        _reinstall.reinstall(context)
 
     def restore_database() -> None:
+        recovery.start_services(context, "registry", "mariadb")
         options = Options(accept=[DATA_LOSS], cluster=context.cluster, yes=True)
         db.restore(backup=str(state.directory / DATABASE), **vars(options))
 
@@ -99,7 +106,7 @@ def _rebuild(context: Context, state: Recovery, target: Target) -> None:
         state.once("ceph", lambda: follow(context, Request("deploy-storage", "ceph")))
         params = {"backup": state.backup.id, "until": state.until}
         state.once("disks", lambda: follow(context, Request("recover-disks", state.target, params)))
-    state.once("services", lambda: _reinstall.reinstall(context))
+    state.once("services", restore_images)
     if (state.directory / DATABASE).exists():
         state.once("database", restore_database)
     follow(context, Request("finish-recovery", state.target))

@@ -109,6 +109,8 @@ class ReconcileVms(Step[OperationContext]):
         self, context: OperationContext, running: Mapping[str, Sequence[str]]
     ) -> dict[str, list[str]]:
         strays: dict[str, list[str]] = {}
+        if not any(running.values()):
+            return strays
         nova = NovaReader(admin_login(context))
         for host, vms in running.items():
             for vm in vms:

@@ -23,6 +23,7 @@ SERVER, CLIENT = "server", "client"
 JOINING, MEMBER, MAINTENANCE, LEAVING = "joining", "member", "maintenance", "leaving"
 IN_SERVICE, FENCED = "in service", "fenced"
 OPEN = "open"  # the phase of a host where virtual machines may run
+RECOVERY = "recovery"  # a routine during a disaster recovery; it lists the `stopped` services
 WAITING = ("fencing", "evacuating", "unfencing")  # VMs of the host are about to start somewhere
 
 

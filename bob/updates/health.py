@@ -28,6 +28,9 @@ def of_cluster(view: ClusterView) -> Iterator[str]:
     for name, host in view.compute.items():
         if name in members and host.stage != IN_SERVICE:
             yield f"{name} is {host.stage} in compute HA"
+    for name in view.services:
+        if name not in view.jobs or view.jobs[name].stopped:
+            yield f"{name} is stopped"
     yield from short(view, view.services)
     for check in view.failing:
         if check.service_name in view.services and check.node in members:

@@ -9,10 +9,10 @@ from bob.monitoring import documents
 from bob.operations.duty import Action, Do, Memory, Submit
 from bob.operations.record import Request
 from bob.operations.step import LeaderContext
-from bob.state.view import ClusterView
+from bob.state.view import RECOVERY, ClusterView
 from healthcheck.findings import Finding, Level
 
-WAITS_FOR = frozenset({"cluster", "power", "hosts", "backup/mariadb"})
+WAITS_FOR = frozenset({"cluster", "power"})
 NO_TARGET = Finding(
     Level.NOTE, "backups", "no VM is backed up", "Add a target: bob backups target add NAME URL"
 )
@@ -36,11 +36,11 @@ class BackupSchedule:
 
         if found != memory.get("reported", None if targets else []):
             actions.append(Do("report on the backups", report))
-        if records.RECOVERY in view.routines or WAITS_FOR & view.held.keys():
+        if RECOVERY in view.routines or WAITS_FOR & view.held.keys():
             return actions
+        if any(records.scope(name) in view.held for name in targets):
+            return actions  # one at a time, so that the limit holds
         for name, status in targets.items():
-            if records.scope(name) in view.held:
-                continue
             if due := decide.backup_due(status, view.now):
                 return [*actions, Submit(Request("back-up", name, {"due": due}), "it is due")]
             if decide.drill_due(status, view.now):

@@ -9,7 +9,7 @@ from bob.operations.once import Once
 from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
 from bob.projects.api import VOLUME, Api
-from bob.state.view import ClusterView
+from bob.state.view import RECOVERY, ClusterView
 from bob.updates.health import await_health
 from bob.waiting import Deadline
 
@@ -18,9 +18,10 @@ class AwaitCloud(Once):
     """nova-compute starts the VMs that were running."""
 
     name = "health"
-    title = "Wait until the cloud is healthy"
+    title = "Start the services, and wait until the cloud is healthy"
 
     def run(self, context: OperationContext, deadline: Deadline) -> None:
+        context.records.put(ROUTINES + RECOVERY, "{}")
         await_health(context, deadline)
 
 
@@ -37,7 +38,7 @@ class Finish(Once):
             for each in api.listed(VOLUME, "/snapshots", "snapshots", all_tenants=1):
                 if each["status"] == "available" and f"snapshot-{each['id']}" not in there:
                     api.delete(VOLUME, f"/snapshots/{each['id']}")
-        context.records.put(ROUTINES + records.RECOVERY, None)
+        context.records.put(ROUTINES + RECOVERY, None)
 
 
 class FinishRecovery(Kind):

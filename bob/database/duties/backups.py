@@ -19,7 +19,7 @@ from bob.services.catalogue.render import default
 from bob.services.configuration.store import newest
 from bob.state import backups
 from bob.state.backups import Backups
-from bob.state.view import ClusterView
+from bob.state.view import RECOVERY, ClusterView
 
 INTERVAL = 60.0
 NOTE_SECONDS = 900.0
@@ -54,7 +54,7 @@ class BackUp:
     interval = INTERVAL
 
     def decide(self, view: ClusterView, now: float, memory: Memory) -> Sequence[Action]:
-        if SERVICE not in view.services:
+        if SERVICE not in view.services or RECOVERY in view.routines:
             return ()
         actions: list[Action] = []
         noted = (view.generations.get(SERVICE, 0), SERVICE in view.backups)

@@ -28,7 +28,7 @@ from bob.services.jobs import draft, is_current, marks_of, register
 from bob.services.places import count_of, needs_places, placed, places_of
 from bob.services.specs import RecordedSpec, change_spec, parse_spec, read_spec, remember_version
 from bob.services.steps import catalogue_in
-from bob.state.view import ClusterView
+from bob.state.view import RECOVERY, ClusterView
 
 RECONCILER = "reconciler"  # stands for an operation in the marks of a job
 INTERVAL = 3.0
@@ -105,10 +105,11 @@ class ServiceKeeper:
             return ()
         for name in [name for name in memory if name not in view.services]:
             del memory[name]
+        stopped = view.routines.get(RECOVERY, {}).get("stopped", ())
         return tuple(
             action
             for name, document in sorted(view.services.items())
-            if f"service/{name}" not in view.held
+            if f"service/{name}" not in view.held and name not in stopped
             for action in self._judge(view, name, document, now, memory)
         )
 
