@@ -14,18 +14,20 @@ from bob.backups.store import Store
 from bob.backups.subjects import Subject
 from bob.database import carrying
 from bob.database.backups import name_of
-from bob.database.operations.db_backup import MakeBackup, address, image_of
+from bob.database.operations.db_backup import address, image_of
 from bob.database.state import SERVICE
-from bob.errors import Temporary
-from bob.operations.record import new_id
-from bob.operations.step import OperationContext, Phase
+from bob.operations.kind import submit
+from bob.operations.record import ROBOT, ConsulStore, Request, new_id
+from bob.operations.step import OperationContext
+from bob.operations.watch import failure
 from bob.paths import private_folder
 from bob.provision.host_report import CLAIM_FILE
 from bob.state import backups
 from bob.upkeep.backup import content, sealing
-from bob.waiting import Deadline
+from bob.waiting import Deadline, wait_for
 
 CLUSTER, DATABASE = "cluster", "database"
+DATABASE_SECONDS = 3600.0
 
 
 def cluster_id() -> str:
@@ -49,11 +51,23 @@ def save(context: OperationContext, store: Store, covered: Sequence[Subject]) ->
     store.commit(backup.model_copy(update=fields), described)
 
 
+def _new_database_backup(context: OperationContext) -> backups.Backup:
+    """By an operation of its own, so that a long run does not lock the database's commands out."""
+    operations = ConsulStore(context.consul, context.leader)
+    ident = submit(operations, Request("db-backup", SERVICE), context.view(), ROBOT).operation.id
+
+    def made() -> backups.Backup | None:
+        if error := failure(operations.read(ident)[0]):
+            raise error
+        return backups.read(context.consul, SERVICE).find(name_of(ident))
+
+    limit = Deadline(DATABASE_SECONDS, context.clock)
+    return wait_for(made, what="the backup of the database", deadline=limit, interval=2.0)
+
+
 def _save_database(context: OperationContext, store: Store, backup: Backup) -> Part:
-    Phase("", "", MakeBackup()).apply(context, Deadline(0, context.clock))
-    if not (made := backups.read(context.consul, SERVICE).find(name_of(context.operation.id))):
-        raise Temporary("the backup of the database is gone")
-    file = private_folder(steps.HOME / DATABASE) / DATABASE
+    made = _new_database_backup(context)
+    file = private_folder(steps.HOME / f"{DATABASE}-{store.name}") / DATABASE
     try:
         where = address(context.records.cluster().nodes, made.node)
         carrying.fetch(context.nomad, image_of(context.consul), made, where, file, context.say)

@@ -50,8 +50,8 @@ FAULTS: Sequence[tuple[str, type[BobError], str]] = (
     (r"timed out|timeout|connect|resolve|no such host|sftp session", TargetFault, "is unreachable"),
     (r"unable to open config", NoRepository, "has no repository; check its path and its mount"),
     (r"ssh_fx_failure", TargetFault, "refuses the write; it may be full or read-only"),
-    (r"ciphertext|hash|invalid data|not found|not exist|no such|contains errors|eof|loading blob",
-     Damaged, "has damaged data"),
+    (r"ciphertext|decrypt|nonce|hash|invalid data|loading blob|eof", Damaged, "has damaged data"),
+    (r"not found|not exist|no such|contains errors", Damaged, "has damaged or missing data"),
 )  # fmt: skip
 
 

@@ -9,6 +9,7 @@ from http import HTTPStatus
 
 from bob.backups import decide, new_vm, records, steps, subjects
 from bob.backups.catalog import Backup, Part
+from bob.backups.restic import Damaged
 from bob.backups.steps import StoreStep
 from bob.backups.store import Store
 from bob.backups.subjects import HOST, MISSING, TASK, volume_image
@@ -104,6 +105,13 @@ class Fetch(StoreStep):
 
     def use(self, context: OperationContext, store: Store) -> None:
         backup = self.chosen(context, store)
+        try:
+            self._fetch(context, store, backup)
+        except Damaged:
+            records.update(context.records, store.name, damaged=tuple({*store.damaged, backup.id}))
+            raise
+
+    def _fetch(self, context: OperationContext, store: Store, backup: Backup) -> None:
         note(context, "backup", backup.model_dump())
         note(context, "description", description := store.description(backup))
         if context.request.params.get("in_place"):

@@ -78,9 +78,13 @@ class Store:
         """From here on the backup exists."""
         catalog = self.catalog
         with tempfile.TemporaryFile() as file:
-            file.write(json.dumps(description).encode())
+            size = file.write(json.dumps(description).encode())
             snapshot = self.repository.put(backup.manifest, file, backup.tag)
-        catalog.streams[backup.manifest] = Stream(backup.manifest, snapshot)
+        try:
+            self._accept(Stream(backup.manifest, snapshot), size)
+        except Damaged:
+            self.repository.forget([snapshot])
+            raise
         catalog.add(backup)
         return backup
 

@@ -45,16 +45,24 @@ def new_target():
 
 
 def back_up(environment, target):
-    """Seconds, bytes read, and the largest process in MB. It includes reading the backup back."""
+    """Seconds in all and for reading it back, bytes read, and the largest process in MB."""
     began, rbd = time.monotonic(), Rbd(Runner(), environment)
     backup = Backup(id=new_id(), kind="vm", subject="id", name="bench")
     rbd.do("snap", "create", f"{IMAGE}@{snapshot_name('bench', backup.id)}")
     with restic.opened(target, Runner()) as repository:
+        verify, checks = repository.verify, []
+
+        def timed(*words):
+            start, size = time.monotonic(), verify(*words)
+            checks.append(time.monotonic() - start)
+            return size
+
+        repository.verify = timed
         read = Store("bench", repository, rbd).save(backup, [IMAGE], {}).read
     peaks = (
         resource.getrusage(w).ru_maxrss for w in (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN)
     )
-    return time.monotonic() - began, read, max(peaks) / 1024
+    return time.monotonic() - began, sum(checks), read, max(peaks) / 1024
 
 
 def stored(target):
@@ -72,13 +80,14 @@ def measure(rbd, gigabytes):
         subprocess.run(["sh", "-c", plain], env=rbd.environment | login, check=True)
         reference = time.monotonic() - began
     with new_target() as target, ProcessPoolExecutor(1) as fresh:
-        full, _, memory = fresh.submit(back_up, rbd.environment, target).result()
+        full, check, _, memory = fresh.submit(back_up, rbd.environment, target).result()
         before = stored(target)
         write(rbd, random.Random(1).sample(range(0, size, BLOCK), size // BLOCK // 100), BLOCK)
-        later, read, _ = back_up(rbd.environment, target)
+        later, _, read, _ = back_up(rbd.environment, target)
         print(
             f"{gigabytes} GB: rbd export into restic {reference:.1f} s, Bob {full:.1f} s, speed "
             f"{reference / full:.2f} (goal 0.7), {memory:.0f} MB of memory\n"
+            f"  without {check:.1f} s for reading it back: {reference / (full - check):.2f}\n"
             f"  1 % changed: {later:.1f} s, {later / full:.2f} of the full time (goal 0.1), read "
             f"{read / size:.1%}, sent {(stored(target) - before) / size:.1%}",
             flush=True,

@@ -16,13 +16,11 @@ from bob.backups import catalog, cloud_state, decide, records, retention, steps,
 from bob.backups.restic import Locked, TargetFault
 from bob.backups.steps import OnTarget, StoreStep
 from bob.backups.store import Store
-from bob.database.operations.db_backup import MakeBackup
 from bob.errors import BobError, Permanent, PreflightRefused
 from bob.operations.once import INTERRUPTIONS, note, recall
 from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
 from bob.projects.api import COMPUTE, Api
-from bob.state.view import ClusterView
 from bob.waiting import Deadline
 
 NOVA_PATCH = "sidecars.compute.backups"
@@ -48,8 +46,6 @@ class Saving(StoreStep):
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
         super().undo(context, deadline)
-        if "mariadb" in context.view().services:
-            MakeBackup().undo(context, deadline)
         with steps.store_of(context) as store:
             _sweep(context, store)
 
@@ -88,6 +84,9 @@ class SaveAll(Saving):
 
     def use(self, context: OperationContext, store: Store) -> None:
         store.repository.unlock()
+        if self.work in steps.status_of(context).errors:  # the target may be full
+            with suppress(Permanent):
+                Expire().use(context, store)
         steps.publish(context, store)
         due, failures = recall(context, "due"), list[str]()
         api = Api(context) if "compute" in context.view().services else None
@@ -153,10 +152,6 @@ class BackUp(OnTarget):
     """See the module."""
 
     name = "back-up"
-
-    def scopes(self, request: Request, view: ClusterView) -> tuple[str, ...]:
-        database = () if "vm" in request.params else ("backup/mariadb",)
-        return (*super().scopes(request, view), *database)
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
         return (SaveVm(),) if "vm" in request.params else (SaveAll(), Expire(), Report())

@@ -128,11 +128,14 @@ def test_a_disk_whose_snapshot_is_deleted_meanwhile_gets_no_backup(store, rbd, d
     assert store.repository.snapshots() == []
 
 
-def test_damage_is_found_in_all_backups_that_need_it_and_restores_nothing(store, disk, tmp_path):
+@pytest.mark.parametrize(
+    "rot", [b"rot", bytes(32), pytest.param(b"", marks=pytest.mark.full)], ids=len
+)
+def test_damage_is_found_in_all_backups_and_restores_nothing(store, disk, tmp_path, rot):
     backups = [back_up(store, disk), back_up(store, disk)]
     pack = max(tmp_path.glob("data/*/*"), key=lambda each: each.stat().st_size)
     with pack.open("r+b") as file:
-        file.write(b"rot")
+        file.write(rot) or file.truncate(MB)
     assert list(store.verify(backups)) == [each.id for each in backups]
     with pytest.raises(Damaged):
         store.restore(backups[1].parts[0], "vms/never", "vms/part", int)

@@ -6,6 +6,7 @@ import pytest
 
 from tests.lab import day_two
 from tests.lab.everyday import MARKS, inside, rbd_images, run, shown, tiny
+from tests.lab.upgrade_cloud.probes import killing_leaders
 
 pytestmark = [*MARKS[1:], pytest.mark.day_two]
 READ = "sudo mount /dev/vdb /mnt; cat note /mnt/note"
@@ -117,6 +118,23 @@ def test_a_run_survives_its_leader_and_a_deleted_vm(cloud, key):
     for each in (spare, made):
         cloud.openstack().delete_volume(each.id)
     cloud.bob("vm", "rm", "cache", "stays", "copy", "--yes")
+
+
+def test_a_restore_survives_the_loss_of_its_leader_in_any_step(cloud, key):
+    def digest(name):
+        (volume,) = cloud.openstack().compute.get_server(shown(cloud, name)["id"]).attached_volumes
+        return cloud.lab.on(
+            "n1", f"rbd export volumes/volume-{volume.id} - | head -c 128M | md5sum"
+        )
+
+    with_data(cloud, key, "first")
+    cloud.bob("vm", "backup", "first")
+    with killing_leaders(cloud, kind="restore-vm") as killed:
+        cloud.bob("vm", "restore", "first", "--as", "second")
+    assert {"fetch", "create", "swap"} <= set(killed)
+    assert (digest("second"), shown(cloud, "second")["state"]) == (digest("first"), "runs")
+    assert "bob-restore" not in cloud.bob("images", "ls", "--vm")
+    cloud.bob("vm", "rm", "first", "second", "--yes")
 
 
 def test_a_lost_target_and_a_damaged_backup_are_reported_and_harm_no_vm(cloud, key, target):

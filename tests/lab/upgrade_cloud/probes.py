@@ -82,7 +82,9 @@ def watching(cloud: Cloud, address: str) -> Iterator[Seen]:
 
 
 @contextmanager
-def killing_leaders(cloud: Cloud, spared: frozenset[str] = frozenset()) -> Iterator[list[str]]:
+def killing_leaders(
+    cloud: Cloud, spared: frozenset[str] = frozenset(), kind: str = "upgrade-cloud"
+) -> Iterator[list[str]]:
     """Kills the robot once in each step that it is seen in, and once in a rollback."""
     mgmt, killed = consul(cloud.lab), []
 
@@ -92,7 +94,7 @@ def killing_leaders(cloud: Cloud, spared: frozenset[str] = frozenset()) -> Itera
             leader = leader_of(mgmt.kv.get(LEADER_KEY))
         except BobError:
             return
-        for operation in (each for each in operations if each.kind == "upgrade-cloud"):
+        for operation in (each for each in operations if each.kind == kind):
             running = [step.name for step in operation.steps if step.state is StepState.RUNNING]
             if operation.state is State.ABORTING:
                 running = ["rollback"] if "restoring" in operation.said else []
@@ -100,5 +102,5 @@ def killing_leaders(cloud: Cloud, spared: frozenset[str] = frozenset()) -> Itera
                 killed.append(running[0])
                 cloud.lab.on(leader, "systemctl kill --signal KILL bob-agent")
 
-    with repeated(look, 4.0):
+    with repeated(look, 4.0 if kind == "upgrade-cloud" else 1.0):
         yield killed
