@@ -70,6 +70,7 @@ class Repository:
 
     def __init__(self, target: Target, runner: Runner, private: Path, cache: Path | None) -> None:
         self.target, self.runner, self._private = target, runner, private
+        self._ssh_log = self._file("ssh.log", "")  # restic may exit before it relays ssh's stderr
         self._options = [f"--cache-dir={cache}" if cache else "--no-cache"]
         self._environment = {
             "PATH": os.environ.get("PATH", os.defpath), "RESTIC_PASSWORD": target.key,
@@ -86,6 +87,7 @@ class Repository:
                 f"-oUserKnownHostsFile={known} -oIdentitiesOnly=yes -oBatchMode=yes "
                 f"-oStrictHostKeyChecking={'yes' if target.known_hosts else 'accept-new'} "
                 "-oConnectTimeout=20 -oServerAliveInterval=30 -oLogLevel=ERROR "
+                f"-E {self._ssh_log} "
                 f"-p {url.port or 22} -l {url.username} {url.hostname} -s sftp"
             )]  # fmt: skip
             return f"sftp:target:{url.path.removeprefix('/~/')}"
@@ -103,7 +105,12 @@ class Repository:
 
     def _command(self, *words: str) -> Command:
         argv = "restic", *self._options, *words
-        return Command(argv, lambda errors: explain(self.target.url, errors), self._environment)
+        return Command(argv, self._explain, self._environment)
+
+    def _explain(self, errors: str) -> BobError:
+        of_ssh = self._ssh_log.read_text(errors="replace")
+        os.truncate(self._ssh_log, 0)
+        return explain(self.target.url, f"{of_ssh}\n{errors}")
 
     def pinned(self) -> Target:
         """The target with the SSH host key of the first connection."""
