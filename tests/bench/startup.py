@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import time
+from collections import Counter
+from contextlib import suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from tests.bench import idle
 from tests.bench.evacuation import processes
 from tests.lab import day_two
 from tests.lab.clouds import given_or_new, new_key, said
@@ -13,9 +16,18 @@ from tests.lab.harness import LONG, await_true, power
 
 
 def start(cloud, vm, key, after):
-    began = time.monotonic()
+    def runs():
+        with suppress(FileNotFoundError):
+            seen.update(idle.sample(cloud.lab.sandbox)[1])
+        return processes(vm["id"])
+
+    began, seen, used = time.monotonic(), {}, Counter()
     power(cloud.lab.sandbox, day_two.hosts(cloud.lab), "on")
-    await_true(lambda: processes(vm["id"]), what="QEMU", deadline=3 * LONG, interval=1)
+    await_true(runs, what="QEMU", deadline=3 * LONG, interval=2)
+    for name, seconds in seen.values():
+        used[name] += seconds
+    largest = ", ".join(f"{name} {seconds:.0f}" for name, seconds in used.most_common(14))
+    print(f"{used.total():.0f} CPU seconds: {largest}")
     qemu = time.monotonic() - began
     await_true(lambda: said(vm, key, "hostname"), what="SSH", deadline=3 * LONG, interval=2)
     print(f"after {after}: QEMU {qemu:.0f} s, SSH {time.monotonic() - began:.0f} s", flush=True)
