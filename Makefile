@@ -5,7 +5,7 @@ SHELL := /bin/bash
 
 BIN := .venv/bin
 APT_RUN := ca-certificates curl gcc libc6-dev qemu-utils util-linux
-APT_TEST := busybox-static bzip2 chromium chromium-driver gdisk haproxy influxdb iputils-ping keepalived libvirt-clients mtools \
+APT_TEST := busybox-static bzip2 chromium chromium-driver fonts-inter gdisk haproxy influxdb iputils-ping keepalived libvirt-clients mtools \
   openssh-server openvswitch-switch qemu-system-x86 redis-tools restic sshfs systemd-boot-efi xorriso xz-utils zstd
 
 # Minutes that all tests may take on two busy cores.
@@ -91,6 +91,7 @@ bench: setup apt-test ## Measure commands, init, failover, services and operatio
 	@$(BIN)/python -m tests.bench.backups
 	@$(BIN)/python -m tests.bench.monitoring
 	@$(BIN)/python -m tests.bench.metrics_store
+	@$(BIN)/python -m tests.bench.web
 	@$(BIN)/python -m tests.bench.cloud
 	@$(BIN)/python tests/bench/ha_decision.py
 	@$(BIN)/python tests/bench/ha_peer.py

@@ -22,11 +22,10 @@ bob init $hosts --cluster "$name" --key "$folder/ssh/id_ed25519" --file "$folder
 bob deploy demo keepalived keystone --yes
 bob op ls
 bob status
-bob ui
 echo
 eval "$(bob shellenv --openstack)"
 python3 scripts/login.py
-[ "${1:-}" != token ] || exit 0
+[ "${1:-}" != token ] || exec bob ui
 
 bob images build cinder compute glance horizon neutron nova placement rabbitmq >/dev/null
 echo
@@ -45,3 +44,5 @@ Horizon: https://$shared/horizon/ (its CA: .venv/bin/bob certificate ca)
 Fail a host and measure the downtime: .venv/bin/bob rehearse n2
 Remove it: .venv/bin/bob sandbox down --name $name
 END
+echo
+bob ui

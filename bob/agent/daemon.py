@@ -9,7 +9,7 @@ from __future__ import annotations
 import signal
 import threading
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -25,7 +25,14 @@ from bob.daemon.metrics import MetricsServer, Sample, process
 from bob.daemon.parts import Part, Works, repeated, tell_ready, tell_stopping, watch
 from bob.errors import BobError
 from bob.provision.agent_config import AgentConfig
-from bob.provision.agents import BOB_METRICS_PORT, LOOPBACK, STORE_UNIT, UNIT_DIR, consul_agent
+from bob.provision.agents import (
+    BOB_METRICS_PORT,
+    LOOPBACK,
+    STORE_UNIT,
+    UNIT_DIR,
+    WEB_CONFIG_FILE,
+    consul_agent,
+)
 from inventory import NetworkName
 
 if TYPE_CHECKING:
@@ -103,13 +110,20 @@ class Daemon:
         }
 
     def _demoted(self) -> Works:
-        """Stops the monitoring store of a former server."""
-        if not Machine().path(UNIT_DIR / f"{STORE_UNIT}.service").exists():
-            return {}
-        from bob.monitoring.store.unit import Unit
+        """Stops the monitoring store and the web console of a former server."""
+        removals: dict[str, Callable[[], None]] = {}
+        if Machine().path(UNIT_DIR / f"{STORE_UNIT}.service").exists():
+            from bob.monitoring.store.unit import Unit
 
-        remove = partial(Unit().remove, self._consul)
-        return repeated("monitoring store", remove, RETIRE_SECONDS, (BobError, OSError))
+            removals["monitoring store"] = partial(Unit().remove, self._consul)
+        if Machine().path(WEB_CONFIG_FILE.parent).exists():
+            from bob.web import unit
+
+            removals["web console"] = unit.remove
+        return {
+            name: repeated(name, remove, RETIRE_SECONDS, (BobError, OSError))[name]
+            for name, remove in removals.items()
+        }
 
     def _started(self, works: Works) -> list[Part]:
         parts = [Part(name, work, self._stop, self._wake) for name, work in works.items()]

@@ -15,9 +15,10 @@ from bob.clients.consul import Consul, MemberStatus
 from bob.clients.nomad import Nomad
 from bob.cloud.audit import Auditor
 from bob.daemon.metrics import Sample
-from bob.daemon.parts import Beat, Works, repeated
+from bob.daemon.parts import Beat, Works, paced, repeated
 from bob.election import BOOT_CLOCK, Elector, SessionFile, Timing
 from bob.errors import BobError
+from bob.incidents.recording import Recorder
 from bob.keys import CLUSTER_KEY, NODES
 from bob.operations.duty import duties
 from bob.provision import nomad_config
@@ -28,6 +29,7 @@ from bob.state.cluster_records import ClusterRecords
 from bob.state.view import SERVER
 from bob.storage import reporting
 from bob.waiting import sleep
+from bob.web.unit import WebUnit
 from inventory import NetworkName
 
 RECORDS_SECONDS = 1.0  # between two looks at whether the cluster knows us
@@ -112,6 +114,8 @@ class Leading:
         unfenced = _consul(NetworkName.MGMT, tokens[NetworkName.MGMT])
         nomad = partial(self._nomad, unfenced)
         self._monitoring = Monitoring(config, unfenced, nomad, self._elector, self._robot.repairs)
+        self._incidents = Recorder(self._networks, self.leads, self._elector.commit)
+        self._web = WebUnit(config.node, unfenced)
         self._robot_over = threading.Event()
         self._over = threading.Event()
 
@@ -123,6 +127,8 @@ class Leading:
             "forgetting": self._forgetting.run,
             "cloud-audit": self._auditor.run,
             **self._monitoring.works(),
+            **paced("incidents", self._incidents.step),
+            **paced("web console", self._web.step),
             **repeated("storage", self._storage.look, reporting.SECONDS, (Exception,)),
         }
 

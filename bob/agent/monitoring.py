@@ -5,16 +5,14 @@ None of these threads can end or stall the daemon: the robot matters more.
 
 from __future__ import annotations
 
-import threading
 from collections import deque
 from collections.abc import Callable
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from bob import logs
 from bob.clients.consul import Consul
 from bob.clients.nomad import Nomad
-from bob.daemon.parts import Beat, Works
+from bob.daemon.parts import Works, paced
 from bob.election import Elector
 from bob.keys import ALERT_STATE_KEY, ALERT_TARGETS_KEY, COLLECTOR_KEY, WEBHOOKS_KEY
 from bob.monitoring import database, publishing, settings
@@ -33,23 +31,6 @@ if TYPE_CHECKING:
 SECONDS = 10.0
 ALERT_SECONDS, RULE_SECONDS, MINUTE = 1.0, 30.0, 60.0
 NO_QUORUM_SECONDS = 60.0
-
-
-def _loop(name: str, step: Callable[[], float]) -> Works:
-    """A part that sleeps for as many seconds as each step returns."""
-
-    def run(stop: threading.Event, beat: Beat) -> None:
-        fault, seconds, failures = logs.Fault(name), 0.0, 0
-        while not stop.wait(seconds):
-            try:
-                seconds, failures = step(), 0
-                fault.passed()
-            except Exception as error:
-                failures += 1
-                seconds = min(failures, SECONDS)
-                fault.failed(error)
-
-    return {name: run}
 
 
 class Monitoring:
@@ -79,13 +60,13 @@ class Monitoring:
     def works(self) -> Works:
         """The parts of the daemon."""
         return {
-            **_loop("monitoring store", self._keep_store),
-            **_loop("downsampling", self._downsample),
-            **_loop("cluster metrics", self._collect),
-            **_loop("metering", self._meter_vms),
-            **_loop("alerts", self._alert),
-            **_loop("alert rules", self._evaluate),
-            **_loop("heartbeat", self._show_life),
+            **paced("monitoring store", self._keep_store),
+            **paced("downsampling", self._downsample),
+            **paced("cluster metrics", self._collect),
+            **paced("metering", self._meter_vms),
+            **paced("alerts", self._alert),
+            **paced("alert rules", self._evaluate),
+            **paced("heartbeat", self._show_life),
         }
 
     def _keep_store(self) -> float:

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import time
-from dataclasses import dataclass
-from pathlib import Path
 
 from bob import keys
 from bob.alerts.facts import ComputeHa, Facts
@@ -15,44 +13,19 @@ from bob.errors import Temporary
 from bob.monitoring import documents
 from bob.operations import record
 from bob.operations.record import Operation
-from bob.provision import agents, consul_config, nomad_config
 from bob.state.cluster_records import ClusterRecords
-from bob.state.operator_context import Context, KnownNode, Tokens
+from bob.state.node_context import NodeContext
 from bob.state.status.view import AgentState
-from bob.state.view import MEMBER, SERVER
+from bob.state.view import MEMBER
 from bob.upkeep.diagnosis import diagnose
 from computeha.evacuation.facts import Progress
 from computeha.model import Lease, Record, ending
 from healthcheck.doctor import sense as doctor
 from healthcheck.findings import Level
 from healthcheck.records import CLUSTERCHECK, NODECHECK
-from inventory import NetworkName
 
 PLANNED = ("maintain", "rehearse")
 GONE = {AgentState.FAILED, AgentState.LEFT, AgentState.ABSENT}
-
-
-@dataclass(frozen=True, kw_only=True)
-class _FromNode(Context):
-    """The cluster as a server reaches it. Dead servers are not asked: each costs a timeout."""
-
-    credentials: Tokens
-    alive: frozenset[str]
-
-    @property
-    def servers(self) -> tuple[KnownNode, ...]:
-        return tuple(node for node in self.nodes if node.server and node.name in self.alive)
-
-    @property
-    def consul_ca_file(self) -> Path:
-        return Path(agents.consul_agent(NetworkName.MGMT).config_dir, consul_config.CA_FILE)
-
-    @property
-    def nomad_ca_file(self) -> Path:
-        return Path(agents.NOMAD_CONFIG_DIR, nomad_config.CA_FILE)
-
-    def tokens(self) -> Tokens:
-        return self.credentials
 
 
 def alive(consul: Consul) -> frozenset[str]:
@@ -63,9 +36,8 @@ def alive(consul: Consul) -> frozenset[str]:
 def sense(consul: Consul, state: State) -> Facts:
     """`consul` needs the rights of the robot. Raises `BobError`."""
     records = ClusterRecords(consul)
-    specs, credentials = records.nodes(), Tokens.of(records.secrets())
-    known = Context.of(records.cluster(), (n for n, spec in specs.items() if spec.role == SERVER))
-    seen = doctor.sense(_FromNode(**vars(known), credentials=credentials, alive=alive(consul)))
+    specs, known = records.nodes(), NodeContext.on_server(records)
+    seen = doctor.sense(known.among(alive(consul)))
     if seen.told is None:
         raise Temporary(seen.why)
     diagnosis = diagnose(seen, consul)
@@ -92,7 +64,7 @@ def sense(consul: Consul, state: State) -> Facts:
             and line.finding.level is not Level.OK
         ),
         spare=seen.status.spare.sentence if seen.status.spare else "",
-        ha=_compute_ha(consul),
+        ha=compute_ha(consul),
         operations=operations,
         history=history,
         finished=[
@@ -104,7 +76,8 @@ def sense(consul: Consul, state: State) -> Facts:
     )
 
 
-def _compute_ha(consul: Consul) -> ComputeHa:
+def compute_ha(consul: Consul) -> ComputeHa:
+    """Its records, and the names of the VMs that it is moving."""
     found = consul.kv.lists((keys.HA_HOSTS, keys.HA_LEASES, keys.HA_EVACUATIONS))
     hosts = documents.read(consul, keys.HA_REPORT_KEY).get("hosts", {}).values()
     return ComputeHa(

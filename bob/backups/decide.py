@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
+from typing import Any
 
 from bob.backups.catalog import Backup
 from bob.backups.records import Status
+from bob.cloud.launch import free_names
 from bob.durations import parse_seconds, timestamp
 from bob.errors import UsageError
 from bob.state.routines import DAY, HOUR, last_due
@@ -97,3 +99,16 @@ def choose(backups: Sequence[Backup], name: str, at: str, now: float) -> Backup:
     if earlier := [each for each in found if each.time <= until]:
         return earlier[-1]
     raise UsageError(f"the oldest backup of {name} is from {timestamp(found[0].time)}", cure=cure)
+
+
+def restoring(backup: Backup, existing: Mapping[str, str], name: str, new: str) -> dict[str, Any]:
+    """The parameters of `restore-vm`. `existing` has the VMs' names by id. Raises `UsageError`."""
+    params: dict[str, Any] = {"backup": backup.id, "subject": backup.subject}
+    if new:
+        return params | {"name": free_names(new, 1, {*existing.values()})[0], "successor": False}
+    now = existing.get(backup.subject)
+    was = name if now else backup.name
+    if now != was and was in existing.values():
+        cure = "Restore it under a new name: --as NEW"
+        raise UsageError(f"this backup is not of the VM that is named {was} now", cure=cure)
+    return params | ({"in_place": True} if now else {"name": backup.name, "successor": True})

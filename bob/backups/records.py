@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import zlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from pydantic import BaseModel, TypeAdapter
@@ -101,6 +102,18 @@ def index(consul: Consul, name: str) -> Catalog:
         history = _HISTORY.validate_json(zlib.decompress(entry.value))
         found.history[history[0].subject] = history
     return found
+
+
+def history_of(consul: Consul, name: str, subject: str) -> list[Backup]:
+    """The index of one subject, oldest first."""
+    entry = consul.kv.get(f"{BACKUP_INDEX}{name}/{subject}")
+    return _HISTORY.validate_json(zlib.decompress(entry.value)) if entry else []
+
+
+def newest(consul: Consul, name: str) -> Iterator[Backup]:
+    """That of each subject."""
+    for entry in consul.kv.list(f"{BACKUP_INDEX}{name}/"):
+        yield Backup.model_validate(json.loads(zlib.decompress(entry.value))[-1])
 
 
 def publish(records: ClusterRecords, name: str, subject: str, history: Sequence[Backup]) -> None:

@@ -101,7 +101,8 @@ def warm_up(cloud: Cloud) -> None:
 
     def ask(service: str, path: str) -> None:
         with suppress(ClientException):
-            cloud.session.get(path, endpoint_filter={"service_type": service}, raise_exc=False)
+            endpoint = {"service_type": service, "interface": cloud.config.config["interface"]}
+            cloud.session.get(path, endpoint_filter=endpoint, raise_exc=False)
 
     for each in CHEAP.items():
         Thread(target=ask, args=each, daemon=True).start()
@@ -129,7 +130,7 @@ def service_token(cloud: Cloud, user: str, password: str) -> str:
 def _like(cloud: Cloud, **changes: str) -> dict[str, Any]:
     known = cloud.config.config
     auth = {key: value for key, value in known["auth"].items() if not key.startswith("project_")}
-    return {"cacert": known.get("cacert"), "region_name": known["region_name"], **auth, **changes}
+    return {key: known.get(key) for key in ("cacert", "region_name", "interface")} | auth | changes
 
 
 def _open(options: Mapping[str, Any]) -> Cloud:

@@ -75,20 +75,25 @@ def size_of(server: Any) -> Size:
     return Size(flavor.get("vcpus", 0), flavor.get("ram", 0), flavor.get("disk", 0))
 
 
+def address_of(known: Sequence[Mapping[str, Any]], metadata: Mapping[str, str]) -> str:
+    """The one to reach a VM at, of those that Nova lists."""
+    floating = [each["addr"] for each in known if each.get("OS-EXT-IPS:type") == "floating"]
+    fixed = [each["addr"] for each in known if each.get("version") == 4]
+    return str(next(iter((*floating, *fixed)), site_dhcp.noted_address(metadata)))
+
+
 def described(cloud: Cloud, server: Any, images: Mapping[str, Any] | None = None) -> Machine:
     """`images` are the known ones by id; without them Glance is asked."""
     ident, metadata = (server.image or {}).get("id"), server.metadata or {}
     image = ident and (cloud.image.find_image(ident) if images is None else images.get(ident))
     known = [each for network in (server.addresses or {}).values() for each in network]
-    floating = [each["addr"] for each in known if each.get("OS-EXT-IPS:type") == "floating"]
-    fixed = [each["addr"] for each in known if each.get("version") == 4]
     states = {"ACTIVE": "runs", "BUILD": "starts", "SHUTOFF": "is off", "ERROR": "failed"}
     return Machine(
         id=server.id,
         name=server.name,
         state=states.get(server.status, str(server.status).lower()),
         host=server.compute_host or server.hypervisor_hostname or "",
-        address=next(iter((*floating, *fixed)), site_dhcp.noted_address(metadata)),
+        address=address_of(known, metadata),
         size=size_of(server),
         image=title(image) if image else metadata.get(IMAGE, ""),
         user=(image and user_of(image)) or metadata.get(USER, ""),
@@ -108,10 +113,11 @@ def listed(cloud: Cloud, **query: Any) -> list[Machine]:
     """Ordered by name."""
     images = {image.id: image for image in cloud.image.images()}
     found = [described(cloud, each, images) for each in servers(cloud, **query)]
-    return sorted(found, key=lambda each: (*_natural(each.name), each.id))
+    return sorted(found, key=lambda each: (*natural(each.name), each.id))
 
 
-def _natural(name: str) -> tuple[str, int]:
+def natural(name: str) -> tuple[str, int]:
+    """Sorts vm2 before vm10."""
     stem = name.rstrip("0123456789")
     return stem, int(name[len(stem) :] or 0)
 

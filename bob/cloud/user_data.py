@@ -39,6 +39,11 @@ def read(file: Path | None) -> bytes:
         ) from error
     except NotText as error:
         raise UsageError(f"{file}:{error.line}: {error}", cure="Correct that line.") from error
+    return checked(content, str(file))
+
+
+def checked(content: bytes, file: str) -> bytes:
+    """As cloud-init needs it. `file` names it in a `UsageError`."""
     first = content.lstrip().partition(b"\n")[0]
     if not first.startswith(KINDS):
         raise UsageError(
@@ -51,7 +56,7 @@ def read(file: Path | None) -> bytes:
     return (content.replace(b"\r\n", b"\n") if from_windows else content).lstrip()
 
 
-def _check_yaml(content: bytes, file: Path) -> None:
+def _check_yaml(content: bytes, file: str) -> None:
     cure = "Write YAML like `packages: [nginx]`, indented with spaces."
     try:
         document = yaml.compose(content, yaml.SafeLoader)

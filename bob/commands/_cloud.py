@@ -10,10 +10,10 @@ import typer
 from rich.markup import escape
 
 from bob import console
-from bob.commands import _storage_gate
 from bob.commands._cluster import load_context, openstack_environment
 from bob.commands._tables import printable
 from bob.errors import UsageError
+from bob.storage import gate
 
 if TYPE_CHECKING:
     from bob.machine.caching import Say
@@ -79,7 +79,7 @@ def connect(
         context = None if member else load_context(cluster)
     else:
         member, context = None, cluster
-    on_ceph = bool(writes and context and _storage_gate.check_storage(context))
+    on_ceph = bool(writes and context and gate.check_storage(context))
     with spinner() as own, connected(login(context) if context else member or {}) as cloud:
         yield Session(cloud, context, say or own, warn, on_ceph)
 

@@ -7,7 +7,17 @@ from typing import Any
 from typer.core import TyperGroup, TyperOption
 
 SUBJECTS = {
-    "Cluster": ("init", "status", "doctor", "plan", "apply", "inventory", "upgrade", "reset"),
+    "Cluster": (
+        "init",
+        "status",
+        "doctor",
+        "what-if",
+        "plan",
+        "apply",
+        "inventory",
+        "upgrade",
+        "reset",
+    ),
     "Nodes": ("add-node", "remove-node", "maintain", "promote", "demote", "rehearse", "on"),
     "Updates and power": ("update", "shutdown", "startup"),
     "Services": ("deploy", "undeploy", "scale", "service", "config", "images"),

@@ -19,8 +19,7 @@ from bob import console
 from bob.commands._cluster import ClusterOption, load_context
 from bob.commands._watch import SCHEMA, attend, finish, print_operation, unfinished
 from bob.console import Format, OutputOption, YesOption
-from bob.errors import NotYet
-from bob.waiting import Deadline, sleep
+from bob.waiting import Deadline
 
 if TYPE_CHECKING:
     from bob.operations.kind import Kind, Submitted
@@ -41,9 +40,6 @@ DetachOption = Annotated[
 ]
 
 Verb = Callable[..., None]
-
-# Autopilot judges a server anew every two seconds, and a late answer makes it unhealthy till then.
-MOMENT_SECONDS, LOOK_SECONDS = 15.0, 1.0
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -121,6 +117,7 @@ def record(
 ) -> Submitted | str:
     """Judge, ask and record; or why there is nothing to do. `show`: list its steps first."""
     from bob.operations.kind import kind_of, refuse_guarded, refuse_held, under_way
+    from bob.operations.patience import once_fit
     from bob.operations.record import ConsulStore
     from bob.state.cluster_records import sense
 
@@ -137,7 +134,7 @@ def record(
     if reason := kind.done(request, view):
         refuse_held(store, scopes, request.target)  # what holds it may be about to change that
         return reason
-    view = _once_fit(kind, request, view, look)
+    view = once_fit(kind, request, view, look, lambda text: console.err.print(escape(text)))
     if reason := kind.done(request, view):  # Nomad may have given no answer before
         return reason
     guards = tuple(kind.guards(request, view))
@@ -166,32 +163,6 @@ def _submit(store: ConsulStore, request: Request, view: ClusterView) -> Submitte
         return made
     console.err.print(f"This failed before as operation {known.id}. Resuming it.")
     return replace(made, operation=give(store, known.id, Order.RETRY, request.accepted)[0])
-
-
-def _once_fit(
-    kind: Kind, request: Request, view: ClusterView, look: Callable[[], ClusterView]
-) -> ClusterView:
-    """The cluster when nothing speaks against the request that may be over by itself.
-
-    Raises what always will, or still does after a while; guards are left to the caller.
-    """
-    limit, told = Deadline(MOMENT_SECONDS), ""
-    while True:
-        try:
-            kind.check(request, view)
-            guards = [g for g in kind.guards(request, view) if g.name not in request.accepted]
-            if not guards or not all(guard.may_pass for guard in guards) or limit.passed():
-                return view
-            reason = guards[0].reason
-        except NotYet as error:
-            if limit.passed():
-                raise
-            reason = error.message
-        if told != reason:
-            told = reason
-            console.err.print(f"{escape(told)}: waiting for that to clear")
-        sleep(LOOK_SECONDS)
-        view = look()
 
 
 def _say_done(context: Context, reason: str, output: Format) -> None:

@@ -1,12 +1,10 @@
-"""Tables and CSV whose cells stay text, whatever users have named things."""
+"""Tables whose cells stay text, whatever users have named things."""
 
 from __future__ import annotations
 
-import csv
 import enum
-import sys
-from collections.abc import Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Annotated, Any
+from collections.abc import Iterable, Sequence
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -47,15 +45,3 @@ def table(titles: Sequence[str], rows: Iterable[Iterable[object]]) -> Table:
     for row in rows:
         made.add_row(*map(cell, row))
     return made
-
-
-def print_csv(columns: Sequence[str], rows: Iterable[Mapping[str, Any]]) -> None:
-    """Text that a spreadsheet would run as a formula gets a leading apostrophe."""
-
-    def cell(value: object) -> object:
-        formula = isinstance(value, str) and value.lstrip().startswith(("=", "+", "-", "@"))
-        return f"'{value}" if formula else value
-
-    writer = csv.writer(sys.stdout, quoting=csv.QUOTE_NONNUMERIC)
-    writer.writerow(map(cell, columns))
-    writer.writerows([cell(row.get(column)) for column in columns] for row in rows)

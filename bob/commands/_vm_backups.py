@@ -72,6 +72,7 @@ def restore(
     options: Options,
 ) -> None:
     """Restore a VM from a backup: over its disks, as a new VM, or single files."""
+    from bob.backups import decide
     from bob.cloud.machines import servers
 
     if file and (new or options.detach):
@@ -87,18 +88,11 @@ def restore(
         return
     with connect(context, writes=True) as session:
         existing = {each.id: each.name for each in servers(session.cloud, details=False)}
-        params |= {"name": session.free_names(new)[0]} if new else {}
+    params = decide.restoring(found, existing, name, new)
     now = existing.get(found.subject)
-    was = name if now else found.name
-    if not new and now != was and was in existing.values():
-        cure = "Restore it under a new name: --as NEW"
-        raise UsageError(f"this backup is not of the VM that is named {was} now", cure=cure)
-    if now and not new:
-        question = f"Replace the disks of {now!r}, discarding all that it wrote since {when}?"
-        options.run("restore-vm", target, params=params | {"in_place": True}, question=question)
-    else:
-        params = {"name": found.name, "successor": not new} | params
-        replace(options, yes=True).run("restore-vm", target, params=params)
+    question = f"Replace the disks of {now!r}, discarding all that it wrote since {when}?"
+    options = options if "in_place" in params else replace(options, yes=True)
+    options.run("restore-vm", target, params=params, question=question)
 
 
 def _download(context: Context, target: str, params: dict[str, Any], file: str, to: Path) -> Path:

@@ -10,8 +10,9 @@ import typer
 from bob import console
 from bob.commands._cloud import CloudOption, vm_of
 from bob.commands._tables import table
-from bob.commands._vm_options import NameArgument, parse_disk
+from bob.commands._vm_options import NameArgument
 from bob.console import Format, OutputOption, YesOption
+from bob.vms.values import parse_disk
 
 if TYPE_CHECKING:
     from bob.vms.session import Session

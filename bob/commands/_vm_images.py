@@ -13,6 +13,7 @@ from bob.commands._cloud import CloudOption, connect, spinner, tell, warn
 from bob.commands._tables import table
 from bob.console import Format, OutputOption, YesOption
 from bob.errors import BobError, UsageError
+from bob.vms import values
 
 SCHEMA = "bob/images/1"
 
@@ -43,7 +44,7 @@ def add(
     if download.is_url(source):  # before the download
         with connect(cluster, writes=True) as session:
             images.check_name(session.cloud, name)
-    with spinner() as say, files.workspace(options.parse_limit(max_unpacked), say) as work:
+    with spinner() as say, files.workspace(values.parse_limit(max_unpacked), say) as work:
         found = images.examine(source, checksum, chosen, work)
         user = user or user_of_name(f"{name} {download.file_name(source)}")
         with connect(cluster, writes=True, say=say) as session:

@@ -15,6 +15,7 @@ from bob.commands._passphrase import ask_secret
 from bob.commands._tables import table
 from bob.console import Format, OutputOption
 from bob.errors import UsageError
+from bob.vms import values
 
 if TYPE_CHECKING:
     from bob.diskimages.vcenter import Entry
@@ -69,10 +70,10 @@ def import_(
 
     settings = importing.Settings(
         options.choices(firmware, secure_boot, tpm, bus), options.ssh_key(key), name, cores or 0,
-        options.parse_memory(memory), options.split(network), _address(address),
-        options.parse_ports(opened), new_macs, user,
+        values.parse_memory(memory), values.split(network), _address(address),
+        values.parse_ports(opened), new_macs, user,
     )  # fmt: skip
-    with spinner() as say, workspace(options.parse_limit(max_unpacked), say) as work:
+    with spinner() as say, workspace(values.parse_limit(max_unpacked), say) as work:
         if sources[0].startswith(VCENTER):
             from bob.diskimages import vcenter
 

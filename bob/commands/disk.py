@@ -58,24 +58,20 @@ def replace(
 
     Insert the new disk at any time: the robot waits for it.
     """
+    from bob.storage.listing import names_of, replacement
+
     host, name = host_and_disk(disk)
     context = load_context(options.cluster)
     rows, _ = _look(context, host)
-    found = [row for row in rows if row["osd"] and name in _names(row)]
+    found = [row for row in rows if row["osd"] and name in names_of(row)]
     if not found:
         raise UsageError(
             f"Ceph uses no disk {name} on {host}", cure=f"List them: bob disk ls {host}"
         )
-    key = found[0]["uuid"]
-    old = _storage(context)[0].osds[key].model_dump(exclude={"id", "drained"})
-    params = {**old, "osd": key, "by": by, "reuse": by in _names(found[0])}
+    params = replacement(_storage(context)[0], found[0], by)
     options.run(
         "replace-disk", disk, params=params, question=f"Remove the disk {name} of {host} from Ceph?"
     )
-
-
-def _names(row: dict[str, Any]) -> tuple[str, ...]:
-    return row["name"], f"/dev/{row['name']}", row["disk"], row["osd"], *row["links"]
 
 
 def _storage(context: Context) -> tuple[Storage, dict[int, bool]]:

@@ -17,6 +17,7 @@ from bob.commands._operation import Options, follow, operation
 from bob.commands._tables import table
 from bob.console import Format, OutputOption
 from bob.errors import UsageError
+from bob.vms import values
 
 if TYPE_CHECKING:
     from bob.cloud.machines import Machine
@@ -65,13 +66,16 @@ def add(
     from bob.operations.record import Request
 
     workstation.check_name(name)
-    images, seconds = vm.split(image) or [""], durations.parse_seconds(ttl, "--ttl", record.LONGEST)
+    images, seconds = (
+        values.split(image) or [""],
+        durations.parse_seconds(ttl, "--ttl", record.LONGEST),
+    )
     if not len(images) <= (count := count or len(images)) <= record.MOST:
         raise UsageError(
             f"--count is the total, from {len(images)} to {record.MOST}", cure="Correct it."
         )
-    size = Size(cores or 1, vm.parse_memory(memory), vm.parse_disk(disk))
-    content, ports = read(user_data), vm.parse_ports(opened)
+    size = Size(cores or 1, values.parse_memory(memory), values.parse_disk(disk))
+    content, ports = read(user_data), values.parse_ports(opened)
     context, own = load_context(cluster), vm.ssh_key(key)
     with connect(context, writes=True) as session:
         (chosen,), checksums = session.networks([network])

@@ -13,6 +13,7 @@ from bob.commands._cloud import CloudOption, connect, tell
 from bob.commands._vm_view import on_host
 from bob.console import Format, OutputOption
 from bob.errors import UsageError
+from bob.vms import values
 
 if TYPE_CHECKING:
     from bob.cloud.ssh_key import Key
@@ -64,9 +65,9 @@ def launch(
 
     if iso and image:
         raise UsageError("--iso and --image exclude each other", cure="Give one of them.")
-    size = Size(cores or 1, options.parse_memory(memory), options.parse_disk(disk))
-    content, ports = read(user_data), options.parse_ports(opened)
-    chosen, specs = options.choices(firmware, secure_boot, tpm, bus), options.split(pci)
+    size = Size(cores or 1, values.parse_memory(memory), values.parse_disk(disk))
+    content, ports = read(user_data), values.parse_ports(opened)
+    chosen, specs = options.choices(firmware, secure_boot, tpm, bus), values.split(pci)
     began, made = time.monotonic(), []
     with connect(cluster, writes=True) as session:
         own = options.ssh_key(key)
@@ -81,7 +82,7 @@ def launch(
         if found and found.disk_format == "iso" and access.has(session.cloud, access.VOLUMES):
             iso = found.id
         if iso:
-            with workspace(options.parse_limit(max_unpacked), session.say) as work:
+            with workspace(values.parse_limit(max_unpacked), session.say) as work:
                 launched = iter(installing.install(session, request, iso, chosen, work))
         else:
             launched = launching.run(session, request, found, chosen, wait=not no_wait)

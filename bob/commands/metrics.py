@@ -9,7 +9,8 @@ import typer
 
 from bob import console
 from bob.commands._cluster import ClusterOption, load_context
-from bob.commands._tables import TableFormat, TableOption, print_csv, table
+from bob.commands._tables import TableFormat, TableOption, table
+from bob.spreadsheets import print_csv
 
 
 def metrics(

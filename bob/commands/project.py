@@ -7,13 +7,14 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from bob import console
+from bob.commands import _quota_requests
 from bob.commands._cloud import connect
 from bob.commands._cluster import ClusterOption, load_context
 from bob.commands._operation import Options, operation
 from bob.commands._tables import table
-from bob.commands._vm_options import parse_disk, parse_memory
 from bob.console import Format, OutputOption
 from bob.errors import UsageError
+from bob.vms import values
 
 if TYPE_CHECKING:
     from bob.vms.session import Session
@@ -53,7 +54,7 @@ def add(
     output: OutputOption = Format.TEXT,
 ) -> None:
     """Create a project with a quota and a network of its own. Safe to rerun."""
-    limits = quota(cores, memory, disk, addresses)
+    limits = values.quota(cores, memory, disk, addresses)
     with connect(load_context(cluster)) as session:
         _show(session, [ensure(session, name, department or "default", limits, network)], output)
 
@@ -72,7 +73,7 @@ def set_quota(
     """Change a project's quota."""
     from bob.projects import naming, setup
 
-    if not (limits := quota(cores, memory, disk, addresses)):
+    if not (limits := values.quota(cores, memory, disk, addresses)):
         raise UsageError("no quota was given", cure="Add --cores, --memory, --disk or --addresses.")
     with connect(load_context(cluster)) as session:
         project = naming.find(session.cloud, "project", name, department)
@@ -101,13 +102,8 @@ def rm(name: NameArgument, department: DepartmentOption = "", *, options: Option
     options.run("remove-project", project.id, params=params, question=f"Delete the project {name}?")
 
 
-def quota(
-    cores: int | None, memory: str | None, disk: str | None, addresses: int | None
-) -> dict[str, int]:
-    """The limits that were given."""
-    sizes = {"memory": parse_memory(memory) or None, "disk": parse_disk(disk) or None}
-    limits = {"cores": cores, "addresses": addresses, **sizes}
-    return {name: value for name, value in limits.items() if value is not None}
+for _each in _quota_requests.COMMANDS:
+    app.command()(_each)
 
 
 def ensure(

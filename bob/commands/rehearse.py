@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import time
+from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 import typer
@@ -14,6 +16,7 @@ from bob.commands._operation import Options, operation, record
 from bob.commands._watch import attend, print_operation, unfinished
 from bob.durations import parse_seconds
 from bob.errors import BobError, Degraded, PreflightRefused, UsageError
+from bob.keys import REHEARSAL_KEY
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -144,8 +147,6 @@ def _hand_over(context: Context, key: str, login: Mapping[str, Any] | None) -> N
 
     None takes the login back.
     """
-    import json
-
     from bob.keys import REHEARSALS
 
     kv = context.management().kv
@@ -213,6 +214,11 @@ def _report(
         ],
         "operation": ended.model_dump(mode="json"),
     }
+    if not error:
+        silent = {name: round(each.silent, 1) for name, each in found.items() if each.before}
+        with suppress(BobError):  # for bob what-if; the report matters more
+            result = {"host": ended.target, "at": time.time(), "services": silent}
+            context.management().kv.put(REHEARSAL_KEY, json.dumps(result))
     console.emit(view, options.output, lambda: _draw(ended.target, found, doors))
     own = next(
         (str(n.addresses[NetworkName.MGMT]) for n in context.nodes if n.name == ended.target), ""

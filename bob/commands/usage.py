@@ -12,9 +12,11 @@ import typer
 
 from bob import console
 from bob.commands._cluster import ClusterOption, load_context
-from bob.commands._tables import TableFormat, TableOption, print_csv, table
+from bob.commands._tables import TableFormat, TableOption, table
 from bob.durations import timestamp
-from bob.keys import METERING_KEY
+from bob.errors import UsageError
+from bob.keys import METERING_KEY, PRICES_KEY
+from bob.spreadsheets import print_csv
 
 TITLES = {
     "name": "VM", "project": "PROJECT", "vms": "VMS", "state": "STATE", "core_hours": "CORE h",
@@ -32,6 +34,9 @@ def usage(
     prices: Annotated[
         Path | None, typer.Option(envvar="BOB_PRICES", metavar="FILE", help="A price list in YAML.")
     ] = None,
+    save: Annotated[
+        bool, typer.Option("--save", help="Also store the price list, for the web console.")
+    ] = False,
     cluster: ClusterOption = None,
     output: TableOption = TableFormat.TEXT,
 ) -> None:
@@ -43,6 +48,10 @@ def usage(
     start, end = sums.month(month, time.time())
     listed = operator_files.load(prices, sums.Prices) if prices else None
     context = load_context(cluster)
+    if save:
+        if listed is None:
+            raise UsageError("--save needs a price list", cure="Add --prices FILE.")
+        context.management().kv.put(PRICES_KEY, listed.model_dump_json())
     vms = statement.vms(database.on_workstation(context), (start, end), project, listed)
     projects, currency = sums.by_project(vms), listed.currency if listed else ""
     reconciled = documents.read(context.consul(), METERING_KEY).get("reconciled")

@@ -14,6 +14,7 @@ from bob.commands._cluster import ClusterOption, load_context
 from bob.commands._tables import table
 from bob.commands.project import DepartmentOption
 from bob.console import Format, OutputOption, YesOption
+from bob.vms import values
 
 if TYPE_CHECKING:
     from bob.projects.users import Handout
@@ -51,7 +52,7 @@ def add(
     from bob.projects import users
 
     users.check_name(name)
-    limits, context = projects.quota(cores, memory, disk, None), load_context(cluster)
+    limits, context = values.quota(cores, memory, disk, None), load_context(cluster)
     handout = _handout(context, name, file)
     with connect(context) as session:
         if not any(session.cloud.identity.users(name=name)):
@@ -138,4 +139,4 @@ def _hand_over(name: str, handout: Handout) -> None:
     from bob.projects.clouds_file import USUAL
 
     tell(f"Give {handout.file} to {name}, to save as {USUAL}. Then: bob launch")
-    tell("It holds the password, which is also for Horizon.")
+    tell("It holds the password, which is also for the web console and Horizon.")

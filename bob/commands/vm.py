@@ -16,6 +16,7 @@ from bob.commands._vm_options import NameArgument, NamesArgument
 from bob.commands._vm_view import SCHEMA
 from bob.console import Format, OutputOption, YesOption
 from bob.errors import UsageError
+from bob.vms import values
 
 if TYPE_CHECKING:
     from bob.vms.session import Session
@@ -112,7 +113,7 @@ def resize(
     """Change a VM's cores or memory, or grow its root disk. A running VM reboots."""
     from bob.vms import actions
 
-    size = cores or 0, options.parse_memory(memory), options.parse_disk(disk)
+    size = cores or 0, values.parse_memory(memory), values.parse_disk(disk)
     if not any(size):
         raise UsageError("no new size was given", cure="Add --cores, --memory or --disk.")
     _change(cluster, [name], lambda session, vm: actions.resize(session, vm, *size), output)

@@ -20,6 +20,7 @@ Works = Mapping[str, Callable[[threading.Event, Beat], None]]
 """What the parts of a daemon do, by their names."""
 
 LOOK_SECONDS = 5.0  # between two looks at the parts; an end wakes us at once
+RETRY_SECONDS = 10.0
 MICROSECONDS = 1_000_000
 LOOK_PATIENCE = 120.0  # for one look of a repeated part
 FIRST_KEPT = 3  # the descriptor where those begin that systemd hands over, see sd_listen_fds(3)
@@ -44,6 +45,23 @@ def repeated(
                 fault.failed(error)
             beat(seconds + LOOK_PATIENCE)
             stop.wait(seconds)
+
+    return {name: run}
+
+
+def paced(name: str, step: Callable[[], float]) -> Works:
+    """A part that sleeps for as many seconds as each step returns. No error ends it."""
+
+    def run(stop: threading.Event, beat: Beat) -> None:
+        fault, seconds, failures = logs.Fault(name), 0.0, 0
+        while not stop.wait(seconds):
+            try:
+                seconds, failures = step(), 0
+                fault.passed()
+            except Exception as error:
+                failures += 1
+                seconds = min(failures, RETRY_SECONDS)
+                fault.failed(error)
 
     return {name: run}
 

@@ -41,6 +41,7 @@ AGENTS = (
     _one(NOMAD, "RPC", "cluster", agents.NOMAD_RPC_PORT),
     *(_one(NOMAD, "gossip", "cluster", agents.NOMAD_GOSSIP_PORT, each) for each in (TCP, UDP)),
     _one(agents.HEALTH_UNIT, "echo", "public", agents.HEALTH_ECHO_PORT, UDP),
+    _one(agents.WEB_UNIT, "HTTPS", "public", agents.WEB_PORT),
 )
 STORAGE = (
     _one(CEPH, "monitors", "clients", 3300),

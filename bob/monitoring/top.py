@@ -10,12 +10,12 @@ from bob.monitoring.database import Database
 
 def load(database: Database, nodes: Iterable[str]) -> dict[str, list[dict[str, Any]]]:
     """Nodes without recent metrics come first."""
-    hosts = _latest(database, "host")
+    hosts = latest(database, "host")
     silent = sorted(set(nodes) - {row["host"] for row in hosts})
-    return {"hosts": [*({"host": node} for node in silent), *hosts], "vms": _latest(database, "vm")}
+    return {"hosts": [*({"host": node} for node in silent), *hosts], "vms": latest(database, "vm")}
 
 
-def _latest(database: Database, measurement: str) -> list[dict[str, Any]]:
+def latest(database: Database, measurement: str) -> list[dict[str, Any]]:
     """The newest point of each `host` or `vm`, the busiest first."""
     found = database.rows(
         f'SELECT * FROM "{measurement}" WHERE time > now() - 90s '

@@ -1,8 +1,8 @@
-"""OpenStack's APIs for the robot, whose bundle has no openstacksdk."""
+"""OpenStack's APIs for daemons, without the 30 MB that openstacksdk takes."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from http import HTTPStatus
 from typing import Any
 
@@ -16,14 +16,16 @@ ANSWER_SECONDS = 60.0
 PREFIXES = {NETWORK: "/v2.0", IMAGE: "/v2"}
 
 
-class Api:
-    """As the user admin, in a project. Raises what `Entrance.ask` raises."""
+class Client:
+    """`login` has the fields of `Login`. Raises what `Entrance.ask` raises."""
 
     def __init__(
-        self, context: LeaderContext, project: str = "admin", domain: str = "default"
-    ) -> None:
-        self._login = Login(**admin_login(context) | {"project": project, "project_domain": domain})
-        self._context = context
+        self, login: Mapping[str, str], before_write: Callable[[], object] = lambda: None,
+        timeout: float = ANSWER_SECONDS,
+    ) -> None:  # fmt: skip
+        self.login = login
+        self._before_write = before_write
+        self._timeout = timeout
         self._services: dict[str, Entrance] = {}
 
     def ask(
@@ -33,9 +35,9 @@ class Api:
     ) -> Json:  # fmt: skip
         """The JSON of the response; empty for none, and for an error that is accepted."""
         if method != "GET":
-            self._context.clock.sleep(0)  # raises if we no longer lead, or the operation has ended
+            self._before_write()
         if service not in self._services:
-            self._services[service] = Entrance(self._login, ANSWER_SECONDS, kind=service)
+            self._services[service] = Entrance(Login(**self.login), self._timeout, kind=service)
         version, path = version if service == COMPUTE else "", PREFIXES.get(service, "") + path
         answer = self._services[service].ask(method, path, version, body, query, accept)
         return dict(answer.json()) if answer.status not in accept and answer.body else {}
@@ -58,6 +60,18 @@ class Api:
     def service_types(self) -> set[str]:
         """Those in Keystone's catalog."""
         return {each["type"] for each in self.listed(IDENTITY, "/services", "services")}
+
+
+class Api(Client):
+    """For the robot: as the user admin, in a project."""
+
+    def __init__(
+        self, context: LeaderContext, project: str = "admin", domain: str = "default"
+    ) -> None:
+        login = admin_login(context) | {"project": project, "project_domain": domain}
+        # The clock raises if we no longer lead, or the operation has ended.
+        super().__init__(login, lambda: context.clock.sleep(0))
+        self._context = context
 
     def user_id(self) -> str:
         """That of admin."""

@@ -86,6 +86,10 @@ FIREWALL_SERVICE = "firewall"
 # InfluxDB on the servers, while monitoring is deployed.
 STORE_UNIT, STORE_SERVICE = "bob-influxdb", "monitoring-store"
 
+# The web console, on the servers.
+WEB_UNIT, WEB_PORT = "bob-web", 8006
+WEB_CONFIG_FILE = CONFIG_ROOT / WEB_UNIT / "config.json"
+
 # They run Bob itself, and restart when all else has.
 OWN_UNITS = (BOB_UNIT, HEALTH_UNIT, HA_UNIT)
 

@@ -135,7 +135,7 @@ class Context:
                     f"{path} has the format {schema!r}, but this version reads {SCHEMA!r}",
                     cure=cure,
                 )
-            return _parsed(content)
+            return parsed(content)
         except FileNotFoundError:
             known = ", ".join(known_clusters())
             raise UsageError(
@@ -267,7 +267,7 @@ def _patient(client: C) -> C:
     return client
 
 
-def _parsed(content: dict[str, Any]) -> Context:
+def parsed(content: dict[str, Any]) -> Context:
     """Raises one of several errors when a field is missing, unknown or of another kind."""
     nodes = tuple(
         KnownNode(**node | {"addresses": _by_network(node["addresses"], IPv4Address)})

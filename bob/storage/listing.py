@@ -30,6 +30,17 @@ def rows_of(
         yield _row(host, disk, "retired" if disk.osd in storage.retired else disk.state)
 
 
+def names_of(row: Mapping[str, Any]) -> tuple[str, ...]:
+    """All that an operator may call a disk."""
+    return row["name"], f"/dev/{row['name']}", row["disk"], row["osd"], *row["links"]
+
+
+def replacement(storage: Storage, row: Mapping[str, Any], by: str) -> dict[str, Any]:
+    """The parameters of `replace-disk`."""
+    old = storage.osds[row["uuid"]].model_dump(exclude={"id", "drained"})
+    return {**old, "osd": row["uuid"], "by": by, "reuse": by in names_of(row)}
+
+
 def _row(host: str, disk: Disk, state: str) -> dict[str, Any]:
     return {
         "host": host,

@@ -5,6 +5,7 @@ bob/storage/report    what Ceph said last. `sensing` makes it, `judging` reads i
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
@@ -14,6 +15,7 @@ from bob.clients.consul import Consul
 from bob.keys import STORAGE, STORAGE_REPORT_KEY
 from bob.state.view import ClusterView
 from bob.storage import capacity
+from bob.storage.placement import COPIES
 from bob.storage.record import RECORD, Storage, parse
 
 NEAR_FULL, FULL = 0.85, 0.95  # Ceph's own limits: it warns, it lets nobody write
@@ -110,6 +112,22 @@ def fill_without(report: Report, lost: Collection[int]) -> float | None:
         if any(disk.id in lost for disk in peers)
     ]
     return None if None in fills else max(filter(None, fills), default=0.0)
+
+
+def spare(report: Report) -> int | None:
+    """Bytes of data that still fit once the largest host's replicas are restored; None if unknown.
+
+    With as many failure domains as replicas, nothing is restored, so the loss takes no room.
+    """
+    sizes = Counter[str]()
+    for disk in (disks := [each for each in report.disks if each.taken]):
+        sizes[disk.node] += disk.size
+    if not sizes:
+        return None
+    ((largest, _),) = sizes.most_common(1)
+    room = capacity.usable(capacity.domain_sizes(each for each in disks if each.node != largest))
+    left = capacity.BACKFILL_FULL * room - sum(each.used for each in disks) / COPIES
+    return min(report.free, int(left)) if room else report.free
 
 
 def by_class(report: Report, also: Collection[int] = ()) -> list[list[DiskFacts]]:

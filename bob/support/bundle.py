@@ -24,7 +24,7 @@ LOG_LINES = 20_000
 RECORDS = (
     keys.CLUSTER_KEY, keys.NODES, keys.SERVICES, keys.RELEASE_KEY, keys.OPERATIONS, keys.HISTORY,
     keys.STORAGE, keys.BACKUPS, keys.GALERA, keys.HEALTH, keys.HA_KEYS, keys.ALERT_MESSAGES,
-    keys.MONITORING_PROGRESS,
+    keys.MONITORING_PROGRESS, keys.INCIDENTS,
 )  # fmt: skip
 COMMANDS = (
     "uname -a", "cat /etc/debian_version", "uptime", "free -m", "df -hl -x tmpfs -x overlay",

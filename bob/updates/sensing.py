@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from bob.clients.consul import Consul
 from bob.cloud.failover import Load
 from bob.errors import BobError
@@ -26,15 +28,17 @@ def layout(context: OperationContext) -> Layout:
     if "compute" not in context.view().services:
         return Layout({}, ())
     api, nova = Api(context), NovaReader(admin_login(context))
-    capacities = {
-        host: Load(units["MEMORY_MB"], units["VCPU"])
-        for host, units in nova.capacities().items()
-        if units.get("DISK_GB") != 0
-    }
+    capacities = usable(nova.capacities())
     groups = api.listed(COMPUTE, "/os-server-groups", "server_groups", all_projects=1)
     group_of = {member: group for group in groups for member in group["members"]}
     servers = api.listed(COMPUTE, "/servers/detail", "servers", all_tenants=1)
     return Layout(capacities, (vm_of(each, group_of.get(each["id"], {})) for each in servers))
+
+
+def usable(capacities: Mapping[str, Mapping[str, int]]) -> dict[str, Load]:
+    """Of the hosts that accept VMs, from Placement's units."""
+    accepting = ((host, units) for host, units in capacities.items() if units.get("DISK_GB") != 0)
+    return {host: Load(units["MEMORY_MB"], units["VCPU"]) for host, units in accepting}
 
 
 def vm_of(server: Json, group: Json) -> Vm:

@@ -29,7 +29,7 @@ def key_of(session: Session, server: Any) -> Key | None:
     return Key(found.public_key) if found else None
 
 
-def clone(session: Session, server: Any, name: str, snapshot: str, key: Key) -> Machine:
+def clone(session: Session, server: Any, name: str, snapshot: str, key: Key | None) -> Machine:
     """With the same size, networks and security groups, but its own addresses."""
     cloud = session.cloud
     ports = sorted(cloud.network.ports(device_id=server.id), key=lambda each: each.created_at)

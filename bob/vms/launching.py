@@ -7,13 +7,15 @@ import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from bob.cloud import guest_ssh, launch, machines
 from bob.cloud.machines import Machine
-from bob.diskimages.hardware import Choices
 from bob.errors import UsageError
 from bob.vms.session import Session
+
+if TYPE_CHECKING:
+    from bob.diskimages.hardware import Choices
 
 
 @dataclass(frozen=True)
@@ -49,11 +51,17 @@ def hardware_specs(image: Any, chosen: Choices) -> dict[str, str]:
 
 
 def run(
-    session: Session, request: launch.LaunchRequest, image: Any, chosen: Choices, *, wait: bool
+    session: Session,
+    request: launch.LaunchRequest,
+    image: Any,
+    chosen: Choices | None,
+    *,
+    wait: bool,
 ) -> Iterator[Launched]:
     """Each VM as soon as it is ready. `wait`: for SSH."""
     cloud, say, key = session.cloud, session.say, request.key
-    request = replace(request, specs={**request.specs, **hardware_specs(image, chosen)})
+    if chosen:
+        request = replace(request, specs={**request.specs, **hardware_specs(image, chosen)})
     properties = {**machines.properties(image), "architecture": image.architecture or ""}
     flavor = launch.check(cloud, request, session.warn, properties)
     servers = list(launch.start(cloud, request, image, flavor))

@@ -44,6 +44,7 @@ EVACUATION, LIVE = "evacuation", "live-migration"
 # What tenants or operators write into a VM's metadata; the second name is Masakari's.
 WANTED, PRIORITY = ("ha", "HA_Enabled"), "ha_priority"
 TPM = "bob-tpm"  # Nova does not show that a VM has one from its image
+LOCAL_DISK = "it has a local disk"
 NO = ("off", "false", "no", "0")
 NUMBER = re.compile(r"-?[0-9]{1,9}")
 TOKEN_HEADER = "X-Subject-Token"  # noqa: S105 (its name, not a token)
@@ -234,7 +235,7 @@ def unfit(record: Record, *, shared_disks: bool) -> str:
         return "its TPM state is on the host"
     # Nova would start it with an empty disk, or with that of its image, and say nothing.
     if not shared_disks and (record["image"] or flavor["ephemeral"]):
-        return "it has a local disk"
+        return LOCAL_DISK
     return ""
 
 

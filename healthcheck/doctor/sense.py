@@ -30,7 +30,7 @@ ANY_ADDRESS = "0.0.0.0"  # noqa: S104 - the operator's machine sends from wherev
 MGMT = NetworkName.MGMT
 
 
-def sense(context: Context) -> Observation:
+def sense(context: Context, least: status.Least = status.one) -> Observation:
     """Everything at once. Never raises for what the cluster does."""
     with ThreadPoolExecutor(3) as pool:
         told = pool.submit(_told, context)
@@ -42,7 +42,7 @@ def sense(context: Context) -> Observation:
             nodes=tuple(node.name for node in context.nodes),
             told=found if isinstance(found, Told) else None,
             why="" if isinstance(found, Told) else found,
-            status=status.decide(context, snapshot),
+            status=status.decide(context, snapshot, least),
             answering=answering.result(),
         )
 

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from bob.waiting import wait_for
-from tests.bench import burst, evacuation, https, idle, startup, vms
+from tests.bench import burst, evacuation, https, idle, startup, vms, web
 from tests.lab.clouds import Cloud, behind_router, given, given_or_new, new_key, said
 from tests.lab.harness import power
 
@@ -54,6 +54,7 @@ def main() -> None:
         startup.measure(cloud)
         reroute(cloud, key)
         heal(cloud, key)
+        web.measure(cloud)
 
 
 def phases(cloud: Cloud) -> None:

@@ -124,6 +124,10 @@ class FakeKv(Kv):
     def lists(self, prefixes: Sequence[str]) -> dict[str, tuple[KvEntry, ...]]:
         return self._line.call(lambda: {each: tuple(self._below(each)) for each in prefixes})
 
+    def version(self, prefix: str) -> int:
+        found = self.read_all(prefix.rstrip("/"))
+        return found.index if found.value else 0
+
     def keys(self, prefix: str) -> tuple[str, ...]:
         return self._line.call(lambda: tuple(entry.key for entry in self._below(prefix)))
 

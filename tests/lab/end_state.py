@@ -11,6 +11,7 @@ from bob.clients.nomad import Nomad
 from bob.operations.record import ConsulStore
 from bob.provision import agents
 from inventory import NetworkName
+from tests.lab import console
 from tests.lab.harness import Lab
 
 # Without what Python compiles in its own time.
@@ -20,7 +21,8 @@ find /etc/bob /opt/bob /var/tmp -mindepth 1 ! -path '/var/tmp/systemd-private-*'
 stat -c '%n %a %U:%G' /etc/resolv.conf /etc/systemd/system/*.service
 cat /etc/bob/cluster
 """
-LIVING = ("bob/history/", "bob/leader", "bob/facts/", "bob/tasks/")  # come and go by themselves
+# They come and go by themselves.
+LIVING = ("bob/history/", "bob/leader", "bob/facts/", "bob/tasks/", "bob/incidents/")
 AGENTS = "'consul-*' nomad bob-agent healthcheck"
 UNITS = f"for u in {AGENTS}; do systemctl list-units --all --plain --no-legend $u; done"
 ENABLED = (
@@ -30,6 +32,7 @@ ENABLED = (
 
 def end_state(lab: Lab) -> dict[str, Any]:
     """Everything that has to be the same after two installations of equal hosts."""
+    console.await_sockets(lab)
     facts = {
         "hosts": {node.name: host_facts(lab, node.name) for node in lab.sandbox.nodes},
         "consul": {network.value: consul_facts(lab, network) for network in NetworkName},

@@ -24,7 +24,7 @@ ls -d /run/bob* 2>/dev/null
 grep -e /var/lib/bob -e /opt/bob /proc/self/mounts | grep -v '^overlay / '
 ps axo pid,args | grep -E '/opt/bob|/etc/bob|bob\.agent' | grep -v grep
 systemctl list-units --all --plain --no-legend '*consul*' '*nomad*' '*bob*'
-ss -Hlntu | awk '{ print $5 }' | grep -E ':(53|4646|4647|4648|83[0-9]{2}|85[0-9]{2})$'
+ss -Hlntu | awk '{ print $5 }' | grep -E ':(53|8006|4646|4647|4648|83[0-9]{2}|85[0-9]{2})$'
 docker ps -aq --filter label=com.hashicorp.nomad.alloc_id
 getent passwd consul
 grep -e 127.0.0.1 -e Bob /etc/resolv.conf
@@ -116,7 +116,7 @@ def _in_kv(lab: Lab, node: str, address: str) -> Iterator[str]:
     """Keys and values; PEM files may hold the name by chance, between + and /."""
     named = re.compile(rf"(?<![\w+/=.-]){node}(?![\w+/=.-])|\b{re.escape(address)}\b".encode())
     for entry in consul_of(lab, servers(lab)[0]).kv.list(""):
-        if entry.key.startswith("bob/history/"):
+        if entry.key.startswith(("bob/history/", "bob/incidents/", "bob/audit/", "bob/rehearsal")):
             continue
         if node in re.split(r"[/.]", entry.key) or named.search(entry.value):
             yield f"key {entry.key}"

@@ -5,12 +5,17 @@ Nobody does anything for it, also not for the hosts to serve again.
 
 from __future__ import annotations
 
+import json
+import time
 from collections.abc import Iterator
 
 import pytest
 
+from bob.alerts.model import Incident
+from bob.incidents.record import read_all
 from bob.state.cluster_records import compute_hosts
 from bob.waiting import Deadline
+from computeha.model import ending
 from tests.lab.end_state import consul
 from tests.lab.ha_site import HaSite
 from tests.lab.harness import LONG, Factory, await_true, power
@@ -65,9 +70,24 @@ def stays(site: HaSite, *guests: str, seconds: float = QUIET_SECONDS) -> None:
     ids="-".join,
 )
 def test_guests_of_a_lost_host_run_elsewhere(site: HaSite, fault: tuple[str, ...]) -> None:
-    guest = site.guest("n4")
+    """As `bob what-if` has predicted it, and the incident is recorded."""
+    guest, began = site.guest("n4"), time.time()
+    target = "n4/storage" if fault[0] == "nic" else "n4"
+    predicted = json.loads(site.bob("what-if", target, "-o", "json"))["vms"]
+    assert guest in [each["id"] for each in predicted]
+    assert {each["outcome"] for each in predicted} == {"restarts"}
+
+    def recorded() -> list[Incident]:
+        found = (each.incident for each in read_all(consul(site.lab)).values() if each.evacuation)
+        ours = (each for each in found if each.since > began and ending(guest) in each.vms)
+        return [each for each in ours if each.vms[ending(guest)].host]
+
     with site.fault(*fault):
-        site.await_moved(guest, "n4")
+        host = site.await_moved(guest, "n4")
+        (incident,) = await_true(recorded, what="its incident", deadline=LONG)
+    assert set(incident.vms) == {ending(each["id"]) for each in predicted}
+    assert incident.vms[ending(guest)].host == host
+    assert incident.proof
 
 
 def test_a_host_that_is_alone_fences_itself(site: HaSite) -> None:

@@ -95,6 +95,11 @@ class Kv(Calls):
         """All keys that begin with `prefix`, without their values."""
         return tuple(self._consul.kv.get(prefix, keys=True)[1] or ())
 
+    def version(self, prefix: str) -> int:
+        """Changes when a key below `prefix` does; 0 without keys. Any server may answer."""
+        index, found = self._consul.any_server.kv.get(prefix.rstrip("/"), keys=True, separator="/")
+        return int(index) if found else 0
+
     def read(
         self, key: str, *, index: int = 0, wait: float = WAIT_SECONDS, consistent: bool = False
     ) -> Indexed[KvEntry | None]:

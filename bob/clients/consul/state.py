@@ -282,9 +282,9 @@ class Catalog(Calls):
         _, found = self._reads(stale).health.state("any")
         return tuple(_check(check) for check in found)
 
-    def failing(self) -> tuple[Check, ...]:
+    def failing(self, *, stale: bool = False) -> tuple[Check, ...]:
         """The critical checks of services."""
-        _, found = self._reads(False).health.state("critical")
+        _, found = self._reads(stale).health.state("critical")
         return tuple(_check(check) for check in found if check["ServiceID"])
 
     def serf_health(self, node: str, *, stale: bool = False) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from http import HTTPStatus
@@ -71,6 +72,20 @@ class State:
             (each["Cpu"]["TotalCpuCores"], each["Memory"]["MemoryMB"]) for each in found if each
         )
 
+    def reservations(self) -> Reservations:
+        """What the scheduler counts."""
+        query = {"resources": "true", "task_states": "false", "namespace": ALL_NAMESPACES}
+        found = Reservations({}, {})
+        for node in self._http.request("GET", "/v1/nodes", params=query).json() or ():
+            found.free[node["ID"]] = _amounts(node["NodeResources"]) - _amounts(
+                node["ReservedResources"]
+            )
+        query["filter"] = 'ClientStatus == "running" or ClientStatus == "pending"'
+        for each in self._http.request("GET", "/v1/allocations", params=query).json() or ():
+            found.needs[each["JobID"]] = needs = _reserved(each["AllocatedResources"])
+            found.free.get(each["NodeID"], Counter()).subtract(needs)
+        return found
+
     def jobs(self, *, namespace: str = ALL_NAMESPACES, stale: bool = False) -> tuple[JobStub, ...]:
         """All jobs with the state of their groups."""
         return tuple(_stub(job) for job in self._get("/v1/jobs", stale=stale, namespace=namespace))
@@ -125,6 +140,27 @@ class State:
         if namespace:
             params["namespace"] = namespace
         return self._http.request("GET", path, params=params).json() or ()
+
+
+@dataclass(frozen=True)
+class Reservations:
+    """MHz of `cpu` and MiB of `memory`: `free` by node id, and what an instance `needs` by job."""
+
+    free: dict[str, Counter[str]]
+    needs: dict[str, Counter[str]]
+
+
+def _amounts(of: Mapping[str, Any] | None) -> Counter[str]:
+    return Counter(cpu=of["Cpu"]["CpuShares"], memory=of["Memory"]["MemoryMB"]) if of else Counter()
+
+
+def _reserved(resources: Mapping[str, Any]) -> Counter[str]:
+    """Tasks that run before or after the main ones share their reservation; sidecars add theirs."""
+    phases = {name: Counter[str]() for name in ("sidecar", "prestart", "poststart", "poststop")}
+    for task, own in resources["Tasks"].items():
+        cycle = (resources["TaskLifecycles"] or {}).get(task) or {"Hook": "poststart"}
+        phases["sidecar" if cycle.get("Sidecar") else cycle["Hook"]] += _amounts(own)
+    return phases["sidecar"] + (phases["prestart"] | phases["poststart"] | phases["poststop"])
 
 
 def _path(job: str) -> str:

@@ -10,7 +10,7 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from ipaddress import AddressValueError, IPv4Address
 
-from bob.clients.consul import KvEntry
+from bob.clients.consul import Consul, KvEntry
 from bob.errors import Temporary
 from bob.keys import CA_CERTIFICATES, CA_KEYS
 from bob.operations.step import LeaderContext
@@ -28,6 +28,7 @@ from bob.services.catalogue.render import certificate_item, own
 from bob.services.catalogue.security import Certificate
 from bob.services.configuration.store import keep_items
 from bob.services.tls.endpoint import PUBLIC_CA, public_hosts
+from bob.state.cluster_records import ClusterRecords
 from inventory import NetworkName
 
 
@@ -43,7 +44,8 @@ def provide_certificates(context: LeaderContext, service: Service, *, rotate: bo
     issued = {}
     for name, wanted in service.certificates.items():
         item, public = certificate_item(name), wanted.ca == PUBLIC_CA
-        ca, request = _ca(context, wanted.ca, now), _request(context, service, wanted)
+        ca = ensure_ca(context.consul, context.records, wanted.ca, now)
+        request = _request(context, service, wanted)
         known = KeyPair.from_bundle(found.items.get(item, "") if found else "")
         if (rotate and public) or renewal_reason(known, ca, request, now):
             life = LEAF_LIFE if public else end_of(ca.certificate) - now
@@ -58,21 +60,21 @@ def ca_name(name: str, cluster: str) -> str:
     return f"Bob {cluster} CA"[:64] if name == PUBLIC_CA else f"Bob {name} CA"[:64]
 
 
-def _ca(context: LeaderContext, name: str, now: datetime) -> KeyPair:
+def ensure_ca(consul: Consul, records: ClusterRecords, name: str, now: datetime) -> KeyPair:
     """A CA, created at its first use and never replaced."""
 
     def kept(entry: KvEntry | None) -> bytes | str:
         if entry:
             return entry.value
-        cluster = context.records.cluster().name if name == PUBLIC_CA else ""
+        cluster = records.cluster().name if name == PUBLIC_CA else ""
         return create_authority(ca_name(name, cluster), now).bundle()
 
-    context.records.change(CA_KEYS + name, kept)
-    entry = context.consul.kv.get(CA_KEYS + name, consistent=True)
+    records.change(CA_KEYS + name, kept)
+    entry = consul.kv.get(CA_KEYS + name, consistent=True)
     if entry is None:
         raise Temporary(f"{CA_KEYS}{name} was deleted just now")
     pair = KeyPair.from_bundle(entry.value.decode())
-    context.records.put(CA_CERTIFICATES + name, pair.certificate)
+    records.put(CA_CERTIFICATES + name, pair.certificate)
     return pair
 
 

@@ -123,7 +123,7 @@ def _find(target: Target) -> Bundle:
     if (home / ORIGIN).exists():
         return _from_folder(home, target)
     own, libraries = list(content.own_files()), content.libraries()
-    labels = dict(content.label(library) for library in libraries.values())
+    labels = dict(each for library in libraries.values() for each in content.labels(library))
     native = target == here()
     if native:
         files = [e for library in libraries.values() for e in content.library_files(library)]

@@ -31,26 +31,26 @@ NOT_ON_NODES = (
     "bob/__main__.py",
     "bob/backups/files.py",
     "bob/backups/recovery.py",
-    "bob/cloud/connection.py",
-    "bob/cloud/first_use.py",
     "bob/commands",
     "bob/console.py",
     "bob/diskimages",
     "bob/environments/workstation.py",
-    "bob/projects/setup.py",
     "bob/sandbox",
     "bob/support",
     "bob/toolchain/bundle/requirements.lock",
     "bob/toolchain/display.py",
     "bob/toolchain/modules",
-    "bob/vms",
+    "bob/vms/ceph_upload.py",
+    "bob/vms/images.py",
+    "bob/vms/importing.py",
+    "bob/vms/installing.py",
     "healthcheck/doctor/render.py",
 )
 # `rich` and `typer` draw the command line; `charset-normalizer` guesses what the web means and
 # takes 3 MB of memory; `pycparser` is for those who compile with cffi; `pip` fetches programs and
-# libraries for hosts; with `openstacksdk` and `pyvmomi` people start and import virtual machines.
+# libraries for hosts; `pyvmomi` imports VMs; `pbr` needs `setuptools` only to build packages.
 UNUSED_LIBRARIES = frozenset({
-    "rich", "typer", "charset-normalizer", "openstacksdk", "pip", "pycparser", "pyvmomi", "tzdata",
+    "rich", "typer", "charset-normalizer", "pip", "pycparser", "pyvmomi", "setuptools", "tzdata",
 })  # fmt: skip
 UNUSED_FILES = re.compile(
     r"(^|/)(tests?|__pycache__)/|\.(pyi|pyx|pxd|c|h|js|typed|completion|dist-info/.*)$"
@@ -146,14 +146,14 @@ def library_files(library: Distribution) -> Iterator[Entry]:
             yield Entry(place, source, hashlib.sha256(source.read_bytes()).hexdigest())
 
 
-def label(library: Distribution) -> tuple[str, bytes]:
-    """Place and content of the few lines by which a library finds its own version."""
+def labels(library: Distribution) -> Iterator[tuple[str, bytes]]:
+    """Place and content of the few lines by which a library finds its version and its plugins."""
     name, version = library.metadata["Name"], library.version
     folder = f"{re.sub(r'[-_.]+', '_', name)}-{version}.dist-info"
-    return (
-        f"{folder}/METADATA",
-        f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n".encode(),
-    )
+    metadata = f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n"
+    yield f"{folder}/METADATA", metadata.encode()
+    if plugins := library.read_text("entry_points.txt"):
+        yield f"{folder}/entry_points.txt", plugins.encode()
 
 
 def is_used(place: str) -> bool:

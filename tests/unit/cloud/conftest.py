@@ -12,9 +12,10 @@ import pytest
 from bob import keys
 from bob.cloud import connection, defaults, first_use, guest, guest_ssh, launch, machines, networks
 from bob.cloud.defaults import Site
-from bob.commands import _cloud, _storage_gate
+from bob.commands import _cloud
 from bob.machine.programs import Ended
 from bob.state.operator_context import inventory_content
+from bob.storage import gate
 from tests.fakes.fake_consul import FakeConsul
 from tests.fakes.fake_consul_state import ConsulState
 from tests.fakes.fake_openstack import FakeOpenStack, serving
@@ -49,7 +50,7 @@ def cloud(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeOpenS
     with serving(FakeOpenStack(hosts={"n1": dict(HOST), "n2": dict(HOST)})) as made:
         monkeypatch.setattr(_cloud, "load_context", lambda cluster: context)
         monkeypatch.setattr(_cloud, "login", lambda context: made.login)
-        monkeypatch.setattr(_storage_gate, "check_storage", lambda context: False)
+        monkeypatch.setattr(gate, "check_storage", lambda context: False)
         monkeypatch.setattr(
             first_use, "ready", lambda context, cloud, say: (networks.listed(cloud), True)
         )

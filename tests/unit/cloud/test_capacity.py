@@ -10,10 +10,10 @@ from bob.cloud import room
 from bob.cloud.audit import Facts, judge
 from bob.cloud.defaults import Size
 from bob.cloud.room import Room
-from bob.commands._storage_gate import check_storage
 from bob.errors import Permanent
 from bob.keys import STORAGE_REPORT_KEY
 from bob.services.nova import Server
+from bob.storage.gate import check_storage
 from bob.storage.report import DiskFacts, Report
 from sidecars.compute import capacity
 from tests.fakes.fake_consul import FakeConsul

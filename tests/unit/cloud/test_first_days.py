@@ -10,9 +10,9 @@ import yaml
 
 from bob.cloud import guest_ssh, machines, user_data
 from bob.cloud.ssh_key import own_key
-from bob.commands import _vm_options as options
 from bob.errors import UsageError
 from bob.machine.programs import Ended
+from bob.vms import values
 from tests.unit.cloud.speaking import said
 
 TOKEN = b"sk-ssh-ed25519@openssh.com"
@@ -145,14 +145,14 @@ def test_wrong_cloud_config_is_refused(tmp_path, text, message):
 
 
 def test_sizes_and_ports():
-    assert [options.parse_disk(each) for each in ("20", "20GB", "20 gib", "1.5T")] == [
+    assert [values.parse_disk(each) for each in ("20", "20GB", "20 gib", "1.5T")] == [
         20,
         20,
         20,
         1536,
     ]
-    assert [options.parse_memory(each) for each in ("2", "2048MB", "2Gi")] == [2048] * 3
-    assert options.parse_ports(["80,443", "8000-8001/tcp, 80"]) == (80, 443, 8000, 8001)
+    assert [values.parse_memory(each) for each in ("2", "2048MB", "2Gi")] == [2048] * 3
+    assert values.parse_ports(["80,443", "8000-8001/tcp, 80"]) == (80, 443, 8000, 8001)
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ import typer
 from rich.console import Console
 
 from bob import console
-from bob.commands import _operation, _watch
+from bob.commands import _watch
 from bob.commands._operation import Options, operation
 from bob.console import Format
 from bob.errors import (
@@ -25,6 +25,7 @@ from bob.errors import (
     Unfinished,
     UsageError,
 )
+from bob.operations import patience
 from bob.operations.kind import SafetyCheck, submit
 from bob.operations.record import Request, State
 from bob.state.view import ClusterView
@@ -118,12 +119,12 @@ def test_what_may_pass_by_itself_is_looked_at_again(
             raise troubles.pop()
 
     monkeypatch.setattr(Move, "check", check)
-    monkeypatch.setattr(_operation, "LOOK_SECONDS", 0.0)
+    monkeypatch.setattr(patience, "LOOK_SECONDS", 0.0)
     with pytest.raises(Unfinished):
         move(detach=True)
     assert capsys.readouterr().err.count("n2 is not healthy in Nomad: waiting") == 1
     troubles.append(NotYet("n3 is not healthy in Nomad"))
-    monkeypatch.setattr(_operation, "MOMENT_SECONDS", 0.0)
+    monkeypatch.setattr(patience, "MOMENT_SECONDS", 0.0)
     with pytest.raises(PreflightRefused, match="n3 is not healthy"):
         move("n3")
     assert len(world.store.list()) == 1
@@ -135,11 +136,11 @@ def test_a_guard_that_may_pass_is_looked_at_again(
     risk = SafetyCheck("quorum-loss", "n2 is not healthy in Nomad", may_pass=True)
     looks = [[risk], [risk], []]
     monkeypatch.setattr(Move, "guards", lambda *_: looks.pop(0) if looks else [])
-    monkeypatch.setattr(_operation, "LOOK_SECONDS", 0.0)
+    monkeypatch.setattr(patience, "LOOK_SECONDS", 0.0)
     with pytest.raises(Unfinished):
         move(detach=True)
     assert capsys.readouterr().err.count("n2 is not healthy in Nomad: waiting") == 1
-    monkeypatch.setattr(_operation, "MOMENT_SECONDS", 0.0)
+    monkeypatch.setattr(patience, "MOMENT_SECONDS", 0.0)
     monkeypatch.setattr(Move, "guards", lambda *_: [risk])
     with pytest.raises(GuardRefused, match="n2 is not healthy") as refused:
         move("n3")

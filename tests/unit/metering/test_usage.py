@@ -5,10 +5,10 @@ from decimal import Decimal
 
 import pytest
 
-from bob.commands._tables import print_csv
 from bob.errors import UsageError
 from bob.metering import events, ledger, usage
 from bob.monitoring import operator_files
+from bob.spreadsheets import print_csv
 from tests.unit.metering.notifications import START, notification, server
 
 # 2 cores for 2 h, 4 for 3 h, shelved for 4 h, 4 for 1 h.

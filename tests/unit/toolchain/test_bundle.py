@@ -82,6 +82,14 @@ def test_every_module_of_bob_in_it_finds_what_it_needs(folder: Path) -> None:
     assert json.loads(run_plain(IMPORT_ALL, folder)) == {}
 
 
+def test_openstacksdk_finds_its_plugins_in_it(folder: Path, tmp_path: Path) -> None:
+    script = (
+        "import sys; sys.path.insert(0, sys.argv[1]); import openstack\n"
+        "print(openstack.connect(auth_type='v3token', auth_url='x', token='t').session.auth)"
+    )
+    assert "v3.token.Token" in run_plain(script, folder, HOME=str(tmp_path))
+
+
 def test_it_holds_what_a_node_uses_and_nothing_else(files: dict[str, bytes]) -> None:
     assert {"bob-agent", "__main__.py", "bundle.json", "inventory/model.py"} <= files.keys()
     assert "templates/node/consul.service.j2" in files
@@ -92,7 +100,7 @@ def test_it_holds_what_a_node_uses_and_nothing_else(files: dict[str, bytes]) -> 
         assert not place.endswith((".pyi", ".c", "RECORD")), place
         assert not {"test", "tests"} & set(Path(place).parts), place
     total = sum(len(data) for data in files.values())
-    assert total < 66_000_000
+    assert total < 83_000_000
 
 
 def test_every_module_has_byte_code_that_is_valid_at_any_time(files: dict[str, bytes]) -> None:

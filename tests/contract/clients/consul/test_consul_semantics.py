@@ -363,3 +363,15 @@ def test_a_wait_for_events_ends_when_none_comes(world: World, key: str) -> None:
     event.fire(name, {})
     world.seconds_until(lambda: event.read(name).value != (), limit=10)
     wait()
+
+
+def test_the_version_of_a_prefix_follows_only_its_own_keys(world, key) -> None:
+    kv = world.client.kv
+    versions = [kv.version(f"{key}/a/")]
+    for name in ("a/b/c", "a/d", "a/b/c"):
+        kv.put(f"{key}/{name}", str(versions))
+        versions.append(kv.version(f"{key}/a/"))
+    kv.put(f"{key}/other", "x")
+    assert kv.version(f"{key}/a/") == versions[-1]
+    kv.delete(f"{key}/a/d")
+    assert len({*versions, kv.version(f"{key}/a/")}) == 5

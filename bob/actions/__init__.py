@@ -1,0 +1,1 @@
+"""What users of the web console can ask for, who may, and the record of who did."""

@@ -1,0 +1,120 @@
+"""The robot runs `bob.actions.worker` as a child, so that openstacksdk stays out of its memory."""
+
+from __future__ import annotations
+
+import json
+import os
+import tempfile
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any
+
+from bob.actions import audit
+from bob.backups.processes import Command, Runner
+from bob.errors import BobError, Permanent, ScopeHeld, Temporary
+from bob.keys import ACTION_INPUTS
+from bob.operations.kind import Kind
+from bob.operations.once import Once, note, recall
+from bob.operations.record import Request
+from bob.operations.step import OperationContext, Step
+from bob.projects import approvals
+from bob.provision.agents import BIN_DIR, BOB_UNIT
+from bob.state.node_context import NodeContext
+from bob.state.view import ClusterView
+from bob.waiting import Clock, Deadline
+
+SLOTS = "openstack/"
+AT_ONCE, OF_MEMBERS, OF_A_PROJECT = 10, 8, 3  # the robot's other workers stay free for repairs
+BEGUN, FINISHED = "begun", "finished"
+WORKER = (
+    "systemd-run", "--quiet", "--collect", "--scope", "--nice=0",
+    f"--property=BindsTo={BOB_UNIT}.service", f"--property=After={BOB_UNIT}.service",
+    "--description=An action of Bob's web console",
+    str(BIN_DIR / BOB_UNIT), "--part", "bob.actions.worker",
+)  # fmt: skip
+
+
+class RunWorker(Once):
+    """What would create a second VM, disk or snapshot is never started twice."""
+
+    name = "call"
+    timeout = 7200.0
+    request_left_traces = True
+
+    def __init__(self, title: str) -> None:
+        self.title = title
+
+    def run(self, context: OperationContext, deadline: Deadline) -> None:
+        params, state = context.request.params, recall(context, "state")
+        if state != FINISHED:
+            entry = context.consul.kv.get(ACTION_INPUTS + params["action"], consistent=True)
+            if entry is None or (state == BEGUN and not params["repeatable"]):
+                raise Permanent("it was interrupted; check its result before you repeat it")
+            given = entry.json() | {"cluster": NodeContext.on_server(context.records).pack()}
+            note(context, "state", BEGUN)
+            _call(context, given, deadline)
+            note(context, "state", FINISHED)
+        context.records.put(ACTION_INPUTS + params["action"], None)
+
+    def undo(self, context: OperationContext, deadline: Deadline) -> None:
+        context.records.put(ACTION_INPUTS + context.request.params["action"], None)
+        if granted := context.request.params["grants"]:
+            approvals.reopen(context.consul, granted)
+
+
+def _call(context: OperationContext, given: dict[str, Any], deadline: Deadline) -> None:
+    with (
+        os.fdopen(os.memfd_create("input"), "w+b") as source,
+        tempfile.TemporaryFile() as log,
+        tempfile.TemporaryDirectory() as home,
+    ):
+        source.write(json.dumps(given).encode())
+        source.seek(0)
+        relay = _relay(context, log.fileno())
+        command = Command(WORKER, _explain, {"HOME": home, "PATH": os.environ["PATH"]})
+        try:
+            Runner(Clock(context.clock.now, relay)).run(
+                command, deadline.left(), source=source, sink=log
+            )
+        finally:
+            relay(0)
+
+
+def _relay(context: OperationContext, log: int) -> Callable[[float], None]:
+    """A sleep that first publishes the worker's new lines."""
+    told: list[str] = []
+
+    def sleep(seconds: float) -> None:
+        lines = os.pread(log, 2**16, 0).decode(errors="replace").splitlines()
+        if lines != told:
+            with suppress(Temporary):
+                audit.set_log(context.consul, context.request.params["action"], lines)
+                told[:] = lines
+                context.say(lines[-1])
+        context.clock.sleep(seconds)
+
+    return sleep
+
+
+def _explain(errors: str) -> BobError:
+    return Permanent(errors.strip().rpartition("\n")[2])
+
+
+class OpenStackCall(Kind):
+    """One that fails ends, and holds nothing: a member's mistake does not degrade the cluster."""
+
+    rolls_back = True
+
+    def scopes(self, request: Request, view: ClusterView) -> tuple[str, ...]:
+        params = request.params
+        return params["scope"], f"{SLOTS}{params['member_of'] or 'admin'}/{params['action']}"
+
+    def check(self, request: Request, view: ClusterView) -> None:
+        project = request.params["member_of"]
+        running = [scope.split("/")[1] for scope in view.held if scope.startswith(SLOTS)]
+        most = OF_MEMBERS if project else AT_ONCE
+        if len(running) >= most or running.count(project) >= OF_A_PROJECT:
+            raise ScopeHeld("too many tasks are running", cure="Try again when one has finished.")
+
+    def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
+        return (RunWorker(request.params["title"]),)

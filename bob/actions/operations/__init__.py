@@ -1,0 +1,1 @@
+"""Operations that call OpenStack as the CLI does."""

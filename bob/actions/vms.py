@@ -1,0 +1,224 @@
+"""Actions on VMs."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Annotated, Any, ClassVar
+
+from pydantic import Field, SecretStr
+
+from bob.actions import audit
+from bob.actions.model import Action, Call, Key, Plan, Scene, Text, command
+from bob.actions.users import Role
+from bob.alerts.model import one_line
+from bob.census.vms import Vm
+from bob.cloud import launch, public_keys, user_data
+from bob.errors import UsageError
+from bob.operations.record import new_id
+from bob.projects.api import COMPUTE, Client
+from bob.vms import values
+
+EVERYONE = (Role.ADMIN, Role.MEMBER)
+REPEATABLE = ("start", "stop", "resize", "password")
+Cores = Annotated[int, Field(ge=1, le=512)]
+
+
+def handle(scene: Scene, vm: Vm) -> str:
+    """What a command calls it: its name if that is plain and unique, else its id."""
+    same = sum(e.name == vm.name and scene.user.sees(e.project) for e in scene.vms().ordered)
+    return vm.name if same == 1 and launch.NAME.fullmatch(vm.name) else vm.id
+
+
+def _new_name(scene: Scene, name: str) -> str:
+    taken = {each.name for each in scene.vms().ordered if scene.user.sees(each.project)}
+    return launch.free_names(name, 1, taken)[0]
+
+
+def open_console(scene: Scene, api: Client, ident: str) -> tuple[str, str]:
+    """The URL of noVNC, and the equivalent command."""
+    vm = scene.user.vm(scene.vms(), ident)
+    body = {"remote_console": {"protocol": "vnc", "type": "novnc"}}
+    answer = api.ask(COMPUTE, "POST", f"/servers/{vm.id}/remote-consoles", body, accept=(409,))
+    if not answer:
+        raise UsageError("the VM is not running", cure="Start it first.")
+    line, title = (
+        command("vm", "console", handle(scene, vm), web=True),
+        f"Open the console: {vm.name}",
+    )
+    audit.add(scene.consul, audit.Entry(new_id(), scene.user.name, title, line, vm.project, vm.id))
+    return answer["remote_console"]["url"], line
+
+
+class Launch(Action):
+    label = "Launch a VM"
+    roles = EVERYONE
+
+    name: Text = Field("", title="Name", examples=["vm1"])
+    image: Text = Field("", title="Image")
+    cores: Cores = Field(1, title="Cores")
+    memory: Text = Field("2GB", title="Memory")
+    disk: Text = Field("10GB", title="Disk")
+    network: Text = Field("", title="Network")
+    open: Text = Field("", title="Open TCP ports", examples=["80,443"])
+    apart: Text = Field("", title="Anti-affinity group")
+    key: str = Field("", title="SSH public key", max_length=8192, examples=["ssh-ed25519 AAAA…"])
+    user_data: str = Field(
+        "", title="User data", max_length=user_data.LARGEST, examples=["#cloud-config"]
+    )
+
+    def plan(self, scene: Scene) -> Plan:
+        name = _new_name(scene, self.name)
+        try:
+            key = self.key.strip() and public_keys.parse(self.key)
+        except ValueError as error:
+            raise UsageError(f"the SSH key {error}", cure="Paste one whole public key.") from None
+        data = self.user_data and user_data.checked(self.user_data.encode(), "user data").decode()
+        arguments = self.model_dump(include={"image", "network", "apart"}) | {
+            "size": (self.cores, values.parse_memory(self.memory), values.parse_disk(self.disk)),
+            "name": name, "key": key, "ports": values.parse_ports([self.open]), "user_data": data,
+        }  # fmt: skip
+        options = self.model_dump(exclude={"name", "key", "user_data"}, exclude_defaults=True)
+        project = "" if scene.user.admin else scene.user.project
+        scope = f"new-vm/{project or 'admin'}/{name}"
+        return Plan(
+            f"Launch {name}",
+            command("launch", name, **options, key=key and "KEY.pub", user_data=data and "FILE"),
+            Call("vm", f"launch {name}", scope, "launch", arguments, repeatable=False),
+            warning=""
+            if key or data
+            else "Without an SSH key, you can log in only on its console.",
+            project=project,
+        )
+
+
+class OnVm(Action):
+    """`function` is that of the worker, and by default the command's verb."""
+
+    roles: ClassVar[tuple[Role, ...]] = EVERYONE
+    function: ClassVar[str]
+    warning: ClassVar[str] = ""
+
+    vm: Key = Field(description="The VM's id.")
+
+    def arguments(self) -> dict[str, Any]:
+        """For the worker."""
+        return self.model_dump()
+
+    def line(self, vm: str) -> str:
+        """The equivalent command."""
+        return command("vm", self.function, vm, **self.model_dump(exclude={"vm"}))
+
+    def plan(self, scene: Scene) -> Plan:
+        vm = scene.user.vm(scene.vms(), self.vm)
+        name, function = handle(scene, vm), self.function
+        call = Call("vm", f"{function} {name}", f"vm/{vm.id}", function, self.arguments())
+        return Plan(
+            f"{self.label}: {one_line(vm.name, 64)}", self.line(name),
+            replace(call, repeatable=function in REPEATABLE),
+            warning=self.warning, project=vm.project * (Role.MEMBER in self.roles), vm=vm.id,
+        )  # fmt: skip
+
+
+class Start(OnVm):
+    label, function = "Start", "start"
+
+
+class Stop(OnVm):
+    label, function = "Shut down", "stop"
+    warning = "A guest that does not react is powered off after 60 s."
+
+
+class Restart(OnVm):
+    label, function = "Restart", "restart"
+
+    hard: bool = Field(False, title="Reset without a shutdown")
+
+
+class Resize(OnVm):
+    label, function = "Resize", "resize"
+    warning = "A running VM reboots."
+
+    cores: Cores | None = Field(None, title="Cores")
+    memory: Text | None = Field(None, title="Memory", examples=["4GB"])
+    disk: Text | None = Field(None, title="Root disk", examples=["20GB"])
+
+    def arguments(self) -> dict[str, Any]:
+        memory, disk = values.parse_memory(self.memory), values.parse_disk(self.disk)
+        if not (self.cores or memory or disk):
+            raise UsageError("no new size was given", cure="Give cores, memory or disk.")
+        return {"vm": self.vm, "cores": self.cores or 0, "memory": memory, "disk": disk}
+
+
+class Move(OnVm):
+    label, function = "Migrate", "move"
+    roles = (Role.ADMIN,)
+
+    host: Text = Field("", title="To host")
+    cold: bool = Field(False, title="Shut it down for the move")
+
+    def line(self, vm: str) -> str:
+        return command("vm", "move", vm, self.host, cold=self.cold)
+
+
+class Snapshot(OnVm):
+    label, function = "Take a snapshot", "snapshot"
+
+    name: Text = Field("", title="Name")
+
+    def line(self, vm: str) -> str:
+        return command("vm", self.function, vm, self.name)
+
+
+class Clone(Snapshot):
+    label, function = "Clone", "clone"
+
+    def plan(self, scene: Scene) -> Plan:
+        _new_name(scene, self.name)
+        return super().plan(scene)
+
+
+class Rollback(OnVm):
+    label, function, destructive = "Roll back", "rollback", True
+    warning = "All that the VM has written since this snapshot is lost."
+
+    snapshot: Key = Field(description="The snapshot's id.")
+
+    def line(self, vm: str) -> str:
+        return command("vm", "rollback", vm, self.snapshot)
+
+
+class DeleteSnapshot(Rollback):
+    label, function = "Delete the snapshot", "delete-snapshot"
+    warning = "This cannot be undone."
+
+    def line(self, vm: str) -> str:
+        return command("vm", "snapshot", vm, self.snapshot, rm=True)
+
+
+class AddDisk(OnVm):
+    label, function = "Add a disk", "add-disk"
+
+    size: Text = Field("10GB", title="Size")
+
+    def arguments(self) -> dict[str, Any]:
+        return {"vm": self.vm, "size": values.parse_disk(self.size, "size")}
+
+    def line(self, vm: str) -> str:
+        return command("vm", "disk", "add", vm, self.size)
+
+
+class Password(OnVm):
+    label, function = "Set the password", "password"
+
+    password: SecretStr = Field(title="New password", min_length=1, max_length=255)
+
+    def arguments(self) -> dict[str, Any]:
+        return {"vm": self.vm, "password": self.password.get_secret_value()}
+
+    def line(self, vm: str) -> str:
+        return command("vm", "password", vm)
+
+
+class Delete(OnVm):
+    label, function, destructive = "Delete", "rm", True
+    warning = "Its disks and snapshots are deleted, with all their data."

@@ -1,0 +1,92 @@
+"""Projects, their members and quotas, and what they can launch."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from dataclasses import dataclass
+
+from bob.census.vms import Vms
+from bob.projects.api import COMPUTE, IDENTITY, IMAGE, NETWORK, VOLUME, Client
+
+DEFAULT = "default"
+
+
+@dataclass(frozen=True)
+class Project:
+    """`department` is empty for Keystone's default domain."""
+
+    id: str
+    name: str
+    department: str
+    members: list[str]
+
+
+@dataclass(frozen=True)
+class Quota:
+    """Of cores, memory (MiB), disk (GB) and addresses. A limit of -1 is none."""
+
+    used: dict[str, int]
+    limits: dict[str, int]
+
+
+@dataclass(frozen=True)
+class Snapshot:
+    """Of a VM; `created` is in ISO 8601."""
+
+    id: str
+    name: str
+    created: str
+    status: str
+
+
+def read(api: Client) -> dict[str, Project]:
+    """By id, ordered by name; without OpenStack's own."""
+    domains = {each["id"]: each["name"] for each in api.listed(IDENTITY, "/domains", "domains")}
+    members = defaultdict(set)
+    for each in api.listed(IDENTITY, "/role_assignments", "role_assignments", include_names=1):
+        if "user" in each and "project" in each["scope"] and each["role"]["name"] == "member":
+            members[each["scope"]["project"]["id"]].add(each["user"]["name"])
+    domains[DEFAULT] = ""
+    return {
+        p["id"]: Project(p["id"], p["name"], domains[p["domain_id"]], sorted(members[p["id"]]))
+        for p in sorted(api.listed(IDENTITY, "/projects", "projects"), key=lambda p: p["name"])
+        if p["name"] != "service"
+    }
+
+
+def quota(api: Client, project: str, vms: Vms, *, volumes: bool) -> Quota:
+    """As `bob project ls` counts it: root disks, too."""
+    path, own = f"/os-quota-sets/{project}", [vm for vm in vms.ordered if vm.project == project]
+    nova = api.ask(COMPUTE, "GET", f"{path}/detail")["quota_set"]
+    disk = {"in_use": 0, "limit": -1}
+    if volumes:
+        disk = api.ask(VOLUME, "GET", path, query={"usage": "true"})["quota_set"]["gigabytes"]
+    disk["in_use"] += sum(vm.disk for vm in own if not vm.from_volume)
+    floating = api.ask(NETWORK, "GET", f"/quotas/{project}/details")["quota"]["floatingip"]
+    addresses = floating | {"in_use": floating["used"]}
+    found = {"cores": nova["cores"], "memory": nova["ram"], "disk": disk, "addresses": addresses}
+    return Quota(*({name: e[key] for name, e in found.items()} for key in ("in_use", "limit")))
+
+
+def launchable(api: Client, project: str) -> dict[str, list[str]]:
+    """The names of the images and networks that a project can use."""
+    images = (
+        each
+        for query in ({"visibility": "public"}, {"owner": project})
+        for each in api.listed(IMAGE, "/images", "images", status="active", limit=500, **query)
+        if each["name"] and each["disk_format"] != "iso" and "instance_uuid" not in each
+    )
+    networks = api.listed(NETWORK, "/networks", "networks")
+    usable = (each for each in networks if each["shared"] or each["project_id"] == project)
+    return {
+        "image": sorted({each["name"] for each in images}),
+        "network": sorted(each["name"] for each in usable if each["name"]),
+    }
+
+
+def snapshots(api: Client, project: str, vm: str) -> list[Snapshot]:
+    """Newest first. Any project could put the VM's id on an image of its own."""
+    return [
+        Snapshot(e["id"], (e["name"] or "").rpartition("@")[2], e["created_at"], e["status"])
+        for e in api.listed(IMAGE, "/images", "images", owner=project, instance_uuid=vm)
+    ]

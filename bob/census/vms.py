@@ -1,0 +1,132 @@
+"""All VMs: listed once, then kept current by Nova's `changes-since`."""
+
+from __future__ import annotations
+
+import time
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from functools import cached_property
+from sys import intern
+
+from bob.cloud import machines
+from bob.cloud.failover import Load
+from bob.errors import Temporary
+from bob.projects.api import COMPUTE, Client, Json
+from computeha.evacuation import facts, nova
+
+STATES = {"ACTIVE": "running", "BUILD": "building", "SHUTOFF": "stopped", "ERROR": "failed"}
+GONE = ("DELETED", "SOFT_DELETED")
+OVERLAP_SECONDS = 5.0  # for the clocks of the hosts, and transactions that commit late
+RELIST_SECONDS, RELIST_SECONDS_PER_VM = 60.0, 0.2
+PAGE = 200
+
+
+@dataclass(frozen=True, slots=True)
+class Vm:
+    """`project` is an id, `memory` in MiB and `disk` in GB. `ha` is as if its disks were shared."""
+
+    id: str
+    name: str
+    project: str
+    host: str
+    state: str
+    address: str
+    image: str
+    user: str
+    cores: int
+    memory: int
+    disk: int
+    fault: str
+    from_volume: bool
+    backed_up: bool
+    obstacle: str
+    """Why it cannot be live-migrated or evacuated to just any host, like a PCI device."""
+    ha: facts.Vm
+
+    @property
+    def load(self) -> Load:
+        """What it takes of a host."""
+        return Load(self.memory, self.cores)
+
+
+def read(server: Json) -> Vm:
+    """From Nova's document. Pure."""
+    flavor, metadata = server["flavor"], server["metadata"]
+    addresses = [each for network in server["addresses"].values() for each in network]
+    pci = any("pci_passthrough" in each for each in flavor.get("extra_specs") or ())
+    return Vm(
+        server["id"], server["name"], intern(server["tenant_id"]),
+        intern(nova.host_name(server["OS-EXT-SRV-ATTR:host"])),
+        STATES.get(server["status"]) or server["status"].lower().replace("_", " "),
+        machines.address_of(addresses, metadata), intern(metadata.get(machines.IMAGE, "")),
+        intern(metadata.get(machines.USER, "")), flavor["vcpus"], flavor["ram"], flavor["disk"],
+        server.get("fault", {}).get("message", ""),
+        from_volume=not (server["image"] or flavor["ephemeral"]),
+        backed_up=metadata.get("backup", "").lower() not in nova.NO,
+        obstacle="it needs a PCI device" if pci else "",
+        ha=nova.read_vm(server, shared_disks=True),
+    )  # fmt: skip
+
+
+class Vms:
+    """At one moment."""
+
+    def __init__(self, vms: Iterable[Vm] = ()) -> None:
+        self.by_id: Mapping[str, Vm] = {each.id: each for each in vms}
+
+    @cached_property
+    def ordered(self) -> list[Vm]:
+        """By name."""
+        return sorted(self.by_id.values(), key=lambda each: (machines.natural(each.name), each.id))
+
+    @cached_property
+    def by_host(self) -> Mapping[str, list[Vm]]:
+        """Each host's, by name."""
+        found = defaultdict(list)
+        for each in self.ordered:
+            found[each.host].append(each)
+        return dict(found)
+
+
+class Tracker:
+    """Lists all again now and then: Nova does not count a new floating IP as a change."""
+
+    def __init__(self) -> None:
+        self._vms = Vms()
+        self._since = 0.0
+        self._listed = float("-inf")
+
+    def read(self, api: Client, *, changed: bool = False) -> Vms:
+        """The same object as before if all is the same. `changed`: list all, if that is cheap."""
+        began, known = time.time(), self._vms.by_id
+        pause = max(0 if changed else RELIST_SECONDS, RELIST_SECONDS_PER_VM * len(known))
+        whole = time.monotonic() - self._listed >= pause
+        found = {} if whole else dict(known)
+        since = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(self._since))
+        for server in _pages(api, {} if whole else {"changes-since": since}):
+            if server["status"] in GONE:
+                found.pop(server["id"], None)
+            else:
+                found[server["id"]] = read(server)
+        if whole and (vanished := next(iter(known.keys() - found.keys()), None)):
+            # Without its database, Nova's list is silently empty, but this fails.
+            answer = api.ask(COMPUTE, "GET", f"/servers/{vanished}", accept=(404,))
+            if answer and answer["server"]["status"] not in GONE:
+                raise Temporary("Nova's list of VMs is incomplete")
+        self._since = began - OVERLAP_SECONDS
+        self._listed = time.monotonic() if whole else self._listed
+        if found != known:
+            self._vms = Vms(found.values())
+        return self._vms
+
+
+def _pages(api: Client, query: dict[str, str | int]) -> Iterator[Json]:
+    """One page at a time: the documents of 10,000 VMs would take 100 MB."""
+    query |= {"all_tenants": 1, "limit": PAGE}
+    while True:
+        page = api.ask(COMPUTE, "GET", "/servers/detail", query=query)
+        yield from page["servers"]
+        if not page["servers"] or "servers_links" not in page:
+            return
+        query["marker"] = page["servers"][-1]["id"]

@@ -1,0 +1,1 @@
+"""The record of host failures: the proof, what Bob did, and each VM's downtime."""

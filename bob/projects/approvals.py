@@ -1,0 +1,88 @@
+"""Requests for more quota, and who decided them."""
+
+from __future__ import annotations
+
+import json
+import time
+from dataclasses import asdict, dataclass, replace
+
+from bob.clients.consul import Consul
+from bob.errors import UsageError
+from bob.keys import QUOTA_REQUESTS
+
+PENDING, GRANTED, REFUSED = "pending", "granted", "refused"
+KEPT = 200
+UNITS = {
+    "cores": "cores",
+    "memory": "GB of memory",
+    "disk": "GB of disk",
+    "addresses": "floating IPs",
+}
+
+
+@dataclass(frozen=True)
+class QuotaRequest:
+    """`project` is an id, and `quota` has the new limits, with memory in MiB."""
+
+    id: str
+    project: str
+    project_name: str
+    user: str
+    at: float
+    quota: dict[str, int]
+    reason: str
+    state: str = PENDING
+    decided_by: str = ""
+    decided_at: float = 0.0
+    comment: str = ""
+
+    @property
+    def wanted(self) -> str:
+        """Like "8 cores, 16 GB of memory"."""
+        limits = ((name, n / 1024 if name == "memory" else n) for name, n in self.quota.items())
+        return ", ".join(f"{number:.12g} {UNITS[name]}" for name, number in limits)
+
+
+def read_all(consul: Consul) -> list[QuotaRequest]:
+    """Oldest first."""
+    return [QuotaRequest(**entry.json()) for entry in consul.kv.list(QUOTA_REQUESTS)]
+
+
+def pending(consul: Consul, ident: str) -> QuotaRequest:
+    """Raises `UsageError` unless it waits for a decision."""
+    found = next((each for each in read_all(consul) if each.id == ident), None)
+    if found is None:
+        raise UsageError(f"there is no request {ident!r}", cure="See: bob project requests")
+    if found.state != PENDING:
+        raise UsageError(f"{found.decided_by} has already {found.state} this request")
+    return found
+
+
+def add(consul: Consul, request: QuotaRequest) -> None:
+    """It replaces the project's pending one, under a new id: an admin grants only what was read."""
+    entries = consul.kv.list(QUOTA_REQUESTS)
+    decided = [each for each in entries if each.json()["state"] != PENDING]
+    former = [e for e in entries if e not in decided and e.json()["project"] == request.project]
+    _store(consul, request)
+    for each in (*former, *decided[:-KEPT]):
+        consul.kv.delete(each.key, cas=each.modify_index)
+
+
+def _store(consul: Consul, request: QuotaRequest) -> None:
+    consul.kv.put(QUOTA_REQUESTS + request.id, json.dumps(asdict(request)))
+
+
+def decide(consul: Consul, ident: str, state: str, by: str, comment: str = "") -> None:
+    """Of two admins at once, one gets `UsageError`."""
+    decision = {"state": state, "decided_by": by, "decided_at": time.time(), "comment": comment}
+    entry = consul.kv.get(QUOTA_REQUESTS + ident)
+    decided = json.dumps(asdict(pending(consul, ident)) | decision)
+    if not (entry and consul.kv.put(entry.key, decided, cas=entry.modify_index)):
+        raise UsageError("the request has just changed", cure="See: bob project requests")
+
+
+def reopen(consul: Consul, ident: str) -> None:
+    """After a grant whose quota could not be set."""
+    for each in read_all(consul):
+        if each.id == ident and each.state == GRANTED:
+            _store(consul, replace(each, state=PENDING, decided_by="", decided_at=0.0, comment=""))

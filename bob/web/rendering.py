@@ -1,0 +1,95 @@
+"""Pages from templates. A live update gets only the content, and only if that has changed."""
+
+from __future__ import annotations
+
+import hashlib
+import time
+import zlib
+from functools import cache
+from http import HTTPStatus
+from pathlib import Path
+from typing import Any
+
+from fastapi import Request, Response
+from fastapi.responses import HTMLResponse
+from jinja2 import Environment, FileSystemLoader, StrictUndefined
+
+from bob.actions.registry import ACTIONS
+from bob.durations import rounded, timestamp
+from bob.web import links
+from bob.web.protection import CSP, POLICY
+from bob.web.source import LOADING
+from bob.whatif.predict import count_vms
+
+STATIC = Path(__file__).with_name("static")
+VERSION = "X-Version"
+TONES = {
+    "good": "ok up alive running done healthy granted resolved active restarts migrates moves",
+    "warn": "warning degraded pending paused impaired aborting clearing left interrupted",
+    "bad": "critical down failed firing refused no-room stops absent fencing evacuating fenced",
+    "busy": "building working maintenance migrating unfencing joining leaving",
+}
+TONE_OF = {word: tone for tone, words in TONES.items() for word in words.split()}
+
+
+def size(number: float) -> str:
+    """Bytes in the binary units that sizes are given in: 2 GB is 2048 MB."""
+    for unit in ("B", "KB", "MB", "GB", "TB", "PB"):
+        if abs(number) < 1024 or unit == "PB":
+            break
+        number /= 1024
+    return f"{number:.{int(abs(number) < 100)}f}".removesuffix(".0") + f" {unit}"
+
+
+def age(at: float) -> str:
+    """Coarse, so that it changes a page once a minute at most."""
+    seconds = time.time() - at
+    return "under a minute" if seconds < 60 else "1 min" if seconds < 120 else rounded(seconds)
+
+
+def months(chosen: str) -> list[str]:
+    """The last two years, newest first."""
+    now = time.gmtime()
+    last = (divmod(12 * now.tm_year + now.tm_mon - back, 12) for back in range(1, 25))
+    return sorted({chosen, *(f"{year}-{month + 1:02}" for year, month in last)}, reverse=True)
+
+
+@cache
+def _environment() -> Environment:
+    made = Environment(
+        loader=FileSystemLoader(STATIC.with_name("templates")), autoescape=True, auto_reload=False,
+        undefined=StrictUndefined, trim_blocks=True, lstrip_blocks=True,
+    )  # fmt: skip
+    made.filters.update(
+        size=size, mib=lambda number: size(number * 2**20), age=age, timestamp=timestamp,
+        duration=rounded, tone=lambda word: TONE_OF.get(word, "plain"), vms=count_vms,
+    )  # fmt: skip
+    files = (each.read_bytes() for each in sorted(STATIC.rglob("*.*")))
+    made.globals.update(
+        assets=zlib.crc32(b"".join(files)), actions=ACTIONS, months=months, LOADING=LOADING
+    )
+    return made
+
+
+def render(request: Request, template: str, data: Any, status: int = HTTPStatus.OK) -> Response:
+    """With a session, it also carries a link that continues the session on another server."""
+    visit, site = getattr(request.state, "visit", None), request.app.state.sources.site
+    live = "HX-Request" in request.headers
+    servers = [links.url(each) for each in links.server_hosts(site.context)] if visit else []
+    handover = request.app.state.logins.seal.code(visit.session) if visit else ""
+    text = _environment().get_template(f"{template}.html").render(
+        d=data, visit=visit, user=visit and visit.user, url=request.url, servers=servers,
+        query=request.query_params, cluster=site.context.cluster, node=site.node,
+        layout="live.html" if live else "layout.html", handover=handover,
+    )  # fmt: skip
+    of_vm = visit and not live and "vm" in request.path_params
+    frames = (request.app.state.sources.consoles.get(1.0) if of_vm else None) or ["'none'"]
+    headers = {
+        "X-Handover": handover,
+        "X-Server": site.node if visit and visit.user.admin else "",
+        VERSION: hashlib.sha256(text.encode()).hexdigest()[:16],
+        CSP: f"{' '.join((POLICY, *servers))}; frame-src {' '.join(frames)}",
+    }
+    if live and request.headers.get(VERSION) == headers[VERSION]:
+        return Response(status_code=HTTPStatus.NO_CONTENT, headers=headers)
+    return HTMLResponse(text, HTTPStatus.OK if live else status, headers)

@@ -1,0 +1,74 @@
+"""A route and a form for each action, and the VM console."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Annotated, Any
+
+from fastapi import Depends, FastAPI, Query, Request, Response
+
+from bob.actions import vms
+from bob.actions.model import Action, Scene
+from bob.actions.performing import Result, perform
+from bob.actions.registry import ACTIONS
+from bob.web import forms
+from bob.web.rendering import render
+from bob.web.visit import API, AsMember, Visit, allowing
+
+A_MINUTE = 60  # actions of one member
+Accept = Annotated[tuple[str, ...], Query(description="Overrides the safety check of this name.")]
+DryRun = Annotated[bool, Query(description="Only check it, and show its command and its steps.")]
+
+
+@dataclass(frozen=True)
+class Console:
+    """noVNC's page, with a token that expires in ten minutes."""
+
+    url: str
+    command: str
+
+
+def _scene(request: Request, visit: Visit, *, dry_run: bool) -> Scene:
+    state = visit.state
+    if not (dry_run or visit.user.admin):
+        request.app.state.actions.count({visit.user.name: A_MINUTE})
+    view = state.view.require if dry_run and not visit.user.admin else state.site.view
+    return Scene(visit.user, state.site.consul, view, state.vms.require, state.projects.require)
+
+
+def _route(kind: type[Action]) -> Callable[..., Result]:
+    def act(
+        request: Request, visit: Any, action: Any, accept: Accept = (), dry_run: DryRun = False
+    ) -> Result:
+        with request.app.state.slots.taken():
+            return perform(action, _scene(request, visit, dry_run=dry_run), accept, dry_run=dry_run)
+
+    act.__annotations__ |= {
+        "action": kind,
+        "visit": Annotated[Visit, Depends(allowing(*kind.roles))],
+    }
+    return act
+
+
+def open_console(request: Request, visit: AsMember, vm: str) -> Console:
+    """Opens a VM's graphical console, and records who did."""
+    with request.app.state.slots.taken():
+        scene = _scene(request, visit, dry_run=False)
+        return Console(*vms.open_console(scene, visit.state.cloud().api, vm))
+
+
+def form(request: Request, visit: AsMember, name: str) -> Response:
+    """The dialog of an action. The query fills it in."""
+    return render(request, "form", forms.form(visit, name, request.query_params))
+
+
+def register(app: FastAPI) -> None:
+    """Add them."""
+    for name, kind in ACTIONS.items():
+        app.post(
+            f"{API}/actions/{name}", name=name, tags=["actions"], summary=kind.label,
+            description=f"For the roles: {', '.join(kind.roles)}.",
+        )(_route(kind))  # fmt: skip
+    app.post(f"{API}/vms/{{vm}}/console", tags=["actions"])(open_console)
+    app.get("/actions/{name}", include_in_schema=False)(form)

@@ -1,0 +1,92 @@
+"""Each view is a page at its path, and JSON at the same path below /api/v1."""
+
+from __future__ import annotations
+
+import inspect
+import io
+from collections.abc import Callable, Mapping
+from typing import Any, Generic, TypeVar
+
+from fastapi import FastAPI, Request, Response
+from pydantic import BaseModel
+
+from bob.spreadsheets import print_csv
+from bob.web.rendering import render
+from bob.web.source import Gap
+from bob.web.views import backups, cluster, failures, graphs, hosts, overview, people, tasks, vms
+from bob.web.visit import API, AsMember
+
+T = TypeVar("T")
+View = Callable[..., Any]
+PAGES: Mapping[str, View] = {
+    "/overview": overview.overview,
+    "/wall": overview.wall,
+    "/vms": vms.vms,
+    "/vms/{vm}": vms.vm,
+    "/hosts": hosts.hosts,
+    "/hosts/{host}": hosts.host,
+    "/storage": cluster.storage,
+    "/services": cluster.services,
+    "/backups": backups.backups,
+    "/backups/{subject}": backups.backup_history,
+    "/alerts": cluster.alerts,
+    "/people": people.people,
+    "/projects/{project}": people.project,
+    "/usage": people.usage,
+    "/what-if": failures.what_if,
+    "/incidents": failures.incidents,
+    "/tasks": tasks.tasks,
+    "/tasks/{task}": tasks.task,
+}
+
+
+class Answer(BaseModel, Generic[T]):
+    """`gaps` names the data that is missing or stale."""
+
+    data: T
+    gaps: list[Gap]
+
+
+def _add(app: FastAPI, path: str, view: View, *, page: bool = True) -> None:
+    def as_json(request: Request, **given: Any) -> Any:
+        return {"data": view(**given), "gaps": request.state.visit.gaps}
+
+    def as_page(request: Request, **given: Any) -> Any:
+        return render(request, view.__name__, view(**given))
+
+    known = inspect.signature(view, eval_str=True)
+    request = inspect.Parameter("request", inspect.Parameter.KEYWORD_ONLY, annotation=Request)
+    for each in (as_json, as_page):
+        vars(each)["__signature__"] = inspect.Signature([*known.parameters.values(), request])
+    model = Answer[known.return_annotation]  # type: ignore[name-defined]
+    app.get(
+        API + path,
+        name=view.__name__,
+        description=view.__doc__,
+        response_model=model,
+        tags=["views"],
+    )(as_json)
+    if page:
+        app.get(path, include_in_schema=False)(as_page)
+
+
+def bill(visit: AsMember, month: people.Month = "") -> Response:
+    """The month's usage by VM, as CSV."""
+    rows, text = people.statement(visit, month).require(), io.StringIO()
+    rows = [each for each in rows if visit.user.sees(each["project_id"])]
+    print_csv(list(rows[0]) if rows else [], rows, text)
+    return Response(text.getvalue(), media_type="text/csv")
+
+
+def description(request: Request, visit: AsMember) -> dict[str, Any]:
+    """This description."""
+    return dict(request.app.openapi())
+
+
+def register(app: FastAPI) -> None:
+    """Add them."""
+    for path, view in PAGES.items():
+        _add(app, path, view)
+    _add(app, "/graphs/{kind}", graphs.graphs, page=False)
+    app.get(f"{API}/usage.csv", response_class=Response, tags=["views"])(bill)
+    app.get(f"{API}/openapi.json", tags=["views"])(description)

@@ -1,0 +1,63 @@
+// Keeps the page current, and moves to another server when this one is gone.
+"use strict";
+
+const SILENT_MS = 4000;
+const live = {
+  versions: new WeakMap(), handover: document.body.dataset.handover, heard: Date.now(), asked: 0, moving: false,
+};
+
+// Graphs, the console and what the user is typing or has unfolded survive an update.
+Idiomorph.defaults.callbacks.beforeNodeMorphed = (old) => !old.dataset?.keep;
+Idiomorph.defaults.callbacks.beforeAttributeUpdated = (name) => name !== "open";
+
+on("htmx:configRequest", "[data-live]", (target, event) => {
+  if (event.target !== target) return;
+  if (document.hidden) return event.preventDefault();
+  event.detail.headers["X-Version"] = live.versions.get(target) ?? "";
+  event.detail.path = target.dataset.live || location.pathname + location.search;
+  live.asked ||= Date.now();
+});
+
+on("htmx:beforeOnLoad", "[data-live]", (target, { detail: { xhr, elt } }) => {
+  const version = xhr.getResponseHeader("X-Version");
+  if (elt !== target || !version) return;
+  live.versions.set(target, version);
+  Object.assign(live, { handover: xhr.getResponseHeader("X-Handover"), heard: Date.now(), asked: 0 });
+  $("#offline").hidden = true;
+  $("#server")?.replaceChildren(xhr.getResponseHeader("X-Server"));
+});
+
+on("input", "form[data-filter]", (form) => {
+  const query = new URLSearchParams([...new FormData(form)].filter(([, value]) => value));
+  history.replaceState(null, "", `?${query}`);
+  htmx.trigger("main", "refresh");
+});
+
+async function responds(origin, patience) {
+  await fetch(`${origin}/login`, { mode: "no-cors", signal: AbortSignal.timeout(patience) });
+  return origin;
+}
+
+// At the VIP the page only waits: the VIP itself fails over.
+async function watch() {
+  if (!live.asked || Date.now() - live.asked < SILENT_MS || document.hidden) return;
+  const links = [...document.querySelectorAll("#offline a")];
+  const next = new URLSearchParams({ next: location.pathname + location.search });
+  for (const link of links) {
+    link.href = `${link.origin}/login?${next}#${live.handover}`;
+    link.hidden = link.origin === location.origin;
+  }
+  $("#offline time").textContent = new Date(live.heard).toLocaleTimeString();
+  $("#offline").hidden = false;
+  if (live.moving || !live.handover || !links.some((link) => link.hidden)) return;
+  live.moving = true;
+  const others = links.filter((link) => !link.hidden);
+  const [slow, origin] = await Promise.all([
+    responds(location.origin, SILENT_MS).catch(() => null),
+    Promise.any(others.map((link) => responds(link.origin, 3 * SILENT_MS))).catch(() => null),
+  ]);
+  if (origin && !slow && live.asked) location.replace(others.find((link) => link.origin === origin).href);
+  else live.moving = false;
+}
+
+setInterval(watch, 1000);

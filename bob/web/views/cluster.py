@@ -1,0 +1,67 @@
+"""Storage, services and alerts."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any
+
+from bob.alerts.model import Message
+from bob.services.catalogue import own_catalogue
+from bob.storage import report
+from bob.web.visit import AsAdmin
+
+
+@dataclass(frozen=True)
+class Storage:
+    """`spare` are the bytes of data that still fit after the loss of the largest host."""
+
+    report: report.Report
+    spare: int | None
+
+
+@dataclass(frozen=True)
+class ServiceRow:
+    """`managed`: Bob has deployed it, so it can be scaled and restarted."""
+
+    name: str
+    title: str
+    desired: int
+    healthy: int
+    hosts: list[str]
+    managed: bool
+
+
+@dataclass(frozen=True)
+class Alerts:
+    """`now` is as in `bob alert ls -o json`. `messages` are the newest, the latest first."""
+
+    now: dict[str, Any]
+    messages: list[Message]
+
+
+def storage(visit: AsAdmin) -> Storage | None:
+    """Null without Ceph."""
+    found = report.of_view(visit.need(visit.state.view))
+    return Storage(found, report.spare(found)) if found.at else None
+
+
+def services(visit: AsAdmin) -> list[ServiceRow]:
+    """As in `bob status`."""
+    view, status = visit.read(visit.state.view), visit.need(visit.state.health).status
+    catalogue = own_catalogue().extended(view.catalogue if view else {})
+    names = {node.id: name for name, node in view.nodes.items() if view.alive(name)} if view else {}
+    found = []
+    for each in status.services:
+        job = view.jobs.get(each.name) if view else None
+        running = (a.node_id for a in (job.allocations if job else ()) if a.running)
+        title = catalogue.service(each.name).title if each.name in catalogue.names() else ""
+        hosts = sorted({names[ident] for ident in running if ident in names})
+        managed = bool(view and each.name in view.services)
+        found.append(ServiceRow(each.name, title, each.desired, each.healthy, hosts, managed))
+    return found
+
+
+def alerts(visit: AsAdmin) -> Alerts:
+    """Active alerts, silences, rules, targets and the latest messages."""
+    records = visit.need(visit.state.records)
+    return Alerts(dict(records.alerts), [*reversed(records.messages)])

@@ -1,0 +1,82 @@
+"""Failures that could happen, and those that did."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Annotated
+
+from fastapi import Query
+
+from bob.incidents.record import Failure
+from bob.incidents.timeline import Timeline, timeline
+from bob.web.site import Records, Tasks
+from bob.web.views.paging import Number, Paging, cut
+from bob.web.visit import AsAdmin, Visit
+from bob.whatif.facts import Facts
+from bob.whatif.predict import Prediction, predict
+from computeha.model import ending
+
+INCIDENTS = 10
+Target = Annotated[
+    str, Query(max_length=200, description="HOST, zone:ZONE, network:NETWORK or HOST/NETWORK.")
+]
+
+
+@dataclass(frozen=True)
+class WhatIf:
+    """`paging` is that of the prediction's VMs."""
+
+    hosts: list[str]
+    zones: list[str]
+    networks: list[str]
+    prediction: Prediction
+    paging: Paging
+
+
+@dataclass(frozen=True)
+class Incidents:
+    """Newest first, ten on a page."""
+
+    incidents: list[Timeline]
+    paging: Paging
+
+
+def facts_of(visit: Visit) -> Facts:
+    """Raises `Temporary` without the cluster's state."""
+    state = visit.state
+    for each in (state.healing, state.vms, state.hosts, state.reserved):
+        each.get()
+    known = Facts(visit.need(state.view), visit.need(state.healing))
+    known = replace(known, reserved=visit.read(state.reserved) or known.reserved)
+    vms, hosts = visit.read(state.vms), visit.read(state.hosts)
+    if vms is None or hosts is None:
+        return replace(known, unknown="Nova has not responded")
+    return replace(known, vms=vms, hosts=hosts)
+
+
+def what_if(visit: AsAdmin, target: Target = "", page: Number = 1) -> WhatIf:
+    """As `bob what-if`. Without a target: the host with the most VMs."""
+    facts = facts_of(visit)
+    view, found = facts.view, predict(facts, target or facts.busiest)
+    vms, paging = cut(found.vms, page)
+    return WhatIf(
+        [each.name for each in view.cluster.nodes if each.name in view.specs],
+        sorted({each.zone for each in view.specs.values()}),
+        [each.value for each in view.cluster.network_names()], replace(found, vms=vms), paging,
+    )  # fmt: skip
+
+
+def timelines(visit: Visit, failures: Sequence[Failure]) -> list[Timeline]:
+    """With what is known of compute HA, the robot and the VMs' names."""
+    state = visit.state
+    history = (visit.read(state.records) or Records()).ha_history
+    operations, vms = (visit.read(state.tasks) or Tasks()).operations, state.vms.get()
+    names = {ending(each.id): each.name for each in vms.ordered} if vms and failures else {}
+    return [timeline(each, history, operations, names) for each in failures]
+
+
+def incidents(visit: AsAdmin, page: Number = 1) -> Incidents:
+    """What failed, the proof, what Bob did, and each VM's downtime."""
+    found, paging = cut(visit.need(visit.state.healing).failures[::-1], page, INCIDENTS)
+    return Incidents(timelines(visit, found), paging)

@@ -1,0 +1,116 @@
+"""The web console: a simulated fleet, and with `measure` a real cloud."""
+
+import statistics
+import tempfile
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from tests.fakes import fleet
+from tests.lab import console
+from tests.lab.clouds import given
+from tests.web import CSS, Script, browsing
+
+PAINT = "return performance.getEntriesByName('first-contentful-paint')[0]?.startTime"
+POLL_SECONDS, WATCH_SECONDS = 0.7, 30
+
+
+def timed(work, *arguments):
+    began = time.monotonic()
+    work(*arguments)
+    return time.monotonic() - began
+
+
+def watch(script, browsers):
+    """They poll the overview as the page does."""
+
+    def poll(_):
+        own = Script(script.url, script.http.verify)
+        own.http.cookies, end = script.http.cookies, time.monotonic() + WATCH_SECONDS
+        while time.monotonic() < end:
+            own.ask("GET", "/overview", headers={"HX-Request": "true"}).raise_for_status()
+            time.sleep(POLL_SECONDS)
+
+    with ThreadPoolExecutor(browsers) as pool:
+        list(pool.map(poll, range(browsers)))
+
+
+def simulated(directory):
+    site = fleet.Fleet(300, 10_000, max_hosts=100)
+    for disk in site.seen.storage["report"]["disks"]:
+        disk["zone"] = site.seen.specs[disk["node"]].zone
+    with fleet.serving(site, directory) as place:
+        script = Script(*place, code=fleet.link())
+        print(f"300 hosts, 10,000 VMs; reading all of it: {timed(script.get, '/overview'):.2f} s")
+        empty = min(timed(script.ask, "GET", "/login") for _ in range(9))
+        for page in ("overview", "vms", "vms?q=running+beta", "what-if", "what-if?target=zone:z1"):
+            took = [
+                timed(lambda p: script.ask("GET", f"/{p}").raise_for_status(), page)
+                for _ in range(9)
+            ]
+            usual = statistics.median(took)
+            print(f"/{page}: {usual:.2f} s, worst {max(took):.2f}, {usual / empty:.0f}x /login")
+
+
+def cost(lab, host):
+    """CPU seconds, and MB of RSS and PSS."""
+    script = "cd /proc/$(systemctl show -P MainPID bob-web); cat stat smaps_rollup"
+    words = lab.on(host, script).split()
+    memory = (int(words[words.index(each) + 1]) * 1024 / 1e6 for each in ("Rss:", "Pss:"))
+    return (int(words[13]) + int(words[14])) / 100, *memory
+
+
+def sent(lab, host, script, browsers):
+    """Packets from the console to Consul, and to the load balancer in front of Nova."""
+    user = "$(stat -c %u /proc/$(systemctl show -P MainPID bob-web))"
+    rules = "".join(f"meta skuid {user} tcp dport {port} counter; " for port in (8501, 8598))
+    chain = f"chain out {{ type filter hook output priority 0; {rules}}}"
+    lab.on(host, f'nft "table ip bench {{ {chain}; }}"')
+    before = cost(lab, host)[0]
+    watch(script, browsers)
+    words = lab.on(host, "nft list table ip bench; nft delete table ip bench").split()
+    print(f"{browsers} browsers: {(cost(lab, host)[0] - before) / WATCH_SECONDS:.0%} of a core")
+    return [int(words[n + 1]) for n, word in enumerate(words) if word == "packets"]
+
+
+def measure(cloud):
+    lab, web = cloud.lab, console.find(cloud.lab)
+    script = console.operator(lab)
+    with tempfile.TemporaryDirectory() as profile, browsing(profile, web["urls"]) as browser:
+        browser.log_in(web["link"])
+        host = browser.visible(CSS, "#server").text
+        for state, pause in (("in use", 0), ("after a pause", 70)):
+            browser.open("about:blank")
+            time.sleep(pause)
+            browser.driver.execute_cdp_cmd("Network.clearBrowserCache", {})
+            browser.open(f"{script.url}/overview")
+            browser.visible(CSS, "#verdict")
+            paint = browser._wait(lambda driver: driver.execute_script(PAINT), "a paint")
+            print(f"first paint {state}: {paint / 1000:.2f} s (goal 1)")
+        browser.go("alerts")
+        took = []
+        for number in range(9):
+            time.sleep(1 + number / 7)
+            script.act("silence", pattern=f"bench{number}", duration="30s")
+            took.append(timed(browser.tells, f"bench{number}"))
+        print(f"change on screen: {statistics.median(took):.1f} s, worst {max(took):.1f} (goal 2)")
+        browser.tour("bench")
+    watch(script, 1)  # until the other pages' sources rest
+    one, twenty = sent(lab, host, script, 1), sent(lab, host, script, 20)
+    print(f"20 browsers to 1: Consul {twenty[0] / one[0]:.2f}, OpenStack {twenty[1] / one[1]:.2f}")
+    time.sleep(60)
+    before = cost(lab, host)[0]
+    time.sleep(60)
+    seconds, rss, pss = cost(lab, host)
+    print(
+        f"idle after use: RSS {rss:.0f} MB, PSS {pss:.0f}, {(seconds - before) / 60:.2%} of a core"
+    )
+    lab.on(host, "systemctl stop bob-web.service")
+    print(f"the first request after a restart: {timed(script.ask, 'GET', '/overview'):.1f} s")
+
+
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory() as scratch:
+        simulated(Path(scratch))
+    if ready := given():
+        measure(ready)

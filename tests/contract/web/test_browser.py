@@ -1,0 +1,43 @@
+"""The pages' scripts in Chromium, on a simulated fleet."""
+
+from contextlib import ExitStack
+
+from selenium.webdriver import ActionChains
+from selenium.webdriver.common.by import By
+
+from bob.operations.record import ConsulStore
+from bob.whatif.scenario import after, parse
+from tests.fakes.fleet import Fleet, link, serving
+from tests.web import CSS, browsing
+
+
+def test_search_what_if_a_safety_check_and_a_lost_server(tmp_path):
+    fleet = Fleet(4, 150)
+    with ExitStack() as server:
+        url, _ = server.enter_context(serving(fleet, tmp_path))
+        with browsing(tmp_path / "profile", [url]) as browser:
+            browser.log_in(f"{url}/login?next=//127.0.0.1:1/#{link()}")
+            assert browser.driver.current_url == f"{url}/overview"
+            browser.go("vms")
+            browser.tells("Page 1 of 2")
+            ActionChains(browser.driver).send_keys("/vm149").perform()
+            browser.visible(By.XPATH, "//tbody[count(tr)=1]//a[.='vm149']")
+            assert browser.driver.switch_to.active_element.get_property("value") == "vm149"
+
+            browser.go("what-if")
+            browser.visible(CSS, "select").send_keys("the")
+            browser.tells("If the mgmt network fails")
+
+            fleet.seen = after(fleet.seen, parse("n3", fleet.seen))
+            browser.go("hosts/n2")
+            browser.press("Drain for maintenance")
+            browser.visible(CSS, "[value=quorum-loss]")
+            for box in browser.driver.find_elements(CSS, "[name=accept]"):
+                box.click()
+            browser.click(CSS, "dialog .primary")
+            browser.visible(CSS, "dialog [data-state=pending]")
+            assert "quorum-loss" in ConsulStore(fleet.consul).list()[0].accepted
+
+            server.close()
+            browser.tells("Reconnecting.")
+            assert browser.script_errors() == []

@@ -1,0 +1,98 @@
+"""What the pages say, and what they cost the cluster."""
+
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+from bob.daemon import codec
+from bob.keys import HA_HOSTS
+from bob.waiting import wait_for
+from bob.web import source
+from bob.web.source import Source
+from bob.whatif.scenario import after, parse
+from computeha.model import Record, Stage
+from tests.web import PAGES, routes
+
+
+def test_the_overview_follows_a_failure(fleet, admin):
+    found = admin.get("/overview")
+    assert (found["headline"], found["figures"]["running"]) == ("Healthy.", 8)
+    assert found["detail"].startswith("Any one host may fail")
+    assert found["figures"]["spare_memory"] == 3 * 2**18 - 8 * 4096
+    fleet.seen = after(fleet.seen, parse("n2", fleet.seen))
+    found = admin.until(
+        "/overview", lambda d, _: d["figures"]["running"] == 6 and d["level"] != "ok"
+    )
+    assert (found["headline"], found["hosts"][0]["state"]) == ("n2 is down.", "down")
+    assert [each["name"] for each in admin.get("/vms?q=down")["vms"]] == ["vm1", "vm5"]
+
+
+def test_a_host_that_waits_to_be_unfenced_leads_the_overview(fleet, admin):
+    record = Record("n2", Stage.FENCED, held="failed 3 times within an hour")
+    fleet.consul.kv.put(HA_HOSTS + "n2", codec.dump(record))
+    found = admin.get("/overview")
+    assert found["headline"] == "n2 is fenced: failed 3 times within an hour."
+    assert "bob ha unfence n2" in found["causes"][0]["cure"]
+
+
+def test_names_stay_text_on_every_page(admin, alpha, vm):
+    vm["name"] = name = "<script>'\"{{7*7}}$(x)"
+    alpha.act("request-quota", cores=1, reason=name)
+    assert admin.act("vm-stop", vm=vm["id"])["command"] == f"bob vm stop {vm['id']}"
+    admin.act("silence", pattern=name)
+    showing = set()
+    for page in (*PAGES, f"vms/{vm['id']}", f"projects/{vm['tenant_id']}", f"vms?q={name}"):
+        admin.get(f"/{page}")
+        answer = admin.ask("GET", f"/{page}")
+        assert answer.status_code == 200, page
+        assert "<script>" not in answer.text
+        showing |= {page} if "&lt;script&gt;" in answer.text else set()
+    assert showing >= {"overview", "vms", "alerts", "people", "what-if", "tasks"}
+
+
+def test_without_openstack_pages_keep_its_last_data_and_say_so(fleet, admin, alpha, vm):
+    admin.get("/overview")
+    fleet.openstack.down = True
+    assert admin.until("/vms", lambda _, gaps: gaps == ["VMs"])["paging"]["total"] == 8
+    assert all(admin.ask("GET", f"/{page}").ok for page in PAGES)
+    assert "internal.example" in admin.ask("GET", "/vms").text
+    page = alpha.ask("GET", "/vms").text
+    assert "stale for" in page
+    assert "internal.example" not in page + str(alpha.act("vm-delete", 503, vm=vm["id"]))
+    admin.act("maintain", node="n4")
+
+
+def test_a_live_update_is_empty_until_something_changes(fleet, admin, vm):
+    admin.until("/vms", lambda data, _: data["vms"][0]["project"])
+    headers = {"HX-Request": "true"}
+    headers["X-Version"] = admin.ask("GET", "/vms", headers=headers).headers["X-Version"]
+    assert admin.ask("GET", "/vms", headers=headers).status_code == 204
+    fleet.openstack.changed = [vm | {"status": "DELETED"}]
+    admin.until("/vms", lambda data, _: data["paging"]["total"] == 7)
+    assert "vm0" not in (text := admin.ask("GET", "/vms", headers=headers).text)
+    assert "vm1" in text
+
+
+def test_the_description_has_every_route_of_the_api(admin):
+    paths = admin.json("GET", "/openapi.json")["paths"]
+    assert {path for _, path in routes() if path.startswith("/api/")} == set(paths)
+    assert all(each["description"] for methods in paths.values() for each in methods.values())
+
+
+def test_many_readers_cause_one_read_and_none_cause_no_more(monkeypatch):
+    reads = []
+    shared = Source("VMs", lambda: reads.append(1) or "value", 3600)
+    with ThreadPoolExecutor(20) as pool:
+        assert set(pool.map(shared.get, [60] * 200)) == {"value"}
+    assert reads == [1]
+    monkeypatch.setattr(source, "IDLE_SECONDS", 0)
+    wait_for(lambda: shared.idle, what="its end", deadline=60)
+
+
+def test_a_source_that_hangs_holds_no_page_and_is_reported(monkeypatch):
+    monkeypatch.setattr(source, "SLOW_SECONDS", 0.01)
+    answer = threading.Event()
+    hanging = Source("VMs", answer.wait, 3600)
+    assert hanging.get(0.01) is None
+    wait_for(lambda: hanging.gap().reason == "there is no response", what="a gap", deadline=60)
+    answer.set()
+    assert hanging.require(60)
