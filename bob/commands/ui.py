@@ -66,7 +66,7 @@ def _web(context: Context, wall: bool) -> dict[str, Any]:
 
     found = links.find(context)
     if not found[best := max(found, key=found.__getitem__)]:
-        warn("the web console is not responding. If the cluster is from an older Bob: bob upgrade")
+        warn("the web console is not responding yet. A cluster of an older Bob needs: bob upgrade")
     code = sessions.Seal(context.tokens()).code(links.operator_session(wall=wall))
     ca_file = str(context.folder / CA_FILE)
     return {"link": f"{best}/login#{code}", "urls": list(found), "ca_file": ca_file}

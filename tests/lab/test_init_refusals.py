@@ -20,6 +20,7 @@ from bob.operations.record import Operation, StepState
 from bob.sandbox import readiness
 from bob.sandbox.faults import actions, registry
 from bob.waiting import wait_for
+from tests.lab import console
 from tests.lab.harness import LONG, Factory, Lab
 
 pytestmark = pytest.mark.install
@@ -333,6 +334,7 @@ def test_a_host_that_dies_under_init_and_a_changed_inventory(operator: Operator)
     assert record.accepted == ("inventory-change",)
     assert operator.sound()["nodes"][0]["zone"] == "cellar"
 
+    console.await_sockets(operator)
     stranger = Operator(operator.sandbox, operator.state.with_name("stranger"), operator.file)
     name = re.escape(operator.sandbox.name)
     taken = [(f"n{i}: already belongs to cluster '{name}'", "bob restore") for i in (1, 2, 3)]
