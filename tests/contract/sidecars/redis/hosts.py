@@ -148,6 +148,10 @@ class Hosts:
                     return ""
                 if self.ask(host, *words, port="sentinel").split()[:1] != [master]:
                     return ""
+                # After a full sync, a replica has the data on disk only once its AOF is rewritten.
+                persistence = self.ask(host, "INFO", "persistence").split()
+                if {"aof_rewrite_in_progress:1", "aof_rewrite_scheduled:1"} & {*persistence}:
+                    return ""
             return master
 
         return wait_for(found, what=f"one master for {', '.join(hosts)}", deadline=SECONDS)
