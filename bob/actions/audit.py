@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 
 from bob import logs
 from bob.clients.consul import Consul
@@ -31,7 +30,7 @@ class Entry:
 
 def add(consul: Consul, entry: Entry) -> None:
     """The journal keeps what Consul drops."""
-    consul.kv.put(AUDIT + entry.id, json.dumps({"schema": codec.SCHEMA, **asdict(entry)}))
+    consul.kv.put(AUDIT + entry.id, codec.dump(entry))
     logs.get().info("action", id=entry.id, user=entry.user, title=entry.title, line=entry.command)
     for old in consul.kv.keys(AUDIT)[:-KEPT]:
         consul.kv.delete(old)

@@ -7,8 +7,7 @@ from dataclasses import dataclass
 
 from bob.census.vms import Vms
 from bob.projects.api import COMPUTE, IDENTITY, IMAGE, NETWORK, VOLUME, Client
-
-DEFAULT = "default"
+from bob.projects.naming import DEFAULT
 
 
 @dataclass(frozen=True)

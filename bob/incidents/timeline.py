@@ -23,7 +23,7 @@ STAGES = {
 }
 
 
-@dataclass(frozen=True, order=True)
+@dataclass(frozen=True)
 class Event:
     """`at` is Unix time."""
 

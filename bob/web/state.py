@@ -18,10 +18,11 @@ from bob.web.limits import TooMany
 from bob.web.site import Cloud, Site
 from bob.web.source import SLOW_SECONDS, Source
 from bob.whatif.facts import read_healing
+from computeha.model import Stage
 
 T = TypeVar("T")
 PULSE_SECONDS, FAILOVER_SECONDS = 0.4, 5.0
-DEAD = ("evacuating", "fenced")
+DEAD = (Stage.EVACUATING, Stage.FENCED)
 KEYED, KEYED_BY_ONE = 400, 60
 
 

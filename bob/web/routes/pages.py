@@ -58,6 +58,7 @@ def _add(app: FastAPI, path: str, view: View, *, page: bool = True) -> None:
     request = inspect.Parameter("request", inspect.Parameter.KEYWORD_ONLY, annotation=Request)
     for each in (as_json, as_page):
         vars(each)["__signature__"] = inspect.Signature([*known.parameters.values(), request])
+    # The type argument is known only at run time.
     model = Answer[known.return_annotation]  # type: ignore[name-defined]
     app.get(
         API + path,
