@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from bob import logs
-from bob.agent import connections, firewall, gossip, images, names, neighbours, storage
+from bob.agent import connections, firewall, gossip, guests, images, names, neighbours, storage
 from bob.agent.executor import EpochFile, Executor, Node
 from bob.agent.machine import Machine
 from bob.clients.consul import Consul
@@ -82,6 +82,7 @@ class Daemon:
                 **connections.works(self._networks, Machine()),
                 **gossip.works(self._networks, Machine()),
                 **names.works(Machine()),
+                **guests.works(Machine()),
             }
         )
         self._await_consul()

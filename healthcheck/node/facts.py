@@ -139,5 +139,7 @@ class NodeFacts:
     """Programs here can resolve `*.consul`."""
     lost_python: str | None = None
     """The version that Bob needs and this host has no more; "" when it has it."""
+    freezes: Mapping[str, float] | None = None
+    """By VM id, the seconds since a freeze that the guest has not confirmed as thawed."""
     recent: Mapping[tuple[str, str], int] = field(default_factory=dict)
     missing: Missing = field(default_factory=dict)

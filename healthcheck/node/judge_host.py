@@ -1,4 +1,4 @@
-"""Rules about memory, CPU, clock and units. Pure."""
+"""Rules about memory, CPU, clock, units and frozen guests. Pure."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ LOW_MEMORY, LAST_MEMORY = 0.10, 0.04
 AHEAD_SECONDS, FAR_SECONDS = 0.5, 5.0
 NEAR_SECONDS = 0.2  # an echo that took longer measures the network, not a clock
 RESTARTS = 3  # in ten minutes: more than an upgrade needs
+FROZEN_SECONDS = 60.0  # a snapshot takes a few
 ROBOT = "bob-agent"  # the unit that needs more than Python's own library
 ACTIVE, STARTING = "active", ("activating", "reloading")
 
@@ -29,6 +30,15 @@ def judge(facts: NodeFacts) -> Iterator[Finding]:
         )  # fmt: skip
     yield from _clock(facts, facts.clock)
     yield from _names(facts)
+    for vm, seconds in sorted((facts.freezes or {}).items()):
+        if seconds >= FROZEN_SECONDS:
+            yield Finding(
+                Level.CRITICAL,
+                f"VM {vm}",
+                "its file systems may still be frozen after a snapshot or backup",
+                "Bob keeps trying to thaw them. Check the guest agent and its freeze hooks, or "
+                f"reset the VM: bob vm restart --hard {vm}",
+            )
     for unit in facts.units or ():
         if facts.lost_python and unit.name == ROBOT and unit.state != ACTIVE:
             yield Finding(

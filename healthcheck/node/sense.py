@@ -17,13 +17,14 @@ from healthcheck.node.judge_networks import neighbours
 from healthcheck.node.links import LinkWatch
 from healthcheck.node.switches import Ears
 from healthcheck.probing import Outcome, Probe, Prober, missing
+from sidecars.compute import freezes
 
 CALL_SECONDS = 2.0  # an agent answers from its own memory
 WINDOW_SECONDS = 600.0
 PATIENT_SECONDS = 20.0  # a neighbour is asked every five
 LINKS, SWITCHES, POOLS, ECHOES = "links", "switches", "neighbours", "echo"
 SPACES, DISKS, MEMORY, CLOCK, UNITS = "file systems", "disks", "memory", "clock", "units"
-NAMES, PYTHON, PRESSURE = "names", "python", "cpu pressure"
+NAMES, PYTHON, PRESSURE, FREEZES = "names", "python", "cpu pressure", "frozen guests"
 
 
 class NodeSensor:
@@ -71,6 +72,7 @@ class NodeSensor:
             Probe(UNITS, lambda: host.units(children, names), 10, 15),
             Probe(NAMES, lambda: host.names(children), 30, 15),
             Probe(PYTHON, host.lost_python, 60, 5),
+            Probe(FREEZES, freezes.ages, 15, 20),
         )
 
     def _switches(self) -> Mapping[str, frozenset[str]]:
@@ -120,6 +122,7 @@ def facts_of(
         units=value(UNITS),
         names=value(NAMES),
         lost_python=value(PYTHON),
+        freezes=value(FREEZES),
         recent=recent,
         missing=missing(outcomes),
     )

@@ -14,6 +14,8 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
 from typing import Any
 
+from sidecars.compute import freezes
+
 WITH_VOLUMES = "bob_snapshot"
 VOLUME_SECONDS, LOOK_SECONDS = 60.0, 0.3
 
@@ -22,19 +24,27 @@ _around = ContextVar[Callable[[], AbstractContextManager[None]]]("around", defau
 
 @contextmanager
 def frozen(driver: Any, context: Any, instance: Any) -> Iterator[None]:
-    """Without a working agent the snapshot is crash-consistent."""
+    """Freeze the guest's file systems. Without a working agent the snapshot is crash-consistent."""
 
-    def attempt(call: Callable[..., None]) -> None:
+    def attempt(call: Callable[..., None]) -> bool:
         try:
             call(context, instance, instance.image_meta)
         except Exception as error:  # whatever the guest does, the snapshot is worth having
             sys.stderr.write(f"{call.__name__} of {instance.uuid} skipped: {error}\n")
+            return False
+        return True
 
-    attempt(driver.quiesce)
-    try:
-        yield
-    finally:
-        attempt(driver.unquiesce)  # also after a freeze that timed out
+    left_frozen = instance.uuid in freezes.ages(freezes.DIRECTORY)
+    with freezes.recorded(instance.uuid, freezes.DIRECTORY) as record:
+        if has_agent := attempt(driver.unquiesce):  # Nova's driver has no ping
+            attempt(driver.quiesce)
+        try:
+            yield
+        finally:
+            # Also after a freeze that timed out. bob-agent retries while the record exists.
+            thawed = attempt(driver.unquiesce) if has_agent else not left_frozen
+            if thawed:
+                record.unlink()
 
 
 def snapshot_volumes(cinder: Any, context: Any, volumes: list[str], name: str) -> None:

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from sidecars.compute import leases, snapshots
+from sidecars.compute import freezes, leases, snapshots
 from sidecars.compute.leases import REQUESTED, TYPE
 
 LEASE = leases.Lease(IPv4Interface("10.0.0.1/24"), None, (), 1500)
@@ -32,11 +32,12 @@ def test_dhcp_gives_only_the_ports_own_address(asked, current, kind):
 @pytest.mark.parametrize(
     ("mark", "status", "expected"),
     [
-        ("new", "available", "freeze volume root thaw image"),
-        ("inherited", "available", "freeze root thaw image"),
-        ("new", "error", "freeze volume thaw"),
+        ("new", "available", "thaw freeze volume root thaw image"),
+        ("inherited", "available", "thaw freeze root thaw image"),
+        ("new", "error", "thaw freeze volume thaw"),
     ],
 )
+@pytest.mark.usefixtures("records")
 def test_all_disks_are_taken_in_one_freeze_which_always_ends(mark, status, expected):
     done = []
 
@@ -63,7 +64,10 @@ def test_all_disks_are_taken_in_one_freeze_which_always_ends(mark, status, expec
 
     disks = [SimpleNamespace(volume_id="v", device_type=kind) for kind in ("disk", "cdrom")]
     vm = SimpleNamespace(
-        system_metadata={"image_bob_snapshot": "inherited"}, image_meta=None, get_bdms=lambda: disks
+        uuid="vm",
+        system_metadata={"image_bob_snapshot": "inherited"},
+        image_meta=None,
+        get_bdms=lambda: disks,
     )
     snapshots.freeze_for_snapshots(Driver, Rbd)
 
@@ -71,3 +75,23 @@ def test_all_disks_are_taken_in_one_freeze_which_always_ends(mark, status, expec
         Driver().snapshot(None, vm, "image")
 
     assert done == expected.split()
+
+
+@pytest.fixture
+def records(tmp_path, monkeypatch):
+    monkeypatch.setattr(freezes, "DIRECTORY", tmp_path)
+    return tmp_path
+
+
+@pytest.mark.parametrize(("answers", "left"), [(0, []), (1, ["vm"]), (2, ["vm"]), (3, [])])
+def test_a_freeze_stays_recorded_until_a_thaw_succeeds(records, answers, left):
+    replies = [None] * answers
+
+    def call(*_):
+        replies.pop()
+
+    driver = SimpleNamespace(quiesce=call, unquiesce=call)
+    with snapshots.frozen(driver, None, SimpleNamespace(uuid="vm", image_meta=None)):
+        pass
+
+    assert list(freezes.ages(records)) == left
