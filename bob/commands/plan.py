@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -83,6 +84,13 @@ def compare(file: Path) -> tuple[Context, Cluster, tuple[Request, ...], tuple[st
         from bob.cloud.networks import refuse_wrong_addresses
 
         refuse_wrong_addresses(context.consul(), wanted)
+    before = {node.name: node.vm_nic for node in view.cluster.nodes}
+    if changed := [n for n in wanted.nodes if n.vm_nic not in (None, before.get(n.name, n.vm_nic))]:
+        from bob.clients.ssh import make_fleet
+        from bob.provision.host.fitness import check_vm_nics
+
+        with closing(make_fleet(wanted, context.folder)) as fleet:
+            check_vm_nics(fleet, changed)
     return context, wanted, differences(wanted, view), by_hand(wanted, view)
 
 

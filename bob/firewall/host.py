@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import math
+import socket
 import threading
 from collections.abc import Callable, Collection
 from contextlib import suppress
@@ -14,14 +15,22 @@ from typing import Protocol
 from bob import logs
 from bob.errors import BobError, Permanent
 from bob.firewall.policy import Policy
-from bob.firewall.ruleset import GUEST_TABLE, TABLE, Local, guest_rules, guest_uplink, host_rules
+from bob.firewall.ruleset import (
+    GUEST_TABLE,
+    SHARED_UPLINK,
+    TABLE,
+    Local,
+    guest_rules,
+    guest_uplink,
+    host_rules,
+)
 from bob.machine.programs import NoProgram, attempt
 from bob.paths import write_private
+from sidecars.compute import uplink, vm_nic
 
 NFT_SECONDS = 20.0
 RETRY_SECONDS = 60.0  # until a policy that was rolled back is tried again
 LINGER_SECONDS = 300.0  # an instance leaves the catalog before it stops listening
-SYSFS = Path("/sys/class/net")
 NO_NFT = "nft is not installed, so no port is closed; on that host: apt-get install nftables"
 
 
@@ -60,7 +69,7 @@ class HostFirewall:
         self._until: dict[int, float] = {}  # how long each port of an instance stays closed
         self._loaded: dict[str, object] = {}
         self._retry_at = 0.0
-        self._rolled_back = self._failure = ""
+        self._rolled_back = self._failure = self._nic_conflict = ""
         with suppress(OSError, ValueError, KeyError, TypeError):
             kept = json.loads(file.read_bytes())
             self._policy = self._wanted = Policy.parse(kept["policy"])
@@ -69,7 +78,7 @@ class HostFirewall:
     @property
     def fault(self) -> str:
         """Why the host is not protected as the policy says; "" when it is."""
-        return self._failure or self._rolled_back
+        return self._failure or self._rolled_back or self._nic_conflict
 
     def follow(self, policy: Policy) -> None:
         """Switch to this policy."""
@@ -131,6 +140,10 @@ class HostFirewall:
         except BobError as error:
             self._rolled_back = str(error)
             return
+        with suppress(
+            BobError, OSError
+        ):  # reported by `_reconcile`; the host's own rules apply anyway
+            self._load_for_guests(policy)
         lost = ""
         if had_peers and not self._probes.peers(policy.admits):
             lost = "all its peers"
@@ -140,6 +153,7 @@ class HostFirewall:
             self._policy = policy
             return
         self._load(self._policy)
+        self._load_for_guests(self._policy)
         self._rolled_back = (
             f"new firewall rules were rolled back: this node lost {lost}; "
             "compare the nodes' addresses with the inventory: bob plan"
@@ -152,13 +166,21 @@ class HostFirewall:
             nft("-f", "-", text=text)
             self._loaded[TABLE] = text
 
-    def _load_for_guests(self, policy: Policy) -> None:
-        """The kernel drops the chain with its NIC, so a new NIC needs it again."""
-        nic = guest_uplink(policy, self._local.node)
+    def _guest_nic(self, policy: Policy) -> str:
+        """Choose the NIC for the guest filter, which would also drop the host's own traffic."""
+        nic, conflict = guest_uplink(policy, self._local.node), ""
+        if nic != SHARED_UPLINK:
+            conflict = vm_nic.conflict_in(uplink.links(), nic, policy.addresses)
+        self._nic_conflict = conflict and f"{conflict}: {vm_nic.CURE}"
+        return SHARED_UPLINK if conflict else nic
+
+    def _load_for_guests(self, policy: Policy | None) -> None:
+        """Load the guest filter. The kernel drops it with its NIC, so a new NIC needs it again."""
+        nic = self._guest_nic(policy) if policy else ""
         try:
-            index = (SYSFS / nic / "ifindex").read_text()
+            index = socket.if_nametoindex(nic)
         except OSError:
-            nic = index = ""
+            nic, index = "", 0
         text = guest_rules(policy, nic)
         state = (text, index) if nic else None
         if GUEST_TABLE not in self._loaded or self._loaded[GUEST_TABLE] != state:

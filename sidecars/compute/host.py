@@ -24,7 +24,7 @@ from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Any
 
-from sidecars.compute import capacity, cpus, own_macs, uplink
+from sidecars.compute import capacity, cpus, own_macs, uplink, vm_nic
 from sidecars.compute.units import (
     CA,
     CEPH,
@@ -270,6 +270,7 @@ class ComputeHost(Daemon):
             tenant=node.get("addresses", {}).get("tenant", ""),
             mtu=int((self._task / "mtu").read_text()), tpm=can_tpm(root),
         )  # fmt: skip
+        self._addresses = list(node.get("addresses", {}).values())
         self._capacity = json.loads((self._task / "capacity.json").read_text())
         self._routes = (UNITS / f"{ROUTER}.service").exists()
         self._is_server = rarely(lambda: self._records.is_server(name))
@@ -340,7 +341,10 @@ class ComputeHost(Daemon):
         host = with_storage(self._host, self._ceph, self._records.any_on_ceph)
         if host.kvm and host.cpu is None:
             host = replace(host, cpu=cpus.parse(run("virsh", "domcapabilities", "--virttype=kvm")))
-        self._host = host = uplink.with_vlans(host, uplink.links())
+        links = uplink.links()
+        if conflict := vm_nic.conflict_in(links, host.nic, self._addresses):
+            raise OSError(f"{conflict}: {vm_nic.CURE}")
+        self._host = host = uplink.with_vlans(host, links)
         if host != self._published:
             self._records.tell(host)
             self._published = host

@@ -1,6 +1,6 @@
 """Are these hosts fit to become members? Reports in, every finding out.
 
-All rules are pure; only `judge_packages` asks the hosts once more.
+All rules are pure; only `judge_packages` and `check_vm_nics` ask the hosts.
 """
 
 from __future__ import annotations
@@ -13,8 +13,9 @@ from bob.clients.ssh import Fleet
 from bob.errors import BobError, PreflightRefused
 from bob.provision import agents
 from bob.provision.host.packages import REQUIRED, Offer, offer
-from bob.provision.host_report import DISKS, HostReport, is_ours_to_ask
+from bob.provision.host_report import DISKS, HostReport, gather, is_ours_to_ask
 from inventory import Cluster, Node
+from sidecars.compute import vm_nic
 
 SUPPORTED = ("debian 12", "debian 13")
 ARCHITECTURES = ("x86_64", "aarch64")
@@ -155,6 +156,7 @@ def judge_host(
         )  # fmt: skip
     yield from _disks(name, facts)
     yield from _addresses(node, facts)
+    yield from judge_vm_nic(node, facts)
     if not facts.claim:
         yield from _ports(name, facts, ports)
 
@@ -204,6 +206,21 @@ def _addresses(node: Node, facts: HostReport) -> Iterator[Finding]:
                 node.name, f"has no NIC with its {network} address {address}",
                 "configure the address on the host or correct the inventory",
             )  # fmt: skip
+
+
+def judge_vm_nic(node: Node, facts: HostReport) -> Iterator[Finding]:
+    """Refuse a `vm_nic` that would cut the host off one of its networks."""
+    own = {str(each): facts.nics[each] for each in node.addresses.values() if each in facts.nics}
+    if node.vm_nic and (conflict := vm_nic.conflict(node.vm_nic, own, facts.lower)):
+        yield Finding(node.name, conflict, vm_nic.CURE)
+
+
+def check_vm_nics(fleet: Fleet, nodes: Iterable[Node]) -> None:
+    """Inspect these hosts, and raise `PreflightRefused` unless each can give up its `vm_nic`."""
+    named = {node.name: node for node in nodes}
+    reports, errors = fleet.attempt(gather, named)
+    findings = [each for name in reports for each in judge_vm_nic(named[name], reports[name])]
+    refuse_unfit([*findings, *(unreachable(*each) for each in errors.items())])
 
 
 def _one_cable(cluster: Cluster, facts: Mapping[str, HostReport]) -> Iterator[Finding]:

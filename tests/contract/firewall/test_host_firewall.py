@@ -157,3 +157,25 @@ def test_a_host_that_missed_new_nodes_lets_them_reach_its_agents_alone(site):
     site.firewall.follow(POLICY)
     site.firewall.isolate(isolated=True)
     assert site.open_to(STRANGER) == {GOSSIP, CONSOLE, SITE}
+
+
+@on_a_host
+def test_a_vm_nic_below_the_nodes_address_cuts_nothing_off_even_after_a_reboot(site):
+    ip("address", "flush", "dev", "eth0")
+    ip("link", "add", "link", "eth0", "name", "mgmt", "up", "type", "macvlan")  # like a VLAN
+    ip("address", "add", f"{HOST}/24", "dev", "mgmt")
+    site.firewall.follow(replace(POLICY, vm_nics={"n1": "eth0"}))
+    for firewall in (site.firewall, site.start()):
+        firewall.repair()
+        assert f"vm_nic eth0 carries the node's address {HOST} (on mgmt)" in firewall.fault
+        assert (site.reaches(PEER, GOSSIP), site.reaches(STRANGER, GOSSIP)) == (True, False)
+
+
+@on_a_host
+def test_the_guest_filter_is_probed_and_rolled_back_too(site):
+    ip("link", "add", "eth1", "type", "veth", "peer", "name", "other")
+    site.firewall.follow(POLICY)
+    site.peers = lambda _: "netdev" not in nft("list", "tables")
+    site.firewall.follow(replace(POLICY, vm_nics={"n1": "eth1"}))
+    assert "lost all its peers" in site.firewall.fault
+    assert nft("list", "tables") == "table inet bob\n"

@@ -199,3 +199,15 @@ def test_a_report_is_read_from_the_output_of_the_script() -> None:
     assert report.resolver.upstream == ("10.0.0.2",)
     assert report.resolver.search == ("example.org",)
     assert report.resolver.resolved
+
+
+@pytest.mark.parametrize(
+    ("nic", "refused"),
+    [("eth0", True), ("bond0", True), ("p1", True), ("bond0.20", False), ("p3", False)],
+)
+def test_a_vm_nic_must_carry_no_address_of_its_node(cluster, nic, refused):
+    lower = frozenset({("eth0", "bond0"), ("bond0.20", "bond0"), ("bond0", "p1")})
+    node = cluster.node("n1").model_copy(update={"vm_nic": nic})
+    found = fitness.judge_host(node, dataclasses.replace(healthy("n1"), lower=lower), CLAIM, ())
+    expected = f"vm_nic {nic} carries the node's address 10.1.0.1 (on eth0)"
+    assert [each.problem for each in found if each.fatal] == [expected] * refused
