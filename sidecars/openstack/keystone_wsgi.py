@@ -1,7 +1,4 @@
-"""Keystone's WSGI application. A client that logs in by plain HTTP gets a catalog of HTTP URLs.
-
-Such a client has no CA for the HTTPS endpoints, so it would fail after its login.
-"""
+"""Keystone's WSGI application, with a coherent cache and a catalog for plain HTTP."""
 
 from __future__ import annotations
 
@@ -10,12 +7,31 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
 
+from sidecars.openstack.keystone_cache import Cache, Generation, is_change
+
+VERSIONS = ("", "/v3")  # health checks ask these, which must not need the database
 URLS = Path("/local/plain-urls")  # each line: an HTTPS base URL, and its plain counterpart
 WITH_CATALOG = ("/v3/auth/tokens", "/v3/auth/catalog")
 
 
+def with_cache(keystone: WSGIApplication, cache: Cache, shared: Generation) -> WSGIApplication:
+    """Validate the cache before each request, and invalidate all workers' caches after a change."""
+
+    def coherent(request: WSGIEnvironment, start: StartResponse) -> Iterable[bytes]:
+        method, path = request["REQUEST_METHOD"], request["PATH_INFO"]
+        if path.rstrip("/") not in VERSIONS:
+            cache.validate(shared.read())
+        status, headers, body = _answer(keystone, request)
+        if is_change(method, path, int(status[:3])):
+            shared.advance()
+        start(status, headers)
+        return [body]
+
+    return coherent
+
+
 def with_plain_catalog(keystone: WSGIApplication, urls: Path) -> WSGIApplication:
-    """Keystone behind that filter."""
+    """Give a client that logs in by plain HTTP a catalog of HTTP URLs: it has no CA for HTTPS."""
 
     def filtered(request: WSGIEnvironment, start: StartResponse) -> Iterable[bytes]:
         plain = request.get("HTTP_X_FORWARDED_PROTO") == "http"
@@ -51,7 +67,16 @@ def _answer(
     return *heads[-1], b"".join(parts)
 
 
+def load() -> WSGIApplication:
+    """Load Keystone, and wrap it."""
+    from oslo_config import cfg
+
+    cache = Cache()
+    cache.install()
+    keystone = runpy.run_path("/usr/bin/keystone-wsgi-public")["application"]
+    shared = Generation(cfg.CONF.database.connection)
+    return with_plain_catalog(with_cache(keystone, cache, shared), URLS)
+
+
 if __name__.startswith("uwsgi_file"):
-    application = with_plain_catalog(
-        runpy.run_path("/usr/bin/keystone-wsgi-public")["application"], URLS
-    )
+    application = load()

@@ -35,7 +35,6 @@ def main() -> int:
     parser.add_argument("--resume", action="store_true", help="keep earlier passes and skips")
     parser.add_argument("--workers", type=int, default=4)
     parser.add_argument("--hosts", type=int, default=3, help="of a new cloud")
-    parser.add_argument("--keystone-cache", action="store_true", help="one process, with a cache")
     options = parser.parse_args()
 
     OUTPUT.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -48,8 +47,6 @@ def main() -> int:
     todo = [each.test for each in report.outcomes(tests, results) if each.unexplained]
     if todo:
         with given_or_new("tempest", options.hosts) as cloud, site.prepared(cloud) as settings:
-            if options.keystone_cache:
-                site.cache_keystone(cloud)
             for needed, part in groupby(sorted(todo, key=needs), needs):
                 tempest.run(list(part), settings(*needed), results, options.workers)
     outcomes = report.outcomes(tests, results)

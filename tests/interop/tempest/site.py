@@ -6,8 +6,6 @@ import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from importlib import resources
-from tempfile import NamedTemporaryFile
 from typing import Any
 
 from openstack.exceptions import ConflictException
@@ -29,18 +27,6 @@ def prepared(cloud: Cloud) -> Iterator[Callable[[bool, bool], Settings]]:
     remove_leftovers(cloud.openstack())
     with served(cloud.lab.sandbox.layout.machine_address, tiny_guest.disk("qcow2")) as url:
         yield lambda login, routed: settings(cloud, url, login=login, routed=routed)
-
-
-def cache_keystone(cloud: Cloud) -> None:
-    """Speeds up the users and projects that each test class creates. A cache in memory is coherent
-    only in a single process."""
-    shipped = (resources.files("jobs") / "keystone/templates/keystone.conf").read_text()
-    cloud.bob("scale", "keystone", "1", "--yes")
-    with NamedTemporaryFile("w") as file:
-        file.write(shipped.replace("dogpile.cache.null", "dogpile.cache.memory_pickle"))
-        file.flush()
-        template = f"--template=keystone.conf={file.name}"
-        cloud.bob("config", "set", "keystone", "workers=1", template, "--yes")
 
 
 def remove_leftovers(api: Any) -> None:

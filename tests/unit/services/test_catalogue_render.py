@@ -193,7 +193,7 @@ def test_nobody_counts_on_a_shared_address_that_nothing_brings_to_a_host() -> No
 def test_keystone_runs_nothing_that_others_put_into_a_cache() -> None:
     catalogue = Catalogue()
     service = catalogue.service("keystone").model_copy(update={"count": 1})
-    assert "backend = dogpile.cache.null" in render(catalogue, service, "x:1")
+    assert "backend = dogpile.cache.memory_pickle" in render(catalogue, service, "x:1")
 
 
 def test_what_all_jobs_share_is_compiled_once(monkeypatch: pytest.MonkeyPatch) -> None:
