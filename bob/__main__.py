@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     import typer
 
-QUICK = {("status",): "_status", ("ha", "status"): "_ha_status"}
+QUICK = {("status",): "_status", ("ha", "status"): "_ha_status", ("vm", "ls"): "_vm_list"}
 """What is asked most often, by the module whose `show` answers it. typer takes longer than that, so
 these are understood without it when nothing is unusual."""
 

@@ -2,21 +2,23 @@
 
 from __future__ import annotations
 
+import json
 import logging
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from functools import partial
+from pathlib import Path
 from threading import Thread
 from typing import Any, TypeVar
 
 import openstack
-from keystoneauth1.exceptions import ClientException, ConnectFailure, DiscoveryFailure
+from keystoneauth1.exceptions import ClientException, ConnectFailure, DiscoveryFailure, Unauthorized
 from keystoneauth1.session import Session
 from openstack.exceptions import SDKException
 
 from bob import logs
 from bob.clients import routes
-from bob.cloud import room
+from bob.cloud import listing, room, tokens
 from bob.cloud.defaults import Cloud
 from bob.waiting import Deadline, sleep
 
@@ -83,14 +85,44 @@ def _insist(ask: Callable[[], T], away: type[Exception]) -> T:
 
 
 @contextmanager
-def connected(login: Mapping[str, str]) -> Iterator[Cloud]:
-    """OpenStack's client, by variables like OS_AUTH_URL; its errors become ours."""
+def connected(login: Mapping[str, str], token_file: Path | None = None) -> Iterator[Cloud]:
+    """Log in with variables like OS_AUTH_URL, and yield OpenStack's client; its errors become ours.
+
+    The token in `token_file` is used if Keystone still accepts it, and replaced otherwise.
+    """
     options = {name.removeprefix("OS_").lower(): value for name, value in login.items()}
     try:
-        with _open(options) as cloud:
+        with _open(options, tokens.load(token_file)) as cloud:
+            if token_file:
+                tokens.store(token_file, token_of(cloud))
             yield cloud
     except (ClientException, SDKException) as error:
+        if token_file and isinstance(error, Unauthorized):
+            with suppress(OSError):
+                token_file.unlink()
         raise room.explain(error, login.get("OS_USERNAME", "")) from error
+
+
+def token_of(cloud: Cloud) -> tokens.Token:
+    """Return the client's current token."""
+    state, config = json.loads(cloud.session.auth.get_auth_state()), cloud.config.config
+    ca = str(Path(config["cacert"]).expanduser().absolute()) if config.get("cacert") else ""
+    region = config.get("region_name") or ""
+    return tokens.Token(
+        state["auth_token"], state["body"]["token"], ca, config["interface"], region
+    )
+
+
+def reader(cloud: Cloud) -> listing.Reader:
+    """Return a reader of VMs whose requests are retried like those of the client."""
+
+    def get(url: str, query: listing.Query) -> listing.Json:
+        try:
+            return dict(cloud.session.get(url, params=query, headers={**listing.HEADERS}).json())
+        except ClientException as error:
+            raise room.explain(error) from error
+
+    return listing.Reader(token_of(cloud), get)
 
 
 def warm_up(cloud: Cloud) -> None:
@@ -133,17 +165,28 @@ def _like(cloud: Cloud, **changes: str) -> dict[str, Any]:
     return {key: known.get(key) for key in ("cacert", "region_name", "interface")} | auth | changes
 
 
-def _open(options: Mapping[str, Any]) -> Cloud:
+def _reuse(session: Any, token: str) -> None:
+    """Adopt a token if it is valid. Keystone's answer also has its current roles and catalog."""
+    url = session.auth.auth_url.rstrip("/").removesuffix("/v3") + "/v3/auth/tokens"
+    headers = dict.fromkeys(("X-Auth-Token", "X-Subject-Token"), token)
+    answer = session.get(url, headers=headers, authenticated=False, raise_exc=False)
+    if answer.ok:
+        session.auth.set_auth_state(json.dumps({"auth_token": token, "body": answer.json()}))
+
+
+def _open(options: Mapping[str, Any], token: tokens.Token | None = None) -> Cloud:
     site = openstack.config.get_cloud_region(
         load_envvars=False,
         load_yaml_config=False,
         api_timeout=ANSWER_SECONDS,
-        compute_default_microversion="2.87",  # the last one that tells the CPUs of hosts
+        compute_default_microversion=listing.NOVA_VERSION,
         app_name="bob",
         **options,
     )
     site.set_session_constructor(PatientSession)
     cloud = openstack.connection.Connection(config=site)
     routes.follow(cloud.session.session)
+    if token:
+        _reuse(cloud.session, token.id)
     cloud.session.get_token()
     return cloud

@@ -18,7 +18,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from bob import logs
-from bob.cloud import guest
 from bob.errors import Permanent, UsageError
 from bob.machine.caching import Say
 from bob.provision.agents import BIN_DIR, BOB_UNIT
@@ -253,12 +252,16 @@ def ensure_image(cloud: Cloud, say: Say) -> Any:
     """Bob's own image, made and sent when the cloud has none of its name."""
     if found := find_image(cloud, IMAGE):
         return found
+    from bob.cloud import guest  # with the image builder, which `bob vm ls` should not load
+
     disk = guest.ensure(say)
     return send_image(cloud, disk, IMAGE, guest.PROPERTIES, say)
 
 
 def ensure_image_by(cloud: Cloud, host: Host, say: Say) -> Any:
     """The same, made and sent by a host: not every machine of an operator can do that."""
+    from bob.cloud import guest
+
     say(f"building the first image on {host.name}; this takes a few minutes")
     remove_unfinished(cloud, IMAGE)
     image = cloud.image.post("/images", json={

@@ -112,7 +112,11 @@ def servers(cloud: Cloud, **query: Any) -> list[Any]:
 def listed(cloud: Cloud, **query: Any) -> list[Machine]:
     """Ordered by name."""
     images = {image.id: image for image in cloud.image.images()}
-    found = [described(cloud, each, images) for each in servers(cloud, **query)]
+    return by_name([described(cloud, each, images) for each in servers(cloud, **query)])
+
+
+def by_name(found: Sequence[Machine]) -> list[Machine]:
+    """Sort VMs by name."""
     return sorted(found, key=lambda each: (*natural(each.name), each.id))
 
 
@@ -124,14 +128,19 @@ def natural(name: str) -> tuple[str, int]:
 
 def find(cloud: Cloud, name: str) -> Any:
     """The server of a name or id. Raises `UsageError`."""
-    known = servers(cloud, details=False)
-    found = [each for each in known if name in (each.name, each.id)]
+    known = {each.id: each.name for each in servers(cloud, details=False)}
+    return cloud.compute.get_server(id_of(name, known))
+
+
+def id_of(name: str, known: Mapping[str, str]) -> str:
+    """Find a VM's id by its name or id; `known` has names by id. Raises `UsageError`."""
+    found = [ident for ident in known if name in (known[ident], ident)]
     if len(found) == 1:
-        return cloud.compute.get_server(found[0].id)
+        return found[0]
     if found:
-        ids = ", ".join(each.id for each in found)
+        ids = ", ".join(found)
         raise UsageError(f"{len(found)} VMs are named {name}", cure=f"Use one of the ids: {ids}")
-    names = ", ".join(sorted({each.name for each in known})) or "none"
+    names = ", ".join(sorted(set(known.values()))) or "none"
     raise UsageError(f"there is no VM {name}", cure=f"Available: {names}")
 
 

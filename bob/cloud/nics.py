@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from bob.cloud import site_dhcp
 from bob.cloud.defaults import Cloud
-from bob.cloud.networks import Network
 from bob.errors import Permanent, UsageError
+
+if TYPE_CHECKING:
+    from bob.cloud.networks import Network
 
 FLOATING = "Released with its VM by bob vm rm"
 

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import contextmanager
-from typing import TYPE_CHECKING, Annotated, Any
+import os
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 from rich.markup import escape
@@ -12,14 +13,16 @@ from rich.markup import escape
 from bob import console
 from bob.commands._cluster import load_context, openstack_environment
 from bob.commands._tables import printable
-from bob.errors import UsageError
+from bob.errors import BobError, UsageError
 from bob.storage import gate
 
 if TYPE_CHECKING:
+    from bob.cloud.listing import Reader
     from bob.machine.caching import Say
     from bob.state.operator_context import Context
     from bob.vms.session import Session
 
+T = TypeVar("T")
 CloudOption = Annotated[
     str | None,
     typer.Option(
@@ -70,6 +73,7 @@ def connect(
     cluster: str | Context | None, *, writes: bool = False, say: Say | None = None
 ) -> Iterator[Session]:
     """With a context, always as the operator. `writes`: refuse while Ceph is full."""
+    from bob.cloud import tokens
     from bob.cloud.connection import connected
     from bob.projects import clouds_file
     from bob.vms.session import Session
@@ -80,8 +84,27 @@ def connect(
     else:
         member, context = None, cluster
     on_ceph = bool(writes and context and gate.check_storage(context))
-    with spinner() as own, connected(login(context) if context else member or {}) as cloud:
+    file = tokens.file_of(context.cluster if context else member)
+    with spinner() as own, connected(login(context) if context else member or {}, file) as cloud:
         yield Session(cloud, context, say or own, warn, on_ceph)
+
+
+def read_vms(cluster: str | None, read: Callable[[Reader], T]) -> T:
+    """Run `read` with the stored token. If that fails, log in, and run it with retries."""
+    from bob.cloud import listing, tokens
+    from bob.projects import clouds_file
+    from bob.state.operator_context import Context
+
+    proxied = {"https_proxy", "http_proxy", "all_proxy"} & {name.lower() for name in os.environ}
+    with suppress(BobError, OSError):
+        member = clouds_file.chosen(cluster)
+        token = tokens.load(tokens.file_of(member or Context.load(cluster).cluster))
+        if token and not (member and proxied):  # an operator always has a route to the cluster
+            return read(listing.Reader(token, listing.direct(token)))
+    from bob.cloud.connection import reader
+
+    with connect(cluster) as session:
+        return read(reader(session.cloud))
 
 
 @contextmanager

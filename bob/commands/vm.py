@@ -11,7 +11,7 @@ import typer
 from bob import console
 from bob.commands import _vm_access, _vm_backups, _vm_disks, _vm_import, _vm_snapshots, _vm_view
 from bob.commands import _vm_options as options
-from bob.commands._cloud import CloudOption, connect, tell
+from bob.commands._cloud import CloudOption, connect, read_vms, tell
 from bob.commands._vm_options import NameArgument, NamesArgument
 from bob.commands._vm_view import SCHEMA
 from bob.console import Format, OutputOption, YesOption
@@ -35,31 +35,16 @@ def register(app: typer.Typer) -> None:
 
 def ls(cluster: CloudOption = None, output: OutputOption = Format.TEXT) -> None:
     """List the VMs."""
-    from bob.cloud.machines import listed
+    from bob.commands import _vm_list
 
-    with connect(cluster) as session:
-        cloud = session.cloud
-        found = listed(cloud)
-        others = any(each.project != cloud.current_project_id for each in found)
-        projects = {each.id: each.name for each in cloud.identity.projects()} if others else {}
-
-    def draw() -> None:
-        if found:
-            _vm_view.draw_table(found, projects)
-        else:
-            tell("There are no VMs. Start one: bob launch")
-
-    console.emit({"schema": SCHEMA, "machines": list(map(_vm_view.row, found))}, output, draw)
+    _vm_list.show(cluster, output)
 
 
 def show(
     name: NameArgument, cluster: CloudOption = None, output: OutputOption = Format.TEXT
 ) -> None:
     """Show a VM's host, address and errors."""
-    from bob.cloud.machines import described, find
-
-    with connect(cluster) as session:
-        found = described(session.cloud, find(session.cloud, name))
+    found = read_vms(cluster, lambda reader: reader.one(name))
     row = _vm_view.row(found)
 
     def draw() -> None:

@@ -8,7 +8,7 @@ from typing import Any
 
 from bob.operations.step import LeaderContext
 from bob.services.openstack import admin_login
-from computeha.evacuation.nova import VERSION, Entrance, Login
+from computeha.evacuation.nova import VERSION, Entrance, Login, SharedToken
 
 Json = dict[str, Any]
 COMPUTE, IDENTITY, IMAGE, NETWORK, VOLUME = "compute", "identity", "image", "network", "volumev3"
@@ -24,6 +24,7 @@ class Client:
         timeout: float = ANSWER_SECONDS,
     ) -> None:  # fmt: skip
         self.login = login
+        self.token = SharedToken()
         self._before_write = before_write
         self._timeout = timeout
         self._services: dict[str, Entrance] = {}
@@ -37,7 +38,9 @@ class Client:
         if method != "GET":
             self._before_write()
         if service not in self._services:
-            self._services[service] = Entrance(Login(**self.login), self._timeout, kind=service)
+            self._services[service] = Entrance(
+                Login(**self.login), self._timeout, kind=service, shared=self.token
+            )
         version, path = version if service == COMPUTE else "", PREFIXES.get(service, "") + path
         answer = self._services[service].ask(method, path, version, body, query, accept)
         return dict(answer.json()) if answer.status not in accept and answer.body else {}

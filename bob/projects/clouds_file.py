@@ -9,7 +9,6 @@ from pathlib import Path
 import yaml
 
 from bob.errors import UsageError
-from bob.services.openstack import clouds_yaml
 from bob.state.operator_context import known_clusters
 
 USUAL = "~/.config/openstack/clouds.yaml"
@@ -20,6 +19,8 @@ SETTINGS = ("region_name", "interface", "auth_type", "cacert")
 
 def text(cluster: str, variables: Mapping[str, str]) -> str:
     """From variables like OS_AUTH_URL."""
+    from bob.services.openstack import clouds_yaml
+
     ca = Path(variables["OS_CACERT"]).read_text() if "OS_CACERT" in variables else ""
     content = clouds_yaml(cluster, {**variables, **({"OS_CACERT": USUAL} if ca else {})})
     return (

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Any
 
-from computeha.evacuation.nova import VERSION, Entrance, Login, host_name
+from computeha.evacuation.nova import VERSION, Entrance, Login, SharedToken, host_name
 
 # From 2.88 on, Nova asks each host for its uptime. A host that has just failed would block the API
 # for a minute, and its own evacuation with it.
@@ -31,10 +31,17 @@ class Server:
 class NovaReader:
     """Raises what `Entrance.ask` raises. `alive` is called before each request."""
 
-    def __init__(self, login: Mapping[str, str], alive: Callable[[], None] = lambda: None) -> None:
-        self._nova = Entrance(Login(**login), ANSWER_SECONDS)
-        self._placement = Entrance(Login(**login), ANSWER_SECONDS, kind="placement")
-        self._keystone = Entrance(Login(**login), ANSWER_SECONDS, kind="identity")
+    def __init__(
+        self,
+        login: Mapping[str, str],
+        alive: Callable[[], None] = lambda: None,
+        token: SharedToken | None = None,
+    ) -> None:
+        shared = token or SharedToken()
+        self._nova, self._placement, self._keystone = (
+            Entrance(Login(**login), ANSWER_SECONDS, kind=kind, shared=shared)
+            for kind in ("compute", "placement", "identity")
+        )
         self._alive = alive
 
     def servers(self) -> list[Server]:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any
@@ -16,6 +17,7 @@ from bob.census.hosts import Hosts
 from bob.census.vms import Tracker, Vms
 from bob.clients.consul import Consul
 from bob.clients.nomad.state import Reservations
+from bob.cloud import tokens
 from bob.errors import BobError
 from bob.incidents.record import Failure, read_all
 from bob.monitoring import documents
@@ -25,6 +27,7 @@ from bob.state import cluster_records
 from bob.state.operator_context import Context
 from bob.state.pause import parse_pause
 from bob.state.view import ClusterView
+from computeha.evacuation.nova import SharedToken
 from computeha.fencing import NOT_ASKED, OWN
 
 
@@ -74,6 +77,16 @@ def read_healing(consul: Consul, now: float) -> Healing:
     )
 
 
+@contextmanager
+def _stored_token(api: Client, context: Context) -> Iterator[None]:
+    """Reuse the token of the last prediction. The client logs in if it is rejected."""
+    file = tokens.file_of([context.cluster, dict(api.login)])
+    if known := tokens.load(file):
+        api.token = SharedToken(known.id, known.document, float("inf"))
+    yield
+    tokens.store(file, tokens.Token(api.token.id, api.token.document))
+
+
 def sense(context: Context) -> Facts:
     """From the workstation. It only reads."""
     view = cluster_records.sense({n: context.consul(n) for n in context.networks}, context.nomad())
@@ -84,6 +97,8 @@ def sense(context: Context) -> Facts:
         if not (login := access.login(context.management(), context.nomad(), inside=False)):
             return known
         api = Client(login)
-        return replace(known, vms=Tracker().read(api), hosts=hosts.read(api, NovaReader(login)))
+        with _stored_token(api, context):
+            nova = NovaReader(login, token=api.token)
+            return replace(known, vms=Tracker().read(api), hosts=hosts.read(api, nova))
     except BobError as error:
         return replace(known, unknown=error.message)

@@ -10,7 +10,7 @@ import os
 import re
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 from http import HTTPStatus
@@ -280,10 +280,20 @@ class Pass:
     until: float
 
 
+@dataclass(slots=True)
+class SharedToken:
+    """A token for the clients of several services, and Keystone's document about it."""
+
+    id: str = field(default="", repr=False)
+    document: dict[str, Any] = field(default_factory=dict)
+    until: float = float("-inf")
+
+
 class Entrance:
     """For one thread. `timeout` (seconds) limits a call, but each may take twice as long as the one
     before it took, up to a minute. `now` is a clock that nobody sets. `kind` is that of another
-    service of OpenStack, as Keystone's catalogue calls it."""
+    service of OpenStack, as Keystone's catalogue calls it. Those with the same `shared` token log
+    in only once."""
 
     def __init__(
         self,
@@ -291,7 +301,9 @@ class Entrance:
         timeout: float,
         now: Callable[[], float] = time.monotonic,
         kind: str = "compute",
+        shared: SharedToken | None = None,
     ) -> None:
+        self._shared = shared or SharedToken()
         self._login = login
         self._kind = kind
         self._timeout = timeout
@@ -336,6 +348,7 @@ class Entrance:
                 if error.status != HTTPStatus.UNAUTHORIZED or self._pass is None:
                     raise
             self._pass = None  # revoked, or Keystone has other keys now
+            self._shared.until = float("-inf")
             return send(self._enter(deadline), deadline)
 
     @contextmanager
@@ -350,8 +363,16 @@ class Entrance:
     def _enter(self, deadline: Deadline) -> Pass:
         if self._pass is None or self._now() >= self._pass.until:
             self._pass = None
-            self._pass = self._log_in(deadline)
+            if self._now() < self._shared.until:
+                with suppress(Permanent):  # the service may be newer than that token's catalog
+                    self._pass = self._shared_pass()
+            self._pass = self._pass or self._log_in(deadline)
         return self._pass
+
+    def _shared_pass(self) -> Pass:
+        token = self._shared
+        endpoint = _endpoint(token.document.get("catalog", []), self._login, self._kind)
+        return Pass(token.id, endpoint, token.until)
 
     def _log_in(self, deadline: Deadline) -> Pass:
         login, began = self._login, self._now()
@@ -379,9 +400,9 @@ class Entrance:
             raise refusal from error
         token = answer.json()["token"]
         ends, begins = (datetime.fromisoformat(token[at]) for at in ("expires_at", "issued_at"))
-        until = began + USED * (ends - begins).total_seconds()
-        endpoint = _endpoint(token.get("catalog", []), login, self._kind)
-        return Pass(answer.header, endpoint, until)
+        self._shared.id, self._shared.document = answer.header, token
+        self._shared.until = began + USED * (ends - begins).total_seconds()
+        return self._shared_pass()
 
     def _http(self, scheme: str, host: str, headers: Mapping[str, str], deadline: Deadline) -> Http:
         headers = {"Content-Type": "application/json", **headers}

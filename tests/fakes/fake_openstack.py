@@ -51,6 +51,10 @@ class FakeOpenStack:
     """How often a new server is looked at before it runs."""
     asked: list[tuple[str, str]] = field(default_factory=list)
 
+    requests: list[str] = field(default_factory=list)
+    revoked: bool = False
+    """The token is rejected until the next login."""
+
     @property
     def login(self) -> dict[str, str]:
         """As `bob.services.openstack.environment` gives it."""
@@ -71,6 +75,9 @@ class FakeOpenStack:
     ) -> tuple[int, Json | None]:
         """`path` is without the version."""
         service, _, rest = path.strip("/").partition("/")
+        self.requests.append(f"{method} {path}")
+        if self.revoked and rest not in ("", "v3") and "auth" not in body:
+            return 401, {"error": {"code": 401, "message": "requires authentication"}}
         if service == "keystone":
             return self._keystone(method, rest, body)
         rest = re.sub(r"^v[0-9.]+(/|$)", "", rest)
@@ -102,7 +109,11 @@ class FakeOpenStack:
             links = [{"rel": "self", "href": f"{self.url}/keystone/v3/"}]
             version = {"id": "v3.14", "status": "stable", "links": links}
             return 200, {"version": version} if rest else {"versions": {"values": [version]}}
-        if body["auth"]["identity"]["password"]["user"]["password"] != PASSWORD:
+        self.revoked = False
+        if (
+            method == "POST"
+            and body["auth"]["identity"]["password"]["user"]["password"] != PASSWORD
+        ):
             return 401, {"error": {"code": 401, "message": "requires authentication"}}
         catalog = [
             {"type": kind, "name": kind, "id": kind, "endpoints": [

@@ -1,0 +1,43 @@
+"""Keystone's CPU for a repeated token validation, and reading commands relative to `bob status`.
+
+BOB_TESTS_CLOUD=NAME python -m tests.bench.logins
+"""
+
+import sys
+import time
+from statistics import median
+
+from tests.bench import idle
+from tests.lab.clouds import given
+
+VALIDATIONS, RUNS = 60, 5
+
+
+def measure(cloud):
+    api = cloud.openstack()
+    headers = {"X-Subject-Token": cloud.openstack().auth_token}
+
+    def validate(count):
+        for _ in range(count):
+            assert api.identity.get("/auth/tokens", headers=headers).ok
+
+    validate(12)
+    with idle.profile(cloud.lab.sandbox) as used:
+        seconds = timed(validate, VALIDATIONS) / VALIDATIONS
+    print(f"token validation: {used['keystone'] * seconds * 10:.1f} ms of Keystone's CPU")
+    vms = cloud.asked("vm", "ls")["machines"]
+    commands = ["status", "vm ls", *(f"vm show {vm['id']}" for vm in vms[:1]), "what-if n2"]
+    rounds = [[timed(cloud.bob, *each.split()) for each in commands] for _ in range(RUNS)]
+    medians = [median(each) for each in zip(*rounds, strict=True)]
+    for command, took in zip(commands, medians, strict=True):
+        print(f"bob {command}: {took:.2f} s, {took / medians[0]:.1f} times bob status", flush=True)
+
+
+def timed(call, *arguments):
+    began = time.monotonic()
+    call(*arguments)
+    return time.monotonic() - began
+
+
+if __name__ == "__main__":
+    measure(given() or sys.exit(__doc__))
