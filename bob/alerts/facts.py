@@ -39,7 +39,8 @@ class Facts:
     operator has taken out of service. `settling` are places without a settled health report.
 
     `spare` says whether another host may fail. `history` has the ids of all finished operations,
-    and `finished` the records of the new ones. `repairs` were made without an operation.
+    and `finished` the records of the new ones. `repairs` were made without an operation. `starting`
+    are the services that a running operation deploys for the first time.
     """
 
     now: float
@@ -57,3 +58,4 @@ class Facts:
     repairs: Sequence[str] = ()
     rules: Mapping[str, Evaluation] = field(default_factory=dict)
     silences: Mapping[str, float] = field(default_factory=dict)
+    starting: frozenset[str] = frozenset()

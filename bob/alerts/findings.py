@@ -45,12 +45,21 @@ def is_side_effect(line: Line, excused: Collection[str]) -> bool:
     return not hosts and bool(REDUNDANCY.match(f"{finding.subject}: {finding.what}"))
 
 
+def is_first_start(line: Line, starting: Collection[str]) -> bool:
+    """Whether a finding is about a new service, or a part of one like nova-console.
+
+    If the service never comes up, its operation fails, and both are reported.
+    """
+    name = line.finding.subject.removeprefix(SERVICE)
+    return line.place == CLUSTER and any(f"{name}-".startswith(f"{each}-") for each in starting)
+
+
 def causes(facts: Facts, excused: Collection[str], *, disturbed: bool) -> Iterator[Cause]:
     """One for each place and subject."""
     diagnosis, grouped = facts.diagnosis, defaultdict(list)
     for number, line in enumerate(diagnosis.lines):
         root = line.finding.bad and number not in diagnosis.causes
-        if root and not is_side_effect(line, excused):
+        if root and not is_side_effect(line, excused) and not is_first_start(line, facts.starting):
             grouped[id_of(line)].append(number)
     for name, numbers in grouped.items():
         worst, *others = (diagnosis.lines[number] for number in numbers)

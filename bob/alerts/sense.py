@@ -13,6 +13,7 @@ from bob.errors import Temporary
 from bob.monitoring import documents
 from bob.operations import record
 from bob.operations.record import Operation
+from bob.services.specs import read_specs
 from bob.state.cluster_records import ClusterRecords
 from bob.state.node_context import NodeContext
 from bob.state.status.view import AgentState
@@ -44,7 +45,8 @@ def sense(consul: Consul, state: State) -> Facts:
     operations = record.ConsulStore(consul).unfinished()
     history = tuple(key.removeprefix(keys.HISTORY) for key in consul.kv.keys(keys.HISTORY))
     new = sorted(set(history) - set(state.operations)) if state.reported else []
-    running = (each for each in operations if each.state is record.State.RUNNING)
+    running = {each.id: each for each in operations if each.state is record.State.RUNNING}
+    services = read_specs(consul) if running else {}
     return Facts(
         now=time.time(),
         diagnosis=diagnosis,
@@ -56,7 +58,7 @@ def sense(consul: Consul, state: State) -> Facts:
             if set(node.networks.values()) <= GONE and node.name not in (seen.answering or ())
         ),
         planned=frozenset(name for name, spec in specs.items() if spec.state != MEMBER)
-        | {each.target for each in running if each.kind in PLANNED},
+        | {each.target for each in running.values() if each.kind in PLANNED},
         settling=frozenset(
             line.place
             for line in diagnosis.lines
@@ -73,6 +75,9 @@ def sense(consul: Consul, state: State) -> Facts:
             if (entry := consul.kv.get(keys.HISTORY + name))
         ],
         silences=documents.read(consul, keys.ALERT_SILENCES_KEY),
+        starting=frozenset(
+            name for name, spec in services.items() if spec.operation in running and not spec.before
+        ),
     )
 
 

@@ -107,7 +107,10 @@ class _Plain:
     """Lines that tell what changed."""
 
     def __init__(self) -> None:
+        from bob.operations.watch import Repeats
+
         self._last: Sight | None = None
+        self._repeats = Repeats()
 
     def __enter__(self) -> _Plain:
         return self
@@ -119,7 +122,7 @@ class _Plain:
         """Print what is new."""
         from bob.operations.watch import lines
 
-        for line in lines(self._last, sight, time.time()):
+        for line in lines(self._last, sight, time.time(), self._repeats):
             console.err.print(escape(line))
         self._last = sight
 

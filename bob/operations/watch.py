@@ -26,6 +26,7 @@ LOOK_SECONDS = (
     2.0  # so soon is a change of the leader or a pause seen that the record does not show
 )
 RETRY_SECONDS = 0.5
+DETAILS_SECONDS = 120.0
 NOBODY = "there is no leader; it continues once one is elected"
 REFUSED_SECONDS = 5.0  # a new leader of Consul may not know a token for a moment
 
@@ -118,8 +119,30 @@ def note(sight: Sight, now: float) -> str:
     return made.said
 
 
-def lines(before: Sight | None, after: Sight, now: float) -> list[str]:
-    """What changed, for an output that cannot be redrawn."""
+class Repeats:
+    """Recognizes the messages of a wait that has been printed already.
+
+    Parallel steps report in turn. The details in parentheses keep changing while all goes well, so
+    they are news only when a wait has lasted.
+    """
+
+    def __init__(self) -> None:
+        self._printed: dict[str, tuple[float, set[str]]] = {}
+
+    def is_new(self, message: str, now: float) -> bool:
+        """Whether to print this message; if so, it is remembered."""
+        wait = message.partition(" (")[0]
+        at, known = self._printed.get(wait, (float("-inf"), set()))
+        if message in known or now - at < DETAILS_SECONDS:
+            return False
+        self._printed[wait] = now, known | {message}
+        return True
+
+
+def lines(
+    before: Sight | None, after: Sight, now: float, repeats: Repeats | None = None
+) -> list[str]:
+    """Describe what changed, for an output that cannot be redrawn."""
     known = {step.name: step for step in before.operation.steps} if before else {}
     steps = after.operation.steps
     told = [
@@ -132,7 +155,8 @@ def lines(before: Sight | None, after: Sight, now: float) -> list[str]:
         told.append(state.value)
     said = note(after, now)
     over = tuple(f"{step.title}:" for step in after.operation.steps if step.finished)
-    if said and not said.startswith(over) and (before is None or said != note(before, now)):
+    new = said and not said.startswith(over) and (before is None or said != note(before, now))
+    if new and (repeats is None or said != after.operation.said or repeats.is_new(said, now)):
         running = [step.title for step in steps if step.state is StepState.RUNNING]
         heading = f"{running[0]}: " if len(running) == 1 else ""
         told.append(f"    {said.removeprefix(heading)}")

@@ -198,3 +198,11 @@ def test_the_weekly_report(time):
     report = weekly.report("report", replace(time.facts, now=time.now), time.messages, None)
     assert report.title == "weekly report: degraded"
     assert "1 x n1: memory: is bad" in report.body
+
+
+def test_a_service_that_starts_for_the_first_time_is_silent_until_its_operation_ends(time):
+    names = "service nova", "service nova-console", "keystone", "service glance"
+    down = [found("cluster", name, "0 of 1 healthy", Level.CRITICAL) for name in names]
+    new = frozenset({"nova", "keystone"})
+    assert time.run(900, down, starting=new) == [("critical", "cluster/service-glance")]
+    assert len(time.run(70, down)) == 3

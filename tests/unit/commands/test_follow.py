@@ -13,7 +13,7 @@ from bob.clients.http import Unreachable
 from bob.errors import DeadlinePassed, UsageError
 from bob.operations.kind import submit
 from bob.operations.record import Request, State, StepState
-from bob.operations.watch import Sight, follow, lines, note
+from bob.operations.watch import Repeats, Sight, follow, lines, note
 from bob.state.pause import Pause
 from bob.waiting import Clock, Deadline
 from tests.fakes.fake_consul import Fault
@@ -166,3 +166,12 @@ def test_lines_do_not_repeat_the_title_of_the_only_running_step(world: World) ->
         "==> Pack the boxes",
         "    3 are empty",
     ]
+
+
+def test_a_wait_prints_one_line_and_its_details_only_when_it_lasts():
+    said = {
+        0: "nova: 0 of 2", 3: "glance: 0 of 1", 6: "nova: 0 of 2", 9: "nova: 0 of 2 (pulling)",
+        200: "nova: 0 of 2 (no image)", 400: "nova: 0 of 2 (no image)", 401: "nova: 1 of 2",
+    }  # fmt: skip
+    repeats = Repeats()
+    assert [at for at, text in said.items() if repeats.is_new(text, at)] == [0, 3, 200, 401]
