@@ -23,6 +23,7 @@ from bob.keys import OPERATIONS, PAYLOADS, TASKS
 from bob.operations.record import Operation, State
 from bob.waiting import Deadline, sleep
 
+COLLISIONS = 10
 LOOK_SECONDS = 0.2
 QUIET_SECONDS = 5.0  # a node that takes longer is told of
 AT_WORK = frozenset({State.RUNNING, State.ABORTING})
@@ -124,14 +125,20 @@ class Tasks:
                 return
         if before:
             wanted = wanted.model_copy(update={"attempt": before.attempt + 1})
-        txn = self._consul.txn()
-        if payload is not None:
-            txn.set(secret, payload)
-        txn.cas(key, wanted.model_dump_json(indent=2), entry.modify_index if entry else 0)
-        # A request that arrives late must not hand out what an abort has taken back meanwhile.
-        txn.check_index(self._record, self._index())
-        if not self._leader.commit(txn).ok:
-            raise Temporary(f"{key} was changed concurrently", delay=LOOK_SECONDS)
+        state, index = self._record_now()
+        for _ in range(COLLISIONS):
+            txn = self._consul.txn()
+            if payload is not None:
+                txn.set(secret, payload)
+            txn.cas(key, wanted.model_dump_json(indent=2), entry.modify_index if entry else 0)
+            # A request that arrives late must not hand out what an abort has rolled back meanwhile.
+            if self._leader.commit(txn.check_index(self._record, index)).ok:
+                return
+            new_state, new_index = self._record_now()
+            if new_state is not state or new_index == index:
+                break
+            index = new_index  # a parallel step has recorded its progress
+        raise Temporary(f"{key} was changed concurrently", delay=LOOK_SECONDS)
 
     def wait(self, node: str, step: str, deadline: Deadline) -> dict[str, Any]:
         """Wait until the task is over; its result. Raises like `run`.
@@ -230,12 +237,12 @@ class Tasks:
     def _keys(self) -> list[str]:
         return [key for key in self._consul.kv.keys(TASKS) if _operation(key) == self._operation]
 
-    def _index(self) -> int:
-        """The place in time of our operation's record. Raises `Conflict` when it is not at work."""
+    def _record_now(self) -> tuple[State, int]:
+        """Read the operation's state and index. Raises `Conflict` when it is not running."""
         entry = self._consul.kv.get(self._record)
-        if entry is None or Operation.model_validate_json(entry.value).state not in AT_WORK:
-            raise Conflict(f"operation {self._operation} is not running")
-        return entry.modify_index
+        if entry and (state := Operation.model_validate_json(entry.value).state) in AT_WORK:
+            return state, entry.modify_index
+        raise Conflict(f"operation {self._operation} is not running")
 
     def _key(self, node: str, step: str) -> str:
         return f"{TASKS}{node}/{self._operation}.{step}"

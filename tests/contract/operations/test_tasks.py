@@ -146,6 +146,21 @@ def test_a_late_request_hands_nothing_out(consul: Consul) -> None:
     assert consul.kv.keys(TASKS) == consul.kv.keys(PAYLOADS) == ()
 
 
+def test_the_progress_of_a_parallel_step_fails_no_task(consul):
+    news = ["one", "two"]
+
+    class Overtaken:
+        def commit(self, txn):
+            if news:
+                known = Operation.model_validate_json(consul.kv.get(f"{OPERATIONS}op").value)
+                changed = known.model_copy(update={"said": news.pop()})
+                consul.kv.put(f"{OPERATIONS}op", changed.model_dump_json())
+            return txn.commit()
+
+    Tasks(consul, Overtaken(), "op", 3).start("n4", "configure", "configure")
+    assert consul.kv.keys(TASKS) == (KEY,)
+
+
 def test_before_an_undo_nothing_begins_and_nothing_runs(
     consul: Consul, tasks: Tasks, time: SimClock
 ) -> None:
