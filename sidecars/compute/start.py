@@ -16,7 +16,15 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
-from sidecars.compute import allocations, backups, ceph_queries, disk_bus, remotefs, snapshots
+from sidecars.compute import (
+    allocations,
+    backups,
+    ceph_queries,
+    disk_bus,
+    leftovers,
+    remotefs,
+    snapshots,
+)
 from sidecars.runtime.files import write_durably
 
 IDENTITY = Path("/var/lib/nova/compute_id")
@@ -65,6 +73,7 @@ def main() -> None:
     backups.install()
     ceph_queries.install()
     disk_bus.install()
+    leftovers.install()
     remotefs.install()
     snapshots.install()
     sys.exit(compute.main())
