@@ -37,14 +37,20 @@ REGISTER_SECONDS = 900.0
 IMAGE_SECONDS = 300.0  # for an upload that is under way when all the rest is ready
 
 
+def prepare(context: Context, cloud: Cloud, say: Say) -> bool:
+    """Wait until the cloud can run a VM; return whether guests need software checksums."""
+    _await_hypervisor(cloud, say)
+    _, software_checksums = ready(context, cloud, say)
+    defaults.lift_quota(cloud, volumes=access.has(cloud, access.VOLUMES))
+    return software_checksums
+
+
 def try_one(context: Context, login: Login, say: Say) -> float:
     """Start a small VM, log in, and remove it; the seconds that this took."""
     began = time.monotonic()
     with TemporaryDirectory() as home, connected(login()) as cloud:
         key = own_key(None, Path(home), say, agent=False)
-        _await_hypervisor(cloud, say)
-        _, software_checksums = ready(context, cloud, say)
-        defaults.lift_quota(cloud, volumes=access.has(cloud, access.VOLUMES))
+        software_checksums = prepare(context, cloud, say)
         left = [each for each in cloud.compute.servers() if each.name == TRIAL]
         machines.remove(cloud, left)  # of a trial that was interrupted
         size = Size(1, 512, 4)

@@ -16,6 +16,9 @@ if TYPE_CHECKING:
     from inventory import Cluster
 
 CLOUD, COMPUTE = "cloud", "compute"
+HORIZON = "horizon"
+OPTIONAL = ("cinder", HORIZON, "monitoring")
+SINGLE_WHEN_REDUCED = ("cinder", "keystone", "neutron", "nova", "placement", "rabbitmq")
 
 
 class CloudPlan(BaseModel):
@@ -43,6 +46,7 @@ class CloudPlan(BaseModel):
     release: str = ""
     built: float | None = None
     size: dict[str, int] = {}
+    single: tuple[str, ...] = ()
 
     @classmethod
     def of(cls, request: Request) -> CloudPlan:
@@ -57,7 +61,7 @@ class CloudPlan(BaseModel):
         """Whether an unfinished deployment does all that this one asks for."""
         images = {name: image for name, image in self.images.items() if name not in begun.build}
         return (
-            (self.services, self.wipe) == (begun.services, begun.wipe)
+            (self.services, self.wipe, self.single) == (begun.services, begun.wipe, begun.single)
             and begun.release in ("", self.release)
             and self.ceph <= begun.ceph
             and images.items() <= begun.images.items()

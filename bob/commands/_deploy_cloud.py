@@ -21,6 +21,19 @@ KIND = "deploy-cloud"
 REGISTRY_SECONDS = 3600.0  # its package may have to wait for another user of apt
 
 
+def left_out(without: Sequence[str], *, reduced: bool) -> set[str]:
+    """Return the services that these options leave out. Raises `UsageError`."""
+    from bob.cloud.plan import HORIZON, OPTIONAL
+
+    names = {name.strip() for each in without for name in each.split(",")}
+    if wrong := sorted(names.difference(OPTIONAL)):
+        raise UsageError(
+            f"--without {wrong[0]!r} is not an optional service of the cloud",
+            cure=f"Use one of: {', '.join(OPTIONAL)}.",
+        )
+    return names | ({HORIZON} if reduced else set())
+
+
 def wants_ceph(consul: Consul) -> bool:
     """Whether Ceph comes with the cloud: VMs from before it would stay on their host's disk.
 
@@ -99,7 +112,7 @@ def run(context: Context, plan: CloudPlan, found: Found) -> str | None:
         if plan.upload:
             send = partial(_send, context, found)
             beside.enter_context(uploading(context.management(), operation, send))
-        if params.get("first"):
+        if params.get("first") and not plan.single:  # a reduced cloud gets its image on demand
             beside.enter_context(preparing(context, partial(login, context)))
         if error := failure(attend(context, operation)):
             raise _explained(context, operation, error)
@@ -152,13 +165,26 @@ def boot_test_vm(context: Context, say: Callable[[str], None]) -> None:
     console.err.print(f"A test VM was booted, reached by SSH and deleted in {seconds:.0f} s.")
 
 
+def prepare_for_vms(context: Context, say: Callable[[str], None]) -> None:
+    """Do all that `boot_test_vm` does before it boots the VM."""
+    from bob.cloud.first_use import prepare
+    from bob.commands._cloud import connect
+
+    with connect(context, say=say) as session:
+        prepare(context, session.cloud, say)
+
+
 def draw(context: Context) -> None:
-    """How to use the cloud."""
+    """Print how to use the cloud."""
+    from bob.cloud.plan import HORIZON
+    from bob.services.specs import read_spec
     from bob.services.tls.endpoint import public_url
 
     entry = public_url(context.consul())
     console.out.print("[bold]The cloud is ready.[/]")
-    console.out.print(f"Horizon: {entry}/horizon/")
+    console.out.print("Web console: bob ui")
+    if read_spec(context.consul(), HORIZON):
+        console.out.print(f"Horizon: {entry}/horizon/")
     console.out.print("  user admin, password:  bob config get keystone --reveal admin_password")
     console.out.print("  the CA for your browser:  bob certificate ca")
     console.out.print(f"Keystone endpoint: {entry}/keystone/v3")

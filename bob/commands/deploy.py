@@ -72,6 +72,21 @@ WipeOption = Annotated[
     ),
 ]  # fmt: skip
 
+WithoutOption = Annotated[
+    list[str] | None,
+    typer.Option(metavar="SERVICE", help="For cloud: leave out horizon, cinder or monitoring."),
+]
+ReducedOption = Annotated[
+    bool,
+    typer.Option(
+        "--reduced",
+        help="For a test cloud: one instance of RabbitMQ and of each API, no Horizon, no test VM.",
+    ),
+]
+NoTestVmOption = Annotated[
+    bool, typer.Option("--no-test-vm", help="For cloud: do not boot a test VM.")
+]
+
 
 def deploy(
     services: Annotated[
@@ -89,6 +104,9 @@ def deploy(
     cluster: ClusterOption = None,
     yes: YesOption = False,
     output: OutputOption = Format.TEXT,
+    without: WithoutOption = None,
+    reduced: ReducedOption = False,
+    no_test_vm: NoTestVmOption = False,
 ) -> None:
     """Deploy services and wait until they are healthy. Safe to rerun.
 
@@ -96,7 +114,7 @@ def deploy(
     workstation or built on a host.
     """
     from bob.clients.ssh import make_fleet
-    from bob.cloud.plan import has_ceph
+    from bob.cloud.plan import SINGLE_WHEN_REDUCED, has_ceph
     from bob.commands._cluster import brought_along, catalogue_of
     from bob.commands._registry import find_images, planned, send_found
     from bob.monitoring import settings as monitoring
@@ -110,6 +128,12 @@ def deploy(
 
     if wipe and CEPH not in services:
         raise UsageError("--wipe applies only to ceph", cure="bob deploy ceph --wipe HOST:DISK")
+    if (without or reduced or no_test_vm) and CLOUD not in services:
+        raise UsageError(
+            "--without, --reduced and --no-test-vm apply only to cloud", cure="Leave them out."
+        )
+    left_out = _deploy_cloud.left_out(without or (), reduced=reduced).difference(services)
+    single = SINGLE_WHEN_REDUCED if reduced else ()
     began = time.monotonic()
     given = parse_images(image or ())
     try:
@@ -132,7 +156,7 @@ def deploy(
         _deploy_storage(cluster, disks, Format.TEXT if services else output, yes=yes)
         if not services:
             return
-    asked = tuple(dict.fromkeys(services))
+    asked = tuple(dict.fromkeys(name for name in services if name not in left_out))
     needed, target = known.in_order(*asked), CLOUD if cloud else " ".join(asked)
     brought = brought_along(consul, needed, catalogue)
     inventory = context.inventory()
@@ -151,6 +175,7 @@ def deploy(
                 planned(found),
                 with_storage=ceph,
                 release=release,
+                single=single,
             )
         address = _entry_address(consul) if any(s.name == KEEPALIVED for s in needed) else ""
         more = _deploy_cloud.ceph_lines(disks) if cloud and ceph else []
@@ -158,6 +183,8 @@ def deploy(
         port = other_https_port(consul, known, needed)
         more += [f"{HAPROXY}: HTTPS on port {port[0]}, because {port[1]} uses 443"] if port else []
         _show_plan(first, found, intent, more)
+        if reduced:
+            console.err.print("[yellow]warning:[/] a reduced cloud stops with the host of RabbitMQ")
         if more or intent.lines():
             console.confirm(f"Deploy {target} to the cluster {context.cluster}?", yes=yes)
         with console.err.status("") as status:
@@ -172,7 +199,7 @@ def deploy(
     if cloud:
         plan = _deploy_cloud.plan_of(
             context, asked, intent, found, catalogue=brought, vip=address, ceph=ceph, wipe=disks,
-            registry=first is not None, **_basis(consul, intent, found),
+            registry=first is not None, single=single, **_basis(consul, intent, found),
         )  # fmt: skip
         operation = _deploy_cloud.run(context, plan, found)
     else:
@@ -189,7 +216,9 @@ def deploy(
         if monitoring.SERVICE in asked and monitoring.is_deployed(consul):
             status.update("waiting for the monitoring stores")
             await_stores(consul)
-        if cloud:
+        if cloud and (reduced or no_test_vm):
+            _deploy_cloud.prepare_for_vms(context, _speaker(status))
+        elif cloud:
             _deploy_cloud.boot_test_vm(context, _speaker(status))
     seconds = round(time.monotonic() - began, 1)
     view = _view(context, asked, intent, outcome, operation, seconds)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import subprocess
+from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -10,7 +11,7 @@ import typer
 from bob import console
 from bob.commands import _sandbox_fault
 from bob.console import Format, OutputOption
-from bob.errors import UsageError
+from bob.errors import DeadlinePassed, UsageError
 
 if TYPE_CHECKING:
     from bob.sandbox.record import Sandbox
@@ -27,7 +28,7 @@ def register(app: typer.Typer) -> None:
     group = typer.Typer(
         no_args_is_help=True, help="Run emulated hosts on this machine (needs root)."
     )
-    for command in (up, status, reinstall, down):
+    for command in (up, status, reinstall, save, load, down):
         group.command()(command)
     group.command(context_settings={"ignore_unknown_options": True})(shell)
     group.add_typer(_sandbox_fault.app, name="fault")
@@ -71,6 +72,12 @@ def up(
     compute_ha: Annotated[
         bool, typer.Option("--compute-ha", help="Enable compute HA in the inventory.")
     ] = False,
+    reduced: Annotated[
+        bool,
+        typer.Option(
+            "--reduced", help="For a reduced cloud: one network, one server, and compute HA."
+        ),
+    ] = False,
     cpus: Annotated[
         float | None,
         typer.Option(
@@ -84,14 +91,23 @@ def up(
 ) -> None:
     """Start or extend a sandbox, and wait for SSH and Docker on every host.
 
-    The hosts install packages through this machine's Debian mirror.
+    The hosts install packages through this machine's Debian mirror. Standard hosts already have a
+    cloud's packages, and the layers of the images that this machine has built.
     """
     from bob import sandbox
     from bob.sandbox import cluster_file
     from bob.sandbox.equipment import Equipment
 
     chosen = Equipment(
-        tuple(layer or ()), tuple(share or ()), bare, debian, firewall, resolved, sudo, one_nic
+        tuple(layer or ()),
+        tuple(share or ()),
+        bare,
+        debian,
+        firewall,
+        resolved,
+        sudo,
+        one_nic or reduced,
+        reduced=reduced,
     )
     equipment = chosen if chosen != Equipment() else None
     if cpus and not cpus >= LEAST_CPUS:
@@ -122,6 +138,40 @@ def down(
             console.err.print(f"There is no sandbox {one}: nothing to do.")
         elif one in hosts and forget(one, hosts[one]):
             say(f"deleted the secrets and records of cluster {one}")
+
+
+def save(
+    name: NameOption = "sandbox",
+    wait: Annotated[
+        int,
+        typer.Option(min=0, metavar="SECONDS", help="How long the hosts may take to power off."),
+    ] = 180,
+) -> None:
+    """Save a stopped sandbox and its cluster's keys in the cache. Run `bob shutdown` first.
+
+    It replaces an earlier copy of the same name.
+    """
+    from bob.sandbox import saved
+    from bob.sandbox.record import Sandbox
+    from bob.waiting import wait_for
+
+    sandbox = Sandbox.load(name)
+    if wait and saved.running_hosts(sandbox):
+        say(f"waiting for the hosts to power off after: bob shutdown --cluster {name}")
+        with suppress(DeadlinePassed):  # refused below
+            wait_for(lambda: not saved.running_hosts(sandbox), what="power-off", deadline=wait)
+    console.out.print(f"{saved.save(sandbox, say)}")
+
+
+def load(name: NameOption = "sandbox") -> None:
+    """Recreate a saved sandbox and boot its hosts. The saved copy stays."""
+    from bob.sandbox import saved
+
+    made = saved.load(name, say)
+    console.err.print(
+        f"Sandbox [bold]{name}[/] is up. Follow its start: bob status --cluster {name}"
+    )
+    console.out.print(f"{made.layout.inventory}")
 
 
 def reinstall(node: NodeArgument, name: NameOption = "sandbox") -> None:

@@ -48,11 +48,8 @@ def build(recipes: Recipes, names: Iterable[str], *, fresh: bool, say: Say) -> l
     check()
     wanted = recipes.in_order(names)
     release = {recipe.name: recipes.chain(recipe.name)[0].debian or "" for recipe in wanted}
-    store.home().mkdir(parents=True, exist_ok=True)
-    keys = apt.keyring(store.home() / "keys.gpg")
-    sources = {each: apt.source_lines(each, keys=keys) for each in sorted(set(release.values()))}
     children = Children()
-    layering = Layering(sources, children, fresh=fresh, say=say, keys=keys)
+    layering = layering_for(release.values(), children, fresh=fresh, say=say)
     done: dict[str, Layer] = {}
 
     def one(recipe: Recipe) -> Layer:
@@ -61,6 +58,14 @@ def build(recipes: Recipes, names: Iterable[str], *, fresh: bool, say: Say) -> l
 
     each_after_what_it_needs(wanted, one, done, children.stop)
     return [done[recipe.name] for recipe in wanted]
+
+
+def layering_for(releases: Iterable[str], children: Children, *, fresh: bool, say: Say) -> Layering:
+    """Create a layer builder that takes these Debian releases from this machine's mirror."""
+    store.home().mkdir(parents=True, exist_ok=True)
+    keys = apt.keyring(store.home() / "keys.gpg")
+    sources = {each: apt.source_lines(each, keys=keys) for each in sorted(set(releases))}
+    return Layering(sources, children, fresh=fresh, say=say, keys=keys)
 
 
 def each_after_what_it_needs(

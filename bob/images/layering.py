@@ -99,6 +99,10 @@ class Layering:
             )
         return layer
 
+    def install_over(self, root: Path, recipe: Recipe, release: str, folder: Path) -> None:
+        """Install a recipe's packages over a root file system, into the `diff` of `folder`."""
+        self._install(recipe, [root], folder, self._lists(release, self._say))
+
     def _make(
         self, folder: Path, _: IO[str], *, recipe: Recipe, below: list[Layer], release: str,
         say: Say,
@@ -114,7 +118,7 @@ class Layering:
             (diff / name).parent.mkdir(parents=True, exist_ok=True)
             (diff / name).write_text(text)
         say(f"installing {', '.join(recipe.packages)}")
-        versions = self._install(recipe, below, folder, lists)
+        versions = self._install(recipe, [each.diff for each in below], folder, lists)
         if recipe.wheels:
             self._add_wheels(recipe, diff / (recipe.wheels_in or PYTHON), folder / "wheels")
         for name, changes in recipe.patches.items():
@@ -155,7 +159,7 @@ class Layering:
             (root / name).chmod(0o755)
 
     def _install(
-        self, recipe: Recipe, below: list[Layer], folder: Path, lists: Path
+        self, recipe: Recipe, below: list[Path], folder: Path, lists: Path
     ) -> dict[str, str]:
         """Run the script; returns the version of each package of the recipe."""
         root, work = folder / "root", folder / "work"
@@ -165,7 +169,7 @@ class Layering:
         diff, versions = folder / store.DIFF, folder / "versions"
         settings = {
             "ROOT": str(root if below else diff),
-            "LOWER": ":".join(str(layer.diff) for layer in reversed(below)),
+            "LOWER": ":".join(map(str, reversed(below))),
             "UPPER": str(diff),
             "WORK": str(work),
             "ARCHIVES": str(debs),

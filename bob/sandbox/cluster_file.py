@@ -9,6 +9,7 @@ import yaml
 from bob.sandbox.drives import stable_name
 from bob.sandbox.equipment import ADMIN, Equipment
 from bob.sandbox.layout import BMC_USER, Layout
+from bob.sandbox.node_layout import address
 from bob.toolchain import sandbox_versions
 
 _STANDARD = Equipment()
@@ -52,6 +53,12 @@ def document(layout: Layout, equipment: Equipment = _STANDARD) -> dict[str, Any]
 
     # Docker on a bare host is nobody's yet: it trusts no registry that speaks plain HTTP.
     registry = {} if equipment.bare else {"registry": layout.registry_address}
+    reduced = {
+        "servers": 1,
+        "single_server": "accept-no-redundancy",
+        "free_addresses": f"{layout.shared_address}-{address(layout.slot, 'mgmt', 249)}",
+        COMPUTE_HA: {},
+    }
     return {
         "cluster": layout.name,
         "size": "small",
@@ -62,6 +69,7 @@ def document(layout: Layout, equipment: Equipment = _STANDARD) -> dict[str, Any]
             "known_hosts": inside(layout.known_hosts),
         },
         **registry,
+        **(reduced if equipment.reduced else {}),
         "nodes": [
             {
                 "name": node.name,

@@ -53,6 +53,7 @@ class Host:
     drives: tuple[
         str, ...
     ] = ()  # names of files in the folder `drives`, and of devices in the host
+    readonly_binds: tuple[str, ...] = ()
 
     def save(self, path: Path) -> None:
         """Write it for the mainboard, completely or not at all."""
@@ -65,7 +66,9 @@ class Host:
         """The inverse of `save`."""
         record = json.loads(path.read_text())
         nics = tuple(Nic(**nic) for nic in record["nics"])
-        lists = {name: tuple(record.get(name, ())) for name in ("binds", "drives")}
+        lists = {
+            name: tuple(record.get(name, ())) for name in ("binds", "drives", "readonly_binds")
+        }
         return cls(**record | {"nics": nics, **lists})
 
 
@@ -118,6 +121,7 @@ class Container:
             f"--bind={folder}/run:/run/bmc",
             f"--bind={folder}/run/watchdog:/dev/watchdog",
             *(f"--bind={bind}" for bind in host.binds),
+            *(f"--bind-ro={bind}" for bind in host.readonly_binds),
             *(f"--bind={folder}/devices/{name}:/dev/{name}" for name in (*host.drives, "disk")),
             *(f"--bind={dev}" for dev in _devices()),
         ]

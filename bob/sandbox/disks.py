@@ -9,8 +9,9 @@ import shutil
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
+from bob.images.store import Layer
 from bob.machine.programs import run
-from bob.sandbox import installation
+from bob.sandbox import docker_layers, installation
 from bob.sandbox.container import Host, Nic
 from bob.sandbox.layout import SPARE, Layout, NodeLayout
 from bob.sandbox.record import Sandbox
@@ -28,10 +29,13 @@ def make_operator_key(layout: Layout) -> None:
         _generate_key(layout.ssh_key, f"sandbox {layout.name}")
 
 
-def prepare(sandbox: Sandbox, node: NodeLayout, image: str) -> None:
+def prepare(
+    sandbox: Sandbox, node: NodeLayout, image: str, layers: Iterable[Sequence[Layer]] = ()
+) -> None:
     """Make what is missing of a host: directories, disk, BMC password.
 
-    Empty disks get `image`: lower folders of an overlay, with colons between.
+    Empty disks get `image`: lower folders of an overlay, with colons between. Their Docker gets the
+    `layers` of container images.
     """
     shared = [sandbox.layout.shared(path) for path in sandbox.equipment.shared]
     for folder in (node.work, node.root, node.docker, node.run, node.bmc, *shared):
@@ -50,6 +54,7 @@ def prepare(sandbox: Sandbox, node: NodeLayout, image: str) -> None:
         image = Host.load(node.host_file).image  # a disk belongs to the image below it
     describe(sandbox, node, image).save(node.host_file)
     if not installed:
+        docker_layers.register(node.docker, layers)
         _install(sandbox, node, image)
 
 
@@ -66,6 +71,7 @@ def describe(sandbox: Sandbox, node: NodeLayout, image: str) -> Host:
         )
         for network in sandbox.equipment.nics
     )
+    layers = f"{docker_layers.shared()}:{docker_layers.MOUNT}"
     return Host(
         name=node.name,
         netns=node.netns,
@@ -78,6 +84,7 @@ def describe(sandbox: Sandbox, node: NodeLayout, image: str) -> Host:
         binds=tuple(f"{sandbox.layout.shared(path)}:{path}" for path in sandbox.equipment.shared),
         serial_port=node.serial_port,
         drives=sandbox.equipment.drives,
+        readonly_binds=(layers,) if sandbox.equipment.is_preloaded else (),
     )
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -26,6 +27,9 @@ class Equipment:
     server by systemd-resolved. `sudo` hosts have a user `admin` instead of root, and do not know
     their own name. `one_nic` hosts have mgmt alone. Hosts have one empty drive, and a second one
     when they are `bare` or have a `spare_drive`.
+
+    With `preload`, hosts of the standard image start with a cloud's packages and image layers. The
+    inventory of a `reduced` sandbox has one server, and what a cloud needs.
     """
 
     layers: tuple[str, ...] = ()
@@ -37,6 +41,8 @@ class Equipment:
     sudo: bool = False
     one_nic: bool = False
     spare_drive: bool = False
+    preload: bool = True
+    reduced: bool = False
 
     def check(self) -> None:
         """Raise `UsageError` for what no host can be."""
@@ -64,6 +70,11 @@ class Equipment:
         return recipe.of(self.debian, bare=self.bare, resolved=self.resolved)
 
     @property
+    def is_preloaded(self) -> bool:
+        """Whether `preload` applies. Other `layers` may have a package database of their own."""
+        return self.preload and not self.layers and self.recipe == Recipe()
+
+    @property
     def networks(self) -> tuple[str, ...]:
         """The networks on which hosts have an address."""
         return NETWORKS[:1] if self.one_nic else NETWORKS
@@ -85,6 +96,6 @@ class Equipment:
         """Whether hosts know the DNS server of the site."""
         return self.bare or self.resolved
 
-    def over(self, image: Path) -> str:
+    def over(self, image: Path, preloaded: Sequence[Path] = ()) -> str:
         """The lower folders of a host's overlay, the highest first, with colons between."""
-        return ":".join([*self.layers, str(image)])
+        return ":".join([*self.layers, *map(str, preloaded), str(image)])

@@ -10,16 +10,19 @@ from typing import NamedTuple
 
 from bob import logs, paths
 from bob.errors import DeadlinePassed, Permanent, UsageError
+from bob.images.store import Layer
 from bob.machine.caching import Say
 from bob.paths import exclusive
 from bob.sandbox import (
     bmc,
     cluster_file,
     disks,
+    docker_layers,
     image,
     mirror,
     nameserver,
     network,
+    preload,
     readiness,
     registry,
     requirements,
@@ -34,6 +37,7 @@ from bob.sandbox.record import Sandbox, all_records, read
 LOCK_SECONDS = 60.0
 READY_SECONDS = 120.0
 LINES_KEPT = 60
+SLOTS_LOCK = ".slots.lock"
 
 
 def up(name: str, nodes: int | None, say: Say, equipment: Equipment | None = None) -> Sandbox:
@@ -49,9 +53,8 @@ def up(name: str, nodes: int | None, say: Say, equipment: Equipment | None = Non
     if equipment:
         equipment.check()
     known = _existing(name)
-    recipe = (known.equipment if known else equipment or Equipment()).recipe
-    parts = _Parts(simulator.ensure(say), image.ensure(say, recipe), registry.ensure(say))
-    with _locked(name):
+    parts = _parts(known.equipment if known else equipment or Equipment(), say)
+    with locked(name):
         before = _existing(name)
         try:
             sandbox = _record(name, nodes, equipment, before)
@@ -78,7 +81,7 @@ def down(name: str, say: Say) -> bool:
     """Remove all of a sandbox, also what a crash left of it. False when there was nothing."""
     check_name(name)
     requirements.check_root()
-    with _locked(name), teardown.uninterrupted():
+    with locked(name), teardown.uninterrupted():
         sandbox = _existing(name)
         if sandbox is None and not network.namespaces(name):
             return False
@@ -94,14 +97,14 @@ def reinstall(sandbox: Sandbox, node: NodeLayout, say: Say) -> None:
     It gets new SSH host keys, which known_hosts then names.
     """
     requirements.check()
-    with _locked(sandbox.name):
+    with locked(sandbox.name):
         say(f"reinstalling {node.name}")
-        root = sandbox.equipment.over(image.ensure(say, sandbox.equipment.recipe))
+        parts = _parts(sandbox.equipment, say)
         teardown.end_hosts([node], sandbox.hierarchies)
         disks.erase(node)
-        disks.prepare(sandbox, node, root)
+        disks.prepare(sandbox, node, parts.root, parts.layers)
         disks.write_known_hosts(sandbox.layout)
-        _start([node], sandbox, simulator.ensure(say))
+        _start([node], sandbox, parts.sim)
         readiness.wait_until_ready([node], READY_SECONDS, docker=not sandbox.equipment.bare)
 
 
@@ -119,7 +122,7 @@ def _record(
                 f"parts of a sandbox {name!r} exist that are not recorded in {paths.sandbox_dir()}",
                 cure=f"Remove them: bob sandbox down --name {name}",
             )
-        with exclusive(paths.sandbox_dir() / ".slots.lock"):
+        with exclusive(paths.sandbox_dir() / SLOTS_LOCK):
             slot = free_slot([s.layout.slot for s in all_records()], list(network.interfaces()))
             layout = Layout(name, slot, nodes or 3)
             sandbox = Sandbox(layout, Hierarchies.of_this_process(), equipment or Equipment())
@@ -163,8 +166,17 @@ class _Parts(NamedTuple):
     """What sandboxes share, in the cache."""
 
     sim: Path
-    root: Path
+    root: str
     registry: Path
+    layers: Sequence[Sequence[Layer]]
+
+
+def _parts(equipment: Equipment, say: Say) -> _Parts:
+    sim, base = simulator.ensure(say), image.ensure(say, equipment.recipe)
+    if not equipment.is_preloaded:
+        return _Parts(sim, equipment.over(base), registry.ensure(say), ())
+    root = equipment.over(base, preload.ensure(base, equipment.debian, say))
+    return _Parts(sim, root, registry.ensure(say), docker_layers.ensure(say))
 
 
 def _make(sandbox: Sandbox, before: Sandbox | None, parts: _Parts, say: Say) -> None:
@@ -175,9 +187,8 @@ def _make(sandbox: Sandbox, before: Sandbox | None, parts: _Parts, say: Say) -> 
     teardown.end_hosts(missing, sandbox.hierarchies)  # what a dead BMC left of its host
     network.make_switch(layout)
     disks.make_operator_key(layout)
-    root = sandbox.equipment.over(parts.root)
     with ThreadPoolExecutor(8) as pool:
-        list(pool.map(lambda node: disks.prepare(sandbox, node, root), missing))
+        list(pool.map(lambda node: disks.prepare(sandbox, node, parts.root, parts.layers), missing))
     disks.write_known_hosts(layout)
     if grown or not layout.inventory.exists():  # else it may hold settings of the operator
         cluster_file.write(layout, sandbox.equipment)
@@ -211,7 +222,8 @@ def _lock_file(name: str) -> Path:
 
 
 @contextlib.contextmanager
-def _locked(name: str) -> Iterator[None]:
+def locked(name: str) -> Iterator[None]:
+    """Keep other commands from changing this sandbox. Raises `ScopeHeld`."""
     paths.sandbox_dir().mkdir(parents=True, exist_ok=True)
     with exclusive(
         _lock_file(name),

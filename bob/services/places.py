@@ -215,12 +215,14 @@ def wanted_services(
     *,
     release: str = "",
     size: HostSize | None = None,
+    single: Collection[str] = (),
 ) -> dict[str, ServiceSpec]:
     """Of these services and what they depend on, by name, what is needed first coming first.
 
     An image that is not named stays what it was. `places` is asked only when a service needs it.
     `generations` is the newest configuration of each service: a deployment takes it over.
-    Without `release` and `size`, a service keeps its release and its defaults.
+    Without `release` and `size`, a service keeps its release and its defaults. A new service that
+    is in `single` gets one instance, as by `bob scale`.
     """
     newest = generations or {}
     found: dict[str, ServiceSpec] = {}
@@ -236,11 +238,12 @@ def wanted_services(
         made = definition(catalogue, service.name, image, runs or UNRECORDED)
         defaults = before.defaults if before else {}
         current = before is not None and before.definition == made
+        alone = before is None and service.name in single
         wanted = ServiceSpec(
-            count=count_of(service, nodes, before, current=current),
+            count=1 if alone else count_of(service, nodes, before, current=current),
             image=image,
             definition=made,
-            scaled=before.scaled if before else False,
+            scaled=before.scaled if before else alone,
             generation=newest.get(service.name, before.generation if before else 0),
             restarts=before.restarts if before else 0,
             routes=service.routes,

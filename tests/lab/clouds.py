@@ -17,15 +17,18 @@ from typing import Any
 import amqp
 import openstack
 
+import bob.sandbox
 from bob.clients.consul import ServiceInstance
 from bob.clients.nomad import Allocation
 from bob.cloud import defaults, guest
 from bob.paths import state_dir
+from bob.sandbox.equipment import Equipment
 from bob.sandbox.record import Sandbox
 from tests.lab.end_state import consul, nomad
 from tests.lab.harness import LONG, Lab, await_true, power
-from tests.lab.sandboxes import sandboxes
+from tests.lab.sandboxes import name_for, sandboxes
 
+REDUCED = Path(__file__).parents[2] / "scripts/reduced-cloud.sh"
 IMAGES = ("glance", "keystone", "mariadb", "memcached", "placement", "rabbitmq", "redis")
 SERVICES = (
     "demo", "glance", "keepalived", "keystone", "memcached", "page", "placement", "rabbitmq",
@@ -176,7 +179,25 @@ def given_or_new(word: str, hosts: int = 3) -> Iterator[Cloud]:
         yield ready
         return
     with TemporaryDirectory() as home, sandboxes() as bring_up:
-        yield of_bare_hosts(Lab(bring_up(word, hosts), Path(home, "state")), Path(home))
+        yield of_bare_hosts(
+            Lab(bring_up(word, hosts, Equipment()), Path(home, "state")), Path(home)
+        )
+
+
+@contextmanager
+def given_or_reduced(word: str) -> Iterator[Cloud]:
+    """Yield the cloud of BOB_TESTS_CLOUD, or a new one as `make cloud` builds it."""
+    if ready := given():
+        yield ready
+        return
+    name = name_for(word)
+    with TemporaryDirectory() as state:
+        try:
+            environment = {**os.environ, "BOB_STATE": state}
+            subprocess.run([REDUCED, name], env=environment, check=True, timeout=2 * BUILD_SECONDS)
+            yield Cloud(Lab(Sandbox.load(name), Path(state)))
+        finally:
+            bob.sandbox.down(name)
 
 
 def of_bare_hosts(lab: Lab, home: Path, *words: str, https_only: bool = False) -> Cloud:

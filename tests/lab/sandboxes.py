@@ -16,14 +16,22 @@ from tests.lab.harness import Factory
 PREFIX = "test-"
 
 
+def name_for(word: str) -> str:
+    """Name a sandbox after this process, so that `remove_orphans` finds it."""
+    return f"{PREFIX}{word}-{os.getpid()}"
+
+
 @contextmanager
 def sandboxes() -> Iterator[Factory]:
-    """What brings up a sandbox from a word and a number of hosts; all go down at the end."""
+    """Yield a function that brings up a sandbox; all go down at the end.
+
+    Without an `Equipment`, hosts lack a cloud's packages, so that their installation is tested.
+    """
 
     def bring_up(word: str, nodes: int, equipment: Equipment | None = None) -> Sandbox:
-        name = f"{PREFIX}{word}-{os.getpid()}"
+        name = name_for(word)
         made.callback(bob.sandbox.down, name)
-        return bob.sandbox.up(name, nodes, equipment=equipment)
+        return bob.sandbox.up(name, nodes, equipment=equipment or Equipment(preload=False))
 
     with ExitStack() as made:
         yield bring_up

@@ -41,7 +41,7 @@ def share():
 @pytest.fixture(scope="module")
 def lab(without_orphans, share, tmp_path_factory):
     with sandboxes() as bring_up:
-        hosts = bring_up("daytwo", 3, Equipment(shared=(str(share),), one_nic=True))
+        hosts = bring_up("daytwo", 3, Equipment(shared=(str(share),), one_nic=True, preload=False))
         made = Lab(hosts, tmp_path_factory.mktemp("state"))
         made.init()
         yield made

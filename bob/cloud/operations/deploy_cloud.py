@@ -99,7 +99,7 @@ class DeployCloud(Kind):
                   after=("nova",)),
             Phase("compute", "Start the compute service on every host", *start(COMPUTE),
                   after=("ha", "neutron", "glance", "hypervisor", "pull")),
-            Phase("redundancy", "Start Horizon, monitoring and the second instance of each API",
+            Phase("redundancy", "Start the remaining services and instances",
                   *self._roll_out(partial(self._grown, everything), together=True),
                   after=("ha", "neutron", "glance", "hypervisor")),
             Phase("settled", "Wait until every instance is healthy", Settle(everything),
@@ -165,7 +165,7 @@ class DeployCloud(Kind):
             if name not in (*EARLY, *APIS, "rabbitmq", COMPUTE)
         }
         for name in APIS:
-            if name in mine and mine[name].before is None:
+            if name in mine and mine[name].before is None and not mine[name].scaled:
                 count = count_of(catalogue.service(name), places, None)
                 found[name] = mine[name].spec.model_copy(update={"count": count})
         return found

@@ -75,13 +75,14 @@ def intend(
     *,
     with_storage: bool = False,
     release: str = "",
+    single: Sequence[str] = (),
 ) -> Intent:
     """Look at the hosts and let Nomad plan these services and what they depend on.
 
     `pulled` has the image of each service that hosts pull. A host that does not answer is left
     out: it gets what it lacks at the next deployment. Raises `PreflightRefused` when Nomad has no
     host for an instance, no host answers, or a service needs a storage that is not there.
-    `with_storage`: Ceph is deployed by the same operation.
+    `with_storage`: Ceph is deployed by the same operation. `single` is as for `wanted_services`.
     """
     services = catalogue.in_order(*asked)
     refuse_old_templates(consul, services)
@@ -98,7 +99,7 @@ def intend(
     refuse_without_storage(services, places)
     size = host_size(ClusterRecords(consul).cluster, nomad, services)
     wanted = wanted_services(
-        catalogue, asked, names, known, places, newest, release=release, size=size
+        catalogue, asked, names, known, places, newest, release=release, size=size, single=single
     )
     items = tuple(_item(catalogue, s, wanted[s.name], nomad, consul) for s in services)
     if not any(lack.packages for lack in lacks.values()):

@@ -48,7 +48,7 @@ class Deploy(ServiceOperation):
 
     `catalogue` has the texts of services that the operator brings along: by service, then by path.
     `release` is the OpenStack release of the images, `built` when they took their packages, and
-    `size` that of the smallest host.
+    `size` that of the smallest host. New services that are in `single` get one instance.
     """
 
     name = "deploy"
@@ -122,6 +122,7 @@ class Deploy(ServiceOperation):
             cache(lambda: places_of(context.view())),
             {name: newest_number(context.consul, name) for name in names},
             release=requested(context),
+            single=request.params.get("single", ()),
             size=HostSize.of(request.params),
         )
         # What this operation recorded already holds, though nodes come and go meanwhile.

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from bob.sandbox.equipment import Equipment
 from tests.lab.capture import capturing
 from tests.lab.clouds import Cloud, given, new_key, of_bare_hosts
 from tests.lab.harness import Lab
@@ -29,7 +30,7 @@ def cloud(
         return
     home = tmp_path_factory.mktemp("cloud")
     with sandboxes() as bring_up:
-        lab = Lab(bring_up("cloud", 3), home / "state")
+        lab = Lab(bring_up("cloud", 3, Equipment()), home / "state")
         with capturing(lab.sandbox.layout.netns, wire):
             made = of_bare_hosts(lab, home, https_only=True)
         made.bob("config", "set", "haproxy", "plain_http=true", "--yes")

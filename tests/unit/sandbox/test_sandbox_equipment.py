@@ -83,8 +83,7 @@ def test_a_sandbox_keeps_what_it_was_made_with(
     sandbox: Sandbox, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("bob.sandbox.requirements.check", lambda: None)
-    for part in ("simulator", "image", "registry"):
-        monkeypatch.setattr(f"bob.sandbox.{part}.ensure", lambda *_: Path("/"))
+    monkeypatch.setattr(lifecycle, "_parts", lambda *_: None)
     with pytest.raises(UsageError, match="other options"):
         lifecycle.up("demo", None, lambda _: None, Equipment(shared=("/srv",)))
     assert Sandbox.load("demo").equipment == sandbox.equipment
@@ -93,8 +92,7 @@ def test_a_sandbox_keeps_what_it_was_made_with(
 def test_what_a_host_said_last_outlives_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("BOB_SANDBOX", str(tmp_path))
     monkeypatch.setattr("bob.sandbox.requirements.check", lambda: None)
-    for part in ("simulator", "image", "registry"):
-        monkeypatch.setattr(f"bob.sandbox.{part}.ensure", lambda *_: Path("/"))
+    monkeypatch.setattr(lifecycle, "_parts", lambda *_: None)
 
     def boot(sandbox: Sandbox, *_: object) -> None:
         console = sandbox.node("n1").console_log
