@@ -9,10 +9,14 @@ APT_TEST := busybox-static bzip2 chromium chromium-driver fonts-inter gdisk hapr
   openssh-server openvswitch-switch qemu-system-x86 redis-tools restic sshfs systemd-boot-efi xorriso xz-utils zstd
 
 # Minutes that all tests may take on two busy cores.
-BUDGET := $(if $(BOB_TESTS),120,40)
+BUDGET := $(if $(BOB_TESTS),480,35)
 # A capability: `make test-full ONLY=nodes`.
 ONLY ?=
-PYTEST := $(BIN)/python -m pytest $(ONLY:%=--only=%)
+LEDGER := dist/test-full/ledger.jsonl
+PYTEST := $(if $(BOB_TESTS),BOB_TEST_LEDGER=$(LEDGER)) $(BIN)/python -m pytest $(ONLY:%=--only=%)
+
+# `make test-full` continues after a suite that fails.
+GO_ON = $(if $(BOB_TESTS),|| failed=$$?)
 
 SEEDS ?= 1000000
 FIRST ?= 0
@@ -21,13 +25,16 @@ N ?= 200
 # Lab tests run thousands of commands: none should have to compile Bob again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help demo demo-ha test test-full suites check docs contract sim lab bench tempest campaign deb clean apt apt-test setup
+.PHONY: help demo cloud demo-ha test test-full report suites check docs contract sim lab bench tempest campaign deb clean apt apt-test setup
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-10s %s\n", $$1, $$2 }' Makefile
 
 demo: setup ## Build a cloud on three emulated hosts and boot a VM (CPUS=1: on one core)
 	@scripts/demo.sh
+
+cloud: setup ## Build the reduced cloud in the sandbox `reduced`
+	@scripts/reduced-cloud.sh reduced
 
 demo-ha: setup ## Five emulated hosts with Nova and VMs, to try fencing and evacuation
 	@$(BIN)/python scripts/demo_ha.py
@@ -38,13 +45,18 @@ test: ## All suites: check, contract, sim and lab (needs root)
 	  $(BIN)/python tests/times.py $$times $$began $(BUDGET); \
 	  rm -r $$times; exit $$failed
 
-test-full: ## Also the long tests, or those of one capability: ONLY=nodes
-	@BOB_TESTS=full $(MAKE) --no-print-directory test
+test-full: ## Also the long tests. Skips what passed on this commit (ONLY=nodes, RESUME=any|no)
+	@failed=0; BOB_TESTS=full $(MAKE) --no-print-directory test || failed=$$?; \
+	  $(MAKE) --no-print-directory report; exit $$failed
+
+report: $(BIN)/.ready ## What `make test-full` has run, and on which commit
+	@mkdir -p $(dir $(LEDGER))
+	@$(BIN)/python -m tests.ledger $(LEDGER) | tee $(dir $(LEDGER))report.txt
 
 suites: apt-test
 	@$(MAKE) --jobs=2 $(if $(ONLY),,check) setup
-	@$(MAKE) --jobs=2 contract sim
-	@$(MAKE) lab
+	@failed=0; $(MAKE) --jobs=2 contract sim $(GO_ON); \
+	  $(MAKE) lab; exit $$failed
 
 check: $(BIN)/.ready ## Lint, types, import layers and unit tests
 	@$(BIN)/ruff check .
@@ -67,8 +79,9 @@ sim: $(BIN)/.ready
 # What starts a dozen services at once would take the processor from the tests beside it; and VMs of
 # hosts that no server answers in time have to end, also when only the machine is crowded.
 lab: setup apt-test
-	@$(PYTEST) --durations=25 --numprocesses=2 -m 'not alone' tests/lab
-	@$(PYTEST) --durations=5 -m alone tests/lab
+	@failed=0; \
+	  $(PYTEST) --durations=25 --numprocesses=2 -m 'not alone' tests/lab $(GO_ON); \
+	  $(PYTEST) --durations=15 -m alone tests/lab; exit $$failed
 
 campaign: $(if $(filter galera power-cuts,$(ONLY)),setup apt-test,$(BIN)/.ready) ## Simulated outages (SEEDS, FIRST), or N real ones: ONLY=galera, ONLY=power-cuts
 ifeq ($(ONLY),galera)
@@ -87,6 +100,7 @@ bench: setup apt-test ## Measure commands, init, failover, services and operatio
 	@$(BIN)/python tests/bench/entry.py
 	@$(BIN)/python tests/bench/services.py
 	@$(BIN)/python -m tests.bench.database
+	@$(BIN)/python -m tests.bench.messaging
 	@$(BIN)/python -m tests.bench.storage
 	@$(BIN)/python -m tests.bench.backups
 	@$(BIN)/python -m tests.bench.monitoring
@@ -98,8 +112,8 @@ bench: setup apt-test ## Measure commands, init, failover, services and operatio
 	@$(BIN)/python tests/bench/ha_healing.py
 	@$(BIN)/python tests/bench/commands.py
 
-tempest: setup ## Tempest on a new cloud, or on that of BOB_TESTS_CLOUD (ONLY=regex, RESUME=1, CACHE=1)
-	@$(BIN)/python -m tests.interop.tempest $(if $(RESUME),--resume) $(if $(CACHE),--keystone-cache) '$(ONLY)'
+tempest: setup ## Tempest on a new cloud, or on that of BOB_TESTS_CLOUD (ONLY=regex, RESUME=1)
+	@$(BIN)/python -m tests.interop.tempest $(if $(RESUME),--resume) '$(ONLY)'
 
 deb: $(BIN)/.ready ## Build dist/bob_VERSION_ARCH.deb, the command for Debian and Ubuntu
 	@$(BIN)/python scripts/deb.py

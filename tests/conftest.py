@@ -14,9 +14,11 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from tests import FULL
+from tests.ledger import Ledger
 
 GARBAGE = 50_000  # objects between two looks for cycles: by default those take a sixth of all time
 TIMES = os.environ.get("BOB_TEST_TIMES")  # a folder; `make test` adds up what is written there
+LEDGER = os.environ.get("BOB_TEST_LEDGER")  # a file; `make test-full` resumes from it
 HERE = Path(__file__).parent
 KINDS = {"full", "alone"}  # markers that name no capability
 
@@ -46,7 +48,11 @@ def pytest_configure(config: pytest.Config) -> None:
     gc.set_threshold(GARBAGE)
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.default_int_handler)
-    if hasattr(config, "workerinput"):
+    worker = hasattr(config, "workerinput")
+    if LEDGER:
+        resume = os.environ.get("RESUME", "")
+        config.pluginmanager.register(Ledger(Path(LEDGER), resume, worker=worker))
+    if worker:
         return
     if only := config.getoption("only"):
         markers = {line.partition(":")[0] for line in config.getini("markers")} - KINDS
@@ -76,8 +82,10 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 
 def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:
-    """A ring without a test of one capability has not failed."""
-    if exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED and session.config.getoption("only"):
+    """A suite has not failed if it has no test of one capability, or none left to run."""
+    if exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED and (
+        LEDGER or session.config.getoption("only")
+    ):
         session.exitstatus = pytest.ExitCode.OK
 
 
