@@ -17,6 +17,7 @@ import yaml
 
 from bob.clients.consul.dialect import ACL_NOT_FOUND
 from bob.images import store
+from bob.paths import cache_dir
 from bob.toolchain import ensure_for_sandbox
 from bob.toolchain.tools import SANDBOX_CONSUL
 from tests.lab.harness import Lab
@@ -25,6 +26,7 @@ ROOT = Path(__file__).parents[2]
 PIN = re.compile(r"^([a-z0-9-]+)==\S+(?: \\\n +--hash=\S+)+", re.MULTILINE)
 COMMIT = "3098bedeea48172a97a43c1ffcbf862b040f10e1"
 ZED_COMMIT = "a7111265561193e1cb535488663dca82ee3e1432"  # the first release with a cloud
+LAST_COMMIT = "3fca52aaf2eb45bb6fa5292e0745d62060709b83"  # Epoxy, monitoring and VM backups
 
 
 @dataclass(frozen=True)
@@ -45,8 +47,10 @@ class Released(Lab):
         """Without the keys that the release does not know."""
         today = super().inventory
         content = yaml.safe_load(today.read_text())
-        for node in content["nodes"]:
-            node.pop("disks", None)
+        model = (self.packages / "inventory/model.py").read_text()
+        for part, key in ((content, "size"), *((node, "disks") for node in content["nodes"])):
+            if f"\n    {key}: " not in model:
+                part.pop(key, None)
         today.write_text(yaml.safe_dump(content, sort_keys=False))
         return today
 
@@ -62,7 +66,10 @@ def unpacked(folder: Path, commit: str = COMMIT) -> Path:
     source, packages = folder / "source", folder / "packages"
     with tarfile.open(fileobj=io.BytesIO(asked.stdout)) as archive:
         archive.extractall(source, filter="data")
-    _adapt_toolchain(source)
+    if commit == LAST_COMMIT:
+        _share_toolchain(folder / "cache")
+    else:
+        _adapt_toolchain(source)
     build = [sys.executable, "-m", "hatchling", "build", "--target", "wheel"]
     subprocess.run(build, cwd=source, check=True, capture_output=True, timeout=300)
     (wheel,) = (source / "dist").glob("*.whl")
@@ -70,6 +77,13 @@ def unpacked(folder: Path, commit: str = COMMIT) -> Path:
         archive.extractall(packages)
     _add_libraries(source / "requirements.lock", packages)
     return packages
+
+
+def _share_toolchain(cache: Path) -> None:
+    """Let an unmodified release find the binaries that this machine has built."""
+    ensure_for_sandbox()
+    cache.mkdir()
+    (cache / "toolchain").symlink_to(cache_dir() / "toolchain")
 
 
 def _adapt_toolchain(source: Path) -> None:

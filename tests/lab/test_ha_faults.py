@@ -61,7 +61,7 @@ def stays(site: HaSite, *guests: str, seconds: float = QUIET_SECONDS) -> None:
 @pytest.mark.parametrize(
     "fault",
     [
-        ("power", "n4", "off"),
+        pytest.param(("power", "n4", "off"), marks=pytest.mark.full),  # the journey has it
         ("nic", "n4", "storage"),
         pytest.param(("nic", "n4", "storage", "--keep-carrier"), marks=pytest.mark.full),
         pytest.param(("nic", "n4", "storage", "--direction", "in"), marks=pytest.mark.full),
@@ -119,6 +119,7 @@ def test_guests_leave_alive_when_tenants_are_cut_off(site: HaSite) -> None:
     assert [life.copy.received for life in watch.lives if life.copy.guest == guest][-1]
 
 
+@pytest.mark.full  # the journey has a drain
 def test_guests_leave_a_node_alive_before_people_work_on_it(site: HaSite) -> None:
     guest = site.guest("n4")
     with site.cloud.watch() as watch:

@@ -9,6 +9,8 @@ import pytest
 import requests
 
 from bob.keys import COLLECTOR_KEY
+from bob.sandbox.equipment import Equipment
+from tests import FULL
 from tests.lab import monitored
 from tests.lab.clouds import given
 from tests.lab.end_state import consul, secrets
@@ -23,7 +25,9 @@ NODES = ["n1", "n2", "n3"]
 @pytest.fixture(scope="module")
 def cluster(sandbox_factory, tmp_path_factory):
     state = tmp_path_factory.mktemp("monitoring")
-    return given() or monitored.deploy(Lab(sandbox_factory("mon", 3), state))
+    return given() or monitored.deploy(
+        Lab(sandbox_factory("mon", 3, Equipment(preload=not FULL)), state)
+    )
 
 
 def messages(cluster, *words):

@@ -21,7 +21,8 @@ from tests.lab.nova.nova_layers import installed
 
 BUILD_SECONDS = 1800.0
 NODES = ("n1", "n2", "n3", "n4")
-pytestmark = [pytest.mark.alone, pytest.mark.timeout(2 * BUILD_SECONDS)]
+# In `make test`, the journey has Ceph and the loss of a host.
+pytestmark = [pytest.mark.full, pytest.mark.alone, pytest.mark.timeout(2 * BUILD_SECONDS)]
 
 
 @pytest.fixture(scope="module")
@@ -137,7 +138,6 @@ def states(lab: Lab, node: str) -> list[str]:
     return [disks(lab, node)[name]["state"] for name in ("vdb", "vdc")]
 
 
-@pytest.mark.full
 def test_a_disk_is_drained_before_it_is_erased(lab: Lab) -> None:
     """n1 is in the same zone, and takes its data."""
     written = write(lab, "n1", "kept")
@@ -147,7 +147,6 @@ def test_a_disk_is_drained_before_it_is_erased(lab: Lab) -> None:
     assert read(lab, "n2", "kept") == written
 
 
-@pytest.mark.full
 @pytest.mark.parametrize(("node", "dead"), [("n2", False), ("n3", True)])
 def test_a_disk_that_cannot_be_drained_is_left_as_it_is(lab: Lab, node: str, dead: bool) -> None:
     """It is the only one of its zone. It is purged when the new disk has its data."""
@@ -164,7 +163,6 @@ def test_a_disk_that_cannot_be_drained_is_left_as_it_is(lab: Lab, node: str, dea
     assert read(lab, "n1", node) == written
 
 
-@pytest.mark.full
 def test_monitors_are_rebuilt_from_the_disks_of_reinstalled_hosts(lab: Lab, tmp_path: Path) -> None:
     written, file, secret = write(lab, "n1", "reborn"), tmp_path / "backup", tmp_path / "secret"
     secret.write_text("correct horse battery staple")
@@ -182,7 +180,6 @@ def test_monitors_are_rebuilt_from_the_disks_of_reinstalled_hosts(lab: Lab, tmp_
     assert [read(lab, "n2", name) for name in ("reborn", "after-the-backup")] == [written, later]
 
 
-@pytest.mark.full
 def test_a_server_that_is_gone_for_good_is_replaced_and_comes_back_bare(lab: Lab) -> None:
     """It has a monitor and a disk, and remembers both: what it kept must not count any more."""
     written = write(lab, "n1", "long")
@@ -202,7 +199,6 @@ def test_a_server_that_is_gone_for_good_is_replaced_and_comes_back_bare(lab: Lab
     assert read(lab, "n1", "long") == written
 
 
-@pytest.mark.full
 def test_storage_survives_the_loss_of_most_servers(lab: Lab) -> None:
     written = write(lab, "n1", "most")
     servers = {node["name"] for node in lab.sound()["nodes"] if node["server"]}

@@ -54,6 +54,7 @@ def test_a_cut_nic(sandbox, fault, options, cut, link):
     wait_until_whole(sandbox, "storage")
 
 
+@pytest.mark.full
 def test_a_pair_that_is_parted_still_reaches_all_others(sandbox, fault):
     wait_until_whole(sandbox)
     assert fault("pair", "n3", "n1") == 0
@@ -67,6 +68,7 @@ def test_a_pair_that_is_parted_still_reaches_all_others(sandbox, fault):
     wait_until_whole(sandbox)
 
 
+@pytest.mark.full
 def test_a_network_that_is_down_and_a_nic_cut_on_it_do_not_undo_each_other(sandbox, fault):
     wait_until_whole(sandbox)
     assert fault("nic", "n1", "mgmt") == fault("network", "mgmt") == 0
@@ -84,6 +86,7 @@ def test_a_network_that_is_down_and_a_nic_cut_on_it_do_not_undo_each_other(sandb
     wait_until_whole(sandbox, "mgmt")
 
 
+@pytest.mark.full
 def test_loss_hits_its_share_of_one_nic_only(sandbox, fault):
     wait_until_whole(sandbox, "tenant")
     assert fault("loss", "n1", "tenant", "30") == 0
@@ -94,6 +97,7 @@ def test_loss_hits_its_share_of_one_nic_only(sandbox, fault):
     wait_until_whole(sandbox, "tenant")
 
 
+@pytest.mark.full
 def test_delay_with_jitter_and_loss(sandbox, fault):
     wait_until_whole(sandbox, "tenant")
     assert min(one_way(sandbox, "n1", "n2")) < 30
@@ -116,6 +120,7 @@ def test_delay_with_jitter_and_loss(sandbox, fault):
     wait_until_whole(sandbox, "tenant")
 
 
+@pytest.mark.full
 def test_a_wire_that_stands_still_for_a_moment_loses_nothing(sandbox, fault):
     wait_until_whole(sandbox, "tenant")
     assert fault("delay", "n1", "tenant", "0") == 0
@@ -193,6 +198,7 @@ def test_power_off_is_in_force_until_somebody_powers_on(sandbox, fault):
     wait_for_ssh(sandbox, "n3")
 
 
+@pytest.mark.full
 def test_what_sits_in_the_switch_outlives_a_power_cycle(sandbox, fault):
     wait_until_whole(sandbox)
     assert fault("nic", "n3", "storage") == fault("pair", "n3", "n1", "--network", "mgmt") == 0
@@ -224,6 +230,7 @@ def wait_for_ipmi(sandbox: Sandbox, node: str) -> None:
 
 
 @pytest.mark.parametrize("defect", ["dead", "hang"])
+@pytest.mark.full
 def test_a_bmc_fails_and_its_host_goes_on(sandbox, fault, defect):
     wait_for_ipmi(sandbox, "n1")
     assert fault("bmc", "n1", defect) == 0
@@ -236,6 +243,7 @@ def test_a_bmc_fails_and_its_host_goes_on(sandbox, fault, defect):
 
 
 @pytest.mark.parametrize("pattern", ["ssh.service", "sshd"])
+@pytest.mark.full
 def test_a_frozen_process_of_one_host(sandbox, fault, pattern):
     assert fault("process", "n1", pattern, "freeze") == 0
     assert not ssh_answers(sandbox, "n1", 0.5)
@@ -252,6 +260,7 @@ systemctl daemon-reload
 """
 
 
+@pytest.mark.full
 def test_a_killed_unit_is_over_when_it_runs_again(sandbox, fault):
     n1 = sandbox.node("n1")
     processes.execute(n1, ["sh", "-c", STAYS_DOWN])
@@ -265,6 +274,7 @@ def test_a_killed_unit_is_over_when_it_runs_again(sandbox, fault):
     assert listed(sandbox) == []
 
 
+@pytest.mark.full
 def test_a_full_disk_gives_the_old_content_back_unharmed(sandbox, fault):
     n1 = sandbox.node("n1")
 
@@ -311,11 +321,13 @@ BAD = [
 
 
 @pytest.mark.parametrize("words", BAD, ids=" ".join)
+@pytest.mark.full
 def test_what_does_not_exist_is_refused_and_not_recorded(sandbox, fault, words):
     assert fault(*words) == 2
     assert listed(sandbox) == []
 
 
+@pytest.mark.full
 def test_a_sandbox_full_of_faults_goes_down(sandbox_factory):
     broken = sandbox_factory("broken", 2)
     fault = command_for(broken)

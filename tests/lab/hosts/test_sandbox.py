@@ -111,6 +111,7 @@ def test_docker_runs_a_container_with_a_memory_limit(in_host: Run) -> None:
     assert in_host("n1", *command).strip() == str(32 * 1024**2)
 
 
+@pytest.mark.full
 def test_the_file_system_survives_a_power_cut_and_not_a_reinstallation(
     sandbox: Sandbox, in_host: Run
 ) -> None:
@@ -140,6 +141,7 @@ def test_the_bmc_switches_the_host(sandbox: Sandbox) -> None:
     assert bmc.is_on()
 
 
+@pytest.mark.full
 def test_a_soft_shutdown_and_a_reboot_from_inside(sandbox: Sandbox, in_host: Run) -> None:
     before = boot_id(sandbox, "n3")
     in_host("n3", "systemctl", "reboot")
@@ -162,6 +164,7 @@ def test_the_watchdog_resets_a_hanging_host_that_armed_it(sandbox: Sandbox, in_h
     assert "Watchdog2 | Hard reset" in sandbox.bmc("n1").run("sel", "list")
 
 
+@pytest.mark.full
 def test_a_disarmed_watchdog_is_harmless(sandbox: Sandbox, in_host: Run) -> None:
     before = boot_id(sandbox, "n1")
     in_host("n1", "sh", "-c", "printf 1V > /dev/watchdog")
@@ -207,6 +210,7 @@ def test_down_leaves_nothing_even_of_a_frozen_host(name: str) -> None:
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 @pytest.mark.parametrize("moment", ["record", "host", "booting"])
+@pytest.mark.full
 def test_an_interrupted_up_removes_what_it_made(
     name: str, number: signal.Signals, moment: str
 ) -> None:
@@ -217,6 +221,7 @@ def test_an_interrupted_up_removes_what_it_made(
 
 
 @pytest.mark.parametrize("moment", ["record", "host", "booting"])
+@pytest.mark.full
 def test_down_after_up_was_killed_leaves_nothing(name: str, moment: str) -> None:
     process = start_up_until(name, moment)
     process.kill()
@@ -225,6 +230,7 @@ def test_down_after_up_was_killed_leaves_nothing(name: str, moment: str) -> None
     assert leftovers(name) == NOTHING
 
 
+@pytest.mark.full
 def test_up_after_up_was_killed_completes_it(name: str) -> None:
     process = start_up_until(name, "host")
     process.kill()
@@ -234,6 +240,7 @@ def test_up_after_up_was_killed_completes_it(name: str) -> None:
     assert boot_id(sandbox, "n2")
 
 
+@pytest.mark.full
 def test_a_mainboard_that_dies_takes_its_host_along_at_the_next_power_on(name: str) -> None:
     sandbox = bob.sandbox.up(name, 1)
     node = sandbox.node("n1")

@@ -17,6 +17,8 @@ from tests.lab.clouds import BUILD_SECONDS, DEPLOY_SECONDS, Cloud
 from tests.lab.harness import DEGRADED, LONG, Factory, Lab, await_none, await_true, power
 from tests.lab.tunnel.behind_nat import BOB, plug, route, with_bob
 
+pytestmark = pytest.mark.full
+
 NAME, ADDRESS = "prod", "manager.test"
 
 ASK = """
@@ -131,7 +133,6 @@ def test_requests_survive_the_host_that_has_the_tunnel(joined: Site) -> None:
         route(joined.cluster, joined.manager)
 
 
-@pytest.mark.full
 def test_doctor_names_the_broken_part_and_it_mends_itself(joined: Site) -> None:
     joined.manager.on("n1", "systemctl stop bob-tunnel")
     try:
@@ -164,7 +165,6 @@ cd /opt/bob/src/examples/catalogue/manager && python3 -c 'import manager; print(
 """
 
 
-@pytest.mark.full
 @pytest.mark.timeout(2 * BUILD_SECONDS)
 def test_openstack_works_from_the_managers_side_without_any_other_setting(joined: Site) -> None:
     """By Debian's own program, with nothing but what `bob shellenv --openstack` prints."""
