@@ -1,11 +1,16 @@
 % Runs in the server before it boots. A connection to the socket sends one line, and gets JSON back:
-% "status", "metrics", "vhosts" (start those that are down here) or "import FILE" (of definitions).
+% "status", "metrics", "elect" (in queues without a leader), "vhosts" (start those that are down
+% here) or "import FILE" (of definitions).
 % Names of functions differ between versions.
 os:unsetenv("ERL_AFLAGS"),
 Try = fun(F, G) -> try F() catch _:_ -> G() end end,
 Texts = fun(L) -> [atom_to_binary(N) || N <- L] end,
 Unloaded = fun() -> mnesia:table_info(rabbit_durable_queue, load_node) =:= unknown end,
 Down = fun() -> [V || V <- rabbit_vhost:list_names(), not rabbit_vhost_sup_sup:is_vhost_alive(V)] end,
+Leaderless = fun(Queues) ->
+  [R || Q <- Queues, {R, _} <- [amqqueue:get_pid(Q)], is_pid(whereis(R)),
+        ra_leaderboard:lookup_leader(R) =:= undefined]
+end,
 Status = fun() ->
   case rabbit:is_running() of
     false ->
@@ -16,15 +21,11 @@ Status = fun() ->
       Members = Try(fun() -> rabbit_nodes:list_members() end, fun() -> rabbit_nodes:all() end),
       Queues = rabbit_amqqueue:list_by_type(rabbit_quorum_queue),
       Has = fun(N, Q) -> lists:member(N, maps:get(nodes, amqqueue:get_type_state(Q))) end,
-      Leaderless = fun() ->
-        length([R || Q <- Queues, {R, _} <- [amqqueue:get_pid(Q)], is_pid(whereis(R)),
-                     ra_leaderboard:lookup_leader(R) =:= undefined])
-      end,
       #{running => true, members => Texts(Members), there => Texts(There),
         lacking => Texts([N || N <- There, not lists:all(fun(Q) -> Has(N, Q) end, Queues)]),
         alarms => Texts([R || {{resource_limit, R, _}, _} <- rabbit_alarm:get_local_alarms()]),
         vhosts_down => Down(),
-        leaderless => Try(Leaderless, fun() -> 0 end),
+        leaderless => Try(fun() -> Texts(Leaderless(Queues)) end, fun() -> [] end),
         flags => maps:size(rabbit_feature_flags:list(disabled, stable))}
   end
 end,
@@ -36,6 +37,9 @@ Do = fun
       messages_unacked => lists:sum([element(3, D) || D <- Depths]),
       connections => ets:info(connection_created, size), memory_bytes => erlang:memory(total),
       alarms => length(rabbit_alarm:get_local_alarms())};
+  ("elect\n") ->
+    Queues = rabbit_amqqueue:list_by_type(rabbit_quorum_queue),
+    #{elections => length([catch ra:trigger_election({R, node()}) || R <- Leaderless(Queues)])};
   ("vhosts\n") -> [rabbit_vhost_sup_sup:start_vhost(V) || V <- Down()], #{done => Down() =:= []};
   ("import " ++ File) ->
     {ok, Text} = file:read_file(string:trim(File)),

@@ -39,10 +39,6 @@ CONFIG = Path("/etc/rabbitmq/rabbitmq.conf")
 BOOT_DEFINITIONS = Path("/etc/rabbitmq/definitions.json")
 DEFINITIONS = Path("/secrets/kolla/definitions.json")
 
-# The Raft servers on this node that know no leader.
-LEADERLESS = """[{R, node()} || Queue <- rabbit_amqqueue:list_by_type(rabbit_quorum_queue),
-  {R, _} <- [amqqueue:get_pid(Queue)], is_pid(whereis(R)),
-  ra_leaderboard:lookup_leader(R) =:= undefined]"""
 # A command of RabbitMQ takes a second of CPU, and erl_call has no TLS: the server itself answers.
 STATUS_SCRIPT = Path("/local/status.erl")
 STATUS_SOCKET = HOME / "status.sock"
@@ -85,6 +81,7 @@ class Server:
         self._ran = False
         self._joins = ""  # a member of the cluster that it is joining
         self._imported = ""
+        self._leaderless: frozenset[str] = frozenset()
 
     def observe(self) -> Node:
         """How this node is. Raises `SystemExit` when the server has ended by itself."""
@@ -119,11 +116,14 @@ class Server:
             FAILED_STARTS.unlink()
         names = ("members", "there", "lacking", "alarms", "vhosts_down")
         lists: dict[str, Any] = {name: tuple(sorted(found[name])) for name in names}
+        # A new queue is briefly without a leader. Only those count that stay so.
+        leaderless = frozenset(found["leaderless"])
+        self._leaderless = leaderless & (self._leaderless or leaderless)
         return Node(
             Phase.RUNNING,
             **lists,
             flags=found["flags"],
-            leaderless=found["leaderless"],
+            leaderless=len(self._leaderless),
             new_definitions=read(DEFINITIONS) not in ("", self._imported),
             epoch=epoch,
         )
@@ -167,7 +167,7 @@ class Server:
     def elect(self) -> None:
         """Start elections. A queue declared just before a power cut comes back with empty Raft
         servers, which wait for ever for somebody to begin."""
-        self.command("rabbitmqctl", "eval", f"[ra:trigger_election(S) || S <- {LEADERLESS}].")
+        self._ask("elect", COMMAND_SECONDS)
 
     def start_vhosts(self) -> None:
         """A virtual host that one node creates does not start on those that are still booting."""

@@ -1,5 +1,7 @@
 """How the sidecar starts RabbitMQ."""
 
+from unittest.mock import Mock
+
 from sidecars.rabbitmq import server
 
 
@@ -33,3 +35,13 @@ def test_data_of_an_older_major_version_is_set_aside_once(monkeypatch, tmp_path)
     for major in (4, 3):
         server.retire_data(major)
         assert server.DATA.exists()
+
+
+def test_queues_that_are_being_declared_do_not_count_as_leaderless():
+    node, counts = server.Server("rabbit@10.0.0.1"), []
+    node._process = Mock(poll=lambda: None)
+    lists = dict.fromkeys(("members", "there", "lacking", "alarms", "vhosts_down"), ())
+    for queues in ("a", "b", "cd", "ce", "cf", ""):
+        node._ask = Mock(return_value={"running": True, "flags": 0, "leaderless": queues, **lists})
+        counts.append(node.observe().leaderless)
+    assert counts == [1, 0, 2, 1, 1, 0]
