@@ -1,9 +1,8 @@
 """Keeps the in-process caches of all Keystone workers coherent, without a cache server.
 
 A worker that changes something stores a new generation in Keystone's database before it responds.
-Each request reads that one row, and empties the worker's cache if it differs. For changes that
-bypass this, the whole cache is emptied after `LIFETIME` seconds. Entries are computed from each
-other, so lifetimes of single entries would add up.
+Each request reads that one row, and empties the worker's cache if it differs. Changes that bypass
+this show in the checksums of the tables, which are compared every `CHECK_SECONDS`.
 """
 
 from __future__ import annotations
@@ -16,7 +15,8 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 
 from sidecars.runtime.log import LOG
 
-LIFETIME = 25.0  # with `token_cache_time` in jobs/shared/openstack.j2, under a minute
+CHECK_SECONDS = 25.0  # with `token_cache_time` in jobs/shared/openstack.j2, under a minute
+MAX_ENTRIES = 5000  # dogpile never evicts, and a token takes a few kB
 DATABASE_SECONDS = 3
 READS = ("GET", "HEAD", "OPTIONS")
 LOGINS = ("/v3/auth/tokens", "/v3/ec2tokens", "/v3/s3tokens")
@@ -44,6 +44,13 @@ class Generation:
     def advance(self) -> None:
         """Store a new generation. It is random, because a restore could repeat a counter."""
         self._execute("REPLACE INTO bob_cache VALUES (1, %s)", secrets.token_hex(16))
+
+    def checksums(self) -> object:
+        """Return the checksums of all tables, or a unique value if the database fails."""
+        tables = self._execute("SHOW TABLES")
+        if not isinstance(tables, tuple):
+            return object()
+        return self._execute("CHECKSUM TABLE " + ", ".join(f"`{name}`" for (name,) in tables))
 
     def _execute(self, query: str, *values: str) -> object:
         import pymysql
@@ -86,13 +93,17 @@ class Cache:
         self.entries: dict[str, object] = {}
         self._now = now
         self._generation: object = None
-        self._expires = 0.0
+        self._fingerprint: object = None
+        self._due = 0.0
 
-    def validate(self, generation: object) -> None:
-        """Empty it if it is too old, or of another generation."""
-        if generation != self._generation or self._now() >= self._expires:
+    def validate(self, generation: object, fingerprint: Callable[[], object]) -> None:
+        """Empty it if it is outdated or too large. `fingerprint` covers all that may be cached."""
+        known = self._generation, self._fingerprint
+        self._generation = generation
+        if (now := self._now()) >= self._due:
+            self._fingerprint, self._due = fingerprint(), now + CHECK_SECONDS
+        if known != (self._generation, self._fingerprint) or len(self.entries) > MAX_ENTRIES:
             self.entries.clear()
-            self._generation, self._expires = generation, self._now() + LIFETIME
 
     def install(self) -> None:
         """Make it the store of all dogpile regions in memory. Call this before loading Keystone."""

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import runpy
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from pathlib import Path
+from typing import Any
 from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
 
 from sidecars.openstack.keystone_cache import Cache, Generation, is_change
@@ -14,13 +16,27 @@ URLS = Path("/local/plain-urls")  # each line: an HTTPS base URL, and its plain 
 WITH_CATALOG = ("/v3/auth/tokens", "/v3/auth/catalog")
 
 
-def with_cache(keystone: WSGIApplication, cache: Cache, shared: Generation) -> WSGIApplication:
+def fingerprint(shared: Generation, config: Any) -> object:
+    """Return a value that changes with the database and with the Fernet keys.
+
+    With users in a directory it is new each time, because changes there cannot be seen.
+    """
+    if config.identity.driver == "sql" and not config.identity.domain_specific_drivers_enabled:
+        with suppress(OSError):
+            keys = Path(config.fernet_tokens.key_repository).iterdir()
+            return shared.checksums(), {each.read_bytes() for each in keys}
+    return object()
+
+
+def with_cache(
+    keystone: WSGIApplication, cache: Cache, shared: Generation, config: Any
+) -> WSGIApplication:
     """Validate the cache before each request, and invalidate all workers' caches after a change."""
 
     def coherent(request: WSGIEnvironment, start: StartResponse) -> Iterable[bytes]:
         method, path = request["REQUEST_METHOD"], request["PATH_INFO"]
         if path.rstrip("/") not in VERSIONS:
-            cache.validate(shared.read())
+            cache.validate(shared.read(), lambda: fingerprint(shared, config))
         status, headers, body = _answer(keystone, request)
         if is_change(method, path, int(status[:3])):
             shared.advance()
@@ -75,7 +91,7 @@ def load() -> WSGIApplication:
     cache.install()
     keystone = runpy.run_path("/usr/bin/keystone-wsgi-public")["application"]
     shared = Generation(cfg.CONF.database.connection)
-    return with_plain_catalog(with_cache(keystone, cache, shared), URLS)
+    return with_plain_catalog(with_cache(keystone, cache, shared, cfg.CONF), URLS)
 
 
 if __name__.startswith("uwsgi_file"):

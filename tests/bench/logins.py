@@ -11,6 +11,7 @@ from tests.bench import idle
 from tests.lab.clouds import given
 
 VALIDATIONS, RUNS = 60, 5
+TOKEN_CACHE_SECONDS = 30  # a service asks about a token only so often
 
 
 def measure(cloud):
@@ -25,6 +26,10 @@ def measure(cloud):
     with idle.profile(cloud.lab.sandbox) as used:
         seconds = timed(validate, VALIDATIONS) / VALIDATIONS
     print(f"token validation: {used['keystone'] * seconds * 10:.1f} ms of Keystone's CPU")
+    time.sleep(TOKEN_CACHE_SECONDS)
+    with idle.profile(cloud.lab.sandbox) as used:
+        seconds = timed(validate, 2) / 2
+    print(f"the same after {TOKEN_CACHE_SECONDS} s: {used['keystone'] * seconds * 10:.0f} ms")
     vms = cloud.asked("vm", "ls")["machines"]
     commands = ["status", "vm ls", *(f"vm show {vm['id']}" for vm in vms[:1]), "what-if n2"]
     rounds = [[timed(cloud.bob, *each.split()) for each in commands] for _ in range(RUNS)]
