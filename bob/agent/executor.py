@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from itertools import cycle
 from pathlib import Path
 from typing import Any
 
@@ -28,8 +29,7 @@ from bob.paths import write_private
 from bob.waiting import Clock, Deadline, sleep
 
 RETRY_SECONDS = 1.0
-# Between two looks. A node without tasks is woken by others' writes to the KV, and each host with
-# VMs makes one every second.
+# After every second read. The other follows at once, so that it blocks: see `Kv.read`.
 QUIET_SECONDS = 0.2
 PATIENCE = 60.0  # of the watchdog: a blocking read and what may follow it
 
@@ -163,13 +163,15 @@ class Executor:
     def run(self, stop: threading.Event, beat: Beat) -> None:
         """Do tasks as they come, until `stop` is set."""
         self._clock = Clock(sleep=lambda seconds: _sleep(stop, seconds))
+        pauses = cycle((False, True))
         with suppress(Stopping):
             while not stop.is_set():
                 beat(PATIENCE)
                 try:
                     self.step(stop, beat)
                     self._fault.passed()
-                    sleep(QUIET_SECONDS, self._clock)
+                    if next(pauses):
+                        sleep(QUIET_SECONDS, self._clock)
                 except BobError as error:
                     self._fault.failed(error)
                     self._index = 0

@@ -32,7 +32,7 @@ Records = tuple[ObservedOperation, ...]
 SLICE_SECONDS = 0.2  # so soon does a wait notice that it is over
 SHARED_SECONDS = 2.0  # how old a view may be that several use
 PAUSE_SECONDS = 0.1  # between two reads: a burst of writes becomes one look
-QUIET_SECONDS = 0.5  # when a read told nothing new: an absent key wakes up at every write of the KV
+QUIET_SECONDS = 0.5  # after two reads that told nothing new
 SHARE = 20  # reading takes at most 1/20 of a core, however much there is to read
 RETRY_SECONDS = 0.5
 
@@ -240,7 +240,7 @@ class Watch(Generic[T]):
         self._over = True
 
     def _run(self) -> None:
-        index = 0
+        index, rested = 0, True
         while not self._over:
             used = time.thread_time()
             try:
@@ -258,7 +258,9 @@ class Watch(Generic[T]):
             if changed:
                 self._wake()
             cost = time.thread_time() - used
-            self._clock.sleep(max(PAUSE_SECONDS if changed else QUIET_SECONDS, cost * SHARE))
+            rested = changed or not rested  # see `Kv.read` about absent keys
+            if rested:
+                self._clock.sleep(max(PAUSE_SECONDS if changed else QUIET_SECONDS, cost * SHARE))
 
     def _tell_trouble(self, trouble: str) -> None:
         if trouble != self.trouble:

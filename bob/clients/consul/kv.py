@@ -105,7 +105,8 @@ class Kv(Calls):
     ) -> Indexed[KvEntry | None]:
         """The entry, or None; with `index` only once it differs, at most after `wait` seconds.
 
-        `consistent` as in `get`.
+        `consistent` as in `get`. An absent key has the index of the whole store, so any write since
+        `index` makes the read return at once. To block, repeat it without a pause.
         """
         leader = self._consul.kv.get
         if consistent:

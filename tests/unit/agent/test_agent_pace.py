@@ -41,5 +41,5 @@ def test_writes_of_others_do_not_keep_a_node_without_tasks_busy(tmp_path: Path) 
     )
     stop = Stop()
     executor.run(stop, lambda seconds: None)
-    assert reads == [0, 1, 2]
+    assert reads == [0, 1, 2, 3, 4, 5]
     assert stop.waits == [QUIET_SECONDS] * 3

@@ -45,10 +45,10 @@ class Source:
 
 
 def test_each_change_is_told_once_and_reads_leave_a_pause() -> None:
-    source = Source(Indexed("a", 5), Indexed("a", 6), Indexed("b", 7))
+    source = Source(Indexed("a", 5), Indexed("a", 6), Indexed("a", 7), Indexed("b", 8))
     source.run()
     assert source.news == ["a", "b"]
-    assert source.asked == [0, 5, 6, 7]
+    assert source.asked == [0, 5, 6, 7, 8]
     assert source.slept == [PAUSE_SECONDS, QUIET_SECONDS, PAUSE_SECONDS]
 
 
