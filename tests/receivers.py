@@ -33,7 +33,7 @@ def webhook(address="127.0.0.1"):
 
     with ThreadingHTTPServer((address, 0), Handler) as server:
         hook.url = f"http://{address}:{server.server_port}/hook/s3cr3t-path?sig=abc"
-        threading.Thread(target=server.serve_forever, daemon=True).start()
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         try:
             yield hook
         finally:

@@ -140,9 +140,7 @@ class HostFirewall:
         except BobError as error:
             self._rolled_back = str(error)
             return
-        with suppress(
-            BobError, OSError
-        ):  # reported by `_reconcile`; the host's own rules apply anyway
+        with suppress(BobError, OSError):  # reported by `_reconcile`
             self._load_for_guests(policy)
         lost = ""
         if had_peers and not self._probes.peers(policy.admits):

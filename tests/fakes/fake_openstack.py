@@ -260,6 +260,7 @@ def serving(cloud: FakeOpenStack) -> Iterator[FakeOpenStack]:
 
     class Handler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
+        disable_nagle_algorithm = True
 
         def _do(self) -> None:
             content = self.rfile.read(int(self.headers.get("Content-Length") or 0))
@@ -288,7 +289,7 @@ def serving(cloud: FakeOpenStack) -> Iterator[FakeOpenStack]:
             """Nothing."""
 
     server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-    thread = threading.Thread(target=server.serve_forever, daemon=True)
+    thread = threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True)
     thread.start()
     cloud.url = f"http://127.0.0.1:{server.server_port}"
     try:

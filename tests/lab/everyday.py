@@ -40,7 +40,7 @@ def inside(cloud: Cloud, name: str, command: str) -> list[str]:
         assert done.returncode in (0, 255), done.stderr
         return done if done.returncode == 0 else None
 
-    return await_true(printed, what=command, deadline=2 * LONG, interval=8).stdout.split()
+    return await_true(printed, what=command, deadline=2 * LONG, interval=3).stdout.split()
 
 
 def await_console(cloud: Cloud, vm: dict, text: str) -> str:

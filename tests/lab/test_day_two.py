@@ -12,13 +12,15 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from bob.sandbox.equipment import Equipment
+from tests import FULL
 from tests.disks import sh
 from tests.lab import day_two
 from tests.lab.end_state import consul
 from tests.lab.harness import LONG, Lab, await_true, power
 from tests.lab.sandboxes import sandboxes
 
-pytestmark = [pytest.mark.day_two, pytest.mark.alone]
+# The full run rebuilds the sandbox, and no other test may take its addresses in between.
+pytestmark = [pytest.mark.day_two, *([pytest.mark.alone] if FULL else [])]
 NUT = """
 apt-get update -q; apt-get install -qy --no-install-recommends nut-server nut-client; cd /etc/nut
 echo MODE=standalone >nut.conf; echo 'ups.status: OL' >ups.dev
@@ -144,6 +146,7 @@ def test_a_ups_with_a_low_battery_shuts_the_site_down(lab):
     assert "UPS@n2" in lab.bob("op", "ls", "--all", "-o", "json").stdout
 
 
+@pytest.mark.full
 def test_a_cluster_comes_back_from_a_directory(lab, share, tmp_path):
     directory, served = share / "backups", lab.sandbox.layout.shared(str(share)) / "backups"
     served.mkdir()

@@ -6,8 +6,8 @@ import time
 
 import pytest
 
-from tests.lab import day_two
-from tests.lab.clouds import BUILD_SECONDS, SMALL, given_or_new, new_key
+from tests.lab import day_two, ssh_guest
+from tests.lab.clouds import BUILD_SECONDS, given_or_new, new_key
 from tests.lab.everyday import MARKS, inside, run
 
 pytestmark = [*MARKS[1:], pytest.mark.day_two]
@@ -15,12 +15,14 @@ pytestmark = [*MARKS[1:], pytest.mark.day_two]
 
 def test_a_file_is_read_over_ssh_on_new_hosts(without_orphans, tmp_path):
     with given_or_new("disaster") as cloud:
+        ssh_guest.add(cloud, tmp_path)
         lab, key = cloud.lab, new_key(tmp_path)
         cloud.bob("user", "add", "dev", "--project", "lab", "--file", f"{tmp_path}/clouds.yaml")
         member = "--cluster", f"{tmp_path}/clouds.yaml"
-        lab.bob("launch", "precious", "--key", key, *SMALL, *member)
+        lab.bob("launch", "precious", "--key", key, *ssh_guest.SIZE, *member)
         cloud.bob("vm", "disk", "add", "precious", "1")
-        inside(cloud, "precious", "echo survives | sudo tee note /dev/vdb")
+        inside(cloud, "precious", "until [ -b /dev/vdb ]; do sleep 1; done")
+        inside(cloud, "precious", "echo survives | tee note | dd of=/dev/vdb conv=fsync")
         cloud.bob("vm", "snapshot", "precious", "old")
         with day_two.outside(lab, tmp_path) as target:
             cloud.bob("backups", "target", "add", "offsite", *target)
@@ -32,10 +34,10 @@ def test_a_file_is_read_over_ssh_on_new_hosts(without_orphans, tmp_path):
             began = time.monotonic()
             lab.bob("backups", "recover", *target, *hosts, "--yes", seconds=2 * BUILD_SECONDS)
             print(f"recovery: {time.monotonic() - began:.0f} s")
-            assert inside(cloud, "precious", "sudo head -qn1 note /dev/vdb") == ["survives"] * 2
+            assert inside(cloud, "precious", "head -qn1 note /dev/vdb") == ["survives"] * 2
             assert "precious" in lab.bob("vm", "ls", *member).stdout
             assert "incomplete" in run(cloud, "vm", "rollback", "precious", "--yes").stderr
-            cloud.launch(key, "fresh", "--no-wait")
+            cloud.bob("launch", "fresh", "--key", key, *ssh_guest.SIZE, "--no-wait")
             cloud.bob("vm", "rm", "fresh", "--yes")
             cloud.bob("vm", "restore", "precious", "--as", "copy", "--target", "offsite")
             assert "copy" in lab.bob("vm", "ls", *member).stdout

@@ -296,6 +296,7 @@ def test_everything_that_is_wrong_is_said_at_once(operator: Operator) -> None:
 # ---- an installation with troubles; the hosts are not bare after it
 
 
+@pytest.mark.full
 def test_a_host_that_dies_under_init_and_a_changed_inventory(operator: Operator) -> None:
     process = subprocess.Popen(
         operator.command("init", "-f", str(operator.file), "--yes"), env=operator.environment,

@@ -26,7 +26,7 @@ NODES = ["n1", "n2", "n3"]
 def cluster(sandbox_factory, tmp_path_factory):
     state = tmp_path_factory.mktemp("monitoring")
     return given() or monitored.deploy(
-        Lab(sandbox_factory("mon", 3, Equipment(preload=not FULL)), state)
+        Lab(sandbox_factory("mon", 3, Equipment(preload=not FULL, one_nic=not FULL)), state)
     )
 
 
@@ -87,6 +87,7 @@ def test_metrics_need_a_login_and_https(cluster, tmp_path):
             assert session.get(url, auth=auth, timeout=60).status_code == status, url
 
 
+@pytest.mark.full
 def test_a_dead_leader_gives_one_mail_and_one_call_and_costs_no_point(cluster):
     leader = cluster.lab.sound()["robot"]["leader"]
     with receiving(cluster) as (hook, box):

@@ -131,6 +131,7 @@ def test_a_dead_server_is_forgotten_and_kept_out_when_it_comes_back(lab: Lab) ->
     power(lab.sandbox, [dead], "on")
 
 
+@pytest.mark.full
 def test_a_reset_leaves_bare_hosts_that_become_a_cluster_again(lab: Lab) -> None:
     assert f"--name {lab.sandbox.name}" in lab.bob("reset", "--yes", code=2).stderr
     off = lab.sandbox.nodes[0].name

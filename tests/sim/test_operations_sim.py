@@ -19,11 +19,12 @@ from bob.errors import BobError
 from bob.keys import HISTORY
 from bob.operations.record import FINISHED, Operation, State, StepState
 from bob.operations.tasks import Tasks
+from tests import FULL
 from tests.sim import operations_world
 from tests.sim.operations_agents import NodeAgents, Operator, ServerAgent
 from tests.sim.operations_world import Broken, World, parse
 
-SCHEDULES = int(os.environ.get("BOB_SIM_SCHEDULES", "10000"))
+SCHEDULES = int(os.environ.get("BOB_SIM_SCHEDULES", "10000" if FULL else "1000"))
 BATCH = 250
 CHAOS_SECONDS = 60.0
 END_SECONDS = 1800.0

@@ -143,6 +143,7 @@ def test_no_request_is_lost_while_an_instance_is_moved(
     assert failures == []
 
 
+@pytest.mark.full
 def test_the_service_goes_on_when_the_host_of_an_instance_loses_power(
     cluster: Lab, nomad: Nomad
 ) -> None:

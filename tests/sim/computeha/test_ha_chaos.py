@@ -10,7 +10,7 @@ from tests.sim.computeha.ha_run import check
 
 pytestmark = pytest.mark.computeha
 
-SCHEDULES = 20_000 if FULL else 5_000
+SCHEDULES = 20_000 if FULL else 1_000
 
 
 @pytest.mark.timeout(3600)

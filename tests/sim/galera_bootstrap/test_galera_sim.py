@@ -6,9 +6,10 @@ import os
 
 import pytest
 
+from tests import FULL
 from tests.sim.galera_bootstrap.world import NAMES, World
 
-SCHEDULES = int(os.environ.get("BOB_GALERA_SCHEDULES", "10000"))
+SCHEDULES = int(os.environ.get("BOB_GALERA_SCHEDULES", "10000" if FULL else "1000"))
 PARTS = 10  # for several processors
 
 

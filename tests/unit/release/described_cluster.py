@@ -105,7 +105,7 @@ def serving(
     server.socket = context.wrap_socket(
         server.socket, server_side=True, do_handshake_on_connect=False
     )  # each connection shakes hands in its own thread
-    threading.Thread(target=server.serve_forever, daemon=True).start()
+    threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
     yield server.server_port, missing
     server.shutdown()
     server.server_close()

@@ -31,7 +31,7 @@ def archive(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
         (folder / name).write_text("first")
     monkeypatch.setattr(Archive, "asked", [], raising=False)
     with ThreadingHTTPServer(("127.0.0.1", 0), partial(Archive, directory=str(folder))) as server:
-        threading.Thread(target=server.serve_forever, daemon=True).start()
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         monkeypatch.setenv("BOB_DEBIAN_MIRROR", f"http://127.0.0.1:{server.server_port}")
         yield folder
         server.shutdown()

@@ -137,7 +137,7 @@ def test_an_answer_that_is_no_text_is_not_read_to_its_end(body: bytes, text: str
             pass
 
     with HTTPServer(("127.0.0.1", 0), Answer) as server:
-        threading.Thread(target=server.serve_forever, daemon=True).start()
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         router = ServiceInstance("n1", "id", "haproxy", "127.0.0.1", server.server_port, (), ())
         reply = module.ask((router,), "demo", Deadline(5.0))
         server.shutdown()
