@@ -240,7 +240,7 @@ class Watch(Generic[T]):
         self._over = True
 
     def _run(self) -> None:
-        index, rested = 0, True
+        index, rested, cost = 0, True, 0.0
         while not self._over:
             used = time.thread_time()
             try:
@@ -257,10 +257,11 @@ class Watch(Generic[T]):
             self.latest, self.at, self.trouble = found, self._clock.now(), ""
             if changed:
                 self._wake()
-            cost = time.thread_time() - used
+            cost += time.thread_time() - used
             rested = changed or not rested  # see `Kv.read` about absent keys
             if rested:
                 self._clock.sleep(max(PAUSE_SECONDS if changed else QUIET_SECONDS, cost * SHARE))
+                cost = 0.0
 
     def _tell_trouble(self, trouble: str) -> None:
         if trouble != self.trouble:

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import threading
+from itertools import count
+from types import SimpleNamespace
 
 from bob.clients.consul import Indexed
 from bob.clients.http import Unreachable
-from bob.robot.epoch import PAUSE_SECONDS, QUIET_SECONDS, RETRY_SECONDS, Watch
+from bob.robot.epoch import PAUSE_SECONDS, QUIET_SECONDS, RETRY_SECONDS, SHARE, Watch
 from bob.waiting import Clock
 
 LIMIT = 10.0
@@ -50,6 +52,13 @@ def test_each_change_is_told_once_and_reads_leave_a_pause() -> None:
     assert source.news == ["a", "b"]
     assert source.asked == [0, 5, 6, 7, 8]
     assert source.slept == [PAUSE_SECONDS, QUIET_SECONDS, PAUSE_SECONDS]
+
+
+def test_a_read_without_a_pause_counts_towards_the_next_one(monkeypatch) -> None:
+    monkeypatch.setattr("bob.robot.epoch.time", SimpleNamespace(thread_time=count().__next__))
+    source = Source(Indexed("a", 5), Indexed("a", 6), Indexed("a", 7))
+    source.run()
+    assert source.slept == [SHARE, 2 * SHARE]
 
 
 def test_trouble_is_told_once_and_what_was_known_stays() -> None:
