@@ -22,14 +22,15 @@ def measure(cloud):
         for _ in range(count):
             assert api.identity.get("/auth/tokens", headers=headers).ok
 
+    def cpu_ms(count):
+        with idle.profile(cloud.lab.sandbox) as used:
+            seconds = timed(validate, count) / count
+        return used["keystone"] * seconds * 10
+
     validate(12)
-    with idle.profile(cloud.lab.sandbox) as used:
-        seconds = timed(validate, VALIDATIONS) / VALIDATIONS
-    print(f"token validation: {used['keystone'] * seconds * 10:.1f} ms of Keystone's CPU")
+    print(f"token validation: {cpu_ms(VALIDATIONS):.1f} ms of Keystone's CPU")
     time.sleep(TOKEN_CACHE_SECONDS)
-    with idle.profile(cloud.lab.sandbox) as used:
-        seconds = timed(validate, 2) / 2
-    print(f"the same after {TOKEN_CACHE_SECONDS} s: {used['keystone'] * seconds * 10:.0f} ms")
+    print(f"the same after {TOKEN_CACHE_SECONDS} s: {cpu_ms(2):.0f} ms")
     vms = cloud.asked("vm", "ls")["machines"]
     commands = ["status", "vm ls", *(f"vm show {vm['id']}" for vm in vms[:1]), "what-if n2"]
     rounds = [[timed(cloud.bob, *each.split()) for each in commands] for _ in range(RUNS)]
