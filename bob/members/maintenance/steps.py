@@ -9,13 +9,15 @@ from bob.clients.nomad import Allocation, Node
 from bob.clients.nomad.state import SYSBATCH, SYSTEM
 from bob.errors import DeadlinePassed, Permanent
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
+from bob.services.pacing import starting
 from bob.services.places import short
 from bob.state.view import MAINTENANCE, MEMBER
 from bob.waiting import Deadline, wait_for
 
 # Beyond the drain's own deadline: what is stopped then may take its `kill_timeout`.
 STOPPING_SECONDS = 60.0
-REPLACED_SECONDS = 60.0
+REPLACED_SECONDS = 60.0  # until replacements run; a pinned instance gets none
+HEALTHY_SECONDS = 300.0  # Nomad's default `healthy_deadline` for a migrated instance
 LOOK_SECONDS = 0.5
 
 
@@ -95,22 +97,25 @@ class Drain(Step[OperationContext]):
         context.nomad.nodes.end_drain(node_of(context).id, eligible=True)
 
     def _await_replacements(self, context: OperationContext, jobs: Collection[str]) -> None:
-        """What has moved should run again before somebody switches the node off.
+        """Wait until the replacements of the drained instances are healthy.
 
-        Nomad awaits each replacement but the last. One that does not come is no reason to keep the
-        node: the reconciler tells of it.
+        Nomad waits for each but the last. A missing one does not fail the drain: the reconciler
+        reports it.
         """
         if not jobs:
             return
         missing: tuple[str, ...] = ()
+        placement = Deadline(REPLACED_SECONDS, context.clock)
 
         def complete() -> bool:
             nonlocal missing
-            missing = short(context.view(), jobs)
-            return not missing
+            view = context.view()
+            late = starting(job for job in view.jobs.values() if job.id in jobs)
+            missing = (*short(view, jobs), *(f"{name} is not healthy yet" for name in late))
+            return view.nomad_known and not late and (not missing or placement.passed())
 
         with suppress(DeadlinePassed):
-            deadline = Deadline(REPLACED_SECONDS, context.clock)
+            deadline = Deadline(HEALTHY_SECONDS, context.clock)
             wait_for(complete, what="replacements", deadline=deadline, interval=LOOK_SECONDS)
         if missing:
             context.say(f"{context.target} is drained; {', '.join(missing)}")

@@ -60,6 +60,16 @@ def test_instances_move_and_the_node_comes_back(world: World) -> None:
     assert kind.done(off(node), world.view()) == f"{node} is in service"
 
 
+@pytest.mark.parametrize(("seconds", "healthy"), [(20, True), (200, True), (900, False)])
+def test_a_drain_waits_until_the_replacement_is_healthy(world, seconds, healthy):
+    node = world.running_on("haproxy")[0]
+    world.fleet.broken.add("haproxy")
+    world.time.later(seconds, world.fleet.broken.clear)
+    world.carry_out(Maintain(world.catalogue), Request("maintain", node, {"deadline": 1}), "op2")
+    assert all(map(world.fleet.passing, world.fleet.live("haproxy"))) == healthy
+    assert ("haproxy is not healthy yet" in world.said[-1]) != healthy
+
+
 def test_a_node_without_instances_costs_no_look_at_the_cluster() -> None:
     world = World()
     request, looks = on("n4"), []
@@ -121,7 +131,7 @@ def test_a_node_that_dies_while_it_is_drained_is_no_longer_drained(world: World)
     world.time.later(5, lambda: world.fleet.set_status(node, "down"))
     drain.apply(context, Deadline(drain.timeout, world.clock))
     assert world.fleet.host(node).drain_until is None
-    assert "is down" in world.said[-1]
+    assert any("is down" in line for line in world.said)
 
 
 def test_a_server_goes_only_when_the_others_are_a_majority(world: World) -> None:
