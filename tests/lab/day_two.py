@@ -25,6 +25,17 @@ def outside(lab, directory):
         yield f"{url}{directory}/repository", f"--sftp-key={login}", f"--key-file={directory}/key"
 
 
+@contextmanager
+def backup_target(cloud, directory):
+    """Give the cloud the target `nas`, and remove it also after a failure."""
+    with outside(cloud.lab, directory) as words:
+        cloud.bob("backups", "target", "add", "nas", *words)
+        try:
+            yield
+        finally:
+            cloud.bob("backups", "target", "rm", "nas", "--yes")
+
+
 def lose_everything(lab):
     """New bare hosts with the same addresses, and a workstation that knows nothing."""
     old = lab.sandbox

@@ -1,6 +1,7 @@
 """What the tests of the everyday commands share."""
 
 import subprocess
+from contextlib import contextmanager
 
 import pytest
 
@@ -17,6 +18,21 @@ TINY = ("--image", "tiny", "--memory", "128MB", "--disk", "1", "--no-wait")
 def tiny(cloud: Cloud, key: str, *words: str) -> list[dict]:
     tiny_guest.image(cloud.openstack())
     return cloud.asked("launch", "--key", key, *TINY, *words)["machines"]
+
+
+@contextmanager
+def removing_new_vms(cloud: Cloud):
+    """Delete the VMs that were created meanwhile, also after a failure."""
+
+    def listed():
+        return {each["id"] for each in cloud.asked("vm", "ls")["machines"]}
+
+    before = listed()
+    try:
+        yield
+    finally:
+        if new := listed() - before:
+            cloud.bob("vm", "rm", *new, "--yes")
 
 
 def shown(cloud: Cloud, name: str) -> dict:

@@ -82,21 +82,18 @@ def test_revoked_access_ends_within_a_minute(cloud):
 
 
 def test_a_restore_brings_back_both_disks(cloud, tmp_path):
-    with day_two.outside(cloud.lab, tmp_path) as target:
-        cloud.bob("backups", "target", "add", "journey", *target)
+    with day_two.backup_target(cloud, tmp_path):
         write(cloud, "saved")  # only the freeze brings the file to its disk
         cloud.bob("vm", "backup", VM)
         write(cloud, "overwritten")
         cloud.bob("vm", "restore", VM, "--yes")
-        cloud.bob("backups", "target", "rm", "journey", "--yes")
     assert inside(cloud, VM, READ) == ["saved"] * 2
 
 
 @pytest.mark.full
 def test_a_guest_with_a_slow_freeze_hook_is_reported_and_thawed(cloud, tmp_path):
     inside(cloud, VM, "echo 120 >freeze-seconds")
-    with day_two.outside(cloud.lab, tmp_path) as target:
-        cloud.bob("backups", "target", "add", "slow", *target)
+    with day_two.backup_target(cloud, tmp_path):
         cloud.bob("vm", "backup", VM)
         await_true(
             lambda: "may still be frozen" in run(cloud, "doctor", "-o", "json").stdout,
@@ -104,7 +101,6 @@ def test_a_guest_with_a_slow_freeze_hook_is_reported_and_thawed(cloud, tmp_path)
             deadline=LONG,
             interval=5,
         )
-        cloud.bob("backups", "target", "rm", "slow", "--yes")
     host = shown(cloud, VM)["host"]
     await_true(
         lambda: not cloud.lab.on(host, "ls /run/bob/frozen"),

@@ -6,6 +6,7 @@ import openstack
 import pytest
 import requests
 
+from tests.lab import revocation
 from tests.lab.clouds import BUILD_SECONDS, Cloud
 from tests.lab.harness import LONG, await_true
 
@@ -85,3 +86,7 @@ def test_each_instance_has_prepared_the_databases_and_there_is_one_cell(cloud: C
     assert len(cloud.instances("nova")) == 2
     count = "select count(*) from nova_api.cell_mappings"
     assert cloud.in_container("mariadb", "mariadb", "mysql", "-N", "-e", count).strip() == "2"
+
+
+def test_revoked_access_ends_within_a_minute_at_all_instances(cloud):
+    revocation.assert_bound(cloud)

@@ -5,7 +5,7 @@ import os
 import subprocess
 import sys
 
-from tests.lab import busybox_guest, revocation, tiny_guest
+from tests.lab import busybox_guest, tiny_guest
 from tests.lab.clouds import SMALL
 from tests.lab.everyday import MARKS, await_console, run
 from tests.lab.harness import LONG
@@ -82,7 +82,3 @@ def test_a_member_of_one_project_cannot_see_another(cloud, key, tmp_path):
     neutron = cloud.openstack().network
     left = *neutron.networks(), *neutron.routers(), *neutron.ips(), *neutron.security_groups()
     assert not {each.project_id for each in left} & {projects[name]["id"] for name in "ab"}
-
-
-def test_revoked_access_ends_within_a_minute_at_all_instances(cloud):
-    revocation.assert_bound(cloud)

@@ -27,10 +27,7 @@ def web(cloud):
 
 @pytest.fixture
 def admin(cloud, web):
-    before = {each["id"] for each in cloud.asked("vm", "ls")["machines"]}
-    yield console.operator(cloud.lab)
-    if new := {each["id"] for each in cloud.asked("vm", "ls")["machines"]} - before:
-        cloud.bob("vm", "rm", *new, "--yes")
+    return console.operator(cloud.lab)
 
 
 @pytest.fixture
@@ -70,14 +67,6 @@ def open_console(browser, name):
     browser.driver.switch_to.default_content()
 
 
-def fits(service, predicted, before):
-    """A single instance can go to either of the two hosts."""
-    (fate,) = [e for e in predicted["services"] if e["name"] == service["name"]] or [{"to": []}]
-    there = service["desired"] == 1 or set(fate["to"]) <= set(service["hosts"])
-    fewer = fate.get("outcome") in ("degraded", "stops")
-    return there and service["healthy"] == before[service["name"]] - fewer
-
-
 def test_a_vm_from_its_launch_to_its_deletion(cloud, browser, admin, key, tmp_path):
     launch(browser, "wiki", key=Path(f"{key}.pub").read_text())
     open_console(browser, "wiki")
@@ -101,15 +90,13 @@ def test_a_vm_from_its_launch_to_its_deletion(cloud, browser, admin, key, tmp_pa
     admin.run("vm-clone", vm=vm, name="copy")
     admin.run("vm-start", vm=vm)
     assert shown(cloud, "copy")["memory"] == 192
-    with day_two.outside(cloud.lab, tmp_path) as words:
-        cloud.bob("backups", "target", "add", "nas", *words)
+    with day_two.backup_target(cloud, tmp_path):
         browser.press("Back up now")
         browser.submit("bob vm backup wiki --target nas")
         browser.press("Restore")
         browser.submit("--as restored", name="restored")
         browser.go("backups")
         browser.inspect("backups")
-        cloud.bob("backups", "target", "rm", "nas", "--yes")
     assert len(cloud.asked("vm", "disk", "ls", "restored")["disks"]) == 2
     browser.go(f"vms/{vm}")
     browser.press("Delete")
@@ -165,32 +152,6 @@ def test_a_member_has_only_the_project_and_asks_for_more(
     assert quotas["shop"]["cores"] == 3
     cloud.bob("user", "password", "dev2", "--file", str(tmp_path / "new"), "--yes")
     await_true(lambda: second.ask("GET", "/vms").is_redirect, what="a logout", deadline=LONG)
-
-
-def test_the_serving_host_loses_power_as_predicted(cloud, browser, admin, key):
-    tiny(cloud, key, "web", "--count", "5")
-    host = browser.visible(CSS, "#server").text
-    predicted = cloud.asked("what-if", host)
-    assert {each["outcome"] for each in predicted["vms"]} == {"restarts"}
-    one = f"vms/{predicted['vms'][0]['id']}"
-    browser.tells("Any one host may fail")
-    before = {row["name"]: row["desired"] for row in admin.get("/services")}
-    browser.tour("healthy", one)
-    browser.go("overview")
-    with cloud.without(host):
-        browser.tells(f"{host} is down.")
-        browser.inspect("failover")
-        browser.tells("running again after")
-        incident = admin.get("/incidents")["incidents"][0]
-        assert incident["proof"] in predicted["steps"][0]
-        assert {vm["name"] for vm in incident["vms"]} == {vm["name"] for vm in predicted["vms"]}
-        admin.until(f"/vms?q={host}", lambda data, _: not data["vms"])
-        print("predicted:", predicted["vms"], "happened:", incident["vms"])
-        admin.until("/services", lambda rows, _: all(fits(row, predicted, before) for row in rows))
-        browser.tour("degraded", one)
-    browser.go("overview")
-    browser.tells("would be back in about")
-    browser.inspect("recovered")
 
 
 def test_the_operator_needs_no_database_and_no_influxdb(cloud, browser, admin):

@@ -15,10 +15,8 @@ READ = "sudo mount /dev/vdb /mnt; cat note /mnt/note"
 @pytest.fixture(scope="module", autouse=True)
 def target(cloud, tmp_path_factory):
     directory = tmp_path_factory.mktemp("target")
-    with day_two.outside(cloud.lab, directory) as words:
-        cloud.bob("backups", "target", "add", "nas", *words)
+    with day_two.backup_target(cloud, directory):
         yield directory / "repository"
-        cloud.bob("backups", "target", "rm", "nas", "--yes")
     assert snapshots(cloud) == []
     assert "bob-restore" not in str(rbd_images(cloud))
 

@@ -1,0 +1,1 @@
+"""Tests that share one reduced cloud."""
