@@ -1,6 +1,7 @@
 // The dialog of an action: a dry run shows its command and its checks, then its task is followed.
 "use strict";
 
+const PREVIEW_RETRY_MS = 3000;
 const dialog = $("dialog");
 let previews = 0;
 let typing;
@@ -44,7 +45,11 @@ async function preview(form) {
     const plan = await send(form, true);
     if (mine === previews) showPlan(form, plan);
   } catch (error) {
-    if (mine === previews) showError(form, error, "plain");
+    if (mine !== previews) return;
+    showError(form, error, "plain");
+    if (error instanceof TemporaryError) {
+      setTimeout(() => mine === previews && form.isConnected && preview(form), PREVIEW_RETRY_MS);
+    }
   }
 }
 

@@ -19,6 +19,9 @@ function on(type, selector, handle) {
   });
 }
 
+// The same request may succeed later.
+class TemporaryError extends Error {}
+
 async function api(method, path, body) {
   let response, answer;
   try {
@@ -30,8 +33,9 @@ async function api(method, path, body) {
     });
     answer = await response.json();
   } catch {
-    throw new Error("The server did not respond. Check Tasks before you repeat an action.");
+    throw new TemporaryError("The server did not respond. Check Tasks before you repeat an action.");
   }
-  if (!response.ok) throw new Error(`${answer.error.replace(/\.$/, "")}. ${answer.cure}`);
-  return answer;
+  if (response.ok) return answer;
+  const Kind = [429, 503].includes(response.status) ? TemporaryError : Error;
+  throw new Kind(`${answer.error.replace(/\.$/, "")}. ${answer.cure}`);
 }

@@ -1,10 +1,12 @@
 """The pages' scripts in Chromium, on a simulated fleet."""
 
 from contextlib import ExitStack
+from unittest.mock import patch
 
 from selenium.webdriver import ActionChains
 from selenium.webdriver.common.by import By
 
+from bob.errors import Temporary
 from bob.operations.record import ConsulStore
 from bob.whatif.scenario import after, parse
 from tests.fakes.fleet import Fleet, link, serving
@@ -30,8 +32,10 @@ def test_search_what_if_a_safety_check_and_a_lost_server(tmp_path):
 
             fleet.seen = after(fleet.seen, parse("n3", fleet.seen))
             browser.go("hosts/n2")
-            browser.press("Drain for maintenance")
-            browser.visible(CSS, "[value=quorum-loss]")
+            with patch.object(fleet, "view", side_effect=Temporary("Consul has no leader")):
+                browser.press("Drain for maintenance")
+                browser.tells("Consul has no leader")
+            browser.visible(CSS, "[value=quorum-loss]")  # the preview is retried
             for box in browser.driver.find_elements(CSS, "[name=accept]"):
                 box.click()
             browser.click(CSS, "dialog .primary")
