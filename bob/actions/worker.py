@@ -36,7 +36,7 @@ def _launch(session: Session, given: Mapping[str, Any]) -> None:
         given["user_data"].encode(), tuple(given["ports"]), apart=given["apart"],
         software_checksums=checksums, on_ceph=session.on_ceph,
     )  # fmt: skip
-    image = launch.wanted_image(session.cloud, given["image"], size, session.say)
+    image = launch.existing_image(session.cloud, given["image"], size)
     for each in launching.run(session, request, image, None, wait=False):
         session.say(f"{each.machine.name} is running at {each.machine.address or 'a DHCP address'}")
 

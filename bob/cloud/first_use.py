@@ -41,6 +41,7 @@ def prepare(context: Context, cloud: Cloud, say: Say) -> bool:
     """Wait until the cloud can run a VM; return whether guests need software checksums."""
     _await_hypervisor(cloud, say)
     _, software_checksums = ready(context, cloud, say)
+    image_by_host(context, cloud, say)
     defaults.lift_quota(cloud, volumes=access.has(cloud, access.VOLUMES))
     return software_checksums
 
@@ -101,7 +102,7 @@ def _prepare(context: Context, login: Login, over: Event) -> None:
         logs.get().info("preparing", doing=text)
 
     def image(cloud: Cloud) -> None:
-        _image_by_host(context, cloud, say)
+        image_by_host(context, cloud, say)
         defaults.ensure_image(cloud, say)
 
     def network(cloud: Cloud) -> None:
@@ -148,12 +149,11 @@ def ready(context: Context, cloud: Cloud, say: Say) -> tuple[list[networks.Netwo
             networks.add(cloud, cluster.vm_network, cluster, hosts, vip)
     if site:
         defaults.ensure_network(cloud, site)
-    _image_by_host(context, cloud, say)
     return networks.listed(cloud), any(host["datapath"] == "netdev" for host in hosts)
 
 
-def _image_by_host(context: Context, cloud: Cloud, say: Say) -> None:
-    """The first image, when the cloud has none and this machine cannot make it."""
+def image_by_host(context: Context, cloud: Cloud, say: Say) -> None:
+    """Build Bob's image on a host, if the cloud lacks it and this machine cannot build it."""
     if guest.cached() or defaults.find_image(cloud, defaults.IMAGE):
         return
     try:

@@ -92,10 +92,20 @@ def free_names(name: str, count: int, taken: set[str]) -> tuple[str, ...]:
 
 
 def wanted_image(cloud: Cloud, name: str, size: Size, say: Say) -> Any:
-    """By its name or distribution; Bob's own for none. Raises `UsageError` if it does not fit."""
-    name = name or defaults.IMAGE
-    if name.lower() == defaults.IMAGE.lower() and access.is_admin(cloud):
+    """Find an image like `existing_image`, but build Bob's own for an admin if it is missing."""
+    if is_own_image(name) and access.is_admin(cloud):
         return defaults.ensure_image(cloud, say)
+    return existing_image(cloud, name, size)
+
+
+def is_own_image(name: str) -> bool:
+    """Whether a name stands for Bob's own image, as the empty one does."""
+    return name.lower() in ("", defaults.IMAGE.lower())
+
+
+def existing_image(cloud: Cloud, name: str, size: Size) -> Any:
+    """Find an image by name or distribution. Raises `UsageError` if it is missing or too large."""
+    name = defaults.IMAGE if is_own_image(name) else name
     image = defaults.find_image(cloud, name) or _of_distribution(cloud, name.lower())
     if image is None:
         known = sorted({each.name for each in defaults.usable_images(cloud)})

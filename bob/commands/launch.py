@@ -57,7 +57,7 @@ def launch(
     """Boot a VM and wait until SSH login works."""
     from bob.cloud import access
     from bob.cloud.defaults import Size
-    from bob.cloud.launch import LaunchRequest, wanted_image
+    from bob.cloud.launch import LaunchRequest
     from bob.cloud.nics import Nic
     from bob.cloud.user_data import read
     from bob.diskimages.files import workspace
@@ -78,7 +78,7 @@ def launch(
             apart=apart, specs=launching.pci_specs(specs), software_checksums=checksums,
             on_ceph=session.on_ceph,
         )  # fmt: skip
-        found = None if iso else wanted_image(session.cloud, image, size, session.say)
+        found = None if iso else session.image(image, size)
         if found and found.disk_format == "iso" and access.has(session.cloud, access.VOLUMES):
             iso = found.id
         if iso:

@@ -43,7 +43,7 @@ def describe(
         )
     if any(cloud.identity.projects(name=record.PROJECT_PREFIX + name, domain_id="default")):
         raise _exists(name)
-    found = [launch.wanted_image(cloud, each, size, session.say) for each in images]
+    found = [session.image(each, size) for each in images]
     networks.check_addresses(cloud, network, len(request.names))
     launch.check_hosts(cloud, request, session.warn)
     server: dict[str, Any] = {"networks": [{"uuid": network.id}], "config_drive": True}

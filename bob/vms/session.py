@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from bob.cloud import first_use, launch, machines, networks
 from bob.cloud.connection import in_project, warm_up
-from bob.cloud.defaults import Cloud
+from bob.cloud.defaults import Cloud, Size
 from bob.cloud.machines import Machine
 from bob.cloud.networks import Network
 from bob.machine.caching import Say
@@ -39,6 +39,12 @@ class Session:
         default = networks.default(known, ClusterRecords(self.context.consul()).cluster())
         known.sort(key=lambda each: each != default)
         return [networks.named(known, name) for name in names or [""]], checksums
+
+    def image(self, name: str, size: Size) -> Any:
+        """Find an image as `launch.wanted_image` does. Bob's own is built at its first use."""
+        if self.context and launch.is_own_image(name):
+            first_use.image_by_host(self.context, self.cloud, self.say)
+        return launch.wanted_image(self.cloud, name, size, self.say)
 
     def free_names(self, name: str, count: int = 1) -> tuple[str, ...]:
         """See `launch.free_names`."""

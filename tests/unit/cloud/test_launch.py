@@ -16,12 +16,14 @@ from typing import Any
 import pytest
 
 from bob import keys
+from bob.actions import worker
 from bob.cloud import __main__ as on_host
 from bob.cloud import connection, defaults, first_use, guest, guest_ssh, launch, machines, networks
 from bob.cloud.defaults import Site, Size
 from bob.cloud.ssh_key import own_key
 from bob.errors import Temporary, UsageError
 from bob.state.operator_context import inventory_content
+from bob.vms.session import Session
 from bob.waiting import wait_for
 from inventory.model import VmNetwork
 from inventory.values import AddressRange
@@ -37,9 +39,7 @@ READY = first_use.ready  # the fixture replaces it
 
 
 @pytest.mark.parametrize("datapath", ["system", "netdev"])
-def test_the_network_is_made_by_what_inventory_and_hosts_say(
-    datapath: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_the_network_is_made_by_what_inventory_and_hosts_say(datapath: str) -> None:
     consul = FakeConsul(ConsulState(SimClock()))
     host = {
         "name": "n1", "gateway": "10.77.0.254", "resolvers": ["10.77.0.2"], "datapath": datapath,
@@ -54,7 +54,6 @@ def test_the_network_is_made_by_what_inventory_and_hosts_say(
         record = {"inventory": json.loads(inventory_content(ours))}
         consul.kv.put(keys.CLUSTER_KEY, json.dumps(record))
 
-    monkeypatch.setattr(first_use, "_image_by_host", lambda context, cloud, say: None)
     with serving(FakeOpenStack()) as made, connection.connected(made.login) as client:
         know("")
         with pytest.raises(UsageError, match="are set aside for VMs"):
@@ -71,9 +70,7 @@ def test_the_network_is_made_by_what_inventory_and_hosts_say(
         assert subnet["allocation_pools"] == [{"start": "10.77.0.101", "end": "10.77.0.199"}]
 
 
-def test_a_vlan_in_the_inventory_takes_the_place_of_the_flat_network(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_a_vlan_in_the_inventory_takes_the_place_of_the_flat_network() -> None:
     consul = FakeConsul(ConsulState(SimClock()))
     wanted = VmNetwork.model_validate(
         {"vlan": 20, "subnet": "192.168.20.0/24", "range": "192.168.20.50-99"}
@@ -81,7 +78,6 @@ def test_a_vlan_in_the_inventory_takes_the_place_of_the_flat_network(
     cluster = operator_world.cluster().model_copy(update={"vm_network": wanted})
     record = {"inventory": json.loads(inventory_content(cluster))}
     consul.kv.put(keys.CLUSTER_KEY, json.dumps(record))
-    monkeypatch.setattr(first_use, "_image_by_host", lambda context, cloud, say: None)
     with serving(FakeOpenStack()) as made, connection.connected(made.login) as client:
         for _ in range(2):
             READY(SimpleNamespace(consul=lambda: consul), client, print)
@@ -247,6 +243,26 @@ def test_a_host_makes_the_first_image_when_this_machine_cannot(
     assert (image["status"], image["size"], image["os_admin_user"]) == ("active", 1004, "debian")
 
 
+def test_the_console_builds_no_image(cloud):
+    cloud.there["images"].clear()
+    given = {
+        "size": (1, 512, 4), "name": "web", "key": "", "network": "", "user_data": "", "ports": [],
+        "apart": "", "image": "",
+    }  # fmt: skip
+    with connection.connected(cloud.login) as client, pytest.raises(UsageError, match="no image"):
+        worker.call(Session(client, None, print, print), "launch", given)
+
+
+@pytest.mark.parametrize(("name", "builds"), [("", 1), (defaults.IMAGE, 1), ("other", 0)])
+def test_a_host_builds_the_image_only_for_a_vm_that_needs_it(cloud, monkeypatch, name, builds):
+    asked = []
+    monkeypatch.setattr(first_use, "image_by_host", lambda *_: asked.append(name))
+    cloud.add("images", name="other", status="active", visibility="public")
+    with connection.connected(cloud.login) as client:
+        found = Session(client, SimpleNamespace(), print, print).image(name, Size(1, 512, 4))
+    assert (found.name, len(asked)) == (name or defaults.IMAGE, builds)
+
+
 def test_a_name_that_is_taken_is_refused() -> None:
     assert launch.free_names("", 2, {"vm1", "vm3"}) == ("vm2", "vm4")
     assert launch.free_names("web", 1, {"vm1"}) == ("web",)
@@ -341,7 +357,7 @@ def test_image_and_network_are_made_while_the_cloud_starts(
         return cloud.login
 
     monkeypatch.setattr(first_use, "PREPARE_PAUSE", 0.01)
-    monkeypatch.setattr(first_use, "_image_by_host", lambda context, cloud, say: None)
+    monkeypatch.setattr(first_use, "image_by_host", lambda context, cloud, say: None)
     networks: list[Any] = []
     monkeypatch.setattr(first_use, "ready", lambda context, cloud, say: networks.append(context))
     context: Any = SimpleNamespace()
