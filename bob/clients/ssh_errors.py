@@ -58,6 +58,11 @@ def unreachable(login: Login, error: Exception) -> Temporary:
             "/etc/hosts.deny), or there are too many logins at once (MaxStartups): wait a minute. "
             "Also check ssh.port.",
         )
+    elif "No existing session" in said:  # paramiko's words when the key exchange has not ended
+        return Temporary(
+            f"{login}: not reachable by SSH: the handshake timed out",
+            cure="Check the host's load and the network's MTU, then try again.",
+        )
     elif isinstance(error, TimeoutError) or isinstance(why, TimeoutError):
         said = "timed out"
     return Temporary(f"{login}: not reachable by SSH: {said}", cure=CHECK_HOST)

@@ -243,6 +243,7 @@ def banner(why: Exception) -> Exception:
             "nothing listens on port 22",
         ),
         (TimeoutError(), "timed out"),
+        (paramiko.SSHException("No existing session"), "the handshake timed out"),
         (banner(TimeoutError()), "timed out"),
         (banner(EOFError()), "closed the connection before its banner"),
         (ConnectionResetError(), "closed the connection before its banner"),
