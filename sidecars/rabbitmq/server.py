@@ -167,7 +167,8 @@ class Server:
     def elect(self) -> None:
         """Start elections. A queue declared just before a power cut comes back with empty Raft
         servers, which wait for ever for somebody to begin."""
-        self._ask("elect", COMMAND_SECONDS)
+        if "elections" not in self._ask("elect", COMMAND_SECONDS):
+            LOG.warning("RabbitMQ did not start the elections of its leaderless queues")
 
     def start_vhosts(self) -> None:
         """A virtual host that one node creates does not start on those that are still booting."""
