@@ -47,6 +47,7 @@ class Meter:
         self._due = dict.fromkeys(CURES, Deadline(0))
         self._failing: dict[str, float | None] = {}
         self._projects: dict[str, str] = {}
+        self._looked_up: set[str] = set()
 
     def step(self, settings: Settings, database: Database) -> None:
         """Each task returns the seconds until it is due again. Raises `BobError` without Consul."""
@@ -106,10 +107,9 @@ class Meter:
         database.write(points, METERING, EVENTS)
         if not self._failing.get("publishing"):
             self._due["publishing"] = Deadline(0)
-        if any(each.project not in self._projects for each in entries):
-            self._due["reconciliation"] = Deadline(
-                min(self._due["reconciliation"].left(), RETRY_SECONDS)
-            )
+        if new := {each.project for each in entries} - self._projects.keys() - self._looked_up:
+            self._looked_up |= new  # once: Keystone may no longer have it
+            self._due["reconciliation"] = Deadline(0)  # for their names
 
     def _publish(self, database: Database) -> float:
         url = webhooks.url_of(self._consul, webhooks.EVENTS)
