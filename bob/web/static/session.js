@@ -1,13 +1,20 @@
 // Login, logout, theme and keyboard.
 "use strict";
 
+// The page that led to the login may be the previous user's, and closed to this one.
+async function firstPage() {
+  const next = URL.parse(new URLSearchParams(location.search).get("next") ?? "/", location.origin);
+  if (next?.origin !== location.origin || next.pathname === "/") return "/";
+  const response = await fetch(next, { signal: AbortSignal.timeout(10_000) }).catch(() => null);
+  return response?.status === 403 ? "/" : next;
+}
+
 async function logIn(body) {
   const button = $("#login button");
   button.disabled = true;
   try {
     await api("POST", "/session", body);
-    const next = URL.parse(new URLSearchParams(location.search).get("next") ?? "/", location.origin);
-    location.replace(next?.origin === location.origin ? next : "/");
+    location.replace(await firstPage());
   } catch (error) {
     $("#login .preview").replaceChildren(notice("bad", error.message));
     button.disabled = false;

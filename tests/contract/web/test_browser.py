@@ -6,6 +6,7 @@ from unittest.mock import patch
 from selenium.webdriver import ActionChains
 from selenium.webdriver.common.by import By
 
+from bob.actions.users import Role
 from bob.errors import Temporary
 from bob.operations.record import ConsulStore
 from bob.whatif.scenario import after, parse
@@ -45,3 +46,13 @@ def test_search_what_if_a_safety_check_and_a_lost_server(tmp_path):
             server.close()
             browser.tells("Reconnecting.")
             assert browser.script_errors() == []
+
+
+def test_a_login_goes_on_only_to_a_page_of_its_role(tmp_path):
+    with (
+        serving(Fleet(3, 1), tmp_path) as (url, _),
+        browsing(tmp_path / "profile", [url]) as browser,
+    ):
+        for role, page in ((Role.ADMIN, "hosts"), (Role.WALL, "wall")):
+            browser.log_in(f"{url}/login?next=/hosts#{link(role)}")
+            assert browser.driver.current_url == f"{url}/{page}"
