@@ -5,7 +5,9 @@ from __future__ import annotations
 import pytest
 
 from bob.sandbox import lifecycle
-from tests.lab.clouds import BUILD_SECONDS, said
+from tests.lab import ssh_guest
+from tests.lab.clouds import BUILD_SECONDS
+from tests.lab.everyday import inside, run
 from tests.lab.harness import LONG, await_true, power
 
 pytestmark = [
@@ -19,14 +21,15 @@ ACCEPTED = ("--accept", "data-loss", "--yes")
 
 def test_the_same_vm_boots_from_the_old_disks(cloud, key, tmp_path):
     lab, sandbox = cloud.lab, cloud.lab.sandbox
-    vm = cloud.launch(key)
+    ssh_guest.add(cloud, tmp_path)
+    cloud.bob("launch", "survivor", "--key", key, *ssh_guest.SIZE)
     backup, secret, dumps = tmp_path / "backup", tmp_path / "secret", tmp_path / "dumps"
     secret.write_text("correct horse battery staple")
     secret.chmod(0o600)
     dumps.mkdir()
     cloud.bob("db", "backup", "--to", str(dumps), "--yes")
     cloud.bob("backup", str(backup), "--passphrase-file", str(secret))
-    assert said(vm, key, "echo kept | sudo tee /kept && sudo sync") == "kept"
+    inside(cloud, "survivor", "echo kept >note && sync")
 
     power(sandbox, [node.name for node in sandbox.nodes], "off")
     for node in sandbox.nodes:
@@ -44,8 +47,8 @@ def test_the_same_vm_boots_from_the_old_disks(cloud, key, tmp_path):
     cloud.bob("db", "restore", str(dump), *ACCEPTED, seconds=BUILD_SECONDS)
 
     await_true(
-        lambda: said(vm, key, "cat /kept") == "kept",
+        lambda: run(cloud, "vm", "ssh", "survivor", "--", "cat note").stdout == "kept\n",
         what="it answers with its disk", deadline=3 * LONG, interval=5.0,
     )  # fmt: skip
     lab.sound(deadline=3 * LONG)
-    cloud.bob("vm", "rm", vm["name"], "--yes")
+    cloud.bob("vm", "rm", "survivor", "--yes")
