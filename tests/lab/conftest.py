@@ -14,6 +14,7 @@ from typing import Any
 
 import pytest
 
+from tests.lab.clouds import new_key
 from tests.lab.harness import Factory
 from tests.lab.sandboxes import remove_orphans, sandboxes
 
@@ -56,6 +57,12 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> Any:
 def without_orphans() -> None:
     """Nothing is left of test runs that were killed."""
     remove_orphans()
+
+
+@pytest.fixture(scope="session")
+def key(tmp_path_factory: pytest.TempPathFactory) -> str:
+    """The file of the VMs' SSH key."""
+    return new_key(tmp_path_factory.mktemp("key"))
 
 
 @pytest.fixture(scope="module")

@@ -9,7 +9,7 @@ import pytest
 
 from bob.sandbox.equipment import Equipment
 from tests.lab.capture import capturing
-from tests.lab.clouds import Cloud, given, new_key, of_bare_hosts
+from tests.lab.clouds import Cloud, given, of_bare_hosts
 from tests.lab.harness import Lab
 from tests.lab.sandboxes import sandboxes
 
@@ -35,9 +35,3 @@ def cloud(
             made = of_bare_hosts(lab, home, https_only=True)
         made.bob("config", "set", "haproxy", "plain_http=true", "--yes")
         yield made
-
-
-@pytest.fixture(scope="package")
-def key(tmp_path_factory: pytest.TempPathFactory) -> str:
-    """The file of the key that opens the virtual machines."""
-    return new_key(tmp_path_factory.mktemp("key"))

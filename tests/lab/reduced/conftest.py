@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.lab.clouds import given_or_reduced, new_key
+from tests.lab.clouds import given_or_reduced
 from tests.lab.everyday import removing_new_vms
 
 
@@ -10,12 +10,6 @@ from tests.lab.everyday import removing_new_vms
 def cloud(without_orphans):
     with given_or_reduced("reduced") as made:
         yield made
-
-
-@pytest.fixture(scope="package")
-def key(tmp_path_factory):
-    """The file of the VMs' SSH key."""
-    return new_key(tmp_path_factory.mktemp("key"))
 
 
 @pytest.fixture(autouse=True)
