@@ -15,6 +15,7 @@ def browser(cloud, key, tmp_path):
     with removing_new_vms(cloud):
         tiny(cloud, key, "web", "--count", "5")
         web = console.find(cloud.lab)
+        assert cloud.shared in web["link"]
         with browsing(tmp_path / "profile", web["urls"]) as made:
             made.log_in(web["link"])
             yield made

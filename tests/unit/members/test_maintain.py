@@ -131,7 +131,8 @@ def test_a_node_that_dies_while_it_is_drained_is_no_longer_drained(world: World)
     world.time.later(5, lambda: world.fleet.set_status(node, "down"))
     drain.apply(context, Deadline(drain.timeout, world.clock))
     assert world.fleet.host(node).drain_until is None
-    assert any("is down" in line for line in world.said)
+    assert "is down" in world.said[-2]
+    assert world.said[-1] == f"{node} is drained; haproxy is not healthy yet"
 
 
 def test_a_server_goes_only_when_the_others_are_a_majority(world: World) -> None:
