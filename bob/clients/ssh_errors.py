@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from bob.clients.ssh_keys import Obstacle, Offer
 
 CHECK_HOST = "Check that the host is on, that its address is correct and that sshd is running."
+HANDSHAKE_UNFINISHED = "No existing session"  # paramiko's message
 
 
 class KeyRefused(Permanent):
@@ -58,7 +59,7 @@ def unreachable(login: Login, error: Exception) -> Temporary:
             "/etc/hosts.deny), or there are too many logins at once (MaxStartups): wait a minute. "
             "Also check ssh.port.",
         )
-    elif "No existing session" in said:  # paramiko's words when the key exchange has not ended
+    elif HANDSHAKE_UNFINISHED in said:
         return Temporary(
             f"{login}: not reachable by SSH: the handshake timed out",
             cure="Check the host's load and the network's MTU, then try again.",

@@ -148,10 +148,14 @@ def _connect(login: Login, timeout: float, keys: Ring) -> Any:
     try:
         connection.open()
     except (BobError, _CannotSign, OSError, EOFError, paramiko.SSHException) as error:
+        transport = connection.client.get_transport()
         connection.client.close()
         if isinstance(error, BobError | _CannotSign):
             raise
-        raise _explained(login, error, command.complaint() if command else "") from error
+        # paramiko times the banner and the handshake in two threads, and either may expire first.
+        silent = ssh_errors.HANDSHAKE_UNFINISHED in str(error) and not transport.remote_version
+        cause = TimeoutError() if silent else error
+        raise _explained(login, cause, command.complaint() if command else "") from error
     connection.transport.set_keepalive(KEEPALIVE)
     return connection
 

@@ -9,6 +9,7 @@ import struct
 import sys
 import threading
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from pathlib import Path
 
 import paramiko
@@ -16,11 +17,12 @@ import pytest
 from cryptography.hazmat.primitives import serialization as forms
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
-from bob.clients import ssh_config, ssh_keys
+from bob.clients import ssh_config, ssh_keys, ssh_login
 from bob.clients.ssh_config import ClientConfig, Proxy
 from bob.clients.ssh_errors import NoGreeting, refusal, unreachable
 from bob.clients.ssh_keys import Obstacle, Offer, ring
 from bob.clients.ssh_target import Login, pin
+from bob.errors import Temporary
 
 PHRASE = b"open sesame"
 OPENSSH, PKCS8 = forms.PrivateFormat.OpenSSH, forms.PrivateFormat.PKCS8
@@ -256,6 +258,26 @@ def test_why_no_connection_comes_about(error: Exception, said: str) -> None:
     assert said in str(found)
     assert found.cure
     assert isinstance(found, NoGreeting) == ("its banner" in said)
+
+
+@pytest.mark.parametrize(("greeting", "cure"), [(b"", "host is on"), (b"SSH-2.0-x\r\n", "MTU")])
+def test_a_handshake_timeout_needs_a_banner(greeting, cure, monkeypatch):
+    start = paramiko.Transport.start_client
+
+    def expire_before_the_banner_timeout(transport, timeout):
+        peer = peers.enter_context(listener.accept()[0])
+        peer.sendall(greeting)
+        start(transport, timeout=0)
+        if greeting:
+            with peer.makefile("rb") as sent:  # the key exchange starts once the banner is read
+                assert sent.readline() and sent.read(1)
+
+    monkeypatch.setattr(paramiko.Transport, "start_client", expire_before_the_banner_timeout)
+    with socket.create_server(("127.0.0.1", 0)) as listener, ExitStack() as peers:
+        login = Login("n1", "127.0.0.1", port=listener.getsockname()[1])
+        with pytest.raises(Temporary, match="timed out") as error:
+            ssh_login._connect(login, 60, None)
+    assert cure in error.value.cure
 
 
 # With a salt by chance each process would know these cases by other names.
