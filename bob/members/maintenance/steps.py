@@ -19,6 +19,7 @@ STOPPING_SECONDS = 60.0
 REPLACED_SECONDS = 60.0  # until replacements run; a pinned instance gets none
 HEALTHY_SECONDS = 300.0  # Nomad's default `healthy_deadline` for a migrated instance
 LOOK_SECONDS = 0.5
+VIEW_SECONDS = 2.0  # between reads of the whole cluster's state
 
 
 class Mark(Step[OperationContext]):
@@ -116,7 +117,7 @@ class Drain(Step[OperationContext]):
 
         with suppress(DeadlinePassed):
             deadline = Deadline(HEALTHY_SECONDS, context.clock)
-            wait_for(complete, what="replacements", deadline=deadline, interval=LOOK_SECONDS)
+            wait_for(complete, what="replacements", deadline=deadline, interval=VIEW_SECONDS)
         if missing:
             context.say(f"{context.target} is drained; {', '.join(missing)}")
 
