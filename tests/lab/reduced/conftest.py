@@ -2,6 +2,7 @@
 
 import pytest
 
+from bob.cloud import defaults
 from tests.lab.clouds import given_or_reduced
 from tests.lab.everyday import removing_new_vms
 
@@ -9,6 +10,7 @@ from tests.lab.everyday import removing_new_vms
 @pytest.fixture(scope="package")
 def cloud(without_orphans):
     with given_or_reduced("reduced") as made:
+        defaults.ensure_image(made.openstack(), print)  # only an admin's launch would add it
         yield made
 
 
