@@ -23,10 +23,11 @@ Job = dict[str, Any]
 """A job in the form of the API, as `parse` returns it."""
 LOG_BYTES = 2000
 STDOUT, STDERR = "stdout", "stderr"
-KILLING = "Killing"
+KILLING, STARTED = "Killing", "Started"
+PREPARATION = frozenset({"Received", "Task Setup", "Template", "Driver"})
 # Types of events that follow from an earlier one and do not tell why.
 CONSEQUENCES = frozenset(
-    {"Alloc Unhealthy", "Killed", KILLING, "Not Restarting", "Restarting", "Started"}
+    {"Alloc Unhealthy", "Killed", KILLING, "Not Restarting", "Restarting", STARTED}
 )
 SIBLING = "Sibling Task Failed"
 NANOSECONDS = 1_000_000_000
@@ -246,8 +247,14 @@ class Rollouts(Calls):
 
 
 def _message(events: Sequence[Mapping[str, Any]]) -> tuple[str, str]:
-    """Text and type of the last event that tells something."""
-    telling = [event for event in events if _tells(event)] or events
+    """Return the text and type of the last event that explains the task's state."""
+    current: list[Mapping[str, Any]] = []
+    for event in events:
+        if event["Type"] == STARTED:
+            current = [each for each in current if each["Type"] not in PREPARATION]
+        if _tells(event) or (event["Type"] == STARTED and not current):
+            current.append(event)
+    telling = current or events
     return str(telling[-1]["DisplayMessage"] or telling[-1]["Type"]), telling[-1]["Type"]
 
 

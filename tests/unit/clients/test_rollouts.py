@@ -83,6 +83,9 @@ def test_the_newest_allocation_of_each_node_tells() -> None:
         ),
         ([("Started", "Task started by client")], "Task started by client"),
         ([("Template", "")], "Template"),
+        ([("Task Setup", ""), ("Driver", "Downloading image")], "Downloading image"),
+        ([("Driver", "Downloading image"), ("Started", ""), ("Alloc Unhealthy", "")], "Started"),
+        ([("Terminated", "Exit Code: 1"), ("Driver", ""), ("Started", "")], "Exit Code: 1"),
     ],
 )
 def test_an_event_that_only_follows_from_another_is_passed_over(
