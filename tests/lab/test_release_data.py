@@ -25,7 +25,10 @@ def old(sandbox_factory: Factory, tmp_path_factory: pytest.TempPathFactory) -> C
     made.bob("images", "build", *SERVICES, seconds=BUILD_SECONDS)
     made.bob("images", "push", *SERVICES, "--sandbox", made.sandbox.name)
     made.init()
-    made.bob("deploy", *SERVICES, "--yes", seconds=BUILD_SECONDS)
+    # Sandboxes share the registry's data, and the release would take today's tag as the newest.
+    registry = made.sandbox.layout.registry_address
+    images = (f"--image={name}={registry}/bob/{name}:bookworm" for name in SERVICES)
+    made.bob("deploy", *SERVICES, *images, "--yes", seconds=BUILD_SECONDS)
     return Cloud(made)
 
 
