@@ -63,7 +63,7 @@ def test_a_cloud_keeps_its_vm_backups_metrics_usage_and_alert_targets(old, tmp_p
         boot = inside(cloud, "old", f"echo saved >note; {BOOT_ID}")
         cloud.bob("backups", "target", "add", "nas", *target)
         cloud.bob("vm", "backup", "old")
-        cloud.bob("alert", "add-target", hook.url)
+        receiver = cloud.asked("alert", "add-target", hook.url)["name"]
         point = query(cloud, first_point)
         used = await_true(core_hours, what="a usage record", deadline=LONG, interval=5)
 
@@ -79,3 +79,6 @@ def test_a_cloud_keeps_its_vm_backups_metrics_usage_and_alert_targets(old, tmp_p
         assert any("Alerts reach this target" in call.body["message"] for call in hook.calls)
         cloud.bob("vm", "restore", "old", "--yes")
         assert inside(cloud, "old", "cat note") == ["saved"]
+        cloud.bob("alert", "remove-target", receiver)
+        cloud.bob("backups", "target", "rm", "nas", "--yes")
+    cloud.lab.sound()
