@@ -82,6 +82,14 @@ def job(name, size, **values):
     return job_text(CATALOGUE, name, spec, Settings(values=values))
 
 
+def test_a_two_core_host_has_the_cpu_for_an_instance_of_every_service():
+    """That is what it runs when one of three hosts has failed."""
+    names = {service.name for service in CLOUD} | {"keepalived", "monitoring", "registry"}
+    tasks = [task for name in names for task in job(name, host(2, 16)).split('\n    task "')[1:]]
+    lasting = (task for task in tasks if not re.search(r"sidecar += false", task))
+    assert sum(int(re.search(r"\n +cpu += (\d+)", task)[1]) for task in lasting) <= 4800
+
+
 def limits(text):
     tasks = re.split(r'\n    task "', text)[1:]
     found = {task.partition('"')[0]: re.search(r"memory_max = (\d+)", task) for task in tasks}
