@@ -39,6 +39,7 @@ def test_the_serving_host_loses_power_as_predicted(cloud, browser):
     before = {row["name"]: row["desired"] for row in admin.get("/services")}
     browser.tour("healthy", one)
     browser.go("overview")
+    admin.http.close()  # its keep-alive connection would end with the host
     with cloud.without(host):
         browser.tells(f"{host} is down.")
         browser.inspect("failover")
