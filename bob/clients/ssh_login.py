@@ -153,8 +153,10 @@ def _connect(login: Login, timeout: float, keys: Ring) -> Any:
         if isinstance(error, BobError | _CannotSign):
             raise
         # paramiko times the banner and the handshake in two threads, and either may expire first.
-        silent = ssh_errors.HANDSHAKE_UNFINISHED in str(error) and not transport.remote_version
-        cause = TimeoutError() if silent else error
+        silent = transport is not None and not transport.remote_version
+        cause = (
+            TimeoutError() if silent and ssh_errors.HANDSHAKE_UNFINISHED in str(error) else error
+        )
         raise _explained(login, cause, command.complaint() if command else "") from error
     connection.transport.set_keepalive(KEEPALIVE)
     return connection
