@@ -100,12 +100,24 @@ def add(session: Session, server: Any, size: int) -> Drive:
     session.say(f"adding a disk to {server.name}")
     volume = cloud.block_storage.create_volume(size=size, name=f"{server.name}-data")
     try:
-        idle(cloud.block_storage.get_volume, volume.id)
+        _await_created(cloud, volume.id)
         return Drive(attach(cloud, server, volume.id), size, volume.id)
     except BaseException:
         with suppress(Exception):  # the first error is the one to report
             cloud.block_storage.delete_volume(volume.id)
         raise
+
+
+def _await_created(cloud: Cloud, volume: str) -> None:
+    """Wait for a new volume. An error includes Cinder's messages, which members can read too."""
+    try:
+        idle(cloud.block_storage.get_volume, volume)
+    except Permanent as error:
+        found = cloud.block_storage.get(
+            "/messages", params={"resource_uuid": volume}, microversion="3.5"
+        )
+        reasons = {each["user_message"] for each in found.json()["messages"]} if found.ok else ()
+        raise Permanent("; ".join([error.message, *sorted(reasons)]), cure=error.cure) from error
 
 
 def attach(cloud: Cloud, server: Any, volume: str, *, owned: bool = True) -> str:
