@@ -9,18 +9,23 @@ folder has ended: idle clusters would take the processor from the others.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path, PurePosixPath
+from subprocess import TimeoutExpired
 from typing import Any
 
 import pytest
 
-from tests.lab.clouds import new_key
+from tests.lab.clouds import Cloud, new_key
 from tests.lab.harness import Factory
 from tests.lab.sandboxes import remove_orphans, sandboxes
 
 HERE = Path(__file__).parent.name
 SECONDS = 1800  # for a test that names no other limit: each thing it waits for may take minutes
-LONGEST = ("cluster", "upkeep", "test_servers.py", "test_add_node.py", "test_init_resume.py")
+LONGEST = (
+    "test_remove_node.py", "cluster", "upkeep", "test_servers.py", "test_add_node.py",
+    "test_init_resume.py",
+)  # fmt: skip
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -34,6 +39,20 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         return next((i for i, name in enumerate(LONGEST) if name in names), len(LONGEST))
 
     items.sort(key=place)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item):
+    """Attach the cloud's latest errors to a failure, because its hosts are removed afterwards."""
+    report = yield
+    cloud = getattr(item, "funcargs", {}).get("cloud")
+    if report.when == "call" and report.failed and isinstance(cloud, Cloud):
+        with suppress(AssertionError, TimeoutExpired):
+            since = f"{int(report.duration) + 60}s"
+            errors = r"ERROR \S+ \[|CRITICAL|WARNING \w+\.scheduler"
+            logs = cloud.bob("logs", "--since", since, "--grep", errors, "-n", "20", seconds=60)
+            report.sections.append(("Errors in the cloud's logs", logs))
+    return report
 
 
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> Any:
