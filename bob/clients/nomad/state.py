@@ -285,6 +285,7 @@ class Allocation:
     `job` is the job's id, `job_type` its type. `node_name`, `desired`, `modify_index`, `job` and
     `job_type` are empty in the short form that `JobState` holds. `prepared` is False when Nomad
     failed before any task could start, as while Consul has no leader: it says nothing of the tasks.
+    `crashes` has the timestamps of its tasks' latest non-zero exits.
     """
 
     id: str
@@ -299,6 +300,7 @@ class Allocation:
     job: str = ""
     job_type: str = ""
     prepared: bool = True
+    crashes: tuple[int, ...] = ()
 
     @property
     def running(self) -> bool:
@@ -330,6 +332,8 @@ class JobState:
 
 def allocation(body: Mapping[str, Any]) -> Allocation:
     """Parse an allocation as lists of a job or of a node hold it."""
+    tasks = (body.get("TaskStates") or {}).values()
+    events = [event for task in tasks for event in task.get("Events") or ()]
     return Allocation(
         id=body["ID"],
         group=body["TaskGroup"],
@@ -342,11 +346,8 @@ def allocation(body: Mapping[str, Any]) -> Allocation:
         modify_index=body["ModifyIndex"],
         job=body["JobID"],
         job_type=body["JobType"] if "JobType" in body else body["Job"]["Type"],
-        prepared=not any(
-            event["Type"] == UNPREPARED
-            for task in (body.get("TaskStates") or {}).values()
-            for event in task.get("Events") or ()
-        ),
+        prepared=not any(event["Type"] == UNPREPARED for event in events),
+        crashes=tuple(event["Time"] for event in events if event.get("ExitCode")),
     )
 
 

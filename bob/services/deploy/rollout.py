@@ -14,7 +14,7 @@ from bob.errors import DeadlinePassed, Permanent
 from bob.services.catalogue import Service
 from bob.services.job_diff import unplaced
 from bob.services.journal import read_logs
-from bob.waiting import Deadline, wait_for
+from bob.waiting import Clock, Deadline, wait_for
 
 UNDER_WAY = frozenset({"initializing", "pending", "running", "paused", "blocked", "unblocking"})
 FAILED = frozenset({"failed", "cancelled"})
@@ -25,6 +25,8 @@ LAST_LINES = 2  # of what a failing task wrote
 LOOK_SECONDS, SLOW_LOOK_SECONDS = 0.2, 1.5  # at first, and after a long wait
 TEMPLATE = "Template"  # Nomad's type of events that list the keys a template waits for
 TELL_SECONDS = 5.0  # between two questions for what holds the instances up
+# A crash loop takes both: a task may exit often while a service that it needs fails over.
+CRASHES, CRASH_SECONDS = 10, 180.0
 
 
 @dataclass(frozen=True)
@@ -148,6 +150,27 @@ def was_up(now: Snapshot) -> bool:
     return verdict.serving and verdict.settled
 
 
+class CrashLoop:
+    """Detects a new version whose tasks keep exiting while no instance serves."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._grace = Deadline(CRASH_SECONDS, clock)
+        self._seen: set[int] | None = None
+        self._count = 0
+
+    def found(self, now: Snapshot) -> bool:
+        """Record a snapshot. Crashes before the first do not count, so a retry starts afresh."""
+        crashes = {at for a in now.allocations if a.version == now.version for at in a.crashes}
+        if self._seen is None or judge(now).passing or was_up(now):
+            self._seen, self._count = set(crashes), 0
+        if not self._count:
+            self._grace.renew()
+        new = crashes - self._seen
+        self._seen |= new
+        self._count += len(new)
+        return bool(new) and self._count >= CRASHES and self._grace.passed()
+
+
 def sense(nomad: Nomad, consul: Consul, service: str) -> Snapshot:
     """Read the state of a registered service, whose job has the same name.
 
@@ -183,12 +206,13 @@ def await_serving(
     that is missing: nobody has to wait for the deadline to learn of it.
     """
     last, obstacle, most = "", "", 0
+    crash_loop = CrashLoop(deadline.clock)
     quiet = Deadline(TELL_SECONDS, deadline.clock)
 
     def serving() -> Verdict | None:
         nonlocal last, obstacle, quiet, most
         try:
-            verdict = judge(sense(nomad, consul, service))
+            verdict = judge(now := sense(nomad, consul, service))
             if quiet.passed() and not verdict.serving:
                 obstacle = _obstacle(nomad, service, verdict)
                 quiet = Deadline(TELL_SECONDS, deadline.clock)
@@ -206,6 +230,12 @@ def await_serving(
             raise Permanent(
                 f"{service}: the new instance on {where} is not healthy; "
                 f"{last}{why_not_serving(nomad, service)}"
+            )
+        if crash_loop.found(now):
+            raise Permanent(
+                f"{service} is in a crash loop; {last}{why_not_serving(nomad, service)}",
+                cure=f"See bob service logs {service}. Fix the cause, then run bob op retry. To "
+                "change the service itself, run bob op abort and deploy again.",
             )
         if verdict.failure:
             raise Permanent(

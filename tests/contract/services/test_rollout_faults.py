@@ -7,9 +7,11 @@ from typing import Any
 import pytest
 
 from bob.clients.nomad import Nomad
-from bob.operations.record import Operation, State, StepState
+from bob.operations.orders import Order, give
+from bob.operations.record import ConsulStore, Operation, State, StepState
 from bob.services import jobs as service_jobs
 from bob.services.configuration.store import newest
+from bob.services.deploy import rollout
 from bob.waiting import wait_for
 from tests.contract.services.rollout_desk import JOB, SECONDS, SERVICE, Desk
 
@@ -38,6 +40,20 @@ job "NAME" {
 }
 """
 PORT = 23450
+FAILING_PRESTART = """\
+    task "prepare" {
+      driver = "raw_exec"
+      lifecycle { hook = "prestart" }
+      config {
+        command = "/bin/sh"
+        args    = ["-c", "echo cannot parse line 3 >&2; sleep 1; exit 1"]
+      }
+      resources {
+        cpu    = 10
+        memory = 10
+      }
+    }
+"""
 
 
 def says(nomad: Nomad, service: str, allocation: str) -> str:
@@ -185,6 +201,20 @@ def test_what_has_no_place_is_refused_with_what_forbids_it(
         assert jobs.get(service) is None
     finally:
         jobs.deregister(holder, purge=True)
+
+
+@pytest.mark.full
+def test_a_crash_loop_fails_the_deploy_and_a_fixed_version_deploys(desk, service, monkeypatch):
+    with monkeypatch.context() as short:
+        short.setattr(rollout, "CRASH_SECONDS", 0)
+        short.setattr(rollout, "CRASHES", 2)
+        prepare = f'{FAILING_PRESTART}    task "[['
+        found = desk.ended(desk.deploy(service, job=JOB.replace('    task "[[', prepare)))
+    assert "is in a crash loop" in error(found)
+    assert "cannot parse line 3" in error(found)
+    give(ConsulStore(desk.consul), found.id, Order.ABORT)
+    assert desk.ended(found.id).state is State.ABORTED
+    desk.done(desk.deploy(service))
 
 
 def test_a_service_goes_on_though_the_folder_it_came_from_is_gone(desk: Desk, service: str) -> None:

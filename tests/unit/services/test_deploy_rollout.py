@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+from types import SimpleNamespace
+
 import pytest
 
 from bob.clients.consul import Check, ServiceInstance
 from bob.clients.nomad import Allocation, state
 from bob.clients.nomad.jobs import Deployment
-from bob.services.deploy.rollout import Snapshot, judge, was_up
+from bob.services.deploy.rollout import CrashLoop, Snapshot, judge, was_up
 
 A, B, OLD = (
     f"{letter * 8}-0000-0000-0000-000000000000" for letter in ("a", "b", "c")
@@ -130,3 +133,27 @@ def test_a_deployment_that_failed_will_not_come_up(status: str) -> None:
 )
 def test_what_came_up_once_was_up(instances: list[str], found: Deployment | None, up: bool) -> None:
     assert was_up(snapshot(BOTH, [instance(each) for each in instances], found)) is up
+
+
+@pytest.mark.parametrize(
+    ("crashes", "passing", "status", "found_at"),
+    [
+        (range(100, 900, 5), [], "running", 280),
+        (range(60, 900, 60), [], "running", 600),
+        (range(5, 170, 5), [], "running", None),  # they end, and the start is slow
+        ([*range(-500, 0, 5), 10, 300], [], "running", None),  # before a retry
+        (range(5, 900, 5), [B], "running", None),
+        (range(5, 900, 5), [], "successful", None),
+    ],
+)
+def test_a_crash_loop_takes_many_exits_over_minutes(crashes, passing, status, found_at):
+    clock = SimpleNamespace(now=lambda: 0)
+    loop = CrashLoop(clock)
+
+    def found(second):
+        clock.now = lambda: second
+        failing = replace(allocation(A), crashes=tuple(at for at in crashes if at <= second)[-3:])
+        instances = [instance(each) for each in passing]
+        return loop.found(snapshot([failing, allocation(B)], instances, deployment(status)))
+
+    assert next(filter(found, range(900)), None) == found_at
