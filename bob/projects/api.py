@@ -8,7 +8,8 @@ from typing import Any
 
 from bob.operations.step import LeaderContext
 from bob.services.openstack import admin_login
-from computeha.evacuation.nova import VERSION, Entrance, Login, SharedToken
+from computeha.evacuation.nova import VERSION
+from computeha.evacuation.session import Entrance, Login, SharedToken
 
 Json = dict[str, Any]
 COMPUTE, IDENTITY, IMAGE, NETWORK, VOLUME = "compute", "identity", "image", "network", "volumev3"

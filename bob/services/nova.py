@@ -8,7 +8,8 @@ from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Any
 
-from computeha.evacuation.nova import VERSION, Entrance, Login, SharedToken, host_name
+from computeha.evacuation.nova import VERSION, host_name
+from computeha.evacuation.session import Entrance, Login, SharedToken
 
 # From 2.88 on, Nova asks each host for its uptime. A host that has just failed would block the API
 # for a minute, and its own evacuation with it.

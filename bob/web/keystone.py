@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 from bob.actions.users import Role, User
 from bob.clients.http import Answer, Http
 from bob.web.sessions import SESSION_SECONDS, NotLoggedIn, Session
-from computeha.evacuation.nova import TOKEN_HEADER
+from computeha.evacuation.session import TOKEN_HEADER
 
 SECONDS = 30.0
 USED = 0.9  # of a member's token: the rest is for a task that was started last

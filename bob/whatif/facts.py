@@ -27,7 +27,7 @@ from bob.state import cluster_records
 from bob.state.operator_context import Context
 from bob.state.pause import parse_pause
 from bob.state.view import ClusterView
-from computeha.evacuation.nova import SharedToken
+from computeha.evacuation.session import SharedToken
 from computeha.fencing import NOT_ASKED, OWN
 
 

@@ -1,27 +1,19 @@
 """Nova's API: what it knows of a host, and the calls that change it.
 
-Requests carry a token of Keystone's, which is renewed before it expires. What the answers mean was
-measured with APIs 2.93 and 2.94.
+The meaning of its responses was measured with APIs 2.93 and 2.94.
 """
 
 from __future__ import annotations
 
-import os
 import re
-import time
-from collections.abc import Callable, Collection, Iterator, Mapping
-from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
-from datetime import datetime
+from collections.abc import Callable, Collection, Mapping
 from http import HTTPStatus
-from pathlib import Path
 from typing import Any
-from urllib.parse import urlsplit
 
-from bob.clients.http import Answer, Http, Refused, Unreachable
+from bob.clients.http import Answer, Unreachable
 from bob.errors import Permanent
-from bob.waiting import Deadline
 from computeha.evacuation.facts import Call, HostFacts, Move, MoveState, Service, Verb, Vm, VmState
+from computeha.evacuation.session import Entrance, Login
 
 VERSION = "2.93"  # of Debian 12; from 2.95 on a VM that was evacuated stays off
 # Later ones sort, and then leave out what a database does not answer for, without a word.
@@ -47,11 +39,6 @@ TPM = "bob-tpm"  # Nova does not show that a VM has one from its image
 LOCAL_DISK = "it has a local disk"
 NO = ("off", "false", "no", "0")
 NUMBER = re.compile(r"-?[0-9]{1,9}")
-TOKEN_HEADER = "X-Subject-Token"  # noqa: S105 (its name, not a token)
-LOCKOUT_SECONDS = 300.0  # Keystone may lock an account whose logins fail again and again
-SLOW_SECONDS = 60.0  # after a power cut every API starts at once: asking anew only adds to its work
-USED = 0.8  # of a token's life; the rest pays for calls under way
-ID = re.compile(r"default|[0-9a-f]{32}")  # anything else is the name of a domain
 
 
 class NovaApi:
@@ -250,176 +237,4 @@ def read_move(record: Record) -> Move | None:
         live=kind == LIVE,
         target=host_name(record["dest_compute"]),
         state=MOVE_STATES.get(record["status"], MoveState.UNDER_WAY),
-    )
-
-
-@dataclass(frozen=True)
-class Login:
-    """A user with the role `admin`, and which endpoint of Nova to ask.
-
-    Domains by id or name. `ca`: the authority's certificates as text, "" for those of the system.
-    """
-
-    auth_url: str
-    username: str
-    password: str = field(repr=False)
-    project: str
-    user_domain: str = "default"
-    project_domain: str = "default"
-    region: str = "RegionOne"
-    interface: str = "internal"
-    ca: str = ""
-
-
-@dataclass(frozen=True, slots=True)
-class Pass:
-    """What opens Nova until a moment: a token, and the address where its API begins."""
-
-    token: str = field(repr=False)
-    endpoint: str
-    until: float
-
-
-@dataclass(slots=True)
-class SharedToken:
-    """A token for the clients of several services, and Keystone's document about it."""
-
-    id: str = field(default="", repr=False)
-    document: dict[str, Any] = field(default_factory=dict)
-    until: float = float("-inf")
-
-
-class Entrance:
-    """For one thread. `timeout` (seconds) limits a call, but each may take twice as long as the one
-    before it took, up to a minute. `now` is a clock that nobody sets. `kind` is that of another
-    service of OpenStack, as Keystone's catalogue calls it. Those with the same `shared` token log
-    in only once."""
-
-    def __init__(
-        self,
-        login: Login,
-        timeout: float,
-        now: Callable[[], float] = time.monotonic,
-        kind: str = "compute",
-        shared: SharedToken | None = None,
-    ) -> None:
-        self._shared = shared or SharedToken()
-        self._login = login
-        self._kind = kind
-        self._timeout = timeout
-        self._patience = timeout
-        self._now = now
-        self._pass: Pass | None = None
-        self._refusal: Refused | None = None
-        self._refused = float("-inf")
-        self._authority: Path | None = None
-        if login.ca:  # in a file that nobody can remove, and that ends with us
-            self._memory = os.fdopen(os.memfd_create("authority"), "w")
-            self._memory.write(login.ca)
-            self._memory.flush()
-            self._authority = Path(f"/proc/self/fd/{self._memory.fileno()}")
-
-    def ask(
-        self,
-        method: str,
-        path: str,
-        version: str = "",
-        body: object = None,
-        params: Mapping[str, str | int] | None = None,
-        accept: Collection[int] = (),
-    ) -> Answer:
-        """Ask the service by a version of its API. Raises as `bob.clients.http.Http.request`, and
-        `Permanent` when Keystone knows no such service."""
-
-        def send(entry: Pass, deadline: Deadline) -> Answer:
-            headers = {"X-Auth-Token": entry.token}
-            if isinstance(body, bytes):
-                headers["Content-Type"] = "application/octet-stream"
-            if version:
-                headers["OpenStack-API-Version"] = f"{self._kind} {version}"
-            url = urlsplit(entry.endpoint + path)
-            http = self._http(url.scheme, url.netloc, headers, deadline)
-            return http.request(method, url.path, params=params, body=body, accept=accept)
-
-        with self._limited() as deadline:
-            try:
-                return send(self._enter(deadline), deadline)
-            except Refused as error:
-                if error.status != HTTPStatus.UNAUTHORIZED or self._pass is None:
-                    raise
-            self._pass = None  # revoked, or Keystone has other keys now
-            self._shared.until = float("-inf")
-            return send(self._enter(deadline), deadline)
-
-    @contextmanager
-    def _limited(self) -> Iterator[Deadline]:
-        deadline = Deadline(self._patience)
-        try:
-            yield deadline
-        finally:
-            took = deadline.seconds - deadline.left()
-            self._patience = max(self._timeout, min(2 * took, SLOW_SECONDS))
-
-    def _enter(self, deadline: Deadline) -> Pass:
-        if self._pass is None or self._now() >= self._pass.until:
-            self._pass = None
-            if self._now() < self._shared.until:
-                with suppress(Permanent):  # the service may be newer than that token's catalog
-                    self._pass = self._shared_pass()
-            self._pass = self._pass or self._log_in(deadline)
-        return self._pass
-
-    def _shared_pass(self) -> Pass:
-        token = self._shared
-        endpoint = _endpoint(token.document.get("catalog", []), self._login, self._kind)
-        return Pass(token.id, endpoint, token.until)
-
-    def _log_in(self, deadline: Deadline) -> Pass:
-        login, began = self._login, self._now()
-        if self._refusal and began - self._refused < LOCKOUT_SECONDS:
-            raise self._refusal
-        user = {
-            "name": login.username, "password": login.password, "domain": _domain(login.user_domain)
-        }  # fmt: skip
-        scope = {"project": {"name": login.project, "domain": _domain(login.project_domain)}}
-        identity = {"methods": ["password"], "password": {"user": user}}
-        base = login.auth_url.rstrip("/").removesuffix("/v3")  # other clients find the version
-        url = urlsplit(f"{base}/v3/auth/tokens")
-        http = self._http(url.scheme, url.netloc, {}, deadline)
-        try:
-            answer = http.request(
-                "POST", url.path, body={"auth": {"identity": identity, "scope": scope}}
-            )
-        except Refused as error:
-            refusal = Refused(
-                f"Keystone rejected the user {login.username}: {error}", status=error.status,
-                cure="Store working credentials: bob ha nova",
-            )  # fmt: skip
-            if error.status == HTTPStatus.UNAUTHORIZED:
-                self._refusal, self._refused = refusal, began
-            raise refusal from error
-        token = answer.json()["token"]
-        ends, begins = (datetime.fromisoformat(token[at]) for at in ("expires_at", "issued_at"))
-        self._shared.id, self._shared.document = answer.header, token
-        self._shared.until = began + USED * (ends - begins).total_seconds()
-        return self._shared_pass()
-
-    def _http(self, scheme: str, host: str, headers: Mapping[str, str], deadline: Deadline) -> Http:
-        headers = {"Content-Type": "application/json", **headers}
-        return Http([f"{scheme}://{host}"], headers, self._authority, deadline.left(), TOKEN_HEADER)
-
-
-def _domain(text: str) -> dict[str, str]:
-    return {"id" if ID.fullmatch(text) else "name": text}
-
-
-def _endpoint(catalog: list[dict[str, Any]], login: Login, kind: str) -> str:
-    for service in catalog:
-        for endpoint in service["endpoints"] if service["type"] == kind else ():
-            if (endpoint["interface"], endpoint["region"]) == (login.interface, login.region):
-                url: str = endpoint["url"]
-                return url.rstrip("/")
-    raise Permanent(
-        f"Keystone lists no {login.interface} endpoint for the service {kind} in {login.region}",
-        cure=f"Compare with: openstack endpoint list --service {kind}",
     )

@@ -16,7 +16,8 @@ from bob.operations.tasks import TaskState
 from bob.state.view import LEAVING, MAINTENANCE, MEMBER, ClusterView
 from bob.waiting import Deadline, wait_for
 from computeha.evacuation.facts import Call, Verb
-from computeha.evacuation.nova import Entrance, Login, NovaApi
+from computeha.evacuation.nova import NovaApi
+from computeha.evacuation.session import Entrance, Login
 
 WIPE, VMS = "wipe", "vms"  # kinds of tasks
 AGENTS = "/v2.0/agents"

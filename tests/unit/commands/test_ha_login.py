@@ -18,7 +18,7 @@ from bob.services.openstack import INSIDE
 from bob.state.operator_context import Context
 from computeha.evacuation import nova
 from computeha.evacuation.facts import HostFacts
-from computeha.evacuation.nova import Login
+from computeha.evacuation.session import Login
 from tests.unit.commands.ha_world import HaWorld
 
 THEIRS = ["ha", "nova", "--auth-url", "https://cloud/v3", "--username", "ann", "--region", "north"]
