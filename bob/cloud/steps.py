@@ -13,10 +13,9 @@ from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.services.batch import BatchJob
 from bob.services.catalogue import Catalogue, Service
 from bob.services.configuration.store import known_secrets, newest
-from bob.services.deploy.images import COPY_SECONDS, await_copies
 from bob.services.openstack import environment, login_of
 from bob.services.operations.configure import WriteGeneration
-from bob.services.operations.deploy import built
+from bob.services.operations.deploy import await_replication, built
 from bob.services.steps import SpecsOf, catalogue_in, provide_all
 from bob.services.tls.endpoint import KEEPALIVED
 from bob.storage import steps as ceph
@@ -110,8 +109,6 @@ class AwaitUpload(Step[OperationContext]):
         return DONE if self._over else needed("the workstation uploads them")
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
-        from bob.images.registry import trust_of_host
-
         key = UPLOADS + context.operation.id
         beat, silence = 0, Deadline(SILENT_SECONDS, deadline.clock)
         begun = context.operation.step("images").attempts > 0
@@ -125,8 +122,7 @@ class AwaitUpload(Step[OperationContext]):
                 silence.renew()
                 context.say(entry.value.decode(errors="replace"))
             sleep(LOOK_SECONDS, deadline.clock)
-        there = built(context, self._images).values()
-        await_copies(context.consul, trust_of_host(), there, Deadline(COPY_SECONDS, deadline.clock))
+        await_replication(context, self._images, deadline.clock)
         context.records.put(key, None)
         self._over = True
 

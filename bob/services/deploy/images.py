@@ -199,13 +199,36 @@ def await_copies(
     """Until every healthy instance has these images, so that the loss of one loses none."""
     wanted = tuple(references)
 
+    def copied() -> bool:
+        return not any(
+            is_lost(registry, image) for registry in instances(consul, trust) for image in wanted
+        )
+
+    _await_sync(copied, deadline)
+
+
+def await_tags(
+    consul: Consul, trust: Trust, recipes: Collection[str], release: str, deadline: Deadline
+) -> None:
+    """Wait until all healthy instances agree on the newest image of each recipe.
+
+    A push reaches one instance. Until the others have copied it, they show an older image or none.
+    """
+
+    def agreed() -> bool:
+        healthy = instances(consul, trust)
+        return all(
+            len({newest(each, f"{NAMESPACE}/{name}", release) for each in healthy}) == 1
+            for name in recipes
+        )
+
+    _await_sync(agreed, deadline)
+
+
+def _await_sync(synced: Callable[[], bool], deadline: Deadline) -> None:
     def everywhere() -> bool:
         try:
-            return not any(
-                is_lost(registry, image)
-                for registry in instances(consul, trust)
-                for image in wanted
-            )
+            return synced()
         except Temporary:
             return False
 

@@ -19,7 +19,7 @@ from bob.services.configuration.store import newest_number
 from bob.services.deploy.images import (
     COPY_SECONDS,
     NAMESPACE,
-    await_copies,
+    await_tags,
     lacks,
     newest,
     own_registry,
@@ -32,7 +32,7 @@ from bob.services.specs import ServiceSpec, parse_spec, read_spec
 from bob.services.steps import StoreFiles, catalogue_in
 from bob.state.cluster_records import too_much_at_once
 from bob.state.view import ClusterView
-from bob.waiting import Deadline
+from bob.waiting import Clock, Deadline
 
 RECORD_BYTES = 16 * 1024  # of an operation's record beside its parameters
 JOB = "build.nomad.hcl"
@@ -213,6 +213,14 @@ def built(context: OperationContext, images: Mapping[str, str]) -> dict[str, str
     }
 
 
+def await_replication(context: OperationContext, images: Mapping[str, str], clock: Clock) -> None:
+    """Wait until `built` gets the same answer from every registry instance."""
+    from bob.images.registry import trust_of_host
+
+    limit = Deadline(COPY_SECONDS, clock)
+    await_tags(context.consul, trust_of_host(), {*images.values()}, requested(context), limit)
+
+
 class BuildImages(Step[OperationContext]):
     """By a job of Nomad: when its host is lost, another host begins anew, whoever leads here."""
 
@@ -251,11 +259,8 @@ class BuildImages(Step[OperationContext]):
                 f"cannot build {', '.join(names)}: {error} If the hosts cannot download packages, "
                 f"build on the workstation: bob images build {words}; bob images push {words}"
             ) from error
-        from bob.images.registry import trust_of_host
-
         context.say("waiting until every registry instance has them")
-        there, limit = built(context, self._images), Deadline(COPY_SECONDS, deadline.clock)
-        await_copies(context.consul, trust_of_host(), there.values(), limit)
+        await_replication(context, self._images, deadline.clock)
         job.end()
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:

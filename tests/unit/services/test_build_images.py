@@ -11,6 +11,7 @@ from bob.clients.nomad import Allocation
 from bob.errors import Permanent
 from bob.operations.record import Request
 from bob.services.catalogue import own_catalogue
+from bob.services.deploy import images
 from bob.services.operations import deploy
 from bob.services.operations.deploy import BuildImages
 from bob.waiting import Deadline
@@ -49,10 +50,15 @@ class Nomad:
         self.job = None
 
 
+def registry(digest):
+    """An instance whose only tag points to `digest()`."""
+    return SimpleNamespace(name="registry", tags=lambda _: ["1"], digest=lambda *_: digest())
+
+
 @pytest.fixture
 def world(monkeypatch: pytest.MonkeyPatch) -> World:
     monkeypatch.setattr(deploy, "built", lambda context, images: {"api": REFERENCE})
-    monkeypatch.setattr(deploy, "await_copies", lambda *_: None)
+    monkeypatch.setattr(images, "instances", lambda *_: [registry(lambda: "sha256:1")])
     return World()
 
 
@@ -82,3 +88,12 @@ def test_a_host_that_cannot_build_says_why_and_another_attempt_begins_anew(world
     with pytest.raises(Permanent, match=r"cannot build keystone: n1: failed on n1.*images push"):
         apply(world, nomad)
     assert nomad.job is None
+
+
+@pytest.mark.parametrize("before", [None, "sha256:unpatched"])
+def test_it_waits_for_an_instance_that_has_not_copied_the_new_image(world, monkeypatch, before):
+    copied = world.clock.now() + 40
+    lagging = registry(lambda: "sha256:new" if world.clock.now() >= copied else before)
+    monkeypatch.setattr(images, "instances", lambda *_: [lagging, registry(lambda: "sha256:new")])
+    apply(world, Nomad((builder("n2", "complete"),)))
+    assert lagging.digest() == "sha256:new"
