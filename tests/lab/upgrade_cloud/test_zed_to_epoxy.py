@@ -28,6 +28,11 @@ pytestmark = [
     pytest.mark.full,
     pytest.mark.timeout(UPGRADE_SECONDS + 3 * BUILD_SECONDS),
 ]
+IMAGES = (
+    "barbican", "cinder", "compute", "glance", "horizon", "keystone", "mariadb", "memcached",
+    "neutron", "nova", "placement", "rabbitmq",
+)  # fmt: skip
+MIGRATIONS = ("migrate-2023-1", "migrate-2024-1")
 BEFORE_COMMIT = frozenset(
     {"images", "check", "stop", "backup", "migrate-2023.1", "migrate-2024.1", "migrate-2025.1"}
 )
@@ -62,6 +67,11 @@ def old(without_orphans: None, tmp_path_factory: pytest.TempPathFactory) -> Iter
     home = tmp_path_factory.mktemp("zed")
     with sandboxes() as bring_up:
         lab = Released(bring_up("zed", 3), home / "state", unpacked(home, ZED_COMMIT))
+        # A host would build them anew in each run, and the release races with its registry's sync.
+        today = Lab(lab.sandbox, lab.state)
+        today.bob("images", "build", "--release", "zed", *IMAGES, seconds=BUILD_SECONDS)
+        today.bob("images", "build", "--release", "zed", *MIGRATIONS, seconds=BUILD_SECONDS)
+        today.bob("images", "build", "--release", "epoxy", *IMAGES, seconds=BUILD_SECONDS)
         share_layers(lab)
         lab.bob("init", "-f", write_inventory(lab), "--yes")
         cloud = Cloud(lab)
