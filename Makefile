@@ -4,6 +4,8 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 
 BIN := .venv/bin
+# Debian's own, as on the hosts. One that was compiled locally usually lacks its optimizations.
+PYTHON ?= /usr/bin/python3
 APT_RUN := ca-certificates curl gcc libc6-dev qemu-utils util-linux
 APT_TEST := busybox-static bzip2 chromium chromium-driver fonts-inter gdisk haproxy influxdb iputils-ping keepalived libvirt-clients mtools \
   openssh-server openvswitch-switch qemu-system-x86 redis-tools restic sshfs systemd-boot-efi xorriso xz-utils zstd
@@ -134,9 +136,8 @@ apt-test: apt
 # would look for a newer version of what another package asks for with an extra. The project itself
 # is installed without dependencies, too, so nothing outside of the lock gets in.
 $(BIN)/.ready: requirements.lock pyproject.toml
-	@python3 -m venv --help >/dev/null 2>&1 && python3 -c 'import ensurepip' 2>/dev/null \
-	  || scripts/apt-install.sh python3-venv
-	@python3 -m venv .venv
+	@$(PYTHON) -c 'import ensurepip' 2>/dev/null || scripts/apt-install.sh python3-venv
+	@$(PYTHON) -m venv --clear .venv
 	@$(BIN)/python -m pip install --quiet --no-deps --require-hashes -r requirements.lock
 	@$(BIN)/python -m pip install --quiet --no-deps --no-build-isolation --editable .
 	@touch $@
