@@ -16,8 +16,9 @@ from bob.clients.nomad import Nomad, Plan
 from bob.clients.nomad.jobs import Job
 from bob.errors import PreflightRefused, Temporary
 from bob.releases import UNRECORDED
-from bob.services.catalogue import Catalogue, Settings, render
+from bob.services.catalogue import Catalogue, Settings, own_catalogue, render
 from bob.services.catalogue.render import DEFAULTS
+from bob.services.constant_files import render_once
 from bob.services.job_diff import unplaced
 from bob.services.journal import to_journal
 from bob.services.specs import ServiceSpec
@@ -109,7 +110,12 @@ def definition(
     service = catalogue.service(name)
     text = render(catalogue, service, image, Settings(release=release))
     text += "journal" if service.logs == "journal" else ""
+    text += "once" if _is_bundled(name) else ""
     return hashlib.sha256(text.encode()).hexdigest()[:DIGEST_LENGTH]
+
+
+def _is_bundled(name: str) -> bool:
+    return name in own_catalogue().names()
 
 
 def is_current(catalogue: Catalogue, name: str, wanted: ServiceSpec) -> bool:
@@ -161,6 +167,8 @@ def draft(
         job = _marked(job, {PEER_TLS: "true"})
     if catalogue.service(name).logs == "journal":
         job = to_journal(job)
+    if _is_bundled(name):  # an operator's job stays as written
+        job = render_once(job)
     kept = _marked(job, _marks(known))
     plan = nomad.jobs.plan(kept)
     if marks and plan.changes and (known is None or known["Stop"] or _replaces(plan)):

@@ -76,6 +76,13 @@ def test_the_job_of_a_service_is_parsed_and_planned(real_nomad: Nomad, name: str
             ), f"{task['Name']} writes a secret to a disk: {template['DestPath']}"
 
 
+def test_only_constant_files_are_rendered_once(real_nomad):
+    made = draft(real_nomad, CATALOGUE, "keystone", wanted(CATALOGUE.service("keystone")))
+    (task,) = (each for each in made.job["TaskGroups"][0]["Tasks"] if each["Name"] == "keystone")
+    once = {each["DestPath"] for each in task["Templates"] if each["Once"]}
+    assert once == {"local/ca.pem", "local/keystone_wsgi.py", "local/kolla/config.json"}
+
+
 @pytest.fixture
 def thing(real_nomad: Nomad, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Catalogue]:
     folder = tmp_path_factory.mktemp("jobs")
