@@ -17,6 +17,7 @@ HDD, SSD = "hdd", "ssd"
 POOLS = {"images": 1, "volumes": 3, "vms": 4}
 """Pools, and their parts of the data."""
 GROUPS_PER_DISK = 64  # copies of placement groups, all pools together
+FEWEST_GROUPS = 8
 
 
 def managers(servers: Sequence[str], zones: Mapping[str, str]) -> tuple[str, ...]:
@@ -45,15 +46,21 @@ def default_class(pool: str, hosts_by_class: Mapping[str, int]) -> str:
     return next((each for each in order if hosts_by_class.get(each, 0) >= COPIES), "")
 
 
-def groups(disks: int) -> dict[str, int]:
-    """Placement groups of each pool: a power of two, near its part of what the disks bear."""
+def groups(disks: int, *, small: bool = False) -> dict[str, int]:
+    """Placement groups of each pool: a power of two, near its part of what the disks bear.
+
+    Each group costs idle CPU for its read lease. So a small cluster has the minimum while every
+    disk holds all data, and there is nothing to balance.
+    """
+    if small and disks <= COPIES:
+        return dict.fromkeys(POOLS, FEWEST_GROUPS)
     all_parts = sum(POOLS.values())
     total = max(disks, 1) * GROUPS_PER_DISK / COPIES
     return {pool: _power_of_two(total * part / all_parts) for pool, part in POOLS.items()}
 
 
 def _power_of_two(number: float) -> int:
-    return max(8, 1 << max(round(number) - 1, 0).bit_length())
+    return max(FEWEST_GROUPS, 1 << max(round(number) - 1, 0).bit_length())
 
 
 @dataclass(frozen=True)

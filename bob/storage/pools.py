@@ -48,7 +48,15 @@ def hosts_by_class(devices: Iterable[Device]) -> Counter[str]:
     return Counter(kind for kind, _ in {(each.device_class, each.node) for each in devices})
 
 
-def layout(pool: str, wanted: str, devices: Sequence[Device], domain: str, stored: int) -> Layout:
+def layout(
+    pool: str,
+    wanted: str,
+    devices: Sequence[Device],
+    domain: str,
+    stored: int,
+    *,
+    small: bool = False,
+) -> Layout:
     """Where a pool is to lie. Pure.
 
     `wanted` is its device class, `domain` its failure domain now ("" for a new pool), and `stored`
@@ -66,7 +74,7 @@ def layout(pool: str, wanted: str, devices: Sequence[Device], domain: str, store
     return Layout(
         HOST if domain == HOST and not roomy else best,
         device_class,
-        placement.groups(len(used))[pool],
+        placement.groups(len(used), small=small)[pool],
     )
 
 
@@ -135,8 +143,11 @@ class Pools(Step[OperationContext]):
         new = {name: placement.default_class(name, spread) for name in POOLS if name not in pools}
         classes = {**known.classes, **new}
         stored = sum(pool["stats"]["stored"] for pool in df["pools"])
+        small = context.view().cluster.size == "small"
         layouts = {
-            name: layout(name, classes.get(name, ""), devices, _domain(pools.get(name)), stored)
+            name: layout(
+                name, classes.get(name, ""), devices, _domain(pools.get(name)), stored, small=small
+            )
             for name in POOLS
         }
         return layouts, classes

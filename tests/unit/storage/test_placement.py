@@ -35,6 +35,11 @@ def test_groups_are_powers_of_two_that_the_disks_bear(disks: int) -> None:
     assert disks < 3 or sum(found.values()) * 3 / disks < 200
 
 
+def test_a_small_cluster_has_few_groups_only_while_there_is_nothing_to_balance():
+    assert set(groups(3, small=True).values()) == {8}
+    assert groups(4, small=True) == groups(4)
+
+
 THREE = ("n1", "n2", "n3")
 
 
