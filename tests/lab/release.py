@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import io
 import re
 import subprocess
 import sys
-import tarfile
 import zipfile
 from dataclasses import dataclass
 from importlib.metadata import distributions
@@ -64,8 +62,8 @@ def unpacked(folder: Path, commit: str = COMMIT) -> Path:
             f"Get all of it: git fetch --unshallow\n{asked.stderr.decode()}"
         )
     source, packages = folder / "source", folder / "packages"
-    with tarfile.open(fileobj=io.BytesIO(asked.stdout)) as archive:
-        archive.extractall(source, filter="data")
+    source.mkdir(parents=True)
+    subprocess.run(["tar", "-xC", source], input=asked.stdout, check=True, timeout=60)
     if commit == LAST_COMMIT:
         _share_toolchain(folder / "cache")
     else:
