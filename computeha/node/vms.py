@@ -15,6 +15,7 @@ import signal
 import threading
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from itertools import pairwise
 from pathlib import Path
 
 from bob import logs
@@ -151,11 +152,26 @@ class Processes:
 
     def vm_id(self, pid: int) -> str:
         """The UUID that a VM was started with; "" when it has none. This may hang."""
+        words = self._arguments(pid)
         try:
-            words = (self.proc / str(pid) / "cmdline").read_bytes().split(b"\0")
             return words[words.index(b"-uuid") + 1].decode()
-        except (OSError, ValueError, IndexError):
+        except (ValueError, IndexError):
             return ""
+
+    def is_probe(self, pid: int) -> bool:
+        """Whether a QEMU process only reports its version or capabilities. This may hang.
+
+        Nomad starts one every 30 s, and libvirt after an update. Neither has a guest.
+        """
+        words = self._arguments(pid)
+        machines = [value for option, value in pairwise(words) if option == b"-machine"]
+        return words == [b"--version"] or [each.split(b",")[0] for each in machines] == [b"none"]
+
+    def _arguments(self, pid: int) -> list[bytes]:
+        try:
+            return (self.proc / str(pid) / "cmdline").read_bytes().rstrip(b"\0").split(b"\0")[1:]
+        except OSError:
+            return []
 
     def of_unit(self, unit: str) -> list[int]:
         """The ids of a service's living processes. One that runs in a container has none here."""
@@ -264,10 +280,15 @@ class Roster:
                 pid for pid, born in self._born.items()
                 if began - born < YOUNG_SECONDS or pid in self._names
             ]  # fmt: skip
-        self._names = {
+        names = {
             pid: self._names.get(pid) or ending(self._processes.vm_id(pid))
             for pid in due
             if self._processes.is_vm(pid)
+        }
+        self._names = {
+            pid: name
+            for pid, name in names.items()
+            if name or (not self._processes.is_probe(pid) and self._processes.is_vm(pid))
         }
         vms = tuple(sorted(self._names.values()))
         before, self._seen = self._seen, (began, compute, vms)

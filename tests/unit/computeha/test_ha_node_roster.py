@@ -92,3 +92,19 @@ def test_each_start_of_nova_compute_has_a_name(host: Host) -> None:
     link = host.folder / "units/invocation:nova-compute.service"
     link.symlink_to("f" * 20 + "a" * 12)
     assert host.look()[0] == "a" * 12
+
+
+@pytest.mark.parametrize(
+    ("words", "counted"),
+    [
+        (("--version",), False),
+        (("-S", "-nodefaults", "-machine", "none,accel=kvm:tcg"), False),
+        (("-machine", "q35", "-hda", "disk"), True),
+        (("-machine", "none", "-machine", "q35"), True),
+        (("-name", "--version"), True),
+        ((), True),
+    ],
+)
+def test_a_probe_of_qemu_is_no_vm(host, words, counted):
+    host.process(7, "qemu-system-x86", *words)
+    assert len(host.look()[1]) == counted
