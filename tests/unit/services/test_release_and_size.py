@@ -87,7 +87,7 @@ def test_a_two_core_host_has_the_cpu_for_an_instance_of_every_service():
     names = {service.name for service in CLOUD} | {"keepalived", "monitoring", "registry"}
     tasks = [task for name in names for task in job(name, host(2, 16)).split('\n    task "')[1:]]
     lasting = (task for task in tasks if not re.search(r"sidecar += false", task))
-    assert sum(int(re.search(r"\n +cpu += (\d+)", task)[1]) for task in lasting) <= 4800
+    assert sum(int(re.search(r"\n +cpu += (\d+)", task)[1]) for task in lasting) <= 2 * 1900
 
 
 def limits(text):
