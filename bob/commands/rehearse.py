@@ -93,7 +93,7 @@ def rehearse(
     over = time.monotonic()
     with console.err.status("waiting until every service responds"):
         samples = meter.stop(PATIENCE_SECONDS)
-    _report(context, ended, meter.doors, samples, over, options)
+    _report(context, ended, meter, samples, over, options)
 
 
 def _refuse_paused(context: Context) -> None:
@@ -178,7 +178,7 @@ def _meter(context: Context) -> Meter:
 def _report(
     context: Context,
     ended: Operation,
-    doors: Mapping[str, ServiceEndpoint],
+    meter: Meter,
     samples: Mapping[str, Sequence[Sample]],
     over: float,
     options: Options,
@@ -193,8 +193,9 @@ def _report(
 
     back, last = ended.step("back").started, ended.step("back").finished
     began = over - (last - back).total_seconds() if back and last else over
-    found = {name: judge(each, began) for name, each in samples.items()}
-    lost = [name for name, outage in found.items() if outage.before and not outage.alone]
+    doors, moved = meter.doors, meter.moved_from(ended.target)
+    found = {name: judge(each, began, moved=name in moved) for name, each in samples.items()}
+    lost = [name for name, outage in found.items() if outage.before and not outage.survived]
     error = failure(ended)
     view = {
         "schema": SCHEMA,
@@ -246,6 +247,8 @@ def _draw(host: str, found: Mapping[str, Outage], doors: Mapping[str, ServiceEnd
         table.add_column(title, no_wrap=title != "PROBED AT")
     for name, outage in found.items():
         verdict = "[green]survived[/]" if outage.alone else "[red]did not respond[/]"
+        if outage.moved and not outage.alone:
+            verdict = "[yellow]restarted elsewhere[/]"
         if not outage.before:
             verdict = "[yellow]was already down[/]"
         table.add_row(name, f"{outage.silent:.1f} s", verdict, escape(doors[name].text))
@@ -253,5 +256,5 @@ def _draw(host: str, found: Mapping[str, Outage], doors: Mapping[str, ServiceEnd
         console.out.print(table)
     else:
         console.out.print("No service is deployed, so there was nothing to measure.")
-    well = sum(outage.alone for outage in found.values() if outage.before)
+    well = sum(outage.survived for outage in found.values())
     console.out.print(f"{host} is back. {well} of {len(found)} services responded without it.")

@@ -1,7 +1,8 @@
 """How long services give no answer, measured from here as their users would notice it.
 
 A service behind the HTTP entry is asked through it, every other one at its own port. Of several
-addresses that users may know, one that answers is enough.
+addresses that users may know, one that answers is enough. Where the firewall closes that port to
+this machine, Consul's health checks stand in.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from http import HTTPStatus
 
@@ -32,11 +33,18 @@ NO_SERVICE = "There is no such service"  # what the entry says of a path that le
 
 @dataclass(frozen=True, slots=True)
 class ServiceEndpoint:
-    """Where a service is asked: `addresses` are host and port; `path` is None unless it is HTTP."""
+    """Where a service is asked: `addresses` are host and port; `path` is None unless it is HTTP.
+
+    `nodes` have its healthy instances. `direct`: the addresses are its own, not a load balancer's.
+    `closed`: they do not admit this machine.
+    """
 
     service: str
     addresses: tuple[tuple[str, int], ...]
     path: str | None = None
+    nodes: frozenset[str] = frozenset()
+    direct: bool = False
+    closed: bool = False
 
     def knows(self, host: str) -> bool:
         """Some users have only this address of it."""
@@ -45,6 +53,8 @@ class ServiceEndpoint:
     @property
     def text(self) -> str:
         """For people."""
+        if self.closed:
+            return "its health checks in Consul"
         head, tail = ("", "") if self.path is None else ("http://", self.path)
         return " or ".join(f"{head}{host}:{port}{tail}" for host, port in self.addresses)
 
@@ -62,16 +72,25 @@ class Sample:
 class Outage:
     """`silent`: the longest time without an answer, in seconds. `before`: it answered at first.
 
-    `alone`: it answered while the host was out.
+    `alone`: it answered while the host was out. `moved`: it answers again from other hosts.
     """
 
     silent: float
     before: bool
     alone: bool
+    moved: bool = False
+
+    @property
+    def survived(self) -> bool:
+        """Whether it does without the host, even if its restart outlasted the outage."""
+        return self.before and (self.alone or self.moved)
 
 
-def judge(samples: Sequence[Sample], back: float) -> Outage:
-    """What the samples of a service say; `back` is when the host began to come back. Pure."""
+def judge(samples: Sequence[Sample], back: float, *, moved: bool = False) -> Outage:
+    """What the samples of a service say. Pure.
+
+    `back` is when the host began to come back. `moved`: the service has left that host.
+    """
     longest, began = 0.0, None
     for sample in samples:
         if not sample.answered and began is None:
@@ -85,6 +104,7 @@ def judge(samples: Sequence[Sample], back: float) -> Outage:
         silent=longest,
         before=bool(samples) and samples[0].answered,
         alone=bool(out) and out[-1].answered,
+        moved=moved and bool(samples) and samples[-1].answered,
     )
 
 
@@ -96,14 +116,15 @@ def doors(
     found = []
     for name in sorted(deployed):
         service = catalogue.service(name) if name in catalogue.names() else None
+        instances = consul.catalog.service(name, stale=True)
+        nodes = frozenset(each.node for each in instances if each.passing)
         if service and service.routed_by == HAPROXY and entry:
-            found.append(ServiceEndpoint(name, entry, f"/{name}/"))
+            found.append(ServiceEndpoint(name, entry, f"/{name}/", nodes))
         elif service and service.expose and entry:
-            found.append(
-                ServiceEndpoint(name, tuple((host, service.expose.port) for host, _ in entry))
-            )
-        elif places := _places(consul.catalog.service(name, stale=True)):
-            found.append(ServiceEndpoint(name, places))
+            exposed = tuple((host, service.expose.port) for host, _ in entry)
+            found.append(ServiceEndpoint(name, exposed, nodes=nodes))
+        elif places := _places(instances):
+            found.append(ServiceEndpoint(name, places, nodes=nodes, direct=True))
     return tuple(found)
 
 
@@ -125,9 +146,12 @@ class Meter:
     def __init__(self, look: Callable[[], Sequence[ServiceEndpoint]]) -> None:
         """`look` tells the doors as they are now. Later it may raise `BobError`."""
         self._look = look
-        self.doors: Mapping[str, ServiceEndpoint] = {door.service: door for door in look()}
+        self.doors: Mapping[str, ServiceEndpoint] = {
+            door.service: replace(door, closed=_is_closed(door)) for door in look()
+        }
         """Where services were asked at first, by name."""
         self._doors = dict(self.doors)
+        self._nodes = {name: door.nodes for name, door in self.doors.items()}
         self.samples: dict[str, list[Sample]] = {name: [] for name in self._doors}
         self._over = threading.Event()
         works: list[Callable[[], None]] = [partial(self._measure, name) for name in self._doors]
@@ -151,25 +175,46 @@ class Meter:
         ):
             self._over.wait(INTERVAL)
         self._over.set()
+        self._refresh()
         return self.samples
+
+    def moved_from(self, host: str) -> set[str]:
+        """Return the services that were healthy on a host at first, and now are only on others."""
+        return {
+            name
+            for name, door in self.doors.items()
+            if host in door.nodes and (now := self._nodes.get(name)) and host not in now
+        }
 
     def _measure(self, service: str) -> None:
         while not self._over.is_set():
             asked = time.monotonic()
-            answered = answers(self._doors[service])
+            if self.doors[service].closed:
+                answered = bool(self._nodes.get(service))
+            else:
+                answered = answers(self._doors[service])
             self.samples[service].append(Sample(asked, time.monotonic(), answered))
             self._over.wait(INTERVAL)
 
     def _renew(self) -> None:
         """Instances start elsewhere, at other addresses."""
         while not self._over.wait(RENEW_SECONDS):
-            try:
-                found = self._look()
-            except BobError:  # it is being tried how the cluster does without one of its servers
-                continue
-            for door in found:
-                if door.service in self._doors and door.addresses:
-                    self._doors[door.service] = door
+            self._refresh()
+
+    def _refresh(self) -> None:
+        try:
+            found = self._look()
+        except BobError:  # it is being tried how the cluster does without one of its servers
+            return
+        self._nodes = {door.service: door.nodes for door in found}
+        for door in found:
+            if door.service in self._doors and door.addresses:
+                self._doors[door.service] = door
+
+
+def _is_closed(door: ServiceEndpoint) -> bool:
+    """Whether a service is healthy, but its own port does not answer this machine."""
+    return door.direct and bool(door.nodes) and not answers(door)
 
 
 def answers(door: ServiceEndpoint) -> bool:

@@ -29,9 +29,9 @@ def only_copy(view: ClusterView, node: str, catalogue: Catalogue) -> Iterator[Sa
         document = view.services.get(name)
         if document is None or name not in known.names():
             continue
-        wanted = parse_spec(document).count
-        left = instances_elsewhere(view, view.jobs[name], node)
-        if left >= known.service(name).least(wanted):
+        spec = parse_spec(document)
+        wanted, left = spec.count, instances_elsewhere(view, view.jobs[name], node)
+        if not spec.nodes or left >= known.service(name).least(wanted):
             continue
         if not left:
             yield SafetyCheck(

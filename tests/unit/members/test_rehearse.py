@@ -215,6 +215,7 @@ def test_nobody_accepts_the_end_of_a_cluster_with_two_servers() -> None:
         ("registry", 2, 2, ""),  # each instance has everything
         ("registry", 3, 1, "registry has its data only on n2"),
         ("memcached", 1, 1, ""),  # it starts elsewhere
+        ("glance", 1, 1, ""),  # its data is in Ceph
     ],
 )
 def test_data_that_would_be_away_is_accepted_by_name(
@@ -227,7 +228,10 @@ def test_data_that_would_be_away_is_accepted_by_name(
         for name in ("n2", "n3", "n4")[:running]
     )
     job = replace(job, id=service, name=service, allocations=instances)
-    view = changed(view, jobs={service: job}, services={service: {"count": wanted}})
+    pinned = [] if service in ("glance", "memcached") else ["n2", "n3", "n4"][:wanted]
+    view = changed(
+        view, jobs={service: job}, services={service: {"count": wanted, "nodes": pinned}}
+    )
     found = list(Rehearse(world.catalogue).guards(REQUEST, view))
     assert [guard.name for guard in found] == ["data"] * bool(reason)
     assert all(guard.reason.startswith(reason) for guard in found)

@@ -93,3 +93,35 @@ def test_a_cluster_without_services_keeps_nobody_waiting() -> None:
     meter = Meter(list)
     meter.start()
     assert meter.stop(60) == {}
+
+
+def test_a_service_that_restarts_elsewhere_survives_a_shorter_outage():
+    late, never = samples("." + "x" * 40 + "."), samples("." + "x" * 40)
+    assert judge(late, BACK, moved=True).survived
+    assert not judge(late, BACK).survived
+    assert not judge(never, BACK, moved=True).survived
+
+
+@pytest.mark.parametrize(
+    ("after", "moved"), [({"n1"}, {"x"}), ({"n2"}, set()), ({"n1", "n2"}, set()), (set(), set())]
+)
+def test_a_service_has_moved_if_only_other_hosts_run_it(after, moved):
+    nodes = iter(({"n2"}, after))
+    meter = Meter(lambda: [ServiceEndpoint("x", (), nodes=frozenset(next(nodes)))])
+    meter.stop()
+    assert meter.moved_from("n2") == moved
+
+
+@pytest.mark.parametrize("direct", [True, False])
+def test_health_checks_stand_in_for_a_port_behind_the_firewall(monkeypatch, direct):
+    monkeypatch.setattr(outages, "RENEW_SECONDS", 0.05)
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        found = [ServiceEndpoint("x", (closed.getsockname(),), None, frozenset({"n1"}), direct)]
+        meter = Meter(lambda: list(found))
+        meter.start()
+        assert meter.samples["x"][0].answered is direct
+        assert ("Consul" in meter.doors["x"].text) is direct
+        found.clear()
+        wait_for(lambda: not meter.samples["x"][-1].answered, what="an outage", deadline=60)
+        meter.stop()
