@@ -14,6 +14,7 @@ from bob.clients.http import Answer, Unreachable
 from bob.errors import Permanent
 from computeha.evacuation.facts import Call, HostFacts, Move, MoveState, Service, Verb, Vm, VmState
 from computeha.evacuation.session import Entrance, Login
+from computeha.evacuation.session import Pass as Pass  # a released name of this module
 
 VERSION = "2.93"  # of Debian 12; from 2.95 on a VM that was evacuated stays off
 # Later ones sort, and then leave out what a database does not answer for, without a word.
