@@ -11,7 +11,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from bob.clients.nomad.jobs import Job
+from bob.clients.nomad.jobs import Job, map_tasks
 from bob.keys import CA_CERTIFICATES
 
 # A task's environment and the CAs do not change while it runs.
@@ -20,11 +20,7 @@ CONSTANT = re.compile(rf'\{{\{{ (env ["`]\w+["`]|key "{CA_CERTIFICATES}\w+") \}}
 
 def render_once(job: Job) -> Job:
     """Return the job with `Once` on its constant templates."""
-    groups = [
-        {**group, "Tasks": [_marked(task) for task in group.get("Tasks") or ()]}
-        for group in job["TaskGroups"]
-    ]
-    return {**job, "TaskGroups": groups}
+    return map_tasks(job, _marked)
 
 
 def _marked(task: dict[str, Any]) -> dict[str, Any]:

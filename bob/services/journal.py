@@ -13,7 +13,7 @@ from typing import Any
 
 from bob.clients.http import Refused, Unreachable
 from bob.clients.nomad import Nomad
-from bob.clients.nomad.jobs import STDERR, STDOUT, Job, TaskPlace
+from bob.clients.nomad.jobs import STDERR, STDOUT, Job, TaskPlace, map_tasks
 from bob.errors import BobError, Temporary
 from bob.services.batch import COMPLETE, BatchJob
 from bob.services.catalogue import own_catalogue
@@ -32,11 +32,7 @@ def identifier(service: str, task: str) -> str:
 
 def to_journal(job: Job) -> Job:
     """The job with its Docker and raw_exec tasks logging to the journal."""
-    groups = [
-        {**group, "Tasks": [_journaled(job["ID"], task) for task in group.get("Tasks") or ()]}
-        for group in job["TaskGroups"]
-    ]
-    return {**job, "TaskGroups": groups}
+    return map_tasks(job, lambda task: _journaled(job["ID"], task))
 
 
 def _journaled(service: str, task: dict[str, Any]) -> dict[str, Any]:

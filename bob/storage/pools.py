@@ -131,7 +131,8 @@ class Pools(Step[OperationContext]):
         self, context: OperationContext, pools: Mapping[str, Mapping[str, Any]]
     ) -> tuple[dict[str, Layout], dict[str, str]]:
         """The layout of each pool, and the device class that is wanted for it."""
-        known, zone, ceph = record.read(context), zones(context.view()), record.ceph(context)
+        view = context.view()
+        known, zone, ceph = record.read(context), zones(view), record.ceph(context)
         crush, df = ceph.get("osd crush dump"), ceph.get("df")
         kinds = {each["id"]: each.get("class", "") for each in crush["devices"]}
         devices = [
@@ -143,7 +144,7 @@ class Pools(Step[OperationContext]):
         new = {name: placement.default_class(name, spread) for name in POOLS if name not in pools}
         classes = {**known.classes, **new}
         stored = sum(pool["stats"]["stored"] for pool in df["pools"])
-        small = context.view().cluster.size == "small"
+        small = view.cluster.size == "small"
         layouts = {
             name: layout(
                 name, classes.get(name, ""), devices, _domain(pools.get(name)), stored, small=small

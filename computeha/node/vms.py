@@ -285,6 +285,7 @@ class Roster:
             for pid in due
             if self._processes.is_vm(pid)
         }
+        # A probe that has exited meanwhile has no command line, hence the second `is_vm`.
         self._names = {
             pid: name
             for pid, name in names.items()

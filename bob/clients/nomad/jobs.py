@@ -6,7 +6,7 @@ calls tells how a registered one comes up.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from http import HTTPStatus
 from typing import Any
@@ -244,6 +244,15 @@ class Rollouts(Calls):
         for stub in sorted(known, key=lambda each: int(each["CreateIndex"])):
             newest[stub["NodeName"]] = stub
         return newest
+
+
+def map_tasks(job: Job, change: Callable[[dict[str, Any]], dict[str, Any]]) -> Job:
+    """Return a copy of the job with `change` applied to every task."""
+    groups = [
+        {**group, "Tasks": [change(task) for task in group.get("Tasks") or ()]}
+        for group in job["TaskGroups"]
+    ]
+    return {**job, "TaskGroups": groups}
 
 
 def _message(events: Sequence[Mapping[str, Any]]) -> tuple[str, str]:

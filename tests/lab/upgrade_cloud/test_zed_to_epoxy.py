@@ -67,7 +67,7 @@ def old(without_orphans: None, tmp_path_factory: pytest.TempPathFactory) -> Iter
     home = tmp_path_factory.mktemp("zed")
     with sandboxes() as bring_up:
         lab = Released(bring_up("zed", 3), home / "state", unpacked(home, ZED_COMMIT))
-        # A host would build them anew in each run, and the release races with its registry's sync.
+        # A host would rebuild them in each run, and the release races with its registry's sync.
         today = Lab(lab.sandbox, lab.state)
         today.bob("images", "build", "--release", "zed", *IMAGES, seconds=BUILD_SECONDS)
         today.bob("images", "build", "--release", "zed", *MIGRATIONS, seconds=BUILD_SECONDS)
