@@ -69,11 +69,16 @@ def connect(settings: Settings) -> Any:
 
 
 def ensure_all(keystone: Any, settings: Settings) -> None:
-    """Every user with its password and roles, and the endpoints of those that have one."""
+    """Create or update each service's user, roles and endpoints.
+
+    It writes only what differs, because each write empties the caches of all Keystone workers.
+    """
     project = keystone.find_project("service") or keystone.create_project(
         name="service", domain_id="default"
     )
     roles = [keystone.find_role(name) or keystone.create_role(name=name) for name in ROLES]
+    assignments = keystone.role_assignments(scope_project_id=project.id)
+    assigned = {(each.user["id"], each.role["id"]) for each in assignments if each.user}
     for name, password in settings.passwords.items():
         user = keystone.find_user(name)
         if user is None:
@@ -85,9 +90,11 @@ def ensure_all(keystone: Any, settings: Settings) -> None:
             if not keystone.post("/auth/tokens", json=body, authenticated=False).ok:
                 keystone.update_user(user, password=password)
         for role in roles:
-            if role.name == "admin" and name in VALIDATORS:
+            wanted = role.name != "admin" or name not in VALIDATORS
+            present = (user.id, role.id) in assigned
+            if present and not wanted:
                 keystone.unassign_project_role_from_user(project, user, role)
-            else:
+            elif wanted and not present:
                 keystone.assign_project_role_to_user(project, user, role)
     for name in ("keystone", *settings.passwords):
         if name in TYPES:

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
 
+from sidecars.openstack import keystone_passwords
 from sidecars.openstack.keystone_cache import Cache, Generation, is_change
 
 VERSIONS = ("", "/v3")  # health checks ask these, which must not need the database
@@ -90,6 +91,7 @@ def load() -> WSGIApplication:
     cache = Cache()
     cache.install()
     keystone = runpy.run_path("/usr/bin/keystone-wsgi-public")["application"]
+    keystone_passwords.install()
     shared = Generation(cfg.CONF.database.connection)
     return with_plain_catalog(with_cache(keystone, cache, shared, cfg.CONF), URLS)
 

@@ -71,11 +71,18 @@ class Keystone:
         assert region_id == "north"
         return [e for e in self.things.get("endpoint", []) if e.service_id == service_id]
 
+    def role_assignments(self, scope_project_id):
+        assert scope_project_id == self.find_project("service").id
+        yield SimpleNamespace(user=None, role={"id": "of a group"})
+        for _, user, role in self.assigned:
+            yield SimpleNamespace(user=vars(self.find_user(user)), role=vars(self.find_role(role)))
+
     def assign_project_role_to_user(self, project: Thing, user: Thing, role: Thing) -> None:
+        assert (project.name, user.name, role.name) not in self.assigned, "a needless write"
         self.assigned.add((project.name, user.name, role.name))
 
     def unassign_project_role_from_user(self, project: Thing, user: Thing, role: Thing) -> None:
-        self.assigned.discard((project.name, user.name, role.name))
+        self.assigned.remove((project.name, user.name, role.name))
 
     def urls(self, name: str) -> dict[str, str]:
         service = self.find_service(name)
@@ -103,6 +110,7 @@ def test_every_service_gets_a_user_with_roles_and_those_with_an_api_endpoints() 
 
 def test_who_only_validates_tokens_is_no_admin_any_more() -> None:
     keystone = Keystone(assigned={("service", "glance", "admin")})
+    keystone.create_user(name="glance", password="secret")
     ensure_all(keystone, SETTINGS)
     assert {role for _, user, role in keystone.assigned if user == "glance"} == {"service"}
 
