@@ -68,7 +68,7 @@ def test_the_job_of_a_service_is_parsed_and_planned(real_nomad: Nomad, name: str
     assert made.job["Meta"]["bob_generation"] == "1"
     for task in group["Tasks"]:
         texts = [template["EmbeddedTmpl"] for template in task["Templates"] or ()]
-        reads = any(re.search(r"\bkey(Or|Exists| )|service|node ", text) for text in texts)
+        reads = any(re.search(r"\bkey(Or|Exists| )|service|nodes? ", text) for text in texts)
         assert task["Consul"] is not None or not reads, task["Name"]
         for template in task["Templates"] or ():
             assert "nomadVar" not in template["EmbeddedTmpl"] or template["DestPath"].startswith(
