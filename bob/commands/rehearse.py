@@ -194,7 +194,10 @@ def _report(
     back, last = ended.step("back").started, ended.step("back").finished
     began = over - (last - back).total_seconds() if back and last else over
     doors, moved = meter.doors, meter.moved_from(ended.target)
-    found = {name: judge(each, began, moved=name in moved) for name, each in samples.items()}
+    found = {
+        name: judge(each, began, moved=name in moved, seconds=ended.params["seconds"])
+        for name, each in samples.items()
+    }
     lost = [name for name, outage in found.items() if outage.before and not outage.survived]
     error = failure(ended)
     view = {

@@ -25,8 +25,11 @@ from bob.services.tls.endpoint import HAPROXY, shared_address
 from bob.waiting import Deadline
 
 ANSWER_SECONDS = 1.5
+SLOW_SECONDS = 10.0  # for an HTTP response after a failed probe: the service may only be busy
+WINDOW_SECONDS = 15.0
 FIRST_SECONDS = 10.0
 INTERVAL = 0.2
+BUSY_INTERVAL, BUSY_SECONDS = 1.0, 0.1  # probes must not add to the load of a service this slow
 RENEW_SECONDS = 2.0  # between two looks at where the instances of a service are
 NO_SERVICE = "There is no such service"  # what the entry says of a path that leads nowhere
 
@@ -86,10 +89,14 @@ class Outage:
         return self.before and (self.alone or self.moved)
 
 
-def judge(samples: Sequence[Sample], back: float, *, moved: bool = False) -> Outage:
+def judge(
+    samples: Sequence[Sample], back: float, *, moved: bool = False, seconds: float = 0.0
+) -> Outage:
     """What the samples of a service say. Pure.
 
-    `back` is when the host began to come back. `moved`: the service has left that host.
+    `back` is when the host began to come back, after an outage of `seconds`. Any answer near the
+    end of the outage counts, because a busy service misses single probes. `moved`: the service has
+    left that host.
     """
     longest, began = 0.0, None
     for sample in samples:
@@ -100,10 +107,12 @@ def judge(samples: Sequence[Sample], back: float, *, moved: bool = False) -> Out
     if began is not None:
         longest = max(longest, samples[-1].over - began)
     out = [sample for sample in samples if sample.over <= back]
+    since = back - min(seconds / 2, WINDOW_SECONDS)
+    last = [sample for sample in out if sample.asked >= since] or out[-1:]
     return Outage(
         silent=longest,
         before=bool(samples) and samples[0].answered,
-        alone=bool(out) and out[-1].answered,
+        alone=any(sample.answered for sample in last),
         moved=moved and bool(samples) and samples[-1].answered,
     )
 
@@ -187,14 +196,17 @@ class Meter:
         }
 
     def _measure(self, service: str) -> None:
+        answered = True
         while not self._over.is_set():
             asked = time.monotonic()
             if self.doors[service].closed:
                 answered = bool(self._nodes.get(service))
             else:
-                answered = answers(self._doors[service])
-            self.samples[service].append(Sample(asked, time.monotonic(), answered))
-            self._over.wait(INTERVAL)
+                answered = answers(self._doors[service], patient=not answered)
+            over = time.monotonic()
+            self.samples[service].append(Sample(asked, over, answered))
+            busy = answered and self._doors[service].path and over - asked > BUSY_SECONDS
+            self._over.wait(BUSY_INTERVAL if busy else INTERVAL)
 
     def _renew(self) -> None:
         """Instances start elsewhere, at other addresses."""
@@ -217,39 +229,41 @@ def _is_closed(door: ServiceEndpoint) -> bool:
     return door.direct and bool(door.nodes) and not answers(door)
 
 
-def answers(door: ServiceEndpoint) -> bool:
-    """One of the addresses answers within `ANSWER_SECONDS`; the others are not waited for."""
-    ask, path = (_connect, "") if door.path is None else (_get, door.path)
+def answers(door: ServiceEndpoint, *, patient: bool = False) -> bool:
+    """Whether one of the addresses answers within `ANSWER_SECONDS`, or `SLOW_SECONDS`."""
+    seconds = SLOW_SECONDS if patient else ANSWER_SECONDS
+    ask = _connect if door.path is None else partial(_get, path=door.path, seconds=seconds)
     if len(door.addresses) == 1:
-        return ask(*door.addresses[0], path)
+        return ask(*door.addresses[0])
     pool = ThreadPoolExecutor(max(len(door.addresses), 1))
     try:
-        asked = [pool.submit(ask, host, port, path) for host, port in door.addresses]
+        asked = [pool.submit(ask, host, port) for host, port in door.addresses]
         return any(one.result() for one in as_completed(asked))
     finally:
         pool.shutdown(wait=False)
 
 
-def _get(host: str, port: int, path: str) -> bool:
+def _get(host: str, port: int, path: str, seconds: float) -> bool:
     """Any answer of the service itself counts: not every one has something at its root."""
     try:
         with requests.Session() as session:
             session.trust_env = False  # a proxy of this machine does not know the cluster
             url = f"http://{host}:{port}{path}"
-            found = session.get(url, timeout=ANSWER_SECONDS, allow_redirects=False)
+            found = session.get(url, timeout=(ANSWER_SECONDS, seconds), allow_redirects=False)
     except requests.RequestException:
         return False
     nowhere = found.status_code == HTTPStatus.NOT_FOUND and found.text.startswith(NO_SERVICE)
     return found.status_code < HTTPStatus.INTERNAL_SERVER_ERROR and not nowhere
 
 
-def _connect(host: str, port: int, _: str) -> bool:
+def _connect(host: str, port: int) -> bool:
     """A router takes every connection, and closes it when no instance is there."""
     try:
         with socket.create_connection((host, port), ANSWER_SECONDS) as connection:
             connection.settimeout(INTERVAL)
-            return connection.recv(1) != b""
-    except TimeoutError:
-        return True  # it waits for us to speak
+            try:
+                return connection.recv(1) != b""
+            except TimeoutError:
+                return True  # it waits for us to speak
     except OSError:
         return False

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import socket
 import threading
+import time
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
@@ -72,6 +73,16 @@ def test_one_address_that_answers_is_enough(port: int) -> None:
         assert not answers(ServiceEndpoint("x", (nobody,)))
 
 
+def test_a_connection_that_times_out_is_no_answer(monkeypatch):
+    """A full backlog drops the SYN, like a host without power."""
+    monkeypatch.setattr(outages, "ANSWER_SECONDS", 0.05)
+    with (
+        socket.create_server(("127.0.0.1", 0), backlog=0) as full,
+        socket.create_connection(full.getsockname()),
+    ):
+        assert not answers(ServiceEndpoint("x", (full.getsockname(),)))
+
+
 def test_a_meter_follows_a_service_to_its_new_place(
     port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -125,3 +136,21 @@ def test_health_checks_stand_in_for_a_port_behind_the_firewall(monkeypatch, dire
         found.clear()
         wait_for(lambda: not meter.samples["x"][-1].answered, what="an outage", deadline=60)
         meter.stop()
+
+
+@pytest.mark.parametrize(
+    ("missed", "seconds", "alone"),
+    [(2, 30, True), (16, 30, False), (9, 10, False), (16, 600, False)],
+)
+def test_a_busy_service_may_miss_the_last_probes_of_the_outage(missed, seconds, alone):
+    seen = samples("." * (30 - missed) + "x" * missed + ".")
+    assert judge(seen, BACK, seconds=seconds).alone is alone
+
+
+def test_a_slow_service_gets_more_time_after_a_failed_probe(port, monkeypatch):
+    monkeypatch.setattr(outages, "ANSWER_SECONDS", 0.05)
+    monkeypatch.setattr(Page, "log_message", lambda *_: time.sleep(0.2))
+    meter = Meter(lambda: [ServiceEndpoint("x", (("127.0.0.1", port),), "/well/")])
+    meter.start()
+    wait_for(lambda: len(meter.samples["x"]) > 1, what="two probes", deadline=60)
+    assert meter.stop()["x"][1].answered
