@@ -92,7 +92,7 @@ def test_a_stack_is_made_changed_and_removed(
     # As a virtual machine reports to its stack: by a user of Heat's own domain.
     told = requests.post(
         made["address"], json={"status": "SUCCESS"}, headers={"X-Auth-Token": made["token"]},
-        timeout=60,
+        verify=admin.session.verify, timeout=60,
     )  # fmt: skip
     assert told.ok, told.text
 
