@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 SCHEMA = "bob/rehearse/1"
 LEAST_SECONDS, MOST_SECONDS = 10, 1800  # gossip needs 3 s for a loss, Nomad a few for the rest
-PATIENCE_SECONDS = 60.0  # after the host is back, for services that ran there alone
+PATIENCE_SECONDS = 300.0  # for a service that restarts; as long as a deployment gives it
 
 
 @operation()
@@ -49,7 +49,7 @@ def rehearse(
     """Fail a host on purpose, measure the downtime, and bring it back.
 
     The robot brings the host back even if this command is interrupted. Exits 9 if a service stayed
-    down.
+    down, or the host's VMs were not evacuated.
     """
     from bob.members.operations.rehearse import AGENTS, BMC
     from bob.operations.record import Request, new_id
@@ -187,6 +187,7 @@ def _report(
 
     `over` is when the operation had ended, on the clock of the samples.
     """
+    from bob.members.rehearsal.evacuation import await_evacuation
     from bob.operations.watch import failure
     from bob.services.outages import judge
     from inventory import NetworkName
@@ -200,12 +201,14 @@ def _report(
     }
     lost = [name for name, outage in found.items() if outage.before and not outage.survived]
     error = failure(ended)
+    with console.err.status(f"waiting until compute HA is done with {ended.target}"):
+        stuck = error is None and not await_evacuation(context.consul(), ended.target)
     view = {
         "schema": SCHEMA,
         "cluster": context.cluster,
         "host": ended.target,
         "by": ended.params["by"],
-        "came_through": not lost and error is None,
+        "came_through": not (lost or stuck or error),
         "services": [
             {
                 "name": name,
@@ -234,6 +237,11 @@ def _report(
         )
     if error:
         raise error
+    if stuck:
+        raise Degraded(
+            f"compute HA has not finished with {ended.target}, so its VMs may still be down",
+            cure=f"For the cause: bob ha explain {ended.target}",
+        )
     if lost:
         raise Degraded(
             f"{', '.join(lost)} would not have survived the loss of {ended.target}",

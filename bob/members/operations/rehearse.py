@@ -15,7 +15,7 @@ from bob.operations.step import OperationContext, Step
 from bob.services.catalogue import Catalogue, own_catalogue
 from bob.services.places import instances_elsewhere, instances_on
 from bob.services.specs import parse_spec
-from bob.state.view import MEMBER, ClusterView
+from bob.state.view import FENCED, MEMBER, ClusterView
 from inventory.names import COMPUTE
 
 BMC, AGENTS = "bmc", "agents"
@@ -96,11 +96,18 @@ class Rehearse(Kind):
                 )
         for guard in quorum_loss(view, node):
             raise Unsound(guard.reason, cure=guard.cure)
-        if (host := view.compute.get(node)) and host.waits:
-            raise NotYet(
-                f"the VMs of {node} are being evacuated: it is {host.stage}",
-                cure="Wait until they are running: bob ha status",
-            )
+        for name, host in sorted(view.compute.items()):
+            if host.waits:
+                raise NotYet(
+                    f"the VMs of {name} are being evacuated: it is {host.stage}",
+                    cure="Wait until they are running: bob ha status",
+                )
+            other = name != node and name in view.specs and view.specs[name].state == MEMBER
+            if other and host.stage == FENCED:
+                raise Unsound(
+                    f"{name} is still fenced: two hosts would be out of service at once",
+                    cure="Wait until it is in service: bob ha status",
+                )
 
     def guards(self, request: Request, view: ClusterView) -> Iterable[SafetyCheck]:
         yield from only_copy(view, request.target, self.catalogue)

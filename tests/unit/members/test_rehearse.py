@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from dataclasses import replace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from ulid import ULID
@@ -13,6 +14,7 @@ from bob.errors import (
     BobError,
     GuardRefused,
     LockLost,
+    NotYet,
     Permanent,
     PreflightRefused,
     ScopeHeld,
@@ -21,12 +23,12 @@ from bob.errors import (
 )
 from bob.keys import REHEARSALS
 from bob.members.operations.rehearse import Rehearse
-from bob.members.rehearsal import power
+from bob.members.rehearsal import evacuation, power
 from bob.operations.engine import Engine
 from bob.operations.record import Operation, Request, State
 from bob.operations.step import OperationContext
 from bob.operations.tasks import Tasks
-from bob.state.view import MAINTENANCE, ClusterView
+from bob.state.view import MAINTENANCE, ClusterView, ComputeHost
 from bob.waiting import Deadline
 from tests.unit.services.service_world import Quiet, World
 
@@ -235,3 +237,20 @@ def test_data_that_would_be_away_is_accepted_by_name(
     found = list(Rehearse(world.catalogue).guards(REQUEST, view))
     assert [guard.name for guard in found] == ["data"] * bool(reason)
     assert all(guard.reason.startswith(reason) for guard in found)
+
+
+@pytest.mark.parametrize("stage", ["fencing", "evacuating", "fenced", "unfencing"])
+def test_it_is_refused_until_another_host_is_back_in_service(world, stage):
+    view, kind = world.context(REQUEST).view(), Rehearse(world.catalogue)
+    kind.check(REQUEST, replace(view, held={}, compute={"n1": ComputeHost()}))
+    with pytest.raises(NotYet, match=f"n1 .* {stage}"):
+        kind.check(REQUEST, replace(view, held={}, compute={"n1": ComputeHost(stage=stage)}))
+
+
+@pytest.mark.parametrize(("polls", "done"), [(3, True), (100, False)])
+def test_the_evacuation_is_awaited_through_an_election(world, monkeypatch, polls, done):
+    busy, over = ({"n2": ComputeHost(stage=each)} for each in ("evacuating", "fenced"))
+    answers = Mock(side_effect=[Temporary("no leader"), *[busy] * polls, over])
+    monkeypatch.setattr(evacuation, "compute_hosts", answers)
+    limit = Deadline(60, world.context(REQUEST).clock)
+    assert evacuation.await_evacuation(world.consul, "n2", limit) is done
