@@ -146,3 +146,20 @@ def test_an_earlier_version_comes_back_from_nomads_memory(
     assert found is not None
     assert found["TaskGroups"][0]["Tasks"][0]["Config"]["args"] == ["601"]
     assert real_nomad.jobs.versions("nix") == ()
+
+
+def test_a_task_with_many_constant_files_keeps_its_variables(real_nomad, thing, tmp_path):
+    blocks = [f'destination = "local/{number}"\ndata = "{number}"' for number in range(8)]
+    blocks.append('destination = "local/env"\ndata = "WORD=kept"\nenv = true')
+    templates = "".join(f'template {{\n{each}\nchange_mode = "noop"\n}}\n' for each in blocks)
+    seen = tmp_path / "seen"
+    script = f'"-c", "echo $WORD $(cat local/7) >{seen}; exec sleep 60'
+    job = JOB.replace("/bin/sleep", "/bin/sh").replace('"60', script)
+    (tmp_path / "thing").mkdir()
+    (tmp_path / "thing/service.yaml").write_text(THING)
+    (tmp_path / "thing/job.nomad.hcl.j2").write_text(
+        job.replace("config {", templates + "config {")
+    )
+    plan(real_nomad, Catalogue(tmp_path), Settings(1))
+    text = wait_for(lambda: seen.exists() and seen.read_text(), what="its output", deadline=60)
+    assert text == "kept 7\n"
