@@ -76,7 +76,8 @@ def follow(context: LeaderContext, catalogue: Catalogue, name: str) -> None:
     before = spec.before
     if before and before.nodes == spec.nodes:
         before = before.model_copy(update={"nodes": nodes})
-    grown = grown.model_copy(update={"nodes": nodes, "before": before})
+    # Without a job version, the next cycle repeats the registration if it fails now.
+    grown = grown.model_copy(update={"nodes": nodes, "before": before, "job_version": None})
     change_spec(context.records, name, lambda now: grown if now == spec else now)
     repair(context, catalogue, name)
 

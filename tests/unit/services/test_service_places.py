@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
-from bob.errors import UsageError
+from bob.errors import Temporary, UsageError
 from bob.operations.duty import Do, Memory
 from bob.operations.record import Request
 from bob.services.catalogue import CountRule
@@ -218,6 +219,18 @@ def test_a_service_beside_another_follows_it_but_not_in_the_middle_of_its_update
     world.context(Request("x", "x")).records.change_node("n4", state="maintenance")
     assert keep(world, {}) == []
     assert world.spec("beside").nodes == ("n4",)
+
+
+def test_it_still_follows_after_a_registration_that_timed_out(world):
+    world.deploy("beside")
+    moved = world.spec("base").model_copy(update={"nodes": ("n3", "n4")})
+    world.consul.kv.put("bob/services/base", moved.model_dump_json())
+    timeout = patch("bob.services.duties.services.register", side_effect=Temporary("timed out"))
+    with timeout, pytest.raises(Temporary):
+        keep(world, {})
+    keep(world, {})
+    assert [c["RTarget"] for c in group(world, "beside")["Constraints"]] == ["n3,n4"]
+    assert keep(world, {}) == []
 
 
 def test_a_job_that_an_older_catalogue_made_follows_its_nodes_too(world: World) -> None:
