@@ -21,6 +21,7 @@ from sidecars.compute import (
     backups,
     ceph_queries,
     disk_bus,
+    evacuations,
     leftovers,
     remotefs,
     snapshots,
@@ -73,6 +74,7 @@ def main() -> None:
     backups.install()
     ceph_queries.install()
     disk_bus.install()
+    evacuations.install()
     leftovers.install()
     remotefs.install()
     snapshots.install()
