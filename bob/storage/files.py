@@ -70,6 +70,8 @@ TUNED = {
     },
     "mon": {
         "mon_osd_adjust_heartbeat_grace": False,
+        # A lone failure report about a busy OSD counts as a slow op until it is this old.
+        "osd_heartbeat_stale": 60,
         "mon_lease": 2,
         "mon_election_timeout": 2,
     },
