@@ -11,6 +11,7 @@ import pytest
 from bob.clients.nomad import Nomad
 from bob.services.catalogue import Catalogue, Service, Settings
 from bob.services.catalogue.catalogue import with_folder
+from bob.services.constant_files import render_once
 from bob.services.job_diff import unplaced
 from bob.services.jobs import definition, draft, register, register_as_planned
 from bob.services.specs import ServiceSpec
@@ -160,6 +161,7 @@ def test_a_task_with_many_constant_files_keeps_its_variables(real_nomad, thing, 
     (tmp_path / "thing/job.nomad.hcl.j2").write_text(
         job.replace("config {", templates + "config {")
     )
-    plan(real_nomad, Catalogue(tmp_path), Settings(1))
+    made = draft(real_nomad, Catalogue(tmp_path), "thing", wanted(thing.service("thing")))
+    register_as_planned(real_nomad, render_once(made.job))
     text = wait_for(lambda: seen.exists() and seen.read_text(), what="its output", deadline=60)
     assert text == "kept 7\n"
