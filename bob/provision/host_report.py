@@ -30,6 +30,22 @@ WIPING = "/run/bob-wiping.pid"  # who makes it bare, also by order of `bob reset
 PYTHON_VERSION = 'import ssl, sys; print("%d.%d" % sys.version_info[:2])'
 DISKS = ("/opt", "/var/lib", "/etc")
 
+
+def stop_listener(pid_file: str, grace: int = 0) -> str:
+    """Return a script that stops the port probe's listener, and waits until its ports are free.
+
+    One of another run gets `grace` seconds to finish. After that its run must have been killed.
+    """
+    return f"""p=$(cat {pid_file} 2>/dev/null)
+await_exit() {{
+  n=0; while grep -qs '^State:.[^ZX]' /proc/$p/status && [ $n -lt $(($1 * 10)) ]; do
+    n=$((n + 1)); sleep 0.1; done
+}}
+ours() {{ [ -n "$p" ] && grep -qsF {pid_file} /proc/$p/cmdline; }}
+if ours; then await_exit {grace}; ours && kill $p 2>/dev/null; await_exit 5; fi
+"""
+
+
 SCRIPT = rf"""
 LC_ALL=C; export LC_ALL
 PATH=$PATH:/usr/local/sbin:/usr/sbin:/sbin
@@ -76,8 +92,7 @@ for n in /sys/class/net/*/lower_*; do
   [ -e "$n" ] && say lower "$(basename "${{n%/*}}") ${{n##*/lower_}}"
 done
 command -v ip >/dev/null || for a in $(hostname -I); do say address "- $a"; done
-p=$(cat {KNOCKING} 2>/dev/null); n=0
-while [ -n "$p" ] && [ -e "/proc/$p" ] && [ $n -lt 60 ]; do n=$((n + 1)); sleep 0.2; done
+{stop_listener(KNOCKING, grace=12)}
 ss -Hltunp 2>/dev/null |
   sed -n 's/^\([a-z]*\) .*:\([0-9]*\) .*users:(("\([^"]*\)".*/program\t\1 \2 \3/p'
 for p in tcp tcp6; do

@@ -29,7 +29,7 @@ from bob.provision.host.port_findings import (
     ProbeListener,
     judge,
 )
-from bob.provision.host_report import KNOCKING, HostReport
+from bob.provision.host_report import KNOCKING, HostReport, stop_listener
 from inventory import Cluster, NetworkName, Node
 
 PATIENCE = 5.0  # two lost packets of a handshake take 3 s
@@ -297,12 +297,7 @@ def listen(host: Host, own: Sequence[Endpoint]) -> ProbeListener:
 
 def close(host: Host) -> None:
     """End what `listen` has begun, and wait until the ports are free."""
-    host.run(
-        f"p=$(cat {KNOCKING} 2>/dev/null) || exit 0; kill $p 2>/dev/null\n"
-        # One that has ended may stay in the list for a while: its ports are free.
-        "n=0; while grep -qs '^State:.[^ZX]' /proc/$p/status && [ $n -lt 50 ]; do\n"
-        "  n=$((n + 1)); sleep 0.1; done\n"
-    )
+    host.run(stop_listener(KNOCKING))
 
 
 def probe(host: Host, at: Iterable[Endpoint]) -> dict[Endpoint, str]:

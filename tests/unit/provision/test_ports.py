@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+import subprocess
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -198,3 +199,19 @@ def test_data_that_never_arrives_is_noticed(
         place = Endpoint("n1", "mgmt", "127.0.0.1", "tcp", small.getsockname()[1])
         heap = replace(place, protocol=BULK)
         assert ports.probe(host, [place, heap]) == {heap: SILENT}
+
+
+def test_the_listener_of_a_killed_run_is_stopped(tmp_path, monkeypatch):
+    monkeypatch.setattr(ports, "KNOCKING", str(tmp_path / "pid"))
+    monkeypatch.setattr(ports, "_FIREWALL", "")
+    host, place = Here(tmp_path), Endpoint("n1", "mgmt", "127.0.0.1", "tcp", free_port())
+    assert ports.listen(host, [place]).mine == {place}
+    host.run(ports.stop_listener(ports.KNOCKING, grace=1))
+    assert ports.probe_from_here([place]) == {place: ports.REFUSED}
+
+
+def test_a_process_with_a_reused_pid_is_left_alone(tmp_path):
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as other:
+        (tmp_path / "pid").write_text(str(other.pid))
+        Here(tmp_path).run(ports.stop_listener(str(tmp_path / "pid")))
+        assert other.poll() is None
