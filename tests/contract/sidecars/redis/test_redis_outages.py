@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -51,6 +52,9 @@ def test_the_newest_data_wins_over_a_host_that_was_off_for_longer(site: Hosts) -
     back = [host for host in ADDRESSES if host != old]
     master = site.settled(*back)  # sentinels have chosen it
     site.write(master, "new", copies=1)
+    stamp = partial(site.ask, back[0], "-n", "15", "GET", "bob:written")  # renewed once a second
+    before = stamp()
+    wait_for(lambda: stamp() != before, what="the new master's timestamp", deadline=SECONDS)
     site.off(*back)
     site.on(old, back[0])
     assert site.ask(site.settled(old, back[0]), "GET", "a") == "new"
