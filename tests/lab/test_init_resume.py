@@ -175,6 +175,10 @@ def test_killed_anywhere_and_started_again_it_ends_like_an_undisturbed_run(
     missed: set[str] = set()
     made: dict[str, bytes] = {}
     for stop in schedule():
+        record = operation(lab)
+        passed = record and record.step(stop.step).state is StepState.DONE
+        if passed and stop.signal is signal.SIGKILL:
+            continue  # the previous run was killed after it, and another would leave no trace
         run = Run(lab)
         run.wait(stop.step, during=stop.during)
         if stop.during:
