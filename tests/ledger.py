@@ -108,7 +108,8 @@ class Ledger:
     def _write(self, report, result):
         test = report.nodeid
         record = {"test": test, "result": result, "seconds": self._seconds[test], **self._run}
-        record |= {"sha256": digest(file_of(test)), "alone": "alone" in report.keywords}
+        record |= {"sha256": dict(report.user_properties).get("sha256")}
+        record |= {"alone": "alone" in report.keywords}
         with self._file.open("a") as file:
             file.write(f"\n{json.dumps(record)}")
 
@@ -118,6 +119,8 @@ class Ledger:
         done = {name for name, records in files.items() if self._counts(records)}
         config.hook.pytest_deselected(items=[e for e in items if file_of(e.nodeid) in done])
         items[:] = [each for each in items if file_of(each.nodeid) not in done]
+        for each in items:  # now, because the file may be edited while its tests run
+            each.user_properties.append(("sha256", digest(file_of(each.nodeid))))
 
     def pytest_runtest_logreport(self, report):
         test = report.nodeid

@@ -16,17 +16,20 @@ def run(tmp_path, monkeypatch):
     for name in ("a.py", "b.py", ledger.SUMMARY):
         (tmp_path / name).touch()
 
-    def started(commit="1111", resume="", failing="", stop=None):
+    def started(commit="1111", resume="", failing="", stop=None, edited=""):
         """Return the tests that were selected. Only the first `stop` of them run."""
         monkeypatch.setattr(ledger, "commit", lambda: commit)
         plugin = ledger.Ledger(tmp_path / "ledger", resume, worker=False)
-        items = [SimpleNamespace(nodeid=each) for each in TESTS]
+        items = [SimpleNamespace(nodeid=each, user_properties=[]) for each in TESTS]
         config = SimpleNamespace(hook=SimpleNamespace(pytest_deselected=lambda items: None))
         plugin.pytest_collection_modifyitems(config, items)
-        for test in (each.nodeid for each in items[:stop]):
+        if edited:
+            (tmp_path / edited).write_text("edited after the collection")
+        for test, properties in ((each.nodeid, each.user_properties) for each in items[:stop]):
             for when in ("setup", "call", "teardown"):
                 outcome = "failed" if f"{test} {when}" == failing else "passed"
                 report = pytest.TestReport(test, ("", 0, ""), {}, outcome, None, when)
+                report.user_properties = properties
                 plugin.pytest_runtest_logreport(report)
         return [each.nodeid for each in items]
 
@@ -99,4 +102,9 @@ def test_an_edited_file_runs_again(run, tmp_path):
     run()
     ledger.write_summary(results(tmp_path))
     (tmp_path / "b.py").write_text("edited")
+    assert run("2222", "any") == TESTS[2:]
+
+
+def test_a_file_that_was_edited_during_its_run_runs_again(run):
+    run(edited="b.py")
     assert run("2222", "any") == TESTS[2:]
