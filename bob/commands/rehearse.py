@@ -27,7 +27,6 @@ if TYPE_CHECKING:
 
 SCHEMA = "bob/rehearse/1"
 LEAST_SECONDS, MOST_SECONDS = 10, 1800  # gossip needs 3 s for a loss, Nomad a few for the rest
-PATIENCE_SECONDS = 300.0  # for a service that restarts; as long as a deployment gives it
 
 
 @operation()
@@ -53,6 +52,7 @@ def rehearse(
     """
     from bob.members.operations.rehearse import AGENTS, BMC
     from bob.operations.record import Request, new_id
+    from bob.services.deploy.run import HEALTHY_SECONDS
 
     seconds = parse_seconds(lasts, "--for")
     if not LEAST_SECONDS <= seconds <= MOST_SECONDS:
@@ -92,7 +92,7 @@ def rehearse(
     ended = attend(context, submitted.operation.id)
     over = time.monotonic()
     with console.err.status("waiting until every service responds"):
-        samples = meter.stop(PATIENCE_SECONDS)
+        samples = meter.stop(HEALTHY_SECONDS)
     _report(context, ended, meter, samples, over, options)
 
 
