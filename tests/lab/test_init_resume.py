@@ -152,6 +152,7 @@ def undisturbed(sandbox_factory: Factory, tmp_path_factory: pytest.TempPathFacto
     # The robot notes it at its first look; a run that is interrupted gets there before its end.
     kv = consul(lab).kv
     wait_for(lambda: kv.get(TUNING_KEY), what=TUNING_KEY, deadline=SETTLED_WITHIN, interval=1.0)
+    lab.sound()  # as the other run does: the first command adds a file to the state directory
     found = Undisturbed(durations(lab), end_state(lab))
     bob.sandbox.down(lab.sandbox.name)
     return found
