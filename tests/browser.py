@@ -25,6 +25,7 @@ from selenium.webdriver.support import expected_conditions as until
 from selenium.webdriver.support.wait import WebDriverWait
 
 DEADLINE = 300.0  # seconds; a page takes a few on a slow machine
+RELOADS = 5
 NOT_YET = (
     ElementClickInterceptedException, ElementNotInteractableException,
     StaleElementReferenceException,
@@ -48,9 +49,22 @@ class Browser:
         options.set_capability("goog:loggingPrefs", {"browser": "SEVERE"})
         self.driver = webdriver.Chrome(options, Service("/usr/bin/chromedriver"))
         self.driver.set_page_load_timeout(DEADLINE)
+        self._errors: list[dict] = []
+
+    def errors(self) -> list[dict]:
+        """Return all errors in the browser's log."""
+        self._errors += self.driver.get_log("browser")
+        return self._errors
 
     def open(self, url: str) -> None:
+        """Load a page. Chromium drops queued requests when another sandbox adds an address."""
+        known = len(self.errors())
         self.driver.get(url)
+        for _ in range(RELOADS):
+            if not any("ERR_NETWORK_CHANGED" in each["message"] for each in self.errors()[known:]):
+                return
+            known = len(self.errors())
+            self.driver.refresh()
 
     def visible(self, how: str, what: str) -> WebElement:
         """The element, as soon as it can be seen."""

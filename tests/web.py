@@ -142,7 +142,7 @@ class Console(Browser):
         others = re.compile(
             r"/nova-console/|htmx:(afterRequest|send|timeout)|Status Error Code 50[234]"
         )
-        logged = (each for each in self.driver.get_log("browser") if each["source"] != "network")
+        logged = (each for each in self.errors() if each["source"] != "network")
         return [each["message"] for each in logged if not others.search(each["message"])]
 
     def inspect(self, name):
