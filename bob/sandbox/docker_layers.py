@@ -13,6 +13,7 @@ from functools import partial
 from pathlib import Path
 from typing import IO
 
+from bob import releases
 from bob.images import store
 from bob.images.recipes import Recipes
 from bob.images.store import Layer
@@ -35,8 +36,12 @@ def ensure(say: Say) -> list[tuple[Layer, ...]]:
 
     They are hard links, because a rebuild deletes the layer that it supersedes.
     """
-    recipes = Recipes()
-    images = [layers for name in recipes.names() if (layers := store.built(recipes.chain(name)))]
+    images = [
+        layers
+        for recipes in (Recipes(release=release) for release in releases.known())
+        for name in recipes.names()
+        if (layers := store.built(recipes.chain(name)))
+    ]
     shared().mkdir(parents=True, exist_ok=True)
     for *_, layer in images:
         build_once(shared() / _name(layer), partial(_link, layer), say)

@@ -11,7 +11,10 @@ from typing import Any
 import pytest
 import yaml
 
+from bob.images import building
+from bob.images.recipes import Recipes
 from bob.keys import HA_PAUSE_KEY
+from bob.sandbox.equipment import Equipment
 from bob.services.release import release_of
 from tests.lab import fake_hypervisors
 from tests.lab.clouds import BUILD_SECONDS, Cloud, behind_router, new_key, said
@@ -65,13 +68,13 @@ class Used:
 @pytest.fixture(scope="module")
 def old(without_orphans: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cloud]:
     home = tmp_path_factory.mktemp("zed")
+    # First, so that the hosts start with their layers. A host would rebuild them in each run, and
+    # the release races with its registry's sync.
+    for release, names in (("zed", IMAGES + MIGRATIONS), ("epoxy", IMAGES)):
+        building.build(Recipes(release=release), names, fresh=False, say=print)
     with sandboxes() as bring_up:
-        lab = Released(bring_up("zed", 3), home / "state", unpacked(home, ZED_COMMIT))
-        # A host would rebuild them in each run, and the release races with its registry's sync.
-        today = Lab(lab.sandbox, lab.state)
-        today.bob("images", "build", "--release", "zed", *IMAGES, seconds=BUILD_SECONDS)
-        today.bob("images", "build", "--release", "zed", *MIGRATIONS, seconds=BUILD_SECONDS)
-        today.bob("images", "build", "--release", "epoxy", *IMAGES, seconds=BUILD_SECONDS)
+        hosts = bring_up("zed", 3, Equipment(one_nic=True))
+        lab = Released(hosts, home / "state", unpacked(home, ZED_COMMIT))
         share_layers(lab)
         lab.bob("init", "-f", write_inventory(lab), "--yes")
         cloud = Cloud(lab)
@@ -112,7 +115,7 @@ def test_the_changelogs_procedure_keeps_the_cloud_on_zed(used: Used) -> None:
     cloud = used.cloud
     with watching(cloud, used.vm["address"]) as seen:
         cloud.lab.bob("upgrade", "-f", write_inventory(cloud.lab, size="small"), "--yes")
-        for services in (("ceph",), ("cloud",), ("cinder", "barbican")):
+        for services in (("ceph",), ("cloud", "--no-test-vm"), ("cinder", "barbican")):
             cloud.bob("deploy", *services, "--yes", seconds=2 * BUILD_SECONDS)
     print(f"procedure: {seen}")
     assert release_of(consul(cloud.lab)) == "zed"
