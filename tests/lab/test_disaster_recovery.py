@@ -1,4 +1,7 @@
-"""The whole sandbox is destroyed, and its cloud comes back from the backup target."""
+"""The whole sandbox is destroyed, and its cloud comes back from the backup target.
+
+test_day_two.py does the same for the state of three servers.
+"""
 
 from __future__ import annotations
 
@@ -7,14 +10,14 @@ import time
 import pytest
 
 from tests.lab import day_two, ssh_guest
-from tests.lab.clouds import BUILD_SECONDS, given_or_new, new_key
+from tests.lab.clouds import BUILD_SECONDS, given_or_reduced, new_key
 from tests.lab.everyday import MARKS, inside, run
 
 pytestmark = [*MARKS[1:], pytest.mark.day_two]
 
 
 def test_a_file_is_read_over_ssh_on_new_hosts(without_orphans, tmp_path):
-    with given_or_new("disaster") as cloud:
+    with given_or_reduced("disaster") as cloud:
         ssh_guest.add(cloud, tmp_path)
         lab, key = cloud.lab, new_key(tmp_path)
         cloud.bob("user", "add", "dev", "--project", "lab", "--file", f"{tmp_path}/clouds.yaml")
