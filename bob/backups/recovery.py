@@ -39,6 +39,7 @@ from bob.keys import (
 )
 from bob.provision.host_report import CLAIM_FILE
 from bob.services.specs import read_specs
+from bob.state import bmc_accounts
 from bob.state.cluster_records import ClusterRecords
 from bob.state.operator_context import Context
 from bob.state.view import RECOVERY
@@ -48,6 +49,7 @@ from bob.waiting import wait_for
 from inventory import Cluster
 
 PROGRESS = "progress.json"
+HARDWARE = ("disks", "vm_nic", "bmc")
 
 
 class Recovery(BaseModel):
@@ -171,6 +173,22 @@ def adapt(consul: Consul, name: str, target: Target) -> None:
     cluster.put(STORAGE_REPORT_KEY, None)
     cluster.put(BACKUP_TARGETS + name, target.model_dump_json())
     records.update(cluster, name, url=target.url)
+
+
+def replace_hardware(consul: Consul, new: Cluster) -> None:
+    """Record the new hosts' disks, NICs and BMCs in place of those in the backup."""
+
+    def replaced(old: Cluster) -> Cluster:
+        nodes = tuple(
+            node.model_copy(update={key: getattr(new.node(node.name), key) for key in HARDWARE})
+            for node in old.nodes
+        )
+        return old.model_copy(update={"nodes": nodes})
+
+    cluster = ClusterRecords(consul)
+    cluster.change_cluster(replaced)
+    accounts = bmc_accounts.wanted(new.nodes, bmc_accounts.known(consul)) if new.compute_ha else {}
+    bmc_accounts.replace(cluster, accounts)
 
 
 def _run_only(consul: Consul, *services: str) -> None:

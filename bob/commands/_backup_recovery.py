@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from bob.backups.recovery import Recovery
     from bob.backups.target import Target
     from bob.state.operator_context import Context
+    from inventory import Cluster
 
 
 def recover(
@@ -66,14 +67,14 @@ def recover(
             state.close()
     with console.out.capture():  # its advice to deploy a cloud would mislead
         state.once("init", lambda: init(file=file, accept=["inventory-change"], yes=True))
-    _rebuild(context := Context.load(name), state, target)
+    _rebuild(context := Context.load(name), cluster, state, target)
     state.close()
     tell(f"{name} is back as of {when}. See: bob vm ls")
     if losses := records.read_all(context.consul())[state.target].errors.get(decide.RESTORE):
         raise Degraded(losses, cure="Delete what has no disk: bob vm rm, bob images rm.")
 
 
-def _rebuild(context: Context, state: Recovery, target: Target) -> None:
+def _rebuild(context: Context, cluster: Cluster, state: Recovery, target: Target) -> None:
     """The disks come before the database, because Nova then starts the VMs."""
     from bob.backups import recovery
     from bob.backups.cloud_state import CLUSTER, DATABASE
@@ -83,12 +84,15 @@ def _rebuild(context: Context, state: Recovery, target: Target) -> None:
     from bob.storage.record import RECORD
     from bob.upkeep.backup import run
 
+    def adapt() -> None:
+        recovery.adapt(context.management(), state.target, target)
+        recovery.replace_hardware(context.management(), cluster)
+
     def restore_cluster() -> None:
         with spinner() as say:
             run.restore(
                 context, state.directory / CLUSTER, target.key.encode(),
-                (DATA_LOSS, run.OLD_OPERATIONS), say,
-                lambda: recovery.adapt(context.management(), state.target, target),
+                (DATA_LOSS, run.OLD_OPERATIONS), say, adapt,
             )  # fmt: skip
         recovery.stop_services(context)
 

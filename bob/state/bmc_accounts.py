@@ -71,6 +71,11 @@ def remember(records: ClusterRecords, found: Mapping[str, Account]) -> None:
     _change(records, lambda accounts: accounts | dict(found))
 
 
+def replace(records: ClusterRecords, found: Mapping[str, Account]) -> None:
+    """Store these accounts, and remove all others."""
+    _change(records, lambda _: dict(found))
+
+
 def forget(records: ClusterRecords, node: str) -> None:
     """Have it forget that of a node."""
     _change(records, lambda accounts: {k: v for k, v in accounts.items() if k != node})

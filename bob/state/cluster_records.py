@@ -77,7 +77,7 @@ def too_much_at_once(operations: int, size: int) -> str:
 class ClusterRecords:
     """Reads need the right to read; `commit` carries out writes (`Elector.commit` of a leader)."""
 
-    def __init__(self, consul: Consul, commit: Commit = Txn.commit) -> None:
+    def __init__(self, consul: Consul, commit: Commit = lambda txn: txn.commit()) -> None:
         self._consul = consul
         self._commit = commit
 
