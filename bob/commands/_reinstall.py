@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, closing
 from typing import TYPE_CHECKING
 
@@ -35,19 +35,6 @@ def reinstall(context: Context) -> bool:
     if lost:
         follow(context, Request("replace-images", " ".join(lost), {"build": lost}))
     return bare or bool(lost)
-
-
-def next_steps(context: Context) -> Iterator[str]:
-    """What brings the data back, which a backup of the cluster does not hold."""
-    from bob.cloud.plan import has_ceph
-    from bob.database.state import SERVICE
-    from bob.services.specs import read_spec
-
-    yield "The services' packages and images are back on the hosts; see bob status."
-    if has_ceph(context.consul()):
-        yield "If all Ceph monitors are gone: bob storage recover."
-    if read_spec(context.consul(), SERVICE):
-        yield "If the database is gone: bob db restore FILE --accept data-loss."
 
 
 def _install(

@@ -35,7 +35,7 @@ def restore(
     from bob.commands._cluster import load_context
     from bob.commands._passphrase import passphrase
     from bob.state.operator_context import CONTEXT_FILE, Context
-    from bob.upkeep.backup import run, sealing
+    from bob.upkeep.backup import data_services, run, sealing
 
     with file.open("rb") as source:
         label = sealing.read_label(source, str(file))
@@ -54,11 +54,15 @@ def restore(
         return
     context = load_context(cluster)
     console.confirm(f"Restore {context.cluster} to {label.made}?", yes=yes)
+    running = data_services.running(context.management())
     with console.err.status("") as status:
         run.restore(context, file, key, accept or (), status.update)
     text = f"{context.cluster} was restored to {label.made}."
-    if _reinstall.reinstall(context):
-        text = " ".join((text, *_reinstall.next_steps(context)))
+    recorded = data_services.recorded(context.management())
+    if _reinstall.reinstall(context) or recorded - running:
+        run.replace_missing(context.nomad())
+        text += " The services' packages and images are on the hosts; see bob status."
+        text = " ".join((text, *(data_services.NEXT_STEPS[name] for name in sorted(recorded))))
     else:
         with console.err.status("") as status:
             run.await_services(context, status.update)
