@@ -7,6 +7,7 @@ Try = fun(F, G) -> try F() catch _:_ -> G() end end,
 Texts = fun(L) -> [atom_to_binary(N) || N <- L] end,
 Unloaded = fun() -> mnesia:table_info(rabbit_durable_queue, load_node) =:= unknown end,
 Down = fun() -> [V || V <- rabbit_vhost:list_names(), not rabbit_vhost_sup_sup:is_vhost_alive(V)] end,
+StartVhosts = fun() -> [rabbit_vhost_sup_sup:start_vhost(V) || V <- Down()] end,
 Leaderless = fun(Queues) ->
   [R || Q <- Queues, {R, _} <- [amqqueue:get_pid(Q)], is_pid(whereis(R)),
         ra_leaderboard:lookup_leader(R) =:= undefined]
@@ -40,7 +41,7 @@ Do = fun
   ("elect\n") ->
     Queues = rabbit_amqqueue:list_by_type(rabbit_quorum_queue),
     #{elections => length([catch ra:trigger_election({R, node()}) || R <- Leaderless(Queues)])};
-  ("vhosts\n") -> [rabbit_vhost_sup_sup:start_vhost(V) || V <- Down()], #{done => Down() =:= []};
+  ("vhosts\n") -> StartVhosts(), #{done => Down() =:= []};
   ("import " ++ File) ->
     {ok, Text} = file:read_file(string:trim(File)),
     #{done => rabbit_definitions:import_raw(Text) =:= ok}
@@ -56,6 +57,16 @@ Serve = fun Loop(Listener) ->
   end,
   Loop(Listener)
 end,
+% A node that imports a new vhost does not start it on peers that are still booting, yet waits 45 s
+% for them to run it. Nodes that boot together would block each other.
+spawn(fun Booting() ->
+  timer:sleep(1000),
+  case catch rabbit_boot_state:get() of
+    ready -> ok;
+    core_started -> catch StartVhosts(), Booting();
+    _ -> Booting()
+  end
+end),
 spawn(fun() ->
   Socket = os:getenv("BOB_STATUS"),
   {ok, Listener} = gen_tcp:listen(0, [{ifaddr, {local, Socket}}, {active, false}, {packet, line}]),
