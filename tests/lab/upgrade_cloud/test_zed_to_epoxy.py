@@ -3,6 +3,7 @@ OpenStack with a failure that rolls back, then OpenStack to the end."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 from ipaddress import IPv4Address
@@ -35,6 +36,8 @@ IMAGES = (
     "barbican", "cinder", "compute", "glance", "horizon", "keystone", "mariadb", "memcached",
     "neutron", "nova", "placement", "rabbitmq",
 )  # fmt: skip
+# The upgrade stops all instances of an API at once, so a second one would only take time.
+SINGLE = ("barbican", "cinder", "horizon", "neutron", "nova", "placement")
 MIGRATIONS = ("migrate-2023-1", "migrate-2024-1")
 BEFORE_COMMIT = frozenset(
     {"images", "check", "stop", "backup", "migrate-2023.1", "migrate-2024.1", "migrate-2025.1"}
@@ -76,10 +79,14 @@ def old(without_orphans: None, tmp_path_factory: pytest.TempPathFactory) -> Iter
         hosts = bring_up("zed", 3, Equipment(one_nic=True))
         lab = Released(hosts, home / "state", unpacked(home, ZED_COMMIT))
         share_layers(lab)
+        for file in (lab.packages / "jobs" / name / "service.yaml" for name in SINGLE):
+            file.write_text(re.sub(r"(?m)^count: .*", "count: 1", file.read_text()))
         lab.bob("init", "-f", write_inventory(lab), "--yes")
         cloud = Cloud(lab)
         cloud.bob("deploy", "cloud", "--yes", seconds=2 * BUILD_SECONDS)
         cloud.bob("deploy", "cinder", "barbican", "--yes", seconds=2 * BUILD_SECONDS)
+        for name in SINGLE:
+            cloud.bob("scale", name, "1", "--yes")
         yield cloud
 
 
