@@ -53,6 +53,7 @@ class Site(Generic[N]):
     service: str
     user: str
     program: str
+    release: str | None = None
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -108,7 +109,7 @@ class Site(Generic[N]):
 
     def _mount(self, node: Node) -> None:
         """The image of the service, as a container sees it."""
-        layers = image(self.service)
+        layers = image(self.service, self.release)
         upper, work = node.root.parent / "upper", node.root.parent / "work"
         for path in (node.root, upper, work):
             path.mkdir(parents=True)
@@ -197,8 +198,8 @@ class Site(Generic[N]):
         return "; ".join(f"{name}: {node.health()}" for name, node in self.nodes.items())
 
 
-def image(name: str) -> list[store.Layer]:
+def image(name: str, release: str | None = None) -> list[store.Layer]:
     """The layers of an image, built if need be."""
-    recipes = Recipes()
+    recipes = Recipes(release=release)
     building.build(recipes, [name], fresh=False, say=print)
     return list(store.needed(recipes.chain(name)))

@@ -35,3 +35,22 @@ def test_a_new_vhost_is_imported_and_runs_on_every_node(tmp_path):
         wait_for(lambda: evaluate(last, ALIVE) == "true", what="the vhost runs", deadline=120)
         assert evaluate(last, f"{STOP}, {ALIVE}") == "false"
         wait_for(lambda: evaluate(last, ALIVE) == "true", what="it runs again", deadline=120)
+
+
+@pytest.mark.parametrize("release", ["zed", "epoxy"])
+def test_nodes_that_boot_together_with_new_vhosts_do_not_block_each_other(
+    release, tmp_path, monkeypatch
+):
+    monkeypatch.setattr(Site, "release", release)
+    vhosts = [{"name": name} for name in ("nova", *map(str, range(30)))]
+    with Site(tmp_path) as site:
+        site.power_on()
+        site.wait_for()
+        site.power_off()
+        for config in (node.root / "etc/rabbitmq" for node in site.nodes.values()):
+            (config / "definitions.json").write_text(json.dumps({"vhosts": vhosts}))
+            with (config / "rabbitmq.conf").open("a") as file:
+                file.write("load_definitions = /etc/rabbitmq/definitions.json\n")
+        site.power_on()
+        site.wait_for()
+        assert [evaluate(node, ALIVE) for node in site.nodes.values()] == ["true"] * 3
