@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from functools import partial
 from pathlib import Path
 
-from bob import logs
 from bob.agent.monitoring import Monitoring
 from bob.agent.programs import Programs
+from bob.agent.pruning import Pruner
 from bob.clients.api import DEFAULT_TIMEOUT
-from bob.clients.consul import Consul, MemberStatus
+from bob.clients.consul import Consul
 from bob.clients.nomad import Nomad
 from bob.cloud.audit import Auditor
 from bob.daemon.metrics import Sample
@@ -34,50 +34,6 @@ from inventory import NetworkName
 
 RECORDS_SECONDS = 1.0  # between two looks at whether the cluster knows us
 ELECTION_PATIENCE = 60.0  # a blocking read takes 27 s at most
-FORGETTING_INTERVAL = 10.0  # a list of 300 members costs 5 ms of CPU for each network
-FORGETTING_PATIENCE = 60.0
-GONE = frozenset({MemberStatus.LEFT, MemberStatus.FAILED})
-
-
-class Forgetting:
-    """Prunes, on this server's own Consul agents, who is gone for good and no node any more.
-
-    An order to prune a member travels by gossip, which tells everybody of it a few times and then
-    no more: now and then a server never hears of it, and would list the removed node for years
-    (seen about once in ten removals of five nodes; Serf syncs states, but not prunings). So every
-    server looks at its own lists. What is being added or removed has its key, and is left alone.
-
-    `networks` has a client of this host's agent on each network, with the robot's rights.
-    """
-
-    def __init__(self, networks: Mapping[NetworkName, Consul]) -> None:
-        self._networks = networks
-
-    def run(self, stop: threading.Event, beat: Beat) -> None:
-        """Look every few seconds until `stop`. What cannot be read now is read later."""
-        beat(FORGETTING_PATIENCE)
-        while not stop.wait(FORGETTING_INTERVAL):
-            beat(FORGETTING_PATIENCE)
-            for network, consul in self._networks.items():
-                try:
-                    self._look(network, consul)
-                except BobError as error:
-                    logs.get().info("members not checked", network=network, error=str(error))
-
-    def _look(self, network: NetworkName, consul: Consul) -> None:
-        gone = [member.name for member in consul.agent.members() if member.status in GONE]
-        if not gone:
-            return
-        keys = self._networks[NetworkName.MGMT].kv.keys(NODES)
-        for name in strangers(gone, (key.removeprefix(NODES) for key in keys)):
-            logs.get().info("pruned", member=name, network=network)
-            consul.agent.force_leave(name)
-
-
-def strangers(gone: Iterable[str], nodes: Iterable[str]) -> list[str]:
-    """Who of those that are gone is no node; nobody while the cluster knows none yet."""
-    known = frozenset(nodes)
-    return [name for name in gone if known and name not in known]
 
 
 class Leading:
@@ -91,8 +47,6 @@ class Leading:
         self._node = config.node
         tokens = {net: token.get_secret_value() for net, token in config.robot.items()}
         self._networks = {net: _consul(net, token) for net, token in tokens.items()}
-        # Clients of its own: what the robot sends is refused while this agent does not lead.
-        self._forgetting = Forgetting({net: _consul(net, token) for net, token in tokens.items()})
         self._elector = Elector(
             _consul(NetworkName.MGMT, tokens[NetworkName.MGMT], timing.timeout),
             config.node,
@@ -111,8 +65,11 @@ class Leading:
         mgmt = self._networks[NetworkName.MGMT]
         self._storage = reporting.Reporting(mgmt, self.leads, self._elector.commit)
         self._auditor = Auditor(mgmt, self._nomad, self.leads, self._elector.commit)
-        unfenced = _consul(NetworkName.MGMT, tokens[NetworkName.MGMT])
+        # Separate clients: what the robot sends is refused while this agent does not lead.
+        agents = {net: _consul(net, token) for net, token in tokens.items()}
+        unfenced = agents[NetworkName.MGMT]
         nomad = partial(self._nomad, unfenced)
+        self._pruner = Pruner(agents, nomad)
         self._monitoring = Monitoring(config, unfenced, nomad, self._elector, self._robot.repairs)
         self._incidents = Recorder(self._networks, self.leads, self._elector.commit)
         self._web = WebUnit(config.node, unfenced)
@@ -124,7 +81,7 @@ class Leading:
         return {
             "election": self._elect,
             "robot": self._lead,
-            "forgetting": self._forgetting.run,
+            "forgetting": self._pruner.run,
             "cloud-audit": self._auditor.run,
             **self._monitoring.works(),
             **paced("incidents", self._incidents.step),

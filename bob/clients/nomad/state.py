@@ -369,14 +369,14 @@ class Operator(api.Operator):
         if reason := answer.json()["error"]:
             raise Unreachable(f"{answer.where}: {reason}", sent=True)
 
-    def force_leave(self, server: str, *, prune: bool = False) -> None:
+    def force_leave(self, server: str, *, prune: bool = False, locally: bool = False) -> None:
         """Have a server that is gone called left, no longer failed; its name in full: n4.global.
 
         With `prune` it is forgotten at once; but whom gossip does not know when the news comes
         around again is refused for five minutes when it comes back. Only servers can do this, so
-        the leader is asked.
+        the leader is asked, or with `locally` this client's own agent.
         """
-        leader = self.raft().leader
+        leader = None if locally else self.raft().leader
         host = leader.address.partition(":")[0] if leader else ""
         params: dict[str, str | int] = {"node": server}
         if prune:

@@ -8,10 +8,11 @@ from typing import Any
 
 import pytest
 
-from bob.agent import leading
-from bob.agent.leading import Forgetting, strangers
+from bob.agent import pruning
+from bob.agent.pruning import Pruner, strangers
 from bob.clients.consul import Member, MemberStatus
 from bob.clients.http import Unreachable
+from bob.clients.nomad.state import Server
 from bob.keys import NODES
 from inventory import NetworkName
 from tests.fakes.fake_consul import FakeConsul
@@ -38,6 +39,21 @@ class Silent(Agent):
     def members(self) -> Sequence[Member]:
         self.asked += 1
         raise Unreachable("no answer", sent=True)
+
+
+class NomadServer:
+    """Lists these servers. Only an order to itself prunes one: the leader's has got lost."""
+
+    def __init__(self, **servers):
+        self.known = servers
+        self.state = self.operator = self
+
+    def servers(self):
+        return [Server(name, "", status) for name, status in self.known.items()]
+
+    def force_leave(self, server, *, prune=False, locally=False):
+        if prune and locally:
+            del self.known[server.removesuffix(".global")]
 
 
 class Looks(threading.Event):
@@ -79,7 +95,7 @@ def test_only_who_is_no_node_is_strange(
 def test_it_prunes_on_every_network_whom_no_other_order_has_reached() -> None:
     mgmt = Agent(n1=MemberStatus.ALIVE, n5=MemberStatus.LEFT, n6=MemberStatus.ALIVE)
     storage = Agent(n1=MemberStatus.ALIVE, n2=MemberStatus.FAILED, n5=MemberStatus.FAILED)
-    Forgetting(networks(mgmt, storage, "n1", "n2")).run(Looks(1), lambda _: None)
+    Pruner(networks(mgmt, storage, "n1", "n2"), NomadServer).run(Looks(1), lambda _: None)
     assert set(mgmt.known) == {"n1", "n6"}, "who is alive is for the leader to judge"
     assert set(storage.known) == {"n1", "n2"}
 
@@ -87,6 +103,12 @@ def test_it_prunes_on_every_network_whom_no_other_order_has_reached() -> None:
 def test_a_network_that_does_not_answer_hinders_nothing() -> None:
     mgmt, storage = Silent(), Agent(n5=MemberStatus.LEFT)
     beats: list[float] = []
-    Forgetting(networks(mgmt, storage, "n1")).run(Looks(2), beats.append)
+    Pruner(networks(mgmt, storage, "n1"), NomadServer).run(Looks(2), beats.append)
     assert (mgmt.asked, storage.known) == (2, {})
-    assert beats == [leading.FORGETTING_PATIENCE] * 3
+    assert beats == [pruning.PATIENCE] * 7
+
+
+def test_a_removed_server_is_pruned_in_nomad():
+    nomad = NomadServer(n1="alive", n2="failed", n4="left", n5="failed", n6="alive")
+    Pruner(networks(Silent(), Agent(), "n1", "n2"), lambda: nomad).run(Looks(1), lambda _: None)
+    assert set(nomad.known) == {"n1", "n2", "n6"}
