@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 
 from bob.operations.kind import submit
 from bob.operations.record import ConsulStore, Request
@@ -72,7 +73,9 @@ def test_versions_that_do_not_follow_are_refused_before_anything_travels(three: 
     was, path = links(three), three.inventory.with_name("versions.yaml")
     for version, code, word in (("1.10.0", USAGE, "cannot be downgraded"),
                                 ("1.14.0", GUARD, "--accept version-skew")):  # fmt: skip
-        path.write_text(f"versions: {{nomad: {version}}}\n{three.inventory.read_text()}")
+        content = yaml.safe_load(three.inventory.read_text())
+        content["versions"] = content.get("versions", {}) | {"nomad": version}
+        path.write_text(yaml.safe_dump(content))
         assert word in three.bob("upgrade", "-f", str(path), "--yes", code=code).stderr
     assert links(three) == was
 
