@@ -26,6 +26,8 @@ LONGEST = (
     "test_remove_node.py", "cluster", "upkeep", "test_servers.py", "test_add_node.py",
     "test_init_resume.py",
 )  # fmt: skip
+# They destroy the cloud of their folder: after a failure, no other test could use it.
+DESTRUCTIVE = ("test_whole_site_lost.py", "test_disaster_recovery.py")
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -39,6 +41,10 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         return next((i for i, name in enumerate(LONGEST) if name in names), len(LONGEST))
 
     items.sort(key=place)
+    for last in [item for item in items if item.path.name in DESTRUCTIVE]:
+        end = max(i for i, item in enumerate(items) if item.path.parent == last.path.parent)
+        items.remove(last)
+        items.insert(end, last)
 
 
 @pytest.hookimpl(wrapper=True)

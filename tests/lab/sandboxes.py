@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import os
+import shutil
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import bob.sandbox
-from bob.sandbox import record
+from bob.sandbox import record, saved
 from bob.sandbox.equipment import Equipment
 from bob.sandbox.record import Sandbox
 from tests.lab.harness import Factory
@@ -35,6 +36,17 @@ def sandboxes() -> Iterator[Factory]:
 
     with ExitStack() as made:
         yield bring_up
+
+
+@contextmanager
+def saving(lab):
+    """Yield a function for `bob sandbox`, which returns its messages. The copy is removed."""
+    name = lab.sandbox.name
+    assert not (saved.home() / name).exists()
+    try:
+        yield lambda *words, code=0: lab.bob("sandbox", *words, "--name", name, code=code).stderr
+    finally:
+        shutil.rmtree(saved.home() / name, ignore_errors=True)
 
 
 def remove_orphans() -> None:

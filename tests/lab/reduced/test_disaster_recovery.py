@@ -1,0 +1,46 @@
+"""The whole sandbox is destroyed, and its cloud comes back from the backup target.
+
+test_day_two.py does the same for the state of three servers.
+"""
+
+from __future__ import annotations
+
+import time
+
+import pytest
+
+from tests.lab import day_two, ssh_guest
+from tests.lab.clouds import BUILD_SECONDS
+from tests.lab.everyday import MARKS, inside, run
+
+pytestmark = [*MARKS[1:], pytest.mark.day_two]
+
+
+def test_a_file_is_read_over_ssh_on_new_hosts(cloud, key, tmp_path):
+    ssh_guest.add(cloud, tmp_path)
+    lab = cloud.lab
+    cloud.bob("user", "add", "dev", "--project", "lab", "--file", f"{tmp_path}/clouds.yaml")
+    member = "--cluster", f"{tmp_path}/clouds.yaml"
+    lab.bob("launch", "precious", "--key", key, *ssh_guest.SIZE, *member)
+    cloud.bob("vm", "disk", "add", "precious", "1")
+    inside(cloud, "precious", "until [ -b /dev/vdb ]; do sleep 1; done")
+    inside(cloud, "precious", "echo survives | tee note | dd of=/dev/vdb conv=fsync")
+    cloud.bob("vm", "snapshot", "precious", "old")
+    with day_two.outside(lab, tmp_path) as target:
+        cloud.bob("backups", "target", "add", "offsite", *target)
+        cloud.bob("backups", "run", "--target", "offsite")
+    day_two.lose_everything(lab)
+
+    with day_two.outside(lab, tmp_path) as target:
+        hosts = f"--ssh-key={lab.sandbox.layout.ssh_key}", f"--file={tmp_path}/new.yaml"
+        began = time.monotonic()
+        lab.bob("backups", "recover", *target, *hosts, "--yes", seconds=2 * BUILD_SECONDS)
+        print(f"recovery: {time.monotonic() - began:.0f} s")
+        assert inside(cloud, "precious", "head -qn1 note /dev/vdb") == ["survives"] * 2
+        assert "precious" in lab.bob("vm", "ls", *member).stdout
+        assert "incomplete" in run(cloud, "vm", "rollback", "precious", "--yes").stderr
+        cloud.bob("launch", "fresh", "--key", key, *ssh_guest.SIZE, "--no-wait")
+        cloud.bob("vm", "rm", "fresh", "--yes")
+        cloud.bob("vm", "restore", "precious", "--as", "copy", "--target", "offsite")
+        assert "copy" in lab.bob("vm", "ls", *member).stdout
+        cloud.bob("vm", "backup", "precious", "--target", "offsite")
