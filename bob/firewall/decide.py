@@ -72,7 +72,7 @@ def _ports(
     yield from ((port, ()) for port in (*AGENTS, *(STORAGE if view.storage else ())))
     for name, spec in specs.items():
         for port in ports_of(catalogue.service(name)):
-            yield port, spec.nodes if port.owner == name else ()
+            yield port, spec.nodes if port.owner == name and not port.all_nodes else ()
     # VMs keep running after `bob undeploy compute`.
     if before and "compute" not in specs and any(e.owner == "compute" for e in before.closed):
         yield from ((port, ()) for port in ports_of(catalogue.service("compute")))

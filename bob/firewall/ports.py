@@ -16,7 +16,7 @@ CONSUL, NOMAD, CEPH = "consul", "nomad", "ceph"
 
 @dataclass(frozen=True)
 class Port:
-    """A fixed port or range."""
+    """A fixed port or range. With `all_nodes`, it is not limited to its owner's nodes."""
 
     owner: str
     title: str
@@ -24,6 +24,7 @@ class Port:
     first: int
     last: int
     protocol: str = TCP
+    all_nodes: bool = False
 
 
 def _one(owner: str, title: str, access: Access, port: int, protocol: str = TCP) -> Port:
@@ -58,4 +59,6 @@ def ports_of(service: Service) -> Iterator[Port]:
     if service.expose and service.expose.port not in service.ports.values():
         yield _one(service.expose.by, service.name, "public", service.expose.port)
     for each in service.port_ranges:
-        yield Port(service.name, each.title, each.access, *each.bounds, each.protocol)
+        yield Port(
+            service.name, each.title, each.access, *each.bounds, each.protocol, each.all_nodes
+        )

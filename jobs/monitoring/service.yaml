@@ -14,7 +14,7 @@ ports: {api: dynamic, health: dynamic}
 access: {}
 https: [api]
 port_ranges:
-  - {ports: 8586, title: InfluxDB}
+  - {ports: 8586, title: InfluxDB, all_nodes: true} # each server has a store
 certificates:
   server: {}
   store: {names: [monitoring-store.service.consul]}

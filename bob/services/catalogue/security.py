@@ -26,6 +26,8 @@ class PortRange(Part):
     title: str
     protocol: Literal["tcp", "udp"] = "tcp"
     access: Access = "cluster"
+    all_nodes: bool = False
+    """The ports are also in use on nodes that run no instance of the service."""
 
     @property
     def bounds(self) -> tuple[int, int]:

@@ -10,6 +10,7 @@ import pytest
 from bob.firewall.decide import decide
 from bob.firewall.duties.firewall import DUTY
 from bob.firewall.policy import Policy
+from bob.firewall.ruleset import Local, host_rules
 from bob.services.catalogue import own_catalogue
 from bob.services.jobs import definition
 from bob.state.view import ClusterView
@@ -53,6 +54,12 @@ def test_a_new_cluster_opens_only_its_public_ports():
 
 def test_the_port_of_a_service_that_is_not_deployed_belongs_to_the_site():
     assert not closed(decide(view(), CATALOGUE), 3306)
+
+
+def test_influxdb_is_closed_on_a_server_without_a_relay():
+    pinned = {name: current(name) | {"nodes": ["n1", "n2"]} for name in ("monitoring", "redis")}
+    rules = host_rules(decide(view(**pinned), CATALOGUE), Local("n3"))
+    assert ("8586" in rules, "6379" in rules) == (True, False)
 
 
 def test_an_upgraded_cluster_keeps_its_clients_until_the_inventory_has_a_setting():
