@@ -6,14 +6,14 @@ depends: [haproxy, mariadb, keystone, rabbitmq, glance]
 routed_by: haproxy
 pull: cinder
 needs_storage: true
-ports: {api: dynamic}
+ports: {api: dynamic, workers: dynamic}
 access: {}
 https: [api]
 certificates: {server: {}}
 checks:
   - {port: api, path: /healthcheck, interval: 5, timeout: 10, restart_after: 300}
-  # It gives up when the storage does not answer while it starts.
-  - {command: [/usr/bin/python3, /local/alive.py, cinder, scheduler, volume], interval: 30, timeout: 25, restart_after: 300}
+  # cinder-volume gives up if Ceph is down while it starts.
+  - {port: workers, path: /, interval: 5, timeout: 15, restart_after: 300}
 update: {healthy_after: 5, deadline: 600}
 upgrade:
   migrate: [cinder-manage db sync --bump-versions]

@@ -5,13 +5,13 @@ count: {by_size: {"1": 1, "2": 2}}
 depends: [haproxy, mariadb, keystone, rabbitmq, nova, neutron]
 routed_by: haproxy
 pull: heat
-ports: {api: dynamic}
+ports: {api: dynamic, workers: dynamic}
 access: {}
 https: [api]
 certificates: {server: {}}
 checks:
   - {port: api, path: /healthcheck, interval: 5, timeout: 10, restart_after: 300}
-  - {command: [/usr/bin/python3, /local/alive.py, heat, engine], interval: 30, timeout: 25, restart_after: 300}
+  - {port: workers, path: /, interval: 5, timeout: 15, restart_after: 300}
 update: {healthy_after: 5, deadline: 600}
 upgrade:
   migrate: [heat-manage db_sync]

@@ -5,7 +5,7 @@ count: {by_size: {"1": 1, "2": 2}}
 depends: [haproxy, mariadb, keystone, rabbitmq, placement, glance, neutron]
 routed_by: haproxy
 pull: nova
-ports: {api: dynamic, metadata: 8775, console: dynamic}
+ports: {api: dynamic, metadata: 8775, console: dynamic, workers: dynamic}
 access: {}
 https: [api, metadata, console]
 certificates:
@@ -14,7 +14,7 @@ certificates:
 # Above the pipeline that asks for a token. One process answers one request after another, and to start a VM takes some seconds.
 checks:
   - {port: api, path: /, interval: 5, timeout: 10, restart_after: 300}
-  - {command: [/usr/bin/python3, /local/alive.py, nova, conductor, scheduler], interval: 30, timeout: 25, restart_after: 300}
+  - {port: workers, path: /, interval: 5, timeout: 15, restart_after: 300}
 update: {healthy_after: 5, deadline: 600}
 upgrade:
   migrate: [nova-manage api_db sync, nova-manage db sync]
