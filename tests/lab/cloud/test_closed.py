@@ -108,9 +108,25 @@ def listeners(cloud: Cloud) -> Iterator[Listener]:
                     yield Listener(node.name, protocol, address, int(port), " ".join(process))
 
 
-def dropped(cloud: Cloud, node: str) -> int:
-    rules = cloud.lab.on(node, "nft list chain inet bob refuse")
-    return int(re.search(r"counter packets (\d+) bytes \d+ drop", rules)[1])
+def counters(cloud: Cloud) -> tuple[list[str], dict[str, int]]:
+    """Read the handle of each node's table, and how many packets it has dropped."""
+    nodes = (node.name for node in cloud.lab.sandbox.nodes)
+    rules = {node: cloud.lab.on(node, "nft --handle list table inet bob") for node in nodes}
+    dropped = re.compile(r"counter packets (\d+) bytes \d+ drop")
+    return (
+        [text.partition("\n")[0] for text in rules.values()],
+        {node: int(dropped.search(text)[1]) for node, text in rules.items()},
+    )
+
+
+def counted(cloud: Cloud, probe: Callable[[], str]) -> tuple[str, dict[str, int]]:
+    """Return a probe's output and each node's drops. A reload of a table resets its counter."""
+
+    def without_reload() -> tuple[str, dict[str, int]] | None:
+        (tables, before), output, (later, after) = counters(cloud), probe(), counters(cloud)
+        return (output, {n: after[n] - before[n] for n in after}) if tables == later else None
+
+    return await_true(without_reload, what="a probe between two reloads", deadline=LONG)
 
 
 def exposed(cloud: Cloud, run: Callable[[str], str]) -> list[str]:
@@ -118,10 +134,10 @@ def exposed(cloud: Cloud, run: Callable[[str], str]) -> list[str]:
     found = [each for each in listeners(cloud) if (each.protocol, each.port) not in ALLOWED]
     assert {4567, 5671, 8301, 16514, 25672} <= {each.port for each in found}
     assert any("qemu" in each.process for each in found)
-    before = {each.name: dropped(cloud, each.name) for each in cloud.lab.sandbox.nodes}
     asked = [[each.protocol, each.address, each.port, LOGINS.get(each.port)] for each in found]
-    answers = json.loads(run(shlex.join(["python3", "-c", PROBE, json.dumps(asked)])))
-    results = list(zip(found, answers, strict=True))
+    command = shlex.join(["python3", "-c", PROBE, json.dumps(asked)])
+    output, dropped = counted(cloud, lambda: run(command))
+    results = list(zip(found, json.loads(output), strict=True))
     mgmt = {node.addresses["mgmt"] for node in cloud.lab.sandbox.nodes}
     wrong = [
         f"{each}: {answer}"
@@ -129,9 +145,9 @@ def exposed(cloud: Cloud, run: Callable[[str], str]) -> list[str]:
         if answer not in ("refused", "login", "sent")
         and (answer != "no route" or each.address in mgmt)
     ]
-    for node, count in before.items():
+    for node, count in dropped.items():
         sent = [each for each, answer in results if answer == "sent" and each.node == node]
-        if dropped(cloud, node) - count < len(sent):
+        if count < len(sent):
             wrong.append(f"not all of these were dropped: {sent}")
     return wrong
 

@@ -11,7 +11,7 @@ from bob.keys import HA_HISTORY, HA_PAUSE_KEY
 from tests.lab import day_two
 from tests.lab.clouds import BUILD_SECONDS
 from tests.lab.end_state import consul
-from tests.lab.everyday import MARKS, inside, shown, tiny
+from tests.lab.everyday import MARKS, inside, removing_new_vms, tiny
 from tests.lab.harness import LONG, power
 from tests.lab.upgrade_cloud.probes import watching
 
@@ -46,13 +46,15 @@ def test_all_hosts_reboot_for_an_update_while_a_vm_answers(cloud, guest):
 
 
 def test_balancing_spreads_the_vms_of_a_crowded_host(cloud, key):
-    names = [vm["name"] for vm in tiny(cloud, key, "load", "--count", "3", "--memory", "2GB")]
-    for name in names:
-        cloud.bob("vm", "move", name, "n3")
-    cloud.bob("balance", "--yes")
-    assert len({shown(cloud, name)["host"] for name in names}) == 3
-    assert cloud.asked("balance", "--plan")["moves"] == []
-    cloud.bob("vm", "rm", *names, "--yes")
+    with removing_new_vms(cloud):
+        for vm in tiny(cloud, key, "load", "--count", "3", "--memory", "2GB"):
+            cloud.bob("vm", "move", vm["name"], "n3")
+        cloud.bob("balance", "--yes")
+        # Cores are scarcer than memory here, and every VM has one, also that of the other tests.
+        hosts = [vm["host"] for vm in cloud.asked("vm", "ls")["machines"]]
+        counts = [hosts.count(host) for host in day_two.hosts(cloud.lab)]
+        assert max(counts) - min(counts) == bool(len(hosts) % len(counts))
+        assert cloud.asked("balance", "--plan")["moves"] == []
 
 
 def test_after_a_shutdown_all_comes_back_and_nobody_was_fenced(cloud, guest):
