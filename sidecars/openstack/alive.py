@@ -27,7 +27,7 @@ from sidecars.runtime.health import answer_checks
 SILENT_SECONDS = 60  # OpenStack's `service_down_time`
 PASSED_SECONDS = 15.0  # a passing result is reused for this long
 SCRIPT_SECONDS = 25  # Nomad would leave a script running after its timeout
-TIMEOUT = 3
+TIMEOUT = 5
 CRITICAL = 2  # for Consul, exit code 1 is only a warning
 OK, UNAVAILABLE = 200, 503
 # Heat adds a row at each start.
