@@ -9,11 +9,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 import pytest
+import yaml
 
+from bob.provision.agents import CONSUL_RPC_PORT
 from bob.waiting import Deadline
 from inventory import NetworkName
 from tests.lab.end_state import under_way
-from tests.lab.ghosts import consul_of, forgotten, left_on, nomad_of, servers
+from tests.lab.ghosts import consul_of, forgotten, ghosts, left_on, nomad_of, servers
 from tests.lab.harness import Factory, Lab, await_true, power
 
 pytestmark = pytest.mark.nodes
@@ -57,6 +59,15 @@ def voters(lab: Lab, server: str) -> list[frozenset[str]]:
     """Of every raft, as one server sees it."""
     consul = [consul_of(lab, server, net).operator for net in NetworkName]
     return [o.raft(stale=True).voters for o in (*consul, nomad_of(lab, server).operator)]
+
+
+def trust_networks(lab: Lab, without: str) -> None:
+    """Open the firewall to the cluster's networks, which lets a removed host into gossip."""
+    content, file = yaml.safe_load(lab.inventory.read_text()), lab.inventory.with_name("open.yaml")
+    content["nodes"] = [node for node in content["nodes"] if node["name"] != without]
+    content["firewall"] = {"trusted": [each["cidr"] for each in content["networks"].values()]}
+    file.write_text(yaml.safe_dump(content))
+    lab.patiently("apply", "-f", str(file), "--yes")
 
 
 def test_an_unknown_node_is_refused(lab: Lab) -> None:
@@ -107,8 +118,17 @@ def test_a_dead_server_is_forgotten_and_kept_out_when_it_comes_back(lab: Lab) ->
     forgotten(lab, dead)
     healthy(lab)
 
-    power(lab.sandbox, [dead], "on")
     watcher = servers(lab)[0]
+    power(lab.sandbox, [dead], "on")
+    address = lab.sandbox.node(watcher).addresses["mgmt"]
+    dial = f"bash -c ': </dev/tcp/{address}/{CONSUL_RPC_PORT}' 2>&1"
+    await_true(
+        lambda: "refused" in lab.on(dead, dial, check=False),
+        what="the firewall refuses it", deadline=DEADLINE, interval=1.0,
+    )  # fmt: skip
+    assert ghosts(lab, dead) == []
+
+    trust_networks(lab, without=dead)
     await_true(
         lambda: f"{dead} was removed" in lab.status()["robot"]["sentence"],
         what="the robot tells of it", deadline=DEADLINE, interval=1.0,
