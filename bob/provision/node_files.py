@@ -290,7 +290,7 @@ def ha_gate(*, closed: bool) -> str:
 
 
 def wait_script() -> str:
-    """The script that keeps Nomad back until Consul has a leader; needs bash and coreutils."""
+    """The script that delays Nomad until Consul can serve it; needs bash and coreutils."""
     return render(
         "wait-for-consul.j2",
         config=NOMAD_CONFIG_DIR / nomad_config.CONFIG_FILE,

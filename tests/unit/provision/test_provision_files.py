@@ -16,7 +16,7 @@ from bob.paths import write_private
 from bob.provision import install, node_files
 from bob.provision.access import consul_access
 from bob.provision.agent_config import AgentConfig
-from bob.provision.agents import NOMAD_DATA_DIR, consul_agent
+from bob.provision.agents import NOMAD_CONFIG_DIR, NOMAD_DATA_DIR, consul_agent
 from bob.provision.node_files import health_files
 from bob.provision.rendering import NodeFile
 from bob.provision.resolver import Resolver, read_resolver, resolver_file
@@ -246,15 +246,21 @@ def test_systemd_resolved_gets_a_drop_in() -> None:
 
 
 @contextmanager
-def leader_answers(*answers: bytes) -> Iterator[int]:
-    """A Consul that gives these answers to /v1/status/leader, the last one for ever."""
+def leader_answers(*answers: bytes, statuses: list[int] | None = None) -> Iterator[int]:
+    """A Consul that gives these answers to /v1/status/leader, the last one for ever.
+
+    Requests with Nomad's token use up `statuses`, and are refused after that.
+    """
     left = list(answers)
 
     class Handler(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
-            assert self.path == "/v1/status/leader"
-            body = left.pop(0) if len(left) > 1 else left[0]
-            self.send_response(200)
+            if self.path == "/v1/status/leader":
+                status, body = 200, left.pop(0) if len(left) > 1 else left[0]
+            else:
+                assert (self.path, self.headers["X-Consul-Token"]) == ("/v1/agent/self", "secret")
+                status, body = statuses.pop(0) if statuses else 403, b"{}"
+            self.send_response(status)
             self.send_header("Content-Length", str(len(body)))
             self.end_headers()
             self.wfile.write(body)
@@ -274,7 +280,9 @@ def run_wait_script(folder: Path, port: int, seconds: int) -> subprocess.Complet
     script = folder / "wait"
     # The port comes last: one like 46012 holds the number of seconds too.
     text = node_files.wait_script().replace("60", str(seconds)).replace("/8500", f"/{port}")
-    script.write_text(text)
+    config = folder / "nomad.json"
+    config.write_text(json.dumps({"client": {}, "consul": {"token": "secret"}}, indent=2))
+    script.write_text(text.replace(str(NOMAD_CONFIG_DIR / config.name), str(config)))
     script.chmod(0o755)
     environment = {"PATH": os.environ["PATH"]}
     return subprocess.run(
@@ -282,10 +290,18 @@ def run_wait_script(folder: Path, port: int, seconds: int) -> subprocess.Complet
     )
 
 
-def test_the_wait_ends_when_consul_has_a_leader(tmp_path: Path) -> None:
-    with leader_answers(b'""', b"No cluster leader", b'"10.101.0.1:8300"') as port:
+def test_the_wait_ends_when_consul_has_a_leader_and_accepts_the_token(tmp_path: Path) -> None:
+    answers, statuses = (b'""', b"No cluster leader", b'"10.101.0.1:8300"'), [403, 403, 200]
+    with leader_answers(*answers, statuses=statuses) as port:
         done = run_wait_script(tmp_path, port, 20)
     assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
+    assert statuses == []
+
+
+def test_a_refused_token_delays_nomad_only_until_the_deadline(tmp_path: Path) -> None:
+    with leader_answers(b'"10.101.0.1:8300"') as port:
+        done = run_wait_script(tmp_path, port, 1)
+    assert done.returncode == 0 and "not accepted Nomad's token for 1 s" in done.stdout
 
 
 @pytest.mark.parametrize("listening", [True, False])
