@@ -1,10 +1,10 @@
 """Hosts that were taken out while they were dead, and are powered on again.
 
-Such a host has kept the keys of gossip and its certificates, so its Consul agents are let into the
-pools again, and one that was a server offers itself to every quorum. The tokens of its agents are
-gone: they register nothing, it gets no task, and its bob-agent reads nothing. What is left to do is
-done here at every look: it is taken out of every raft, it gets no instances, and people are told.
-When it is off again, it is forgotten again.
+The host firewall refuses such a host, unless it is in a trusted network or the firewall is off.
+Then its gossip keys and certificates let its Consul agents rejoin the pools, and a former server
+offers itself to every quorum. The tokens of its agents are gone: they register nothing, it gets no
+task, and its bob-agent reads nothing. This duty removes it from every Raft, makes it ineligible and
+warns the operator. When it is off again, it is forgotten again.
 
 What Consul gave to the instances that ran there stays valid: such tokens have no end, only the
 Nomad client that asked for one gives it back, and none tells whose it is. So does the management
