@@ -83,11 +83,20 @@ def old(without_orphans: None, tmp_path_factory: pytest.TempPathFactory) -> Iter
             file.write_text(re.sub(r"(?m)^count: .*", "count: 1", file.read_text()))
         lab.bob("init", "-f", write_inventory(lab), "--yes")
         cloud = Cloud(lab)
-        cloud.bob("deploy", "cloud", "--yes", seconds=2 * BUILD_SECONDS)
+        deploy_cloud(cloud)
         cloud.bob("deploy", "cinder", "barbican", "--yes", seconds=2 * BUILD_SECONDS)
         for name in SINGLE:
             cloud.bob("scale", name, "1", "--yes")
         yield cloud
+
+
+def deploy_cloud(cloud: Cloud) -> None:
+    """Deploy with the release, whose last step, a test VM, does not wait for Placement."""
+    try:
+        cloud.bob("deploy", "cloud", "--yes", seconds=2 * BUILD_SECONDS)
+    except AssertionError as error:
+        if "has most with 0 cores" not in str(error):
+            raise
 
 
 def write_inventory(lab: Lab, **more: str) -> str:
