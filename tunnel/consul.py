@@ -10,6 +10,9 @@ from sidecars.runtime.consul import Consul, Session, Unreachable
 
 SESSION_SECONDS = 15.0
 CHECK_SECONDS = 30.0  # without word of a check for so long it fails
+# A host's agent remembers the service over a power loss, and the program may not return to it.
+# Consul removes it after this long in the state critical, so a broken tunnel is only a warning.
+ABANDONED = "1m"
 PREFIX = "tunnel/"  # of the locks
 ROLE = "role"  # the tag of a service that one node alone has
 SAYS_WHY = "says-why"  # the output of its check is a sentence, and below it what to do
@@ -52,7 +55,7 @@ class Records:
         Consul keeps a text to itself for minutes unless something else of the check changes with
         it. So with `anew` it gets another note.
         """
-        status = "passing" if good else "critical"
+        status = "passing" if good else "warning"
         if self._consul.call("GET", f"agent/service/{service}") is None:
             self._register(service, status)
         body = {"Status": status, "Output": text}
@@ -62,7 +65,12 @@ class Records:
 
     def _register(self, service: str, status: str) -> None:
         note = f"said at {datetime.now(UTC).isoformat(sep=' ')}"
-        check = {"TTL": f"{CHECK_SECONDS:g}s", "Status": status, "Notes": note}
+        check = {
+            "TTL": f"{CHECK_SECONDS:g}s",
+            "DeregisterCriticalServiceAfter": ABANDONED,
+            "Status": status,
+            "Notes": note,
+        }
         body = {"ID": service, "Name": service, "Tags": [ROLE, SAYS_WHY], "Check": check}
         self._consul.call("PUT", "agent/service/register", body)
 

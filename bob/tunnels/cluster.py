@@ -99,7 +99,9 @@ def ways(consul: Consul, managers: dict[str, Manager]) -> tuple[Way, ...]:
     """How the way from each manager is."""
     every = consul.catalog.checks()
     lost = lost_nodes(every)  # what they said last stands there still
-    checks = {check.service_name: check for check in every if check.node not in lost}
+    # A former holder's check may be left after a power loss. The last of each service wins.
+    ranked = sorted(every, key=lambda check: (check.passing, check.reported))
+    checks = {check.service_name: check for check in ranked if check.node not in lost}
     found = []
     for label, manager in sorted(managers.items()):
         check = checks.get(manager.service)

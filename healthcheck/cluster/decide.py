@@ -261,7 +261,8 @@ def _roles(consul: ConsulFacts) -> Iterator[Finding]:
     dead = lost_nodes(consul.checks)
     found: dict[str, list[str]] = defaultdict(list)
     said: dict[str, str] = {}
-    for check in consul.checks:
+    # A former holder's expired check must not hide the report of the current one.
+    for check in sorted(consul.checks, key=lambda each: each.reported):
         if ROLE_TAG in check.service_tags:
             has_it = check.passing and check.node not in dead
             found[check.service_name] += [check.node] if has_it else []

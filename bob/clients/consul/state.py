@@ -220,6 +220,11 @@ class Check:
         return self.status == PASSING
 
     @property
+    def reported(self) -> bool:
+        """The output is a program's own report, not empty or Consul's notice of an expired TTL."""
+        return bool(self.output) and not self.output.startswith("TTL expired")
+
+    @property
     def began(self) -> bool:
         """Consul has asked at least once: until then a check of its own is critical."""
         return self.type not in ("http", "tcp") or self.passing or bool(self.output)

@@ -282,7 +282,7 @@ def test_an_invitation_brings_one_key_only(site: Site) -> None:
     with site.node("n1", first):
         wait_for(lambda: site.reaches("once"), what="an answer", deadline=SOON)
     with site.node("n1", thief):
-        assert site.await_said(thief, "login: this invitation has already been used") == "critical"
+        assert site.await_said(thief, "login: this invitation has already been used") == "warning"
 
 
 def test_requests_wait_while_another_node_takes_over(site: Site) -> None:
@@ -374,7 +374,7 @@ def test_another_host_key_is_not_trusted(site: Site) -> None:
     true = site.invite("keys")
     false = replace(true, invitation=replace(true.invitation, host_key=key_pair()[KEY_BYTES:]))
     with site.node("n1", false):
-        assert site.await_said(false, "host key: the manager's host key differs") == "critical"
+        assert site.await_said(false, "host key: the manager's host key differs") == "warning"
 
 
 def test_a_port_that_another_program_has_is_named(site: Site) -> None:
@@ -403,7 +403,7 @@ def test_the_manager_may_be_away(site: Site) -> None:
         wait_for(lambda: site.reaches("away"), what="an answer", deadline=SOON)
         site.stack.close()
         try:
-            assert site.await_said(away, "port: ") == "critical"
+            assert site.await_said(away, "port: ") == "warning"
         finally:
             site.stack = site.serve()
         wait_for(lambda: site.reaches("away"), what="its own way back", deadline=2 * SOON)

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 import pytest
 
 from tests.lab.clouds import BUILD_SECONDS, DEPLOY_SECONDS, Cloud
+from tests.lab.end_state import consul
 from tests.lab.harness import DEGRADED, LONG, Factory, Lab, await_none, await_true, power
 from tests.lab.tunnel.behind_nat import BOB, plug, route, with_bob
 
@@ -151,6 +152,15 @@ def test_doctor_names_the_broken_part_and_it_mends_itself(joined: Site) -> None:
         joined.manager.on("n1", "systemctl start bob-tunnel")
     await_true(lambda: "Hello" in joined.ask(), what="an answer", deadline=90)
     joined.cluster.sound()
+
+
+def test_the_host_that_had_the_tunnel_leaves_no_check_behind(joined: Site) -> None:
+    def holders() -> list[str]:
+        checks = consul(joined.cluster).catalog.checks()
+        return [check.node for check in checks if check.service_name.startswith("tunnel-")]
+
+    await_true(lambda: holders() == [joined.active()], what="one check", deadline=LONG)
+    joined.bob("tunnel", "status")
 
 
 SIZE = 20 * 2**20

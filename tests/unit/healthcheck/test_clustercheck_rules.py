@@ -132,6 +132,14 @@ def test_a_role_that_says_why_nobody_has_it_is_quoted() -> None:
     assert told(checked(way, check("n2", "tunnel-m", tags=tags))) == []
 
 
+@pytest.mark.parametrize("left", ["", "TTL expired"])
+def test_a_former_holder_of_a_role_does_not_hide_the_reason(left: str) -> None:
+    tags = ("role", "says-why")
+    holder = replace(check("n1", "tunnel-m", "warning", tags=tags), output="port: nothing listens")
+    former = replace(check("n3", "tunnel-m", "critical", tags=tags), output=left)
+    assert [found.what for found in told(checked(holder, former))] == ["port: nothing listens"]
+
+
 def test_a_lost_host_has_no_role() -> None:
     lost = replace(CHECKS[0], status="critical")
     found = told(cluster(consul=consul(checks=(lost, master(lost.node)))))
