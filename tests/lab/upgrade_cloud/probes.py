@@ -17,7 +17,7 @@ import requests
 from bob.clients.consul.kv import leader_of
 from bob.errors import BobError
 from bob.keys import LEADER_KEY
-from bob.operations.record import ConsulStore, State, StepState
+from bob.operations.record import ConsulStore, Operation, State, StepState
 from tests.lab.clouds import Cloud
 from tests.lab.end_state import consul
 from tests.lab.leaders import repeated
@@ -81,6 +81,12 @@ def watching(cloud: Cloud, address: str) -> Iterator[Seen]:
         seen.ping_gap = longest_gap([began, *replies, time.time()])
 
 
+def restores_database(operation: Operation) -> bool:
+    """Whether a rollback has reached the first migration, whose undo restores the backup."""
+    left = [step.name for step in operation.steps if step.state is StepState.DONE]
+    return sum(name.startswith("migrate-") for name in left) == 1
+
+
 @contextmanager
 def killing_leaders(
     cloud: Cloud, spared: frozenset[str] = frozenset(), kind: str = "upgrade-cloud"
@@ -97,7 +103,7 @@ def killing_leaders(
         for operation in (each for each in operations if each.kind == kind):
             running = [step.name for step in operation.steps if step.state is StepState.RUNNING]
             if operation.state is State.ABORTING:
-                running = ["rollback"] if "restoring" in operation.said else []
+                running = ["rollback"] if restores_database(operation) else []
             if leader and running and running[0] not in {*killed, *spared}:
                 killed.append(running[0])
                 cloud.lab.on(leader, "systemctl kill --signal KILL bob-agent")
