@@ -63,12 +63,12 @@ class BatchJob:
         return found
 
     def last_words(self, each: Allocation) -> str:
-        """What a part of the work said last, with its host; "" while it has said nothing."""
+        """Return the host and its last log line, or why the task did not start; else ""."""
         try:
             text = self.nomad.rollouts.log(each.id, self.task, STDERR, WORDS_BYTES)
         except (Unreachable, Refused):  # its host may just have been lost
-            return ""
-        lines = [line for line in text.splitlines() if line.strip()]
+            text = ""
+        lines = [line for line in (text or each.start_error).splitlines() if line.strip()]
         return f"{each.node_name}: {lines[-1]}" if lines else ""
 
     def end(self) -> None:

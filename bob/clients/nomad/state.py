@@ -19,6 +19,7 @@ READY = "ready"
 DOWN = "down"
 FINISHED = frozenset({"complete", "failed", "lost"})
 UNPREPARED = "Setup Failure"  # `TaskSetupFailure` in nomad/structs/structs.go
+NOT_STARTED = (UNPREPARED, "Driver Failure", "Failed Validation")
 SERVICE, BATCH, SYSTEM, SYSBATCH = "service", "batch", "system", "sysbatch"
 SCHEDULER = "/v1/operator/scheduler/configuration"
 SPREAD = "spread"  # an instance goes to the host with the most room
@@ -285,7 +286,8 @@ class Allocation:
     `job` is the job's id, `job_type` its type. `node_name`, `desired`, `modify_index`, `job` and
     `job_type` are empty in the short form that `JobState` holds. `prepared` is False when Nomad
     failed before any task could start, as while Consul has no leader: it says nothing of the tasks.
-    `crashes` has the timestamps of its tasks' latest non-zero exits.
+    `crashes` has the timestamps of its tasks' latest non-zero exits. `start_error` is Nomad's
+    reason when it could not start a task, which then has no log.
     """
 
     id: str
@@ -301,6 +303,7 @@ class Allocation:
     job_type: str = ""
     prepared: bool = True
     crashes: tuple[int, ...] = ()
+    start_error: str = ""
 
     @property
     def running(self) -> bool:
@@ -334,6 +337,7 @@ def allocation(body: Mapping[str, Any]) -> Allocation:
     """Parse an allocation as lists of a job or of a node hold it."""
     tasks = (body.get("TaskStates") or {}).values()
     events = [event for task in tasks for event in task.get("Events") or ()]
+    errors = [event.get("DisplayMessage", "") for event in events if event["Type"] in NOT_STARTED]
     return Allocation(
         id=body["ID"],
         group=body["TaskGroup"],
@@ -348,6 +352,7 @@ def allocation(body: Mapping[str, Any]) -> Allocation:
         job_type=body["JobType"] if "JobType" in body else body["Job"]["Type"],
         prepared=not any(event["Type"] == UNPREPARED for event in events),
         crashes=tuple(event["Time"] for event in events if event.get("ExitCode")),
+        start_error=errors[-1] if errors else "",
     )
 
 

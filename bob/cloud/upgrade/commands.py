@@ -162,5 +162,6 @@ class Commands:
             text = self._context.nomad.rollouts.log(each.id, TASK, STDERR, LOG_BYTES)
         except (Unreachable, Refused):
             text = ""
+        text = text or each.start_error
         lines = [line[:300] for line in text.splitlines() if line.strip("+-| ")][-LINES:]
         return f"{each.group} failed on {each.node_name}: " + "\n  ".join(lines or ["no output"])
