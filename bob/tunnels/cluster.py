@@ -100,7 +100,7 @@ def ways(consul: Consul, managers: dict[str, Manager]) -> tuple[Way, ...]:
     every = consul.catalog.checks()
     lost = lost_nodes(every)  # what they said last stands there still
     # A former holder's check may be left after a power loss. The last of each service wins.
-    ranked = sorted(every, key=lambda check: (check.passing, check.reported))
+    ranked = sorted(every, key=lambda check: (check.passing, not check.critical))
     checks = {check.service_name: check for check in ranked if check.node not in lost}
     found = []
     for label, manager in sorted(managers.items()):

@@ -262,7 +262,7 @@ def _roles(consul: ConsulFacts) -> Iterator[Finding]:
     found: dict[str, list[str]] = defaultdict(list)
     said: dict[str, str] = {}
     # A former holder's expired check must not hide the report of the current one.
-    for check in sorted(consul.checks, key=lambda each: each.reported):
+    for check in sorted(consul.checks, key=lambda each: not each.critical):
         if ROLE_TAG in check.service_tags:
             has_it = check.passing and check.node not in dead
             found[check.service_name] += [check.node] if has_it else []

@@ -220,9 +220,9 @@ class Check:
         return self.status == PASSING
 
     @property
-    def reported(self) -> bool:
-        """The output is a program's own report, not empty or Consul's notice of an expired TTL."""
-        return bool(self.output) and not self.output.startswith("TTL expired")
+    def critical(self) -> bool:
+        """It fails, or its TTL has expired. The output may then still be that of before."""
+        return self.status == "critical"
 
     @property
     def began(self) -> bool:

@@ -155,11 +155,11 @@ def test_doctor_names_the_broken_part_and_it_mends_itself(joined: Site) -> None:
 
 
 def test_the_host_that_had_the_tunnel_leaves_no_check_behind(joined: Site) -> None:
-    def holders() -> list[str]:
+    def states() -> list[str]:
         checks = consul(joined.cluster).catalog.checks()
-        return [check.node for check in checks if check.service_name.startswith("tunnel-")]
+        return [check.status for check in checks if check.service_name.startswith("tunnel-")]
 
-    await_true(lambda: holders() == [joined.active()], what="one check", deadline=LONG)
+    await_true(lambda: states() == ["passing"], what="only the holder's check", deadline=LONG)
     joined.bob("tunnel", "status")
 
 

@@ -132,7 +132,7 @@ def test_a_role_that_says_why_nobody_has_it_is_quoted() -> None:
     assert told(checked(way, check("n2", "tunnel-m", tags=tags))) == []
 
 
-@pytest.mark.parametrize("left", ["", "TTL expired"])
+@pytest.mark.parametrize("left", ["", "TTL expired", "its last report"])
 def test_a_former_holder_of_a_role_does_not_hide_the_reason(left: str) -> None:
     tags = ("role", "says-why")
     holder = replace(check("n1", "tunnel-m", "warning", tags=tags), output="port: nothing listens")
