@@ -221,7 +221,7 @@ class Check:
 
     @property
     def critical(self) -> bool:
-        """It fails, or its TTL has expired. The output may then still be that of before."""
+        """The check fails or its TTL has expired. In the latter case `output` may be stale."""
         return self.status == "critical"
 
     @property
