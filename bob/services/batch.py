@@ -18,7 +18,7 @@ from bob.waiting import Deadline, sleep
 
 COMPLETE, FAILED = "complete", "failed"  # Nomad's words for how an allocation ended
 LOOK_SECONDS = 1.0
-WORDS_BYTES = 4000  # of a log, for its last line
+LOG_BYTES = 8000
 
 
 @dataclass(frozen=True)
@@ -62,13 +62,17 @@ class BatchJob:
                 break
         return found
 
-    def last_words(self, each: Allocation) -> str:
-        """Return the host and its last log line, or why the task did not start; else ""."""
+    def stderr(self, each: Allocation) -> str:
+        """Return the end of the task's stderr, or why the task did not start; else ""."""
         try:
-            text = self.nomad.rollouts.log(each.id, self.task, STDERR, WORDS_BYTES)
+            text = self.nomad.rollouts.log(each.id, self.task, STDERR, LOG_BYTES)
         except (Unreachable, Refused):  # its host may just have been lost
             text = ""
-        lines = [line for line in (text or each.start_error).splitlines() if line.strip()]
+        return text or each.start_error
+
+    def last_words(self, each: Allocation) -> str:
+        """Return the host and the last line of `stderr`, or "" if there is none."""
+        lines = [line for line in self.stderr(each).splitlines() if line.strip()]
         return f"{each.node_name}: {lines[-1]}" if lines else ""
 
     def end(self) -> None:

@@ -11,9 +11,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from bob.clients.http import Refused, Unreachable
 from bob.clients.nomad import Allocation
-from bob.clients.nomad.jobs import STDERR, Job
+from bob.clients.nomad.jobs import Job
 from bob.errors import DeadlinePassed, Permanent
 from bob.operations.step import OperationContext
 from bob.services.batch import COMPLETE, FAILED, BatchJob
@@ -27,7 +26,7 @@ from bob.waiting import Deadline
 TASK = "prepare"
 KOLLA, SCRIPT = "local/kolla/config.json", "local/commands.sh"
 MEMORY, MEMORY_MAX = 256, 2048  # MiB
-LOG_BYTES, LINES = 8000, 6
+LINES = 6
 
 
 @dataclass(frozen=True)
@@ -158,10 +157,6 @@ class Commands:
     def _why(self, each: Allocation) -> str:
         if each.status != FAILED:
             return f"{each.group}: {each.node_name} was lost"
-        try:
-            text = self._context.nomad.rollouts.log(each.id, TASK, STDERR, LOG_BYTES)
-        except (Unreachable, Refused):
-            text = ""
-        text = text or each.start_error
+        text = self._job.stderr(each)
         lines = [line[:300] for line in text.splitlines() if line.strip("+-| ")][-LINES:]
         return f"{each.group} failed on {each.node_name}: " + "\n  ".join(lines or ["no output"])
