@@ -30,6 +30,7 @@ PROGRAM = (
 RECOVER_TRIES = 4
 RECOVER_SECONDS = 3600  # a large database reads its log back
 INSTALL_SECONDS = 300
+VERSION_SECONDS = 60
 FREE_STEP = 16 << 20  # bytes; who tells of each one that is written tells something each second
 
 
@@ -232,9 +233,36 @@ class Files:
             write_durably(old if copied_from.startswith("10.") else new, copied_from)
         return _read(new) or _read(old) or ""
 
+    def refuse_downgrade(self) -> None:
+        """Raise `Failed` if the data is of a later release than the server.
+
+        An older MariaDB starts on such data without a warning, and corrupts it.
+        """
+        data = self.made_for("")
+        if data and facts.release(server := _server_version()) < facts.release(data):
+            wanted = ".".join(map(str, facts.release(data)))
+            raise Failed(
+                f"the data is of MariaDB {wanted}, and this image has {server}, which would "
+                f"corrupt it: deploy an image with {wanted} or later"
+            )
+
     def forget(self) -> None:
         """The data changes: what was known of it holds no longer."""
         self.position, self._asked, self._size = None, False, (0.0, 0)
+
+
+def _server_version() -> str:
+    """Return the installed server's version, like "11.8.9". Raises `Failed`."""
+    try:
+        done = subprocess.run(
+            [PROGRAM[0], "--version"],
+            capture_output=True, text=True, timeout=VERSION_SECONDS, check=False,
+        )  # fmt: skip
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise Failed(f"cannot read the server's version: {error}") from error
+    if found := re.search(r"\bVer ([\d.]+)", done.stdout):
+        return found[1]
+    raise Failed(f"cannot read the server's version: {(done.stderr or done.stdout)[-300:]}")
 
 
 def _read(path: Path) -> str | None:

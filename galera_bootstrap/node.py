@@ -60,6 +60,7 @@ class Supervisor(Daemon):
         super().__init__(f"{settings.members[settings.name]}:{settings.health_port}")
         self._own = settings
         self._files = Files(settings.folder, settings.aside)
+        self._files.refuse_downgrade()
         self._database = Database(
             Place(
                 name=settings.name,
@@ -362,4 +363,7 @@ def _answers(address: str, port: int) -> bool:
 
 
 if __name__ == "__main__":
-    serve(lambda: Supervisor(Settings.read(Path(sys.argv[1]))))
+    try:
+        serve(lambda: Supervisor(Settings.read(Path(sys.argv[1]))))
+    except Failed as error:
+        sys.exit(str(error))

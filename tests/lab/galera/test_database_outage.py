@@ -22,7 +22,9 @@ def old(sandbox_factory: Factory, tmp_path_factory: pytest.TempPathFactory) -> R
     made.bob("images", "build", "mariadb", seconds=BUILD_SECONDS)
     made.bob("images", "push", "mariadb", "--sandbox", made.sandbox.name)
     made.init()
-    made.bob("deploy", "mariadb", "--yes", seconds=BUILD_SECONDS)
+    # Sandboxes share the registry's data, and the release would take today's tag as the newest.
+    image = f"--image=mariadb={made.sandbox.layout.registry_address}/bob/mariadb:bookworm"
+    made.bob("deploy", "mariadb", image, "--yes", seconds=BUILD_SECONDS)
     return made
 
 

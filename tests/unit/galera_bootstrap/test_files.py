@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -10,7 +11,7 @@ from galera_bootstrap import facts
 from galera_bootstrap.backup.archive import ENDING
 from galera_bootstrap.backup.program import prune
 from galera_bootstrap.facts import Data, Position, Server
-from galera_bootstrap.files import Files
+from galera_bootstrap.files import Failed, Files
 
 ID = "3b5c1a2e-0000-11f0-8d2a-aabbccddeeff"
 STATE = "# GALERA saved state\nversion: 2.1\nuuid:    {}\nseqno:   {}\nsafe_to_bootstrap: 0\n"
@@ -120,3 +121,20 @@ def test_the_version_of_the_system_tables_is_read_from_the_newer_file(
     assert files.made_for("10.11.19-MariaDB") == "10.11.19-MariaDB"
     (folder / "mariadb_upgrade_info").write_text("11.8.9-MariaDB")
     assert files.made_for("10.11.19-MariaDB") == "11.8.9-MariaDB"
+
+
+@pytest.mark.parametrize(
+    ("data", "refused"),
+    [("", False), ("10.6.1-MariaDB", False), ("10.11.30-MariaDB", False), ("11.8.9-MariaDB", True)],
+)
+def test_only_data_of_a_later_release_is_refused(files, folder, monkeypatch, data, refused):
+    monkeypatch.setattr("galera_bootstrap.files._server_version", lambda: "10.11.19")
+    (folder / "mariadb_upgrade_info").write_text(data)
+    with pytest.raises(Failed, match="would corrupt it") if refused else nullcontext():
+        files.refuse_downgrade()
+
+
+def test_a_server_of_unknown_version_is_refused(files, folder):
+    (folder / "mysql_upgrade_info").write_text("10.11.19-MariaDB")
+    with pytest.raises(Failed, match="cannot read the server's version"):
+        files.refuse_downgrade()
