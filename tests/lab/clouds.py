@@ -37,7 +37,8 @@ SERVICES = (
 BUILD_SECONDS = 1500.0  # an empty cache: debootstrap and packages on a slow, shared machine
 DEPLOY_SECONDS = 1200.0
 SMALL = ("--memory", "512MB", "--disk", "4")  # of a virtual machine
-QUORUM = {"x-queue-type": "quorum"}
+# `Messages.take` requeues, and RabbitMQ 4 drops a message after 20 deliveries by default.
+QUORUM = {"x-queue-type": "quorum", "x-delivery-limit": 1_000_000}
 
 # Run in a container that has the library: argv is the host, the password, and what to do.
 MESSAGES = """
