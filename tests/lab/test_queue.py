@@ -10,7 +10,7 @@ import pytest
 
 from bob.clients.consul import ServiceInstance
 from bob.waiting import sleep
-from tests.lab.clouds import BUILD_SECONDS, Cloud, Messages
+from tests.lab.clouds import BUILD_SECONDS, QUORUM, Cloud, Messages
 from tests.lab.harness import LONG, Factory, Lab, await_true, power
 
 pytestmark = [
@@ -73,7 +73,6 @@ def test_a_power_cut_loses_no_message_whichever_host_stays_away(
     power(cloud.lab.sandbox, [away], "on")
 
     def everywhere() -> bool:
-        """Its instance may have gone to the fourth host."""
         nodes = sorted(serving(cloud))
         found = [sorted(client.take(node, queue) or []) for node in nodes]
         return found == [sorted([*texts, "later"])] * 3
@@ -84,14 +83,19 @@ def test_a_power_cut_loses_no_message_whichever_host_stays_away(
 def test_a_service_gets_its_answer_though_the_node_of_its_queue_is_lost(
     cloud: Cloud, client: Messages
 ) -> None:
-    """OpenStack's services wait at queues that nobody writes down."""
+    """OpenStack's reply queues are quorum queues, whose leader is where they were declared."""
     await_true(lambda: len(serving(cloud)) == 3, what="all instances", deadline=LONG)
     lost, other, _ = sorted(serving(cloud))
     with client.connect(lost) as connection:
-        connection.channel().queue_declare("reply_lab", auto_delete=False)
+        connection.channel().queue_declare(
+            "reply_lab", durable=True, auto_delete=False, arguments=QUORUM
+        )
 
     def answer() -> str | None:
-        with suppress(OSError, amqp.AMQPError), client.connect(other) as connection:
+        with (
+            suppress(OSError, amqp.AMQPError, amqp.exceptions.MessageNacked),
+            client.connect(other) as connection,
+        ):
             channel = connection.channel()
             channel.basic_publish_confirm(amqp.Message("yes"), routing_key="reply_lab")
             found = channel.basic_get("reply_lab", no_ack=True)
@@ -100,8 +104,10 @@ def test_a_service_gets_its_answer_though_the_node_of_its_queue_is_lost(
 
     assert answer() == "yes"
     power(cloud.lab.sandbox, [lost], "off")
-    await_true(lambda: answer() == "yes", what="an answer", deadline=LONG, interval=1.0)
-    power(cloud.lab.sandbox, [lost], "on")
+    try:
+        await_true(lambda: answer() == "yes", what="an answer", deadline=LONG, interval=1.0)
+    finally:
+        power(cloud.lab.sandbox, [lost], "on")
 
 
 def test_who_left_is_forgotten_and_who_comes_gets_the_queues(
