@@ -4,8 +4,10 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, suppress
+from dataclasses import replace
 from itertools import count
 
+from bob.alerts import store
 from bob.monitoring import settings, status
 from bob.services.tls.endpoint import trusted
 from sidecars.runtime.influx import Client, Endpoint, Failed
@@ -94,6 +96,7 @@ def receiving(cluster):
     """A webhook and a mailbox that are targets. File systems are this machine's, so silenced."""
     address = cluster.lab.sandbox.layout.machine_address
     with webhook(address) as hook, mailbox(address) as box, ExitStack() as added:
+        await_true(lambda: _forget_past_alerts(cluster), what="no past alerts", deadline=LONG)
         cluster.bob("alert", "silence", "n?//*")
         for url in (hook.url, box.url):
             name = cluster.asked("alert", "add-target", url)["name"]
@@ -106,6 +109,14 @@ def receiving(cluster):
         finally:
             for call in hook.calls:
                 print(call.body["title"], call.body["message"], sep="\n")
+
+
+def _forget_past_alerts(cluster):
+    """On a shared cloud, an alert that an earlier test has caused would count as flapping."""
+    client = consul(cluster.lab)
+    state, index = store.load(client)
+    active = {name: alert for name, alert in state.alerts.items() if not alert.cleared}
+    return store.saving(client, replace(state, alerts=active), index, []).commit().ok
 
 
 def await_message(hook, part, deadline=LONG):
