@@ -274,6 +274,9 @@ class Supervisor(Daemon):
 
     def _join(self, now: Situation) -> None:
         """One node at a time, and only a group that answers."""
+        if not (shutil.which("mariadb-backup") or shutil.which("stunnel")):
+            self._database.note = "its image lacks mariadb-backup: rebuild it, and deploy again"
+            return
         others = self._others(now)
         if not others or not self._consul.take(LOCK, self._own.name.encode(), self._session.id):
             return

@@ -119,7 +119,11 @@ class Registry:
     def packages(self, repository: str, digest: str) -> frozenset[str]:
         """The Debian packages that one of Bob's images tells of; none for other images."""
         kind = {"Accept": MANIFEST_TYPE}
-        manifest = self._ask("GET", f"/v2/{repository}/manifests/{digest}", headers=kind).json()
+        path = f"/v2/{repository}/manifests/{digest}"
+        answer = self._ask("GET", path, accept=[HTTPStatus.NOT_FOUND], headers=kind)
+        manifest = answer.json() if answer.status_code == HTTPStatus.OK else {}
+        if "config" not in manifest:  # another format, such as a multi-platform index
+            return frozenset()
         config = self._ask("GET", f"/v2/{repository}/blobs/{manifest['config']['digest']}").json()
         labels = config.get("config", {}).get("Labels") or {}
         return frozenset(

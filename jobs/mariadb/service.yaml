@@ -3,6 +3,7 @@ driver: docker
 logs: journal
 count: {by_size: {"1": 1, "3": 3}}
 pull: mariadb
+pull_needs: [mariadb-backup] # the image of 0.1.0 can neither join a cluster nor back up
 stays: true
 majority: true
 maximum: 5

@@ -241,6 +241,8 @@ class Service(Part):
     """Name of the image that is made from the folder `image`; its tag comes from its content."""
     pull: Name | None = None
     """Name of the image that hosts pull from the registry."""
+    pull_needs: tuple[str, ...] = ()
+    """Debian packages that this image must have, though an instance would start without them."""
     ports: Mapping[Label, Port] = {}
     """Ports by label (part of names in the task's environment): a number, or `dynamic` for one that
     Nomad chooses."""

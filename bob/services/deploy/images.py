@@ -81,7 +81,7 @@ def find(
 
     `recipes` can be built, each with its `packages`; those of which `built` says so are in the
     cache, and of others `nearly` says that only their last layer is missing. Raises `UsageError`
-    with all services for which there is no image and no recipe.
+    with all services for which there is no image and no recipe, or for an outdated one in `named`.
     """
     found, unknown = Found(release), []
     for service in services:
@@ -91,7 +91,9 @@ def find(
         if before and is_own(before) and known[service.name].openstack != release:
             before = None
         repository = f"{NAMESPACE}/{service.pull}"
-        image = given.get(service.name) or (newest(named, repository, release) if named else None)
+        image = given.get(service.name)
+        if named and not image and (image := newest(named, repository, release)):
+            _refuse_outdated(named, image, service, release)
         # What an operator has chosen once stays, until there is something newer where it is from.
         if not image and (before is None or before.startswith(f"{REGISTRY}/")):
             place = own()
@@ -115,6 +117,19 @@ def find(
             "SERVICE=REFERENCE.",
         )
     return found
+
+
+def _refuse_outdated(registry: Images, image: str, service: Service, release: str) -> None:
+    """Raise `UsageError` if an older Bob built the image without a package that is needed now."""
+    has = _packages(registry, image) if service.pull_needs else frozenset()
+    if has and (missing := sorted({*service.pull_needs} - has)):
+        words = f"--release {release} {service.pull}"
+        raise UsageError(
+            f"the image of {service.name} in the registry {registry.name} lacks "
+            f"{', '.join(missing)}: an older Bob built it",
+            cure=f"Rebuild it: bob images build {words}; bob images push {words} "
+            "--registry REGISTRY",
+        )
 
 
 def parse_images(texts: Iterable[str]) -> dict[str, str]:
@@ -142,8 +157,11 @@ def newest(registry: Images, repository: str, release: str) -> str | None:
 
 def lacks(registry: Images, image: str, packages: Collection[str]) -> bool:
     """An older Bob has made the image: its recipe asks for more packages by now."""
-    repository, digest = image.removeprefix(f"{registry.name}/").split("@")
-    return bool(packages) and not registry.packages(repository, digest).issuperset(packages)
+    return bool(packages) and not _packages(registry, image).issuperset(packages)
+
+
+def _packages(registry: Images, image: str) -> frozenset[str]:
+    return registry.packages(*image.removeprefix(f"{registry.name}/").split("@"))
 
 
 def is_own(image: str) -> bool:

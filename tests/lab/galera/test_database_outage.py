@@ -44,6 +44,9 @@ def test_a_single_database_of_the_release_before_grows_with_its_data(old: Releas
     lab = Lab(old.sandbox, old.state)
     lab.bob("upgrade", "-f", str(lab.inventory), "--yes")
     assert running(lab) == [home], "a newer Bob alone changes nothing about it"
+    assert "lacks mariadb-backup" in lab.bob("deploy", "mariadb", "--yes", code=2).stderr
+    lab.bob("images", "build", "--release", "zed", "mariadb", seconds=BUILD_SECONDS)
+    lab.bob("images", "push", "--release", "zed", "mariadb", "--sandbox", lab.sandbox.name)
     lab.bob("deploy", "mariadb", "--yes", seconds=BUILD_SECONDS)
     assert rows(lab, home) == ["1", "2"]
     # One instance is healthy, too, until the robot has scaled it out.

@@ -74,6 +74,16 @@ def test_an_image_that_lacks_what_its_recipe_asks_for_by_now_is_made_anew() -> N
     assert found(more).missing == {"api": "keystone"}
 
 
+def test_an_outdated_image_in_a_named_registry_is_refused_unless_it_is_given(monkeypatch):
+    services = [SERVICES[0].model_copy(update={"pull_needs": ("uwsgi", "python3-rbd")})]
+    with pytest.raises(UsageError, match="lacks python3-rbd: an older Bob") as raised:
+        find(services, {}, {}, NAMED, lambda: None)
+    assert "bob images build --release zed keystone" in raised.value.cure
+    assert find(services, {}, {"api": IN_NAMED}, NAMED, lambda: None).ready == {"api": IN_NAMED}
+    monkeypatch.setattr(NAMED, "packages", lambda *_: frozenset())  # not built by Bob
+    assert find(services, {}, {}, NAMED, lambda: None).ready == {"api": IN_NAMED}
+
+
 WANTED = {"api": "keystone"}
 
 
