@@ -31,6 +31,11 @@ def guests(lab: Lab) -> list[str]:
     return [lab.on(node, "systemctl show -P MainPID guest nova-compute") for node in NODES]
 
 
+def left(lab: Lab) -> list[list[str]]:
+    """Each host's directories of compute HA, and all drop-in directories."""
+    return [lab.on(node, LEFT, check=False).split() for node in NODES]
+
+
 def is_open(lab: Lab, node: str) -> bool:
     """The daemon guards the host, and lets nova-compute run."""
     return "watchdog armed" in lab.on(node, "systemctl show -P StatusText computeha")
@@ -39,7 +44,8 @@ def is_open(lab: Lab, node: str) -> bool:
 def test_vms_run_on_whatever_is_done_to_the_cluster(three: Lab, tmp_path: Path) -> None:
     for node in NODES:
         three.on(node, START)
-    running, plain = guests(three), three.inventory.read_text()
+    running, plain, before = guests(three), three.inventory.read_text(), left(three)
+    assert "computeha" not in str(before)
     assert all("0" not in pids.split() for pids in running)
     apply = ("apply", "-f", str(three.inventory), "--yes")
 
@@ -67,4 +73,4 @@ def test_vms_run_on_whatever_is_done_to_the_cluster(three: Lab, tmp_path: Path) 
     three.inventory.write_text(plain)
     three.bob(*apply)
     assert guests(three) == running
-    assert [three.on(node, LEFT, check=False).split() for node in NODES] == [[]] * len(NODES)
+    assert left(three) == before
