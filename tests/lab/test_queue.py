@@ -113,10 +113,10 @@ def test_a_service_gets_its_answer_though_the_node_of_its_queue_is_lost(
 def test_who_left_is_forgotten_and_who_comes_gets_the_queues(
     cloud: Cloud, client: Messages
 ) -> None:
-    await_true(lambda: len(serving(cloud)) == 3, what="all instances", deadline=LONG)
+    cloud.lab.sound()
     leaver = max(serving(cloud))
     client.send(leaver, "moved", ["kept"])
-    cloud.bob("remove-node", leaver, "--accept", "zone-spread", "--yes")
+    cloud.lab.patiently("remove-node", leaver, "--accept", "zone-spread", "--yes")
 
     def settled() -> bool:
         now = serving(cloud)
