@@ -6,7 +6,7 @@ import json
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -85,7 +85,13 @@ def site(sandbox_factory: Factory, tmp_path_factory: pytest.TempPathFactory) -> 
         for node in lab.sandbox.layout:
             move = f"s/^{alone} {ADDRESS}/{made.managers.shared} {ADDRESS}/"
             lab.on(node.name, f"sed '{move}' /etc/hosts > /tmp/new; cat /tmp/new > /etc/hosts")
-    await_true(lambda: made.api().ok, what="the cluster at the shared address", deadline=LONG)
+
+    def moved() -> bool:
+        with suppress(requests.Timeout):  # the manager holds requests until the cluster is back
+            return made.api().ok
+        return False
+
+    await_true(moved, what="the cluster at the shared address", deadline=LONG)
     return made
 
 
