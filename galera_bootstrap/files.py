@@ -236,13 +236,13 @@ class Files:
     def refuse_downgrade(self) -> None:
         """Raise `Failed` if the data is of a later release than the server.
 
-        An older MariaDB starts on such data without a warning, and corrupts it.
+        MariaDB does not support downgrades, but an older server starts and rewrites such data.
         """
         data = self.made_for("")
         if data and facts.release(server := _server_version()) < facts.release(data):
             wanted = ".".join(map(str, facts.release(data)))
             raise Failed(
-                f"the data is of MariaDB {wanted}, and this image has {server}, which would "
+                f"the data is of MariaDB {wanted}, and this image has {server}, which could "
                 f"corrupt it: deploy an image with {wanted} or later"
             )
 

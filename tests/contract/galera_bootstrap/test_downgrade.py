@@ -1,6 +1,10 @@
 """A real MariaDB image on data of a later release."""
 
+import pytest
+
 from tests.contract.galera_bootstrap.site import Site
+
+pytestmark = pytest.mark.full
 
 
 def test_an_older_server_exits_without_touching_the_data(tmp_path):

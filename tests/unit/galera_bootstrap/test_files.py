@@ -130,7 +130,7 @@ def test_the_version_of_the_system_tables_is_read_from_the_newer_file(
 def test_only_data_of_a_later_release_is_refused(files, folder, monkeypatch, data, refused):
     monkeypatch.setattr("galera_bootstrap.files._server_version", lambda: "10.11.19")
     (folder / "mariadb_upgrade_info").write_text(data)
-    with pytest.raises(Failed, match="would corrupt it") if refused else nullcontext():
+    with pytest.raises(Failed, match="could corrupt it") if refused else nullcontext():
         files.refuse_downgrade()
 
 
