@@ -1,4 +1,4 @@
-"""The manager is a cluster itself: it loses the host with the shared address, and goes on."""
+"""The manager is a cluster itself: it loses the host with the VIP, and goes on."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class Site:
         return self.managers.lab.on(node, f"{BOB} tunnel {' '.join(words)}")
 
     def get(self, host: str, path: str, port: int = 80) -> requests.Response:
-        """As a user whose names lead to the shared address."""
+        """As a user whose names lead to the VIP."""
         url = f"http://{self.managers.shared}:{port}{path}"
         with requests.Session() as session:
             session.trust_env = False
@@ -87,11 +87,11 @@ def site(sandbox_factory: Factory, tmp_path_factory: pytest.TempPathFactory) -> 
             lab.on(node.name, f"sed '{move}' /etc/hosts > /tmp/new; cat /tmp/new > /etc/hosts")
 
     def moved() -> bool:
-        with suppress(requests.Timeout):  # the manager holds requests until the cluster is back
+        with suppress(requests.Timeout):  # a request may hang while the cluster reconnects
             return made.api().ok
         return False
 
-    await_true(moved, what="the cluster at the shared address", deadline=LONG)
+    await_true(moved, what="the cluster at the VIP", deadline=LONG)
     return made
 
 
@@ -130,7 +130,7 @@ def asking(*asked: Callable[[], requests.Response]) -> Iterator[list[Answers]]:
 
 @contextmanager
 def lost(site: Site, *asked: Callable[[], requests.Response]) -> Iterator[list[str]]:
-    """The host with the shared address has lost its power, and all that is asked answers again.
+    """The host with the VIP has lost its power, and all that is asked answers again.
 
     Gives the others; in the end all is as before.
     """
