@@ -169,9 +169,11 @@ def test_a_cluster_comes_back_when_the_host_with_the_address_is_lost(site: Site)
     with lost(site, site.api) as others:
         assert "has joined" in site.tunnel(others[0], "status")
         assert site.managers.bob("tunnel", "invite", "later").startswith("bob-tunnel-1:")
-    for node in site.managers.lab.sandbox.layout:
+    # The command fails on the returned host until the robot has scaled tunnel-end up again.
+    lab, if_successful = site.managers.lab, f'out=$({BOB} tunnel status) && echo "$out"'
+    for node in lab.sandbox.layout:
         await_true(
-            lambda name=node.name: "later" in site.tunnel(name, "status"),
+            lambda name=node.name: "later" in lab.on(name, if_successful, check=False),
             what=f"{node.name} knows who was invited meanwhile", deadline=LONG,
         )  # fmt: skip
 
