@@ -6,7 +6,7 @@ new epoch is done under a lock, after the records were read once more.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import replace
 
 from galera_bootstrap.beginning import begin
@@ -15,6 +15,8 @@ from galera_bootstrap.situation import FENCE, SETTLE, Decision, Do, Situation, l
 
 ROOM = 1.2  # times the size of the data, for a copy and what is written meanwhile
 LEAST_ROOM = 256 << 20  # bytes; a server that cannot write leaves the group at once
+QUICK_COPY = 1 << 30  # bytes; beyond it, rsync blocks the donor for too long
+SST_PROGRAMS = MARIADB_BACKUP, STUNNEL = "mariadb-backup", "stunnel"
 
 
 def decide(me: str, now: Situation) -> Decision:
@@ -53,6 +55,17 @@ def without_consul(own: NodeFacts, seconds: float, opened: int) -> Decision:
     if may_meet and seconds >= FENCE:
         return Decision(Do.STOP, "it is fully isolated, and the others may bootstrap without it")
     return Decision(Do.WAIT, "Consul is not responding")
+
+
+def sst_method(installed: Collection[str], size: int, attempts: int) -> str | None:
+    """Choose how a joining node gets `size` bytes of state; None if no method is installed.
+
+    rsync needs stunnel for TLS. It is also the fallback after earlier `attempts` have failed.
+    """
+    large = size >= QUICK_COPY and not attempts
+    if MARIADB_BACKUP in installed and (large or STUNNEL not in installed):
+        return "mariabackup"
+    return "rsync" if STUNNEL in installed else None
 
 
 def all_well(now: Situation) -> bool:

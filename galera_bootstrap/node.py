@@ -16,7 +16,15 @@ from dataclasses import replace
 from pathlib import Path
 
 from galera_bootstrap import facts
-from galera_bootstrap.decide import all_well, choose_writers, decide, only_advanced, without_consul
+from galera_bootstrap.decide import (
+    SST_PROGRAMS,
+    all_well,
+    choose_writers,
+    decide,
+    only_advanced,
+    sst_method,
+    without_consul,
+)
 from galera_bootstrap.facts import Data, History, NodeFacts, Server
 from galera_bootstrap.files import Failed, Files
 from galera_bootstrap.server import Database, Place
@@ -46,8 +54,6 @@ HOLD_SECONDS = 1.5  # below the check timeout of HAProxy
 LOCK = "joining"
 LONGEST_PAUSE = 60.0  # seconds between starts that fail
 STARTS = (Do.FOUND, Do.SEED, Do.JOIN)
-# Beyond it the server's own way of copying keeps the giving node from serving for too long.
-QUICK_COPY = 1 << 30
 UNDECIDED = Decision(Do.WAIT, "just started")
 
 
@@ -274,11 +280,14 @@ class Supervisor(Daemon):
 
     def _join(self, now: Situation) -> None:
         """One node at a time, and only a group that answers."""
-        if not (shutil.which("mariadb-backup") or shutil.which("stunnel")):
+        if not (others := self._others(now)):
+            return
+        installed = set(filter(shutil.which, SST_PROGRAMS))
+        method = sst_method(installed, max(now.nodes[name].size for name in others), self._starts)
+        if method is None:
             self._database.note = "its image lacks mariadb-backup: rebuild it, and deploy again"
             return
-        others = self._others(now)
-        if not others or not self._consul.take(LOCK, self._own.name.encode(), self._session.id):
+        if not self._consul.take(LOCK, self._own.name.encode(), self._session.id):
             return
         self._joins = True
         self._count_start()
@@ -290,10 +299,7 @@ class Supervisor(Daemon):
         else:
             self._copied_from = min((now.nodes[name].version for name in others), key=facts.release)
         self._tell_starting()
-        size = max(now.nodes[name].size for name in others)
-        gentle = size >= QUICK_COPY and self._starts <= 1 and shutil.which("mariadb-backup")
-        rsync = not gentle and shutil.which("stunnel")  # it has no TLS of its own
-        self._database.join(others, "rsync" if rsync else "mariabackup")
+        self._database.join(others, method)
 
     def _adopt(self, now: Situation, known: Entry | None) -> None:
         """Write down the id of the cluster, or all of a history that was lost."""

@@ -9,10 +9,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from galera_bootstrap.decide import (
+    QUICK_COPY,
+    SST_PROGRAMS,
     all_well,
     choose_writers,
     decide,
     only_advanced,
+    sst_method,
     without_consul,
 )
 from galera_bootstrap.facts import (
@@ -381,3 +384,18 @@ def test_a_node_that_cannot_start_yields_only_to_equal_data(other: int, seed: st
 def test_a_joiner_that_cannot_start_sets_its_data_aside(failed: int, do: Do) -> None:
     nodes = {"n1": runs(20, "n1"), "n2": node(19, failed_starts=failed)}
     assert decide("n2", Situation(MEMBERS, nodes, HISTORY)).do is do
+
+
+@pytest.mark.parametrize(
+    ("installed", "size", "attempts", "method"),
+    [
+        (SST_PROGRAMS, QUICK_COPY - 1, 0, "rsync"),
+        (SST_PROGRAMS, QUICK_COPY, 0, "mariabackup"),
+        (SST_PROGRAMS, QUICK_COPY, 1, "rsync"),
+        (["mariadb-backup"], 0, 1, "mariabackup"),
+        (["stunnel"], QUICK_COPY, 0, "rsync"),
+        ([], 0, 0, None),
+    ],
+)
+def test_state_is_transferred_by_an_installed_method(installed, size, attempts, method):
+    assert sst_method(installed, size, attempts) == method
