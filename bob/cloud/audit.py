@@ -103,10 +103,12 @@ def _unknown(facts: Facts) -> Iterator[tuple[str, str, str]]:
     known = {ending(server.id) for server in facts.servers} | {UNNAMED, UNSEEN}
     for host, vms in facts.running.items():
         for vm in sorted(set(vms) - known):
-            yield (
-                f"{UNKNOWN} VM", f"{host} runs a VM that Nova does not know; its id ends in {vm}",
-                f"To stop it, on {host}: virsh destroy $(virsh list --uuid | grep {vm})",
-            )  # fmt: skip
+            what = f"{host} runs a VM that Nova does not know; its id ends in {vm}"
+            cure = (
+                f"To remove it, on {host}: vm=$(virsh list --uuid | grep {vm}) && "
+                "virsh destroy $vm && virsh undefine --keep-nvram --keep-tpm $vm"
+            )
+            yield f"{UNKNOWN} VM", what, cure
     for image in facts.unknown_disks:
         cure = (
             f"On a server, to keep a copy: rbd export {POOL}/{image} FILE. To remove it once its "

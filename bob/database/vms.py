@@ -36,13 +36,14 @@ def _tell_all(
     context: OperationContext, step: str, deadline: Deadline, *, hold: bool,
     stop: Mapping[str, Sequence[str]] | None = None,
 ) -> dict[str, list[str]]:  # fmt: skip
-    """The VMs that run on each host afterwards."""
+    """Run the task on all live hosts. Returns the VMs that each has afterwards, running or not."""
     view = context.view()
     names = [name for name in view.specs if view.alive(name)]
     for name in names:
         args = {"hold": hold, "stop": [*(stop or {}).get(name, ())]}
         context.tasks.start(name, step, HOLD, args | {"failures": context.operation.failures})
-    return {name: context.tasks.wait(name, step, deadline)["vms"] for name in names}
+    results = {name: context.tasks.wait(name, step, deadline) for name in names}
+    return {name: sorted({*its["vms"], *its.get("defined", ())}) for name, its in results.items()}
 
 
 def _probe(context: OperationContext, step: str, reason: str) -> Probe:
@@ -82,19 +83,19 @@ class ReconcileVms(Step[OperationContext]):
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         if UNCHECKED not in context.operation.accepted and not context.tasks.of_step(self.name):
-            running = _tell_all(context, f"{self.name}-survey", deadline, hold=True)
-            strays = self._await_strays(context, running, deadline)
+            present = _tell_all(context, f"{self.name}-survey", deadline, hold=True)
+            strays = self._await_strays(context, present, deadline)
             _tell_all(context, f"{self.name}-stop", deadline, hold=True, stop=strays)
         context.records.put(CLOUD_AUDIT_KEY, None)
         _tell_all(context, self.name, deadline, hold=False)
 
     def _await_strays(
-        self, context: OperationContext, running: Mapping[str, Sequence[str]], deadline: Deadline
+        self, context: OperationContext, present: Mapping[str, Sequence[str]], deadline: Deadline
     ) -> dict[str, list[str]]:
         """Nova and Keystone need a moment to find the database again."""
         while True:
             try:
-                return self._strays(context, running)
+                return self._strays(context, present)
             except BobError as error:
                 if deadline.passed():
                     raise Permanent(
@@ -106,18 +107,18 @@ class ReconcileVms(Step[OperationContext]):
                 sleep(PAUSE_SECONDS, deadline.clock)
 
     def _strays(
-        self, context: OperationContext, running: Mapping[str, Sequence[str]]
+        self, context: OperationContext, present: Mapping[str, Sequence[str]]
     ) -> dict[str, list[str]]:
         strays: dict[str, list[str]] = {}
-        if not any(running.values()):
+        if not any(present.values()):
             return strays
         nova = NovaReader(admin_login(context))
-        for host, vms in running.items():
+        for host, vms in present.items():
             for vm in vms:
                 server = nova.server(vm)
                 if server is None:
                     context.say(f"Nova does not know the VM {vm} on {host}: see bob doctor")
                 elif server.host != host:
-                    context.say(f"stopping {server.name} on {host}: Nova places it elsewhere")
+                    context.say(f"removing {server.name} from {host}: Nova places it elsewhere")
                     strays.setdefault(host, []).append(vm)
         return strays

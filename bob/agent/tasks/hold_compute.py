@@ -1,11 +1,12 @@
-"""Keep nova-compute from running on this host, and stop VMs that Nova places elsewhere.
+"""Keep nova-compute from running on this host, and remove VMs that Nova places elsewhere.
 
 args      {"hold": bool, "stop": [uuids]}; a hold ends with the next boot at the latest
-result    {"vms": [uuids]}: those that run afterwards
+result    {"vms": [uuids], "defined": [uuids]}: what runs afterwards, and all of libvirt's domains
 """
 
 from __future__ import annotations
 
+import re
 from contextlib import suppress
 from typing import Any
 
@@ -23,15 +24,19 @@ DROP_IN = f"/run/systemd/system/{UNIT}.service.d/bob-hold.conf"
 # Neutron's agents cache ports, and ignore what the database says with an older revision.
 AGENTS = ("bob-vm-switch", "bob-vm-router", "bob-vm-dhcp")
 SHUTDOWN_SECONDS = 60.0
+# A suspended VM's memory is deleted: it no longer matches the disks once the VM runs elsewhere.
+KEEP_DATA = ("--keep-nvram", "--keep-tpm", "--managed-save")
 
 
 def run(work: Work) -> dict[str, Any]:
-    """Raises `Temporary` when a VM does not stop."""
+    """Raises `Temporary` when a VM cannot be stopped or undefined."""
     if not work.machine.path(COMPUTE_HOME).exists():
-        return {"vms": []}
-    _stop(work, set(work.names("stop")))
+        return {"vms": [], "defined": []}
+    if strays := set(work.names("stop")):
+        _stop(work, strays)
+        _undefine(work, strays)
     (hold if work.args["hold"] else release)(work)
-    return {"vms": sorted(_running(work))}
+    return {"vms": sorted(_running(work)), "defined": sorted(_defined(work))}
 
 
 def hold(work: Work) -> None:
@@ -58,6 +63,23 @@ def _running(work: Work) -> set[str]:
 
     processes = Processes(work.machine.path("/proc"))
     return set(filter(None, map(processes.vm_id, processes.vms())))
+
+
+def _defined(work: Work) -> set[str]:
+    """List libvirt's domains; none if it is down, which must not block a database's recovery."""
+    with suppress(DeadlinePassed):
+        listed = work.machine.run("virsh", "list", "--all", "--uuid", timeout=QUICK_SECONDS)
+        if listed.code == 0:
+            return set(re.findall(r"(?m)^[\w-]+$", listed.output))  # without virsh's warnings
+    return set()
+
+
+def _undefine(work: Work, vms: set[str]) -> None:
+    """Remove the domains and keep their data. Nova moves no VM to a host that has its domain."""
+    for vm in sorted(vms & _defined(work)):
+        ran = work.machine.run("virsh", "undefine", *KEEP_DATA, vm, timeout=QUICK_SECONDS)
+        if ran.code:
+            raise Temporary(f"cannot undefine {vm}: {ran.output}", cure="See: virsh list --all")
 
 
 def _stop(work: Work, vms: set[str]) -> None:

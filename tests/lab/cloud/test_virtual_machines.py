@@ -88,13 +88,13 @@ def test_none_runs_twice_after_the_database_has_gone_back_in_time(
     late = cloud.launch(key)
     cloud.bob("db", "restore", "last", "--yes", "--accept", "data-loss")
 
-    def runs_on(machine: dict[str, Any]) -> list[str]:
+    def defined_on(machine: dict[str, Any]) -> list[str]:
         names = (node.name for node in cloud.lab.sandbox.nodes)
-        return [n for n in names if machine["id"] in cloud.lab.on(n, "virsh list --uuid")]
+        return [n for n in names if machine["id"] in cloud.lab.on(n, "virsh list --all --uuid")]
 
-    assert set(runs_on(moved)) <= {host}
+    assert set(defined_on(moved)) <= {host}
     await_true(lambda: said(moved, key, "hostname"), what="it answers", deadline=2 * LONG)
-    assert runs_on(moved) == [host] == [host_of(cloud, moved)]
+    assert defined_on(moved) == [host] == [host_of(cloud, moved)]
 
     def cures() -> list[str]:
         told = subprocess.run(
@@ -109,7 +109,7 @@ def test_none_runs_twice_after_the_database_has_gone_back_in_time(
     for command in sorted(found, key=lambda each: each.startswith("rbd")):
         cloud.lab.on(late["host"], command)
     assert late["id"] not in cloud.lab.on(late["host"], "rbd ls vms")
-    assert runs_on(late) == []
+    assert defined_on(late) == []
 
 
 def test_they_start_elsewhere_when_their_host_loses_its_power(

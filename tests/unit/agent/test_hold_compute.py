@@ -15,19 +15,37 @@ class Host(PlayedMachine):
         super().__init__(root, running=(hold_compute.UNIT,))
         self.path(COMPUTE_HOME).mkdir(parents=True)
         self.vms = {"stray", "at-home"}
+        self.defined, self.libvirt_is_up = {*self.vms, "stopped-stray"}, True
         monkeypatch.setattr(hold_compute, "_running", lambda work: set(self.vms))
 
     def run(self, *argv, timeout) -> Ran:
         if argv[:2] == ("virsh", "shutdown"):
             self.vms.discard(argv[2])
+        if argv[:2] == ("virsh", "undefine"):
+            self.defined.remove(argv[-1])
+        if argv[:2] == ("virsh", "list"):
+            return Ran(0, "\n".join(self.defined)) if self.libvirt_is_up else Ran(1, "error: down")
         return super().run(*argv, timeout=timeout)
 
 
 def test_a_hold_stops_nova_compute_and_only_the_named_vms(tmp_path, monkeypatch):
     host = Host(tmp_path, monkeypatch)
-    assert hold_compute.run(work(host, hold=True, stop=["stray"])) == {"vms": ["at-home"]}
+    assert hold_compute.run(work(host, hold=True, stop=["stray"]))["vms"] == ["at-home"]
     assert not host.running
     assert host.path(hold_compute.DROP_IN).exists()
+
+
+def test_strays_are_undefined_so_that_they_can_be_evacuated_here(tmp_path, monkeypatch):
+    host = Host(tmp_path, monkeypatch)
+    for _ in range(2):
+        result = hold_compute.run(work(host, hold=True, stop=["stray", "stopped-stray"]))
+        assert result["defined"] == ["at-home"]
+
+
+def test_a_hold_needs_no_libvirt(tmp_path, monkeypatch):
+    host = Host(tmp_path, monkeypatch)
+    host.libvirt_is_up = False
+    assert hold_compute.run(work(host, hold=True)) == {"vms": ["at-home", "stray"], "defined": []}
 
 
 def test_the_release_restarts_the_network_agents_before_nova_compute(tmp_path, monkeypatch):
