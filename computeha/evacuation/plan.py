@@ -47,6 +47,8 @@ OLD = (
     "Nova (VMs that have moved back are briefly down)"
 )
 LOST = "it is down, and its owner must decide how to recover it"
+REBOOTING = "reboot"  # the prefix of Nova's task states for it
+PATIENT_TRIES = 3  # 75 s for a restart that is only slow
 REFUSALS = 8  # within ten minutes: then a person has to see why it does not start
 
 
@@ -149,7 +151,7 @@ def shut(service: Service, reason: str) -> tuple[Call, ...]:
 def _calls(evacuation: VmEvacuation) -> tuple[Call, ...]:
     vm = evacuation.vm
     first = (Call(Verb.RESET, vm.id),) if vm.state in RESET_FIRST else ()
-    target, tried = evacuation.only_target, evacuation.next_try()
+    target, tried = evacuation.only_target or evacuation.other_target, evacuation.next_try()
     return (*unlock(vm), *first, Call(Verb.EVACUATE, vm.id, vm.name, target, tried))
 
 
@@ -296,8 +298,16 @@ def _start(progress: Progress, due: Sequence[VmEvacuation]) -> Next:
 
 
 def _starting(evacuation: VmEvacuation) -> tuple[Call, ...]:
-    vm = evacuation.vm
-    return (*unlock(vm), Call(Verb.RESTART, vm.id, vm.name, tried=evacuation.next_try()))
+    """The calls that restart the VM on its own host.
+
+    If the host fails while it restarts a VM in the state `error`, nova-compute does not resume
+    that task, and Nova refuses another restart until the state is reset.
+    """
+    vm, tried = evacuation.vm, evacuation.tried
+    overdue = tried is not None and tried.count > PATIENT_TRIES
+    stuck = overdue and vm.state is VmState.ERROR and vm.task.startswith(REBOOTING)
+    reset = (Call(Verb.RESET, vm.id),) if stuck else ()
+    return (*unlock(vm), *reset, Call(Verb.RESTART, vm.id, vm.name, tried=evacuation.next_try()))
 
 
 def _outlast(found: Next, old: Collection[str], there: Iterable[VmEvacuation]) -> Next:

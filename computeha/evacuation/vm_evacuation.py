@@ -21,6 +21,7 @@ LATE_SECONDS = 8.0  # until then a lease may tell of what was before: 4 old, 3 l
 UNTAKEN_SECONDS = 60.0  # Nova sends VMs to a dead host for so long, where nobody takes them
 BUSY_SECONDS = 300.0  # where every host lives, Nova is only slow: it has lost services, too
 REFUSALS = 4
+REPEATED = 2  # failures on one host, after which another one is tried
 OPEN = (MoveState.UNDER_WAY, MoveState.DONE)
 
 
@@ -114,6 +115,25 @@ class VmEvacuation:
         """Where the VM has to go since its start there may still come to something; "" for
         anywhere. Nova does one thing after the other there, and starts no VM a second time."""
         return self._taken.target if self._taken else ""
+
+    @property
+    def other_target(self) -> str:
+        """Another host, if the last evacuation failed on a host where one failed before; else "".
+
+        Nova's scheduler would choose that host again. It still checks the one that we name, and
+        chooses by itself again after it has rejected that.
+        """
+        last = self._last
+        failed = [m.target for m in self.moves if not m.live and m.state is MoveState.FAILED]
+        if not (self.tried and last and self._has_failed and last.target):
+            return ""
+        hosts = sorted(
+            host for host, lease in self.others.leases.items()
+            if lease.compute and host != last.target and host not in self.others.dead
+        )  # fmt: skip
+        if not hosts or failed.count(last.target) < REPEATED:
+            return ""
+        return hosts[self.tried.count // 2 % len(hosts)]  # every second try names a host
 
     @property
     def hangs(self) -> str:

@@ -125,6 +125,37 @@ def test_a_vm_is_asked_for_once(moves, progress, seconds, again):
     assert bool(calls) == again
 
 
+def next_target(failed_on, others=NOBODY):
+    """The host that is named after an evacuation has failed on each of these."""
+    moves = [move(n, target=host, state=FAILED) for n, host in enumerate(failed_on, start=1)]
+    progress = tried(count=len(moves), after=len(moves) - 1, failed=True)
+    ((_, _, target),) = asked([vm()], moves, progress, {"a": 301.0}, others)[1]
+    return target
+
+
+@pytest.mark.parametrize(
+    ("failed_on", "target"),
+    [
+        (["h2"], ""),
+        (["h3", "h2"], ""),
+        (["h2", "h2"], "h3"),
+        (["h2", "h2", ""], ""),  # the scheduler has rejected h3
+        (["", ""], ""),
+    ],
+)
+def test_a_vm_that_keeps_failing_on_one_host_is_sent_to_another(failed_on, target):
+    assert next_target(failed_on) == target
+
+
+def test_each_other_host_with_a_nova_compute_gets_its_turn():
+    more = {
+        name: lease(node=name, compute=life, vms=()) for name, life in [("h4", "c"), ("h5", "")]
+    }
+    others, failed_on = Others(frozenset(), HOSTS | more), ["h2", "h2"]
+    named = {next_target(failed_on + ["", "h2"] * rejected, others) for rejected in range(3)}
+    assert named == {"h3", "h4"}
+
+
 @pytest.mark.parametrize(
     "others",
     [
@@ -412,3 +443,19 @@ def test_only_vms_that_cannot_write_leave_a_host_that_may_be_alive():
     dead = plan(replace(alive, proven=True), BEGUN, facts, {})
     assert [call.subject for call in dead.calls] == ids
     assert plan(replace(alive, cut_off=frozenset()), BEGUN, facts, {}).calls == ()
+
+
+@pytest.mark.parametrize(
+    ("state", "vm_task", "count", "resets"),
+    [
+        (VmState.ERROR, "reboot_started_hard", 4, True),
+        (VmState.ERROR, "reboot_started_hard", 3, False),  # it may only be slow
+        (VmState.ACTIVE, "reboot_started_hard", 4, False),  # nova-compute resumes that itself
+        (VmState.ERROR, "rebuilding", 4, False),
+    ],
+)
+def test_a_restart_that_a_power_loss_interrupted_is_reset(state, vm_task, count, resets):
+    progress = replace(tried(count, failed=True), listed=True, restart=("a",), beat="1")
+    facts = HostFacts(SERVES, (vm(state=state, task=vm_task),))
+    found = plan(task(is_open=True), progress, facts, {"a": 301.0})
+    assert [call.verb for call in found.calls] == [Verb.RESET] * resets + [Verb.RESTART]
