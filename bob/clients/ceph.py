@@ -6,6 +6,7 @@ the time of the command `ceph`, and gets its key where nobody else can read it.
 
 from __future__ import annotations
 
+import errno
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -37,6 +38,8 @@ try:
         ask = cluster.mgr_command if manager else cluster.mon_command
         words = json.dumps(command)
         code, out, said = ask(words, data.encode("latin-1"), timeout={CONNECT_SECONDS})
+        if code == -{errno.ETIMEDOUT} and not manager:  # no refusal: it may still take effect
+            raise rados.Error(command["prefix"] + " timed out")
         answers.append([0 if may_fail else code, out.decode("latin-1"), said])
         if answers[-1][0]:
             break
