@@ -29,11 +29,12 @@ KEEP_DATA = ("--keep-nvram", "--keep-tpm", "--managed-save")
 
 
 def run(work: Work) -> dict[str, Any]:
-    """Raises `Temporary` when a VM cannot be stopped or undefined."""
+    """Raises `Temporary` when a VM cannot be stopped or removed."""
     if not work.machine.path(COMPUTE_HOME).exists():
         return {"vms": [], "defined": []}
     if strays := set(work.names("stop")):
         _stop(work, strays)
+        _unplug(work, strays)
         _undefine(work, strays)
     (hold if work.args["hold"] else release)(work)
     return {"vms": sorted(_running(work)), "defined": sorted(_defined(work))}
@@ -67,19 +68,35 @@ def _running(work: Work) -> set[str]:
 
 def _defined(work: Work) -> set[str]:
     """List libvirt's domains; none if it is down, which must not block a database's recovery."""
-    with suppress(DeadlinePassed):
-        listed = work.machine.run("virsh", "list", "--all", "--uuid", timeout=QUICK_SECONDS)
-        if listed.code == 0:
-            return set(re.findall(r"(?m)^[\w-]+$", listed.output))  # without virsh's warnings
+    with suppress(DeadlinePassed, Temporary):
+        return set(_call(work, "virsh", "list", "--all", "--uuid"))
     return set()
+
+
+def _unplug(work: Work, vms: set[str]) -> None:
+    """Delete the VMs' ports from Open vSwitch.
+
+    If a VM came back here, Neutron would report its old port as plugged before Nova waits for that
+    event, and the start would time out.
+    """
+    for vm in sorted(vms):
+        find = ("--bare", "--columns=name", "find", "Interface", f"external_ids:vm-uuid={vm}")
+        for port in _call(work, "ovs-vsctl", *find):
+            _call(work, "ovs-vsctl", "--no-wait", "--if-exists", "del-port", port)
 
 
 def _undefine(work: Work, vms: set[str]) -> None:
     """Remove the domains and keep their data. Nova moves no VM to a host that has its domain."""
     for vm in sorted(vms & _defined(work)):
-        ran = work.machine.run("virsh", "undefine", *KEEP_DATA, vm, timeout=QUICK_SECONDS)
-        if ran.code:
-            raise Temporary(f"cannot undefine {vm}: {ran.output}", cure="See: virsh list --all")
+        _call(work, "virsh", "undefine", *KEEP_DATA, vm)
+
+
+def _call(work: Work, *argv: str) -> list[str]:
+    """Run a command, and return the names that it lists. Raises `Temporary` if it fails."""
+    ran = work.machine.run(*argv, timeout=QUICK_SECONDS)
+    if ran.code:
+        raise Temporary(f"`{' '.join(argv)}` failed: {ran.output}", cure="See: bob doctor")
+    return re.findall(r"(?m)^[\w-]+$", ran.output)  # without warnings
 
 
 def _stop(work: Work, vms: set[str]) -> None:

@@ -95,6 +95,8 @@ def test_none_runs_twice_after_the_database_has_gone_back_in_time(
     assert set(defined_on(moved)) <= {host}
     await_true(lambda: said(moved, key, "hostname"), what="it answers", deadline=2 * LONG)
     assert defined_on(moved) == [host] == [host_of(cloud, moved)]
+    for other in {node.name for node in cloud.lab.sandbox.nodes} - {host}:
+        assert moved["id"] not in cloud.lab.on(other, "ovs-vsctl list Interface")
 
     def cures() -> list[str]:
         told = subprocess.run(

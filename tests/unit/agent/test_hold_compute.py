@@ -16,6 +16,7 @@ class Host(PlayedMachine):
         self.path(COMPUTE_HOME).mkdir(parents=True)
         self.vms = {"stray", "at-home"}
         self.defined, self.libvirt_is_up = {*self.vms, "stopped-stray"}, True
+        self.ports = {f"tap-{vm}" for vm in self.defined}
         monkeypatch.setattr(hold_compute, "_running", lambda work: set(self.vms))
 
     def run(self, *argv, timeout) -> Ran:
@@ -23,6 +24,10 @@ class Host(PlayedMachine):
             self.vms.discard(argv[2])
         if argv[:2] == ("virsh", "undefine"):
             self.defined.remove(argv[-1])
+        if argv[0] == "ovs-vsctl" and "del-port" in argv:
+            self.ports.remove(argv[-1])
+        if argv[0] == "ovs-vsctl" and "find" in argv:
+            return Ran(0, "".join(self.ports & {f"tap-{argv[-1].partition('=')[2]}"}))
         if argv[:2] == ("virsh", "list"):
             return Ran(0, "\n".join(self.defined)) if self.libvirt_is_up else Ran(1, "error: down")
         return super().run(*argv, timeout=timeout)
@@ -35,11 +40,11 @@ def test_a_hold_stops_nova_compute_and_only_the_named_vms(tmp_path, monkeypatch)
     assert host.path(hold_compute.DROP_IN).exists()
 
 
-def test_strays_are_undefined_so_that_they_can_be_evacuated_here(tmp_path, monkeypatch):
+def test_strays_are_removed_so_that_they_can_be_evacuated_here(tmp_path, monkeypatch):
     host = Host(tmp_path, monkeypatch)
     for _ in range(2):
         result = hold_compute.run(work(host, hold=True, stop=["stray", "stopped-stray"]))
-        assert result["defined"] == ["at-home"]
+        assert (result["defined"], host.ports) == (["at-home"], {"tap-at-home"})
 
 
 def test_a_hold_needs_no_libvirt(tmp_path, monkeypatch):
