@@ -120,8 +120,8 @@ class VmEvacuation:
     def other_target(self) -> str:
         """Another host, if the last evacuation failed on a host where one failed before; else "".
 
-        Nova's scheduler would choose that host again. It still checks the one that we name, and
-        chooses by itself again after it has rejected that.
+        Nova's scheduler would keep choosing the failing host. It validates the host that we name;
+        if it rejects that one, the next try names none.
         """
         last = self._last
         failed = [m.target for m in self.moves if not m.live and m.state is MoveState.FAILED]

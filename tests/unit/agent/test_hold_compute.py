@@ -35,7 +35,8 @@ class Host(PlayedMachine):
 
 def test_a_hold_stops_nova_compute_and_only_the_named_vms(tmp_path, monkeypatch):
     host = Host(tmp_path, monkeypatch)
-    assert hold_compute.run(work(host, hold=True, stop=["stray"]))["vms"] == ["at-home"]
+    result = hold_compute.run(work(host, hold=True, stop=["stray"]))
+    assert result == {"vms": ["at-home"], "defined": ["at-home", "stopped-stray"]}
     assert not host.running
     assert host.path(hold_compute.DROP_IN).exists()
 
