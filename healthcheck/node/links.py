@@ -33,6 +33,7 @@ class LinkWatch:
     def run(self, stop: threading.Event, beat: Beat) -> None:
         """Listen to the kernel until `stop` is set."""
         with News() as news:
+            self._on_change()  # a change before the subscription would be missed
             while not stop.is_set():
                 beat(PATIENCE)
                 if news.wait(WAIT_SECONDS) and news.concern(self._own):

@@ -32,6 +32,7 @@ class Watched:
 
     def __enter__(self) -> Watched:
         self._thread.start()
+        wait_for(lambda: self.changes, what="the netlink subscription", deadline=SOON)
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -78,6 +79,21 @@ def test_a_nic_that_loses_its_link_is_told_and_seen() -> None:
             assert back is not None and back.carrier
             off = watched.after(lambda: ip("link", "set", "eth1", "down"))
             assert off is not None and not off.on
+
+    in_own_network(scene)
+
+
+def test_a_link_lost_before_the_watch_starts_is_reported() -> None:
+    def scene() -> None:
+        plug_in()
+        ip("address", "add", f"{STORAGE.address}/24", "dev", "eth1")
+        watched = Watched()
+        watched.nic()
+        ip("link", "set", "eth1-switch", "down")
+        with watched:
+            assert watched.changes
+            seen = watched.nic()
+            assert seen is not None and not seen.carrier
 
     in_own_network(scene)
 
