@@ -8,7 +8,6 @@ from pathlib import Path
 
 from bob.agent.units import Units
 from bob.agent.work import Work
-from bob.errors import Temporary
 
 ROOT = "/var/lib/ceph"
 USER = "ceph"
@@ -54,13 +53,6 @@ def own(*places: Path) -> None:
 
 def as_ceph(work: Work, *argv: str) -> str:
     """Daemons write as this user, and could not open what root has made."""
-    return check_run(work, "setpriv", f"--reuid={USER}", f"--regid={USER}", "--init-groups", *argv)
-
-
-def check_run(work: Work, *argv: str) -> str:
-    """The output of a program. Raises `Temporary` when it fails."""
-    ran = work.machine.run(*argv, timeout=work.deadline.left())
-    if ran.code:
-        said = " ".join(ran.output.splitlines()[-3:])
-        raise Temporary(f"{' '.join(argv[:6])}: exit status {ran.code}: {said}")
-    return ran.output
+    return work.check_output(
+        "setpriv", f"--reuid={USER}", f"--regid={USER}", "--init-groups", *argv
+    )

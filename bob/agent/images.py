@@ -18,7 +18,7 @@ from typing import NamedTuple
 from bob import logs
 from bob.agent.machine import Machine
 from bob.daemon.parts import Works, repeated
-from bob.errors import BobError, Temporary
+from bob.errors import BobError
 from bob.paths import write_private
 
 LOOK_SECONDS = 6 * 3600.0
@@ -114,7 +114,4 @@ def _load(file: Path) -> dict[str, ImageUsage]:
 
 
 def _docker(machine: Machine, *words: str) -> str:
-    ended = machine.run("docker", *words, timeout=SECONDS)
-    if ended.code:
-        raise Temporary(f"docker {words[0]}: {ended.output[-200:]}")
-    return ended.output
+    return machine.check_output("docker", *words, timeout=SECONDS)

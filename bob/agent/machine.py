@@ -5,7 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 from pathlib import Path, PurePath
 
+from bob.errors import Temporary
 from bob.machine.programs import NoProgram, attempt
+
+SHOWN_WORDS, SHOWN_LINES = 6, 3  # of a failed command and of its output
 
 
 @dataclass(frozen=True)
@@ -38,3 +41,12 @@ class Machine:
         except NoProgram:
             return Ran(127, f"{argv[0]}: not found")
         return Ran(ended.code, ended.output.strip())
+
+    def check_output(self, *argv: str, timeout: float) -> str:
+        """Run a program and return its output. Raises `Temporary` if it fails."""
+        ran = self.run(*argv, timeout=timeout)
+        if ran.code:
+            command = " ".join(argv[:SHOWN_WORDS])
+            reason = " ".join(ran.output.splitlines()[-SHOWN_LINES:])
+            raise Temporary(f"{command}: exit status {ran.code}: {reason}")
+        return ran.output

@@ -49,7 +49,7 @@ def create(
             shutil.copytree(work.machine.path(COLLECTED) / "store.db", new / "store.db")
             daemons.own(*new.rglob("*"))
             daemons.as_ceph(work, "ceph-monstore-tool", str(new), "rebuild", "--", *inputs)
-    daemons.check_run(work, "sync", *map(str, new.rglob("*")), str(new))
+    work.check_output("sync", *map(str, new.rglob("*")), str(new))
     new.replace(directory)
 
 
@@ -59,7 +59,7 @@ def _make_map(work: Work, mon: Mapping[str, Any], file: Path) -> None:
         for name, at in mon["mons"].items()
         for word in ("--addv", name, f"[v2:{at}:3300/0,v1:{at}:6789/0]")
     ]
-    daemons.check_run(work, "monmaptool", "--create", "--fsid", mon["fsid"], *members, str(file))
+    work.check_output("monmaptool", "--create", "--fsid", mon["fsid"], *members, str(file))
 
 
 def collect(work: Work, osds: Iterable[Path]) -> int:

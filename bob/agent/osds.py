@@ -96,8 +96,8 @@ class LocalOsd:
         daemons.make_directory(self.directory)
         if spec.worked and not (self.directory / "ready").exists():  # the host was reinstalled
             self._block.unlink(missing_ok=True)
-            daemons.check_run(
-                self._work, "ceph-bluestore-tool", "prime-osd-dir", "--no-mon-config",
+            self._work.check_output(
+                "ceph-bluestore-tool", "prime-osd-dir", "--no-mon-config",
                 "--dev", str(disk), "--path", str(self.directory),
             )  # fmt: skip
             daemons.own(*self.directory.iterdir())
@@ -106,7 +106,7 @@ class LocalOsd:
         daemons.own(disk)
         if not spec.worked:
             self._format()
-        daemons.check_run(self._work, "sync", *map(str, self._files()), str(self.directory))
+        self._work.check_output("sync", *map(str, self._files()), str(self.directory))
         return True
 
     def _prepare_file(self, key: str) -> bool:

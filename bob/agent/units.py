@@ -135,9 +135,7 @@ class Units:
         return found
 
     def _systemctl(self, *words: str) -> None:
-        ran = self._machine.run("systemctl", *words, timeout=self._deadline.left())
-        if ran.code:
-            raise Temporary(f"systemctl {' '.join(words)}: {ran.output}")
+        self._machine.check_output("systemctl", *words, timeout=self._deadline.left())
 
     def _down(self, unit: str, what: str) -> Temporary:
         try:

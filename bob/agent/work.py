@@ -42,6 +42,10 @@ class Work:
             raise Permanent(f"{argument} is not a list of names: {value!r}", cure="This is a bug.")
         return tuple(value)
 
+    def check_output(self, *argv: str) -> str:
+        """Run a program within the task's deadline. Raises `Temporary` if it fails."""
+        return self.machine.check_output(*argv, timeout=self.deadline.left())
+
 
 Run = Callable[[Work], dict[str, Any]]
 

@@ -93,10 +93,8 @@ def _undefine(work: Work, vms: set[str]) -> None:
 
 def _call(work: Work, *argv: str) -> list[str]:
     """Run a command, and return the names that it lists. Raises `Temporary` if it fails."""
-    ran = work.machine.run(*argv, timeout=QUICK_SECONDS)
-    if ran.code:
-        raise Temporary(f"`{' '.join(argv)}` failed: {ran.output}", cure="See: bob doctor")
-    return re.findall(r"(?m)^[\w-]+$", ran.output)  # without warnings
+    output = work.machine.check_output(*argv, timeout=QUICK_SECONDS)
+    return re.findall(r"(?m)^[\w-]+$", output)  # without warnings
 
 
 def _stop(work: Work, vms: set[str]) -> None:

@@ -11,7 +11,6 @@ from typing import Any
 
 from bob.agent.tasks import hold_compute, vms
 from bob.agent.work import Work
-from bob.errors import Temporary
 from bob.power.host import BOOT_ID, TIMER, later
 from bob.provision.agents import HA_UNIT, NOMAD_UNIT
 from sidecars.compute import guests
@@ -25,12 +24,6 @@ def run(work: Work) -> dict[str, Any]:
     boot = work.machine.path(BOOT_ID).read_text().strip()
     action = work.args.get("action") if work.args.get("boot") == boot else None
     return {"boot": boot, "forced": (ACTIONS[action](work) if action else None) or []}
-
-
-def _do(work: Work, *argv: str) -> str:
-    if (ended := work.machine.run(*argv, timeout=work.deadline.left())).code:
-        raise Temporary(f"{argv[0]}: {ended.output}")
-    return ended.output
 
 
 def _units(work: Work, verb: str, *names: str) -> None:
@@ -48,13 +41,14 @@ def _stop_guests(work: Work) -> list[str]:
 
 
 def _stop_service(work: Work) -> None:
-    if found := _do(work, "docker", "ps", "-q", f"--filter=name=^{work.args['service']}-").split():
-        _do(work, "docker", "stop", "--time=60", *found)
+    selected = f"--filter=name=^{work.args['service']}-"
+    if found := work.check_output("docker", "ps", "-q", selected).split():
+        work.check_output("docker", "stop", "--time=60", *found)
 
 
 def _later(work: Work, verb: str, seconds: int) -> None:
     _units(work, "stop", TIMER)
-    _do(work, *later(verb, seconds))
+    work.check_output(*later(verb, seconds))
 
 
 def _reboot(work: Work) -> None:
