@@ -47,3 +47,11 @@ remove:
   - usr/lib/modules/*/kernel/drivers/net/wireless
   - usr/lib/modules/*/kernel/drivers/staging
   - usr/share/doc/*/changelog*
+  # The ramdisk may fill half of a machine's memory. The agent uses none of these dependencies.
+  - usr/bin/qemu-system-*
+  - usr/bin/virt-*
+  - usr/lib/git-core
+  - usr/lib/*/libgallium-*
+  - usr/lib/*/libLLVM*
+  - usr/lib/*/libz3*
+  - usr/share/qemu

@@ -23,4 +23,5 @@ cp /boot/vmlinuz-* "$files/kernel"
     find . | pack
 } | zstd --quiet -T0 -o "$files/ramdisk.new"
 mv "$files/ramdisk.new" "$files/ramdisk"
+echo OK > "$files/healthcheck"
 exec busybox httpd -f -p "$NOMAD_ADDR_files" -h "$files"

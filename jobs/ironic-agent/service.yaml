@@ -7,5 +7,6 @@ routed_by: haproxy
 pull: ironic-agent
 ports: {files: dynamic}
 access: {}
-check: {port: files, path: /ramdisk}
+# Consul stores the response, and cannot serve a check whose output is not UTF-8.
+check: {port: files, path: /healthcheck}
 update: {healthy_after: 2, deadline: 600}
