@@ -8,7 +8,8 @@ from pathlib import Path, PurePath
 from bob.errors import Temporary
 from bob.machine.programs import NoProgram, attempt
 
-SHOWN_WORDS, SHOWN_LINES = 6, 3  # of a failed command and of its output
+SHOWN_WORDS = 6  # of a failed command
+SHOWN_LINES, SHOWN_CHARACTERS = 3, 400  # from the end of its output
 
 
 @dataclass(frozen=True)
@@ -47,6 +48,6 @@ class Machine:
         ran = self.run(*argv, timeout=timeout)
         if ran.code:
             command = " ".join(argv[:SHOWN_WORDS])
-            reason = " ".join(ran.output.splitlines()[-SHOWN_LINES:])
-            raise Temporary(f"{command}: exit status {ran.code}: {reason}")
+            reason = " ".join(ran.output.splitlines()[-SHOWN_LINES:])[-SHOWN_CHARACTERS:]
+            raise Temporary(f"{command}: exit status {ran.code}: {reason}", cure="See: bob doctor")
         return ran.output

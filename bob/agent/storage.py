@@ -53,10 +53,10 @@ class Daemons:
         if not units:
             return {}
         show = ("systemctl", "show", "-p", "ActiveState,ExecMainCode,ExecMainStatus")
-        ran = self._machine.run(*show, *units, timeout=SYSTEMD_SECONDS)
-        blocks = ran.output.split("\n\n")
-        if ran.code or len(blocks) != len(units):
-            raise Temporary(f"systemctl show: {ran.output}")
+        shown = self._machine.check_output(*show, *units, timeout=SYSTEMD_SECONDS)
+        blocks = shown.split("\n\n")
+        if len(blocks) != len(units):
+            raise Temporary(f"systemctl show listed {len(blocks)} of {len(units)} units")
         return dict(zip(units, map(_state, blocks), strict=True))
 
     def _restart_if_due(self, unit: str, state: UnitState) -> None:

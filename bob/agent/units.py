@@ -123,13 +123,11 @@ class Units:
 
     def _show(self, unit: str) -> Mapping[str, str]:
         properties = "LoadState,ActiveState,MainPID,Type"
-        ran = self._machine.run(
+        shown = self._machine.check_output(
             "systemctl", "show", "-p", properties, f"{unit}.service", timeout=QUICK_SECONDS
         )
-        if ran.code:  # systemd itself does not answer: that says nothing of the unit
-            raise Temporary(f"systemctl show {unit}: {ran.output}")
         found = dict.fromkeys(properties.split(","), "")
-        for line in ran.output.splitlines():
+        for line in shown.splitlines():
             name, _, value = line.partition("=")
             found[name] = value
         return found

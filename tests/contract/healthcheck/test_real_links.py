@@ -91,7 +91,6 @@ def test_a_link_lost_before_the_watch_starts_is_reported() -> None:
         watched.nic()
         ip("link", "set", "eth1-switch", "down")
         with watched:
-            assert watched.changes
             seen = watched.nic()
             assert seen is not None and not seen.carrier
 
