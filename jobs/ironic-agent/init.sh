@@ -18,8 +18,9 @@ ip link set lo up
 for nic in /sys/class/net/*; do
     [ ! -e "$nic/device" ] || udhcpc -i "${nic##*/}" -b -t 20 -T 3 &
 done
-# How the agent ends the machine. There is no systemd that would do it.
+# The agent runs these commands. Both are symlinks to systemctl, and systemd is not running.
 for verb in poweroff reboot; do
+    rm -f "/usr/sbin/$verb"
     printf '#!/bin/sh\nsync\nexec busybox %s -f\n' "$verb" > "/usr/sbin/$verb"
     chmod 755 "/usr/sbin/$verb"
 done

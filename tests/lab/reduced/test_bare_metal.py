@@ -72,7 +72,9 @@ def test_it_gets_a_system_and_its_owner_logs_in(
         image_id=defaults.find_image(api, defaults.IMAGE).id, networks=[{"uuid": network.id}],
         key_name=defaults.ensure_key(api, Path(f"{key}.pub").read_text()), config_drive=True,
     )  # fmt: skip
-    api.compute.wait_for_server(server, wait=2 * BOOTS)
+    # Nova reports a failed deployment only after the cleaning, which clears the node's last_error.
+    api.baremetal.wait_for_nodes_provision_state([node], "active", timeout=2 * BOOTS)
+    api.compute.wait_for_server(server, wait=LONG)
     (port,) = api.network.ports(device_id=server.id)
     there = {"address": port.fixed_ips[0]["ip_address"]}
     await_true(lambda: said(there, key, "hostname") == SERVER, what="a login", deadline=BOOTS)
