@@ -117,6 +117,8 @@ def _host(host: str, situation: Situation, known: Known) -> dict[str, Any]:
         "moving": _moving(host, situation, known),
         "left": sorted(progress.left.values()) if progress else [],
     }
+    if (level := _level(host, situation, known)) != PASSING:
+        found["attention"] = {"level": level, "why": _sentence(host, situation, known)}
     if found["moving"]:
         found["names"] = {vm.id: vm.name for vm in known.facts[host].vms}
     if lease is None:

@@ -37,6 +37,8 @@ class Finding:
 
     Neither holds numbers that change from look to look: each new text costs the servers a write.
     `about` is where the fault may lie instead: hosts ("n2") or parts of them ("n2/storage").
+    `code` tells findings with the same subject apart. `members` name what is affected, like
+    "osd.3": an open alert is sent again when one is added.
     """
 
     level: Level
@@ -44,6 +46,8 @@ class Finding:
     what: str
     cure: str = ""
     about: tuple[str, ...] = ()
+    code: str = ""
+    members: tuple[str, ...] = ()
 
     @property
     def bad(self) -> bool:
@@ -58,14 +62,16 @@ class Finding:
             "what": self.what,
             "cure": self.cure,
         }
-        return document | ({"about": list(self.about)} if self.about else {})
+        optional = {"about": list(self.about), "code": self.code, "members": list(self.members)}
+        return document | {name: value for name, value in optional.items() if value}
 
     @classmethod
     def from_json(cls, body: Mapping[str, Any]) -> Finding:
         """What `as_json` made, also that of an older Bob. Raises `KeyError` for anything else."""
         level = Level[str(body["level"]).upper()]
-        about = tuple(str(one) for one in body.get("about", ()))
-        return cls(level, str(body["subject"]), str(body["what"]), str(body["cure"]), about)
+        about, members = (tuple(map(str, body.get(name, ()))) for name in ("about", "members"))
+        texts = str(body["subject"]), str(body["what"]), str(body["cure"])
+        return cls(level, *texts, about, str(body.get("code", "")), members)
 
 
 def ok(subject: str, what: str) -> Finding:

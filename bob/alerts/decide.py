@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
+from math import inf
 
-from bob.alerts import findings, hosts, lifecycle
+from bob.alerts import departures, findings, hosts, lifecycle
 from bob.alerts.facts import Facts
 from bob.alerts.model import INFO, NO_DATA, WARNING, Cause, Incident, Message, State
 from bob.alerts.rules import UNKNOWN
@@ -24,7 +25,9 @@ def decide(state: State, facts: Facts) -> tuple[State, list[Message]]:
     now, lost = facts.now, hosts.failed(facts)
     away = {h: at or now for h, at in state.away.items() if now - (at or now) < RETURN_SECONDS}
     away |= dict.fromkeys(sorted(lost | facts.planned), 0.0)
-    incidents = hosts.track(state.incidents, facts)
+    departed, explained = departures.track(state, facts, away)
+    known = {h: each for h, each in state.incidents.items() if not _fails_again(h, state, facts)}
+    incidents = hosts.track(known, facts)
     recent = any(now - each.since < RETURN_SECONDS for each in incidents.values())
     events = {text: at for text, at in state.events.items() if now - at < REPEAT_SECONDS}
     news = []
@@ -37,7 +40,7 @@ def decide(state: State, facts: Facts) -> tuple[State, list[Message]]:
             events[text] = now
             news.append(text)
 
-    sight = _sight(state, facts, incidents, away)
+    sight = _sight(replace(state, away=away, explained=explained), facts, incidents)
     alerts, messages = lifecycle.advance(state.alerts, sight, facts.silences, now)
     if news and not lifecycle.is_silenced(ROBOT, facts.silences, now):
         messages.append(lifecycle.message(ROBOT, INFO, f"robot: {news[0]}", news, now))
@@ -46,8 +49,15 @@ def decide(state: State, facts: Facts) -> tuple[State, list[Message]]:
     rules = {name: each.state for name, each in facts.rules.items()}
     return replace(
         state, alerts=alerts, incidents=kept, away=away, events=events, rules=rules,
-        operations=facts.history,
+        operations=facts.history, departed=departed, explained=explained,
     ), messages  # fmt: skip
+
+
+def _fails_again(host: str, state: State, facts: Facts) -> bool:
+    """Whether a host had returned, so that its failure is a new incident."""
+    returned = state.away.get(host, -inf)
+    was_back = returned != 0 and facts.now - returned >= lifecycle.CLEAR_SECONDS
+    return was_back and host in hosts.failed(facts)
 
 
 def _ids(host: str, facts: Facts) -> set[str]:
@@ -62,13 +72,12 @@ def _actions(facts: Facts) -> Iterator[tuple[str, bool]]:
     yield from ((text, False) for text in facts.repairs)
 
 
-def _sight(
-    state: State, facts: Facts, incidents: Mapping[str, Incident], away: Mapping[str, float]
-) -> lifecycle.Sight:
+def _sight(state: State, facts: Facts, incidents: Mapping[str, Incident]) -> lifecycle.Sight:
+    away = state.away
     firing = {name for name, alert in state.alerts.items() if alert.firing}
     busy = any(each.state is record.State.RUNNING for each in facts.operations)
     causes = [hosts.cause(*each, incidents, facts) for each in hosts.groups(facts, firing).items()]
-    causes += findings.causes(facts, away, disturbed=busy or bool(away))
+    causes += findings.causes(facts, state, disturbed=busy or bool(away))
     causes += _failed_operations(facts)
     muted = {name for rule in facts.rules.values() for name in rule.merged}
     for cause in (each for rule in facts.rules.values() for each in rule.causes):
@@ -76,7 +85,8 @@ def _sight(
             muted.add(cause.id)
         else:
             causes.append(cause)
-    muted |= {findings.id_of(line) for line in facts.diagnosis.lines if line.finding.bad}
+    present = findings.present(facts)
+    muted |= present.keys()
 
     def hidden(name: str) -> bool:
         place, subject = name.split("/")[:2]
@@ -99,7 +109,7 @@ def _sight(
             lines = epilogues.setdefault(name, [f"Hosts: {facts.spare or 'unknown'}"])
             lines.append(f"{host} {'is back' if host in facts.zones else 'was removed'}.")
             lines += hosts.outcome(host, incident)
-    return lifecycle.Sight(causes, hidden, vanished, epilogues)
+    return lifecycle.Sight(causes, hidden, vanished, epilogues, present)
 
 
 def _failed_operations(facts: Facts) -> Iterator[Cause]:

@@ -13,13 +13,28 @@ from healthcheck.doctor.decide import Diagnosis
 
 
 @dataclass(frozen=True)
+class Attention:
+    """Why compute HA needs an operator for a host. `level` is warning or critical."""
+
+    level: str
+    why: str
+
+
+@dataclass(frozen=True)
 class ComputeHa:
-    """Its records by host. `names` are those of VMs that are moving, by the end of their ids."""
+    """Its records by host. `names` are those of VMs that are moving, by the end of their ids.
+
+    `attention` has what its `leader` reports of each host that needs an operator, and `missing`
+    what compute HA as a whole lacks.
+    """
 
     records: Mapping[str, Record] = field(default_factory=dict)
     leases: Mapping[str, Lease] = field(default_factory=dict)
     progress: Mapping[str, Progress] = field(default_factory=dict)
     names: Mapping[str, str] = field(default_factory=dict)
+    leader: str = ""
+    attention: Mapping[str, Attention] = field(default_factory=dict)
+    missing: Sequence[str] = ()
 
 
 @dataclass(frozen=True)

@@ -4,45 +4,56 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 
-from bob.alerts.facts import Facts
-from bob.alerts.model import Cause
+from bob.alerts.facts import ComputeHa, Facts
+from bob.alerts.model import CRITICAL, Cause, State
 from healthcheck.doctor.causes import CLUSTER, SERVICE, ZONE, Line
-from healthcheck.findings import Level
+from healthcheck.findings import Finding, Level
 
 DELAY_SECONDS = 60.0
 DISTURBED_SECONDS = 300.0  # during a failover or an operation, services restart and CPUs are busy
 # Warnings of lost redundancy that name no host.
 REDUNDANCY = re.compile(r"service |failover: |Ceph: (only \d+ hosts|.*\((PG_DEGRADED|\w+_DOWN)\))")
 COMPUTE_HA = f"{SERVICE}computeha"  # its leader's check fails for each host that is down
+NUMBER = re.compile(r"(?<![\w.:-])\d[\d.:-]*")  # not part of a name like node-01
 SYMPTOMS = 8
 
 
 def id_of(line: Line) -> str:
-    """Like "n2/memory". Each of Ceph's complaints is a cause of its own."""
-    subject = line.finding.subject
-    if subject == "Ceph":
-        words = re.findall(r"[A-Za-z]\w*", line.finding.what)
-        subject += " " + (words[-1] if line.finding.what.endswith(")") else " ".join(words[:4]))
-    return f"{line.place}/{subject.replace(' ', '-')}"
+    """The id of a finding's alert, like "n2/memory" or "cluster/Ceph-full"."""
+    name = f"{line.finding.subject} {line.finding.code}".strip()
+    return f"{line.place}/{name.replace(' ', '-')}"
 
 
-def is_side_effect(line: Line, excused: Collection[str]) -> bool:
-    """Whether the hosts that are away, or have just returned, explain a finding."""
+def is_side_effect(
+    line: Line,
+    excused: Collection[str],
+    ha: ComputeHa | None = None,
+    explained: Collection[str] | None = None,
+) -> bool:
+    """Whether the hosts that are away, or have just returned, explain a finding.
+
+    `explained` limits the warnings of lost redundancy that they explain, by id.
+    """
     finding = line.finding
-    hosts = {part.partition("/")[0] for part in finding.about}
     if line.place in excused or finding.subject.startswith(ZONE):
         return True
-    if excused and finding.subject == COMPUTE_HA:
-        return True
+    if finding.subject == COMPUTE_HA:
+        return bool(excused) and not (ha and _compute_ha_members(finding, ha, excused))
     if finding.level is Level.CRITICAL and finding.subject.startswith(SERVICE):
         return False  # a service that is down altogether is news
-    if hosts and hosts.issubset(excused):
-        return True
-    if not excused or line.place != CLUSTER or finding.level is Level.CRITICAL:
-        return False
-    return not hosts and bool(REDUNDANCY.match(f"{finding.subject}: {finding.what}"))
+    if hosts := _hosts(finding):
+        return hosts.issubset(excused)
+    began_with_them = explained is None or id_of(line) in explained
+    return bool(excused) and is_lost_redundancy(line) and began_with_them
+
+
+def is_lost_redundancy(line: Line) -> bool:
+    """Whether it is a warning of the kind that any absent host may cause."""
+    finding = line.finding
+    warns = (line.place, finding.level) == (CLUSTER, Level.WARNING)
+    return warns and bool(REDUNDANCY.match(f"{finding.subject}: {finding.what}"))
 
 
 def is_first_start(line: Line, starting: Collection[str]) -> bool:
@@ -54,20 +65,70 @@ def is_first_start(line: Line, starting: Collection[str]) -> bool:
     return line.place == CLUSTER and any(f"{name}-".startswith(f"{each}-") for each in starting)
 
 
-def causes(facts: Facts, excused: Collection[str], *, disturbed: bool) -> Iterator[Cause]:
-    """One for each place and subject."""
+def causes(facts: Facts, state: State, *, disturbed: bool) -> Iterator[Cause]:
+    """One for each place, subject and code."""
     diagnosis, grouped = facts.diagnosis, defaultdict(list)
     for number, line in enumerate(diagnosis.lines):
         root = line.finding.bad and number not in diagnosis.causes
-        if root and not is_side_effect(line, excused) and not is_first_start(line, facts.starting):
+        news = root and not is_side_effect(line, state.away, facts.ha, state.explained)
+        if news and not is_first_start(line, facts.starting):
             grouped[id_of(line)].append(number)
     for name, numbers in grouped.items():
         worst, *others = (diagnosis.lines[number] for number in numbers)
         symptoms = [*others, *(each for n in numbers for each in diagnosis.following(n))]
+        level, members = worst.finding.level.word, dict[str, str]()
         details = [f"What to do: {worst.finding.cure or 'see bob doctor'}"]
+        for line in (worst, *symptoms):
+            its = _members(line, facts.ha, state.away)
+            members |= _qualified(line, its)
+            if line.finding.subject == COMPUTE_HA:
+                details += [f"Compute HA: {label}" for label in its.values()][:SYMPTOMS]
+                if any(it.level == CRITICAL for h, it in facts.ha.attention.items() if h in its):
+                    level = CRITICAL
         details += [f"Also: {sentence(each)}" for each in symptoms[:SYMPTOMS]]
         delay = DISTURBED_SECONDS if disturbed or worst.place in facts.settling else DELAY_SECONDS
-        yield Cause(name, worst.finding.level.word, sentence(worst), tuple(details), delay)
+        yield Cause(name, level, sentence(worst), tuple(details), delay, members=members)
+
+
+def present(facts: Facts) -> dict[str, dict[str, str]]:
+    """The members of every bad finding by id, also of those that are not causes."""
+    found: dict[str, dict[str, str]] = defaultdict(dict)
+    for line in facts.diagnosis.lines:
+        # Compute HA's report says for each host whether its cause has ended.
+        if line.finding.bad and not (line.finding.subject == COMPUTE_HA and facts.ha.leader):
+            found[id_of(line)] |= _qualified(line, _members(line, facts.ha, ()))
+    return dict(found)
+
+
+def _qualified(line: Line, members: Mapping[str, str]) -> dict[str, str]:
+    return {f"{id_of(line)} {key}": label for key, label in members.items()}
+
+
+def _hosts(finding: Finding) -> set[str]:
+    return {part.partition("/")[0] for part in finding.about}
+
+
+def _members(line: Line, ha: ComputeHa, excused: Collection[str]) -> dict[str, str]:
+    """What a finding affects: its own members, or its hosts, or else its text without numbers."""
+    finding, text = line.finding, sentence(line)
+    if finding.subject == COMPUTE_HA:
+        return _compute_ha_members(finding, ha, excused)
+    if finding.members or finding.code:
+        return {"": text} | {name: name for name in finding.members}
+    if finding.about:
+        return {host: f"{text} ({host})" for host in sorted(_hosts(finding).difference(excused))}
+    return {NUMBER.sub("", finding.what): text}
+
+
+def _compute_ha_members(
+    finding: Finding, ha: ComputeHa, excused: Collection[str]
+) -> dict[str, str]:
+    """Its failed daemons, and what its leader reports, without the excused hosts."""
+    daemons = sorted(_hosts(finding) - {ha.leader}) if ha.leader else ()
+    found = {host: f"{host}: its computeha daemon fails its check" for host in daemons}
+    found |= {host: f"{host}: {each.why}" for host, each in ha.attention.items()}
+    found |= {COMPUTE_HA: "; ".join(ha.missing)} if ha.missing else {}
+    return {key: label for key, label in found.items() if key not in excused}
 
 
 def sentence(line: Line) -> str:

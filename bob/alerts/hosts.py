@@ -109,7 +109,8 @@ def cause(
         and line.finding.subject != COMPUTE_HA
     )
     delay = EVACUATION_SECONDS if moving else CONFIRM_SECONDS
-    return Cause(name, CRITICAL, title, (*head, *outages, *details), delay)
+    members = {host: host for host in hosts}
+    return Cause(name, CRITICAL, title, (*head, *outages, *details), delay, members=members)
 
 
 def outcome(host: str, incident: Incident) -> Iterator[str]:

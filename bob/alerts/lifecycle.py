@@ -1,11 +1,12 @@
-"""One message when a cause has lasted, and one when it has ended. Pure."""
+"""One message when a cause has lasted, one when it worsens, and one when it has ended. Pure."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 
+from bob.alerts import members
 from bob.alerts.model import (
     BODY_LENGTH,
     CRITICAL,
@@ -25,6 +26,9 @@ REMEMBER_SECONDS = 3600.0
 # Both keep a cycle within one Consul transaction. The rest waits for the next cycle.
 MESSAGES_AT_ONCE, ALERTS = 10, 400
 CRITICAL_HEADROOM = 1.5  # times ALERTS, so that warnings cannot crowd out a critical alert
+OVERFLOW = "cluster/more-alerts"
+UPDATE_SECONDS, CRITICAL_UPDATE_SECONDS = 600.0, 60.0  # between two messages about new members
+LISTED = 20
 
 
 @dataclass(frozen=True)
@@ -32,13 +36,15 @@ class Sight:
     """What is known of the causes in one cycle.
 
     `hidden` says of an absent cause that it may still exist, and `vanished` that its metric has
-    stopped. `epilogues` are lines for the message that resolves an alert.
+    stopped. `epilogues` are lines for the message that resolves an alert. `members` are those of
+    hidden causes, where they are known.
     """
 
     causes: Sequence[Cause]
     hidden: Callable[[str], bool]
     vanished: Callable[[str], bool]
     epilogues: Mapping[str, Sequence[str]]
+    members: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
 
 
 def is_silenced(alert: str, silences: Mapping[str, float], now: float) -> bool:
@@ -65,35 +71,101 @@ def advance(
     def may_send(alert: str) -> bool:
         return len(messages) < MESSAGES_AT_ONCE and not is_silenced(alert, silences, now)
 
-    for cause in sorted(sight.causes, key=lambda each: each.level != CRITICAL):
-        limit = ALERTS * (CRITICAL_HEADROOM if cause.level == CRITICAL else 1)
-        if cause.id not in alerts and len(alerts) >= limit:
-            continue
-        alert = _present(known.get(cause.id), cause, now)
-        new = not alert.sent and now - alert.since >= cause.delay
-        if (new or (alert.sent, cause.level) == (WARNING, CRITICAL)) and may_send(cause.id):
-            lines = [f"Since {timestamp(alert.since)}.", *cause.details]
-            if alert.flapping:
-                calm = rounded(FLAPPING_CLEAR_SECONDS)
-                lines.append(f"This alert is flapping, and resolves only after {calm} of calm.")
-            messages.append(message(cause.id, cause.level, cause.title, lines, now))
-            alert = replace(alert, sent=cause.level, title=messages[-1].title)
+    causes = _within_limit(sight.causes, known)
+    for cause in causes:
+        current = members.checksums(cause.members)
+        alert = _follow(_present(known.get(cause.id), cause, now), current, now)
+        if _is_due(alert, cause, now) and may_send(cause.id):
+            messages.append(_notification(alert, cause, current, now))
+            alert = replace(
+                alert,
+                sent=CRITICAL if alert.sent == CRITICAL else cause.level,
+                title=messages[-1].title,
+                members={**alert.members, **dict.fromkeys(current, 0.0)},
+                grown=0.0,
+                updated=now if alert.grown else alert.updated,
+            )
         alerts[cause.id] = alert
 
-    for name in sorted(known.keys() - {cause.id for cause in sight.causes}):
+    for name in sorted(known.keys() - {cause.id for cause in causes}):
         alert = known[name]
         if alert.firing and sight.hidden(name):
-            alerts[name] = replace(alert, cleared=0.0)
+            if name in sight.members:
+                alert = _follow(alert, members.checksums(sight.members[name]), now)
+            alerts[name] = replace(alert, cleared=0.0, grown=0.0)
             continue
-        alerts[name] = alert = replace(alert, cleared=alert.cleared or now)
+        alerts[name] = alert = replace(alert, cleared=alert.cleared or now, grown=0.0)
         absent = now - alert.cleared
         if not alert.firing:
             if absent >= (REMEMBER_SECONDS if alert.sent or alert.flapping else CLEAR_SECONDS):
                 del alerts[name]
         elif absent >= _clear_seconds(alert) and may_send(name):
             messages.append(_resolution(name, alert, sight, now))
-            alerts[name] = replace(alert, sent=RESOLVED)
+            alerts[name] = replace(alert, sent=RESOLVED, members={})
     return alerts, messages
+
+
+def _within_limit(causes: Iterable[Cause], known: Collection[str]) -> list[Cause]:
+    """The causes to track, critical ones first. Those past the limit are merged into one."""
+    tracked, rest, count = list[Cause](), list[Cause](), len(known)
+    for cause in sorted(causes, key=lambda each: each.level != CRITICAL):
+        limit = ALERTS * (CRITICAL_HEADROOM if cause.level == CRITICAL else 1)
+        if cause.id in known or count < limit:
+            tracked.append(cause)
+            count += cause.id not in known
+        else:
+            rest.append(cause)
+    if not rest:
+        return tracked
+    overflow = Cause(
+        OVERFLOW, CRITICAL if rest[0].level == CRITICAL else WARNING,
+        "too many alerts to send one by one",
+        ("What to do: see bob doctor", *(each.title for each in rest[:LISTED])),
+        CLEAR_SECONDS, members={f"{each.id} {each.level}": each.title for each in rest},
+    )  # fmt: skip
+    return [overflow, *tracked]
+
+
+def _follow(alert: Alert, current: Collection[str], now: float) -> Alert:
+    """Note how a firing alert differs from its last message."""
+    if not alert.firing:
+        return alert
+    reported = members.retained(alert.members, current, now, CLEAR_SECONDS)
+    grown = any(each not in reported for each in current)
+    # Only after a long time as a warning is it news again that it turns critical.
+    calmed = bool(alert.eased) and now - alert.eased >= FLAPPING_CLEAR_SECONDS
+    sent = WARNING if calmed else alert.sent
+    eased = (sent, alert.level) == (CRITICAL, WARNING)
+    return replace(
+        alert,
+        sent=sent,
+        members=reported,
+        grown=(alert.grown or now) if grown else 0.0,
+        eased=(alert.eased or now) if eased else 0.0,
+    )
+
+
+def _is_due(alert: Alert, cause: Cause, now: float) -> bool:
+    if not alert.sent:
+        return now - alert.since >= cause.delay
+    if (alert.sent, cause.level) == (WARNING, CRITICAL):
+        return True
+    pause = CRITICAL_UPDATE_SECONDS if cause.level == CRITICAL else UPDATE_SECONDS
+    return bool(alert.grown) and now - alert.grown >= cause.delay and now - alert.updated >= pause
+
+
+def _notification(alert: Alert, cause: Cause, current: Mapping[str, str], now: float) -> Message:
+    lines = [f"Since {timestamp(alert.since)}."]
+    new = [label for each, label in current.items() if label and each not in alert.members]
+    if alert.firing:
+        lines += [f"New: {label}" for label in new[:LISTED]]
+        if len(new) > LISTED:
+            lines.append(f"New: {len(new) - LISTED} more")
+    lines += cause.details
+    if alert.flapping:
+        calm = rounded(FLAPPING_CLEAR_SECONDS)
+        lines.append(f"This alert is flapping, and resolves only after {calm} of calm.")
+    return message(cause.id, cause.level, cause.title, lines, now)
 
 
 def _clear_seconds(alert: Alert) -> float:

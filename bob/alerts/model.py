@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from bob.daemon.codec import added, added_mapping
+
 CRITICAL, WARNING, NO_DATA, RESOLVED, INFO = "critical", "warning", "no data", "resolved", "info"
 TITLE_LENGTH, BODY_LENGTH = 200, 6000
 
@@ -25,6 +27,8 @@ class Cause:
     delay: float = 0.0
     host: str = ""
     """The cause is ignored while this host is down or in maintenance."""
+    members: Mapping[str, str] = field(default_factory=dict)
+    """What it affects, as labels by a stable key. A new member is reported."""
 
 
 @dataclass(frozen=True)
@@ -33,6 +37,9 @@ class Alert:
 
     `sent` is the level of its last message: "" while it is pending. `cleared` is since when the
     cause has been absent, or 0. `flapping`: it returned soon after it was resolved.
+
+    `members` were reported, see `members.retained`. `grown` is since when it has had others, and
+    `updated` when some were last reported. `eased` is since when it has been less than critical.
     """
 
     level: str
@@ -41,6 +48,10 @@ class Alert:
     sent: str = ""
     cleared: float = 0.0
     flapping: bool = False
+    members: Mapping[str, float] = added_mapping()
+    grown: float = added(0.0)
+    updated: float = added(0.0)
+    eased: float = added(0.0)
 
     @property
     def firing(self) -> bool:
@@ -86,7 +97,8 @@ class State:
 
     `away` has the hosts that are down or in maintenance (0), or when they returned. `operations`
     are the finished ones that were seen, `events` when each recent event was sent, `rules` the
-    state of each rule, and `reported` the time of the last weekly report.
+    state of each rule, and `reported` the time of the last weekly report. `departed` is when a host
+    last left, and `explained` has the ids of the findings that began with that.
     """
 
     sequence: int = 0
@@ -97,3 +109,5 @@ class State:
     events: Mapping[str, float] = field(default_factory=dict)
     rules: Mapping[str, str] = field(default_factory=dict)
     reported: float = 0.0
+    departed: float = added(0.0)
+    explained: Mapping[str, float] = added_mapping()

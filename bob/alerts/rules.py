@@ -186,6 +186,7 @@ def evaluate(rule: Rule, results: Iterable[Series]) -> Evaluation:
         many = Cause(
             f"{prefix}/many", rule.level, f"{rule.name}: {rule.condition} for many series",
             (f"{len(causes)} series:", *(each.title for each in causes[:SERIES])), causes[0].delay,
+            members={each.id: each.title for each in causes},
         )  # fmt: skip
         merged = frozenset(each.id for each in causes)
         return Evaluation(FIRING, [many], frozenset(found), merged)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 
 from bob import keys
-from bob.alerts.facts import ComputeHa, Facts
+from bob.alerts.facts import Attention, ComputeHa, Facts
 from bob.alerts.model import State
 from bob.clients.consul import Consul, MemberStatus
 from bob.daemon.codec import Shelf
@@ -82,12 +82,20 @@ def sense(consul: Consul, state: State) -> Facts:
 
 
 def compute_ha(consul: Consul) -> ComputeHa:
-    """Its records, and the names of the VMs that it is moving."""
+    """Its records, and what its leader reports."""
     found = consul.kv.lists((keys.HA_HOSTS, keys.HA_LEASES, keys.HA_EVACUATIONS))
-    hosts = documents.read(consul, keys.HA_REPORT_KEY).get("hosts", {}).values()
+    report = documents.read(consul, keys.HA_REPORT_KEY)
+    hosts = report.get("hosts", {})
     return ComputeHa(
         Shelf(Record, keys.HA_HOSTS).read(found[keys.HA_HOSTS]),
         Shelf(Lease, keys.HA_LEASES).read(found[keys.HA_LEASES]),
         Shelf(Progress, keys.HA_EVACUATIONS).read(found[keys.HA_EVACUATIONS]),
-        {ending(vm): name for host in hosts for vm, name in host.get("names", {}).items()},
+        {ending(vm): name for it in hosts.values() for vm, name in it.get("names", {}).items()},
+        report.get("leader", ""),
+        {
+            host: Attention(it["attention"]["level"], it["attention"]["why"])
+            for host, it in hosts.items()
+            if "attention" in it
+        },
+        report.get("missing", ()),
     )

@@ -132,5 +132,5 @@ def _interval(state: State, now: float) -> float:
         moving = any(not vm.host for vm in incident.vms.values())
         if now - incident.since < (3 * hosts.EVACUATION_SECONDS if moving else CHANGE_SECONDS):
             return URGENT
-    changing = (not a.sent or (a.firing and a.cleared) for a in state.alerts.values())
+    changing = (not a.sent or a.grown or (a.firing and a.cleared) for a in state.alerts.values())
     return PENDING if any(changing) else CALM

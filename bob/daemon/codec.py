@@ -45,6 +45,12 @@ def added(absent: T) -> T:
     return found
 
 
+def added_mapping() -> Mapping[str, Any]:
+    """Like `added`, for a mapping that is empty when it is absent."""
+    found: Mapping[str, Any] = field(default_factory=dict, metadata={ADDED: True})
+    return found
+
+
 def read(kind: type[T], body: Any) -> T:
     """`body`, which came out of JSON, as a `kind`. Raises `Wrong`.
 
@@ -105,7 +111,11 @@ def _reader(kind: Any, file: bool) -> Reader:
 def _fields(kind: Any) -> Reader:
     hints = get_type_hints(kind)
     parts = [(one.name, _reader(hints[one.name], False)) for one in fields(kind)]
-    later = {one.name: one.default for one in fields(kind) if ADDED in one.metadata}
+    later = {
+        one.name: {} if one.default is MISSING else one.default
+        for one in fields(kind)
+        if ADDED in one.metadata
+    }
 
     def read_fields(body: Any) -> Any:
         _typed(dict, body)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
 
@@ -43,47 +43,58 @@ def judge(report: Report, storage: Storage, now: float) -> Judged:
             f"Bring back the monitor hosts: {', '.join(storage.mons)}. If all of them were "
             "reinstalled: bob storage recover"
         )
-        return Judged((Trouble(f"{up} ({report.silent})", cure),), "nothing else may fail", "")
+        lost = Trouble(f"{up} ({report.silent})", cure, code="no-quorum", critical=True)
+        return Judged((lost,), "nothing else may fail", "")
     troubles = (*_troubles(report, now), *_unused(report, storage))
     return Judged(troubles, _may_fail(report), _repairs(report))
 
 
 def _troubles(report: Report, now: float) -> Iterator[Trouble]:
     if (age := now - report.at) > STALE_SECONDS:
-        yield Trouble(
-            f"the report is {age:.0f} s old", "Check that the robot is running: bob status"
-        )
+        cure = "Check that the robot is running: bob status"
+        yield Trouble(f"the report is {age:.0f} s old", cure, code="stale")
     if report.stopped:
         part = f"{report.stopped} of {sum(report.states.values())} placement groups"
         yield Trouble(
             f"{part} are inactive: their I/O is blocked",
             "Bring back the hosts that are down. For one that will never return: bob remove-node.",
+            code="inactive",
+            critical=True,
         )
-    down = Counter(disk.node or "an unknown host" for disk in report.disks if not disk.up)
-    for host, count in down.items():
-        every = sum(disk.node == host for disk in report.disks)
+    down = defaultdict(list)
+    for disk in report.disks:
+        if not disk.up:
+            down[disk.node or "an unknown host"].append(f"osd.{disk.id}")
+    for host, osds in down.items():
+        count, every = len(osds), sum(disk.node == host for disk in report.disks)
         which = "no OSD" if count == every else f"only {every - count} of {every} OSDs"
         yield Trouble(
             f"{host}: {which} up",
             "Check that it is on: bob status. If it is: bob disk ls",
             host,
+            code=f"osd-down-{host}",
+            members=tuple(osds),
         )
     hosts = {disk.node for disk in report.disks}
     if len(hosts) < COPIES:
         yield Trouble(
             f"only {len(hosts)} hosts have disks, but {COPIES} replicas are needed",
             "Add hosts with disks: bob add-node",
+            code="too-few-hosts",
         )
     gone = hosts - {disk.node for disk in report.disks if disk.up}
     for name in report.mons:
         if name not in report.quorum and name not in gone:
-            yield Trouble(f"the monitor on {name} is out of quorum", host=name)
+            what = f"the monitor on {name} is out of quorum"
+            yield Trouble(what, host=name, code=f"monitor-down-{name}")
     if not report.managers:
-        yield Trouble("no manager is active: the statistics are stale", "bob deploy ceph")
+        what = "no manager is active: the statistics are stale"
+        yield Trouble(what, "bob deploy ceph", code="no-manager")
     yield from _fullness(report)
     for code, message in report.checks.items():
         if code not in TOLD:
-            yield Trouble(f"Ceph reports: {message} ({code})", "bob storage explain")
+            what = f"Ceph reports: {message} ({code})"
+            yield Trouble(what, "bob storage explain", code=code, critical=code in report.errors)
 
 
 def _fullness(report: Report) -> Iterator[Trouble]:
@@ -96,14 +107,22 @@ def _fullness(report: Report) -> Iterator[Trouble]:
     eats = f"most of it is in the pool {largest}" if largest else ""
     what = f"a disk of {worst.node} is {part:.0%} full"
     delete = "delete unused data"
-    if part >= (RESERVE if report.reserve_open else FULL):
+    blocked = part >= (RESERVE if report.reserve_open else FULL)
+    if blocked:
         what += ", and writes are blocked until space is freed"
     if report.reserve_open:
         what += "; the full ratio is raised"
         delete = f"{delete} now"
     elif part >= FULL:
         delete = f"{delete}, which first needs: bob storage make-room"
-    yield Trouble(what, f"Add disks or hosts, or {delete}; {eats}.")
+    stages = {"recovery is blocked": part >= capacity.BACKFILL_FULL, "writes are blocked": blocked}
+    yield Trouble(
+        what,
+        f"Add disks or hosts, or {delete}; {eats}.",
+        code="full",
+        critical=part >= FULL,
+        members=tuple(stage for stage, reached in stages.items() if reached),
+    )
 
 
 def full(report: Report) -> Trouble | None:
@@ -119,6 +138,7 @@ def _no_room_for_a_loss(report: Report) -> Iterator[Trouble]:
             yield Trouble(
                 f"if a disk of {disk.node} failed, the others would be {fill:.0%} full",
                 "Add disks or hosts, or delete data: at 95%, all writes stop.",
+                code="no-headroom",
             )
 
 
@@ -126,13 +146,15 @@ def _unused(report: Report, storage: Storage) -> Iterator[Trouble]:
     """Disks that hold nothing, though somebody has put them there."""
     for name, host in storage.hosts.items():
         for why in host.refused:
-            yield Trouble(f"{name}: {why}", "See: bob disk ls; then: bob deploy ceph", name)
+            cure = "See: bob disk ls; then: bob deploy ceph"
+            yield Trouble(f"{name}: {why}", cure, name, f"unused-disk-{name}", members=(why,))
     kinds = Counter(kind for kind, _ in {(d.device_class, d.node) for d in report.disks if d.up})
     bound = set(storage.classes.values())
     if report.by_class and all(kinds[kind] >= COPIES for kind in bound):
         for kind in sorted(set(filter(None, kinds)) - bound):
             wanted = kind if kinds[kind] >= COPIES else "any"
-            yield Trouble(f"no pool uses the {kind} disks", f"bob storage place POOL {wanted}")
+            cure = f"bob storage place POOL {wanted}"
+            yield Trouble(f"no pool uses the {kind} disks", cure, code=f"unused-class-{kind}")
 
 
 def fullest(report: Report) -> float:

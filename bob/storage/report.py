@@ -26,11 +26,17 @@ OK = "HEALTH_OK"
 
 @dataclass(frozen=True)
 class Trouble:
-    """Something that needs attention, and what to do about it. `host`: it may be the cause."""
+    """Something that needs attention, and what to do about it. `host`: it may be the cause.
+
+    `code` and `members` are those of its `Finding`. `critical`: I/O is blocked or data is at risk.
+    """
 
     what: str
     cure: str = ""
     host: str = ""
+    code: str = ""
+    critical: bool = False
+    members: tuple[str, ...] = ()
 
 
 class DiskFacts(BaseModel):
@@ -69,6 +75,8 @@ class Report(BaseModel):
     silent: str = ""
     health: str = ""
     checks: Mapping[str, str] = Field(default_factory=dict)
+    errors: tuple[str, ...] = ()
+    """The checks that Ceph rates as errors."""
     mons: tuple[str, ...] = ()
     quorum: tuple[str, ...] = ()
     managers: tuple[str, ...] = ()

@@ -46,13 +46,12 @@ def _look(ceph: Ceph, storage: Storage, now: float) -> Report:
         daemons = ceph.get("osd metadata") if upgrading else ()
     except Silent as error:
         return Report(at=now, silent=error.message)
-    groups = status["pgmap"]
+    groups, checks = status["pgmap"], status["health"]["checks"]
     return Report(
         at=now,
         health=status["health"]["status"],
-        checks={
-            code: one["summary"]["message"] for code, one in status["health"]["checks"].items()
-        },
+        checks={code: one["summary"]["message"] for code, one in checks.items()},
+        errors=tuple(code for code, one in checks.items() if one.get("severity") == "HEALTH_ERR"),
         mons=tuple(mon["name"] for mon in quorum["monmap"]["mons"]),
         quorum=tuple(quorum["quorum_names"]),
         managers=tuple(

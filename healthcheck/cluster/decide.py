@@ -302,6 +302,9 @@ def _ceph(ceph: Ceph) -> Iterator[Finding]:
     if level is Level.OK:
         yield ok("Ceph", "is healthy")
         return
+    if any(one.critical for one in ceph.complaints):  # these account for the status
+        level = Level.WARNING
     for one in ceph.complaints or (Complaint(ceph.status, "ceph health detail"),):
         about = _parts([one.host], INSTANCES) if one.host else ()
-        yield Finding(level, "Ceph", one.what, one.cure, about)
+        its = Level.CRITICAL if one.critical else level
+        yield Finding(its, "Ceph", one.what, one.cure, about, one.code, one.members)

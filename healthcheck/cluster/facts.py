@@ -49,11 +49,14 @@ class Answer:
 
 @dataclass(frozen=True, slots=True)
 class Complaint:
-    """What is wrong with the storage, and what to do. `host`: it may be the cause."""
+    """What is wrong with the storage, and what to do. See `bob.storage.report.Trouble`."""
 
     what: str
     cure: str
     host: str = ""
+    code: str = ""
+    critical: bool = False
+    members: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

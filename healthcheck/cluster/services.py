@@ -110,10 +110,14 @@ def ceph(consul: Consul, children: Children) -> Ceph | None:
 def parse_report(report: Mapping[str, Any]) -> Ceph:
     """What the robot found, see `bob.storage.report`."""
     found = tuple(
-        Complaint(one["what"], one["cure"] or "bob storage status", one["host"])
+        Complaint(
+            one["what"], one["cure"] or "bob storage status", one["host"], one.get("code", ""),
+            one.get("critical", False), tuple(one.get("members", ())),
+        )
         for one in report["troubles"]
-    )
+    )  # fmt: skip
     stopped = report["silent"] or any("active" not in state for state in report["states"])
+    stopped = stopped or any(one.critical for one in found)
     return Ceph("HEALTH_ERR" if stopped else "HEALTH_WARN" if found else "HEALTH_OK", found)
 
 
@@ -122,7 +126,10 @@ def parse_ceph(document: Mapping[str, Any]) -> Ceph:
     return Ceph(
         str(document.get("status", "")),
         tuple(
-            Complaint(check["summary"]["message"], f"ceph health detail {name}")
+            Complaint(
+                check["summary"]["message"], f"ceph health detail {name}", code=name,
+                critical=check.get("severity") == "HEALTH_ERR",
+            )
             for name, check in (document.get("checks") or {}).items()
         ),
-    )
+    )  # fmt: skip

@@ -6,22 +6,15 @@ from dataclasses import replace
 import pytest
 
 from bob.alerts import rules, weekly
-from bob.alerts.decide import decide
-from bob.alerts.facts import ComputeHa, Evaluation, Facts
+from bob.alerts.facts import ComputeHa, Evaluation
 from bob.alerts.model import State
-from bob.daemon import codec
 from bob.operations.record import Operation
 from computeha.model import Isolation, Lease, Phase, Record, Stage, Times
-from healthcheck.doctor.causes import Line, causes
-from healthcheck.doctor.decide import Diagnosis
-from healthcheck.findings import Finding, Level
+from healthcheck.findings import Level
+from tests.unit.alerts.timeline import Timeline, found
 
 ZONES = {"n1": "a", "n2": "b", "n3": "c", "n4": "c"}
 N2 = frozenset({"n2"})
-
-
-def found(place, subject, what="is bad", level=Level.WARNING, about=()):
-    return Line(place, Finding(level, subject, what, "fix it", about))
 
 
 MEMORY = found("n1", "memory")
@@ -35,27 +28,9 @@ DEAD = [
 ]
 
 
-class Timeline:
-    """The state passes through its stored form in each cycle, as if the leader changed."""
-
-    def __init__(self):
-        self.state, self.now, self.messages = State(), 1e9, []
-
-    def run(self, seconds, lines=(), **facts):
-        diagnosis = Diagnosis("prod", tuple(lines), causes(lines, ZONES, {}))
-        self.facts = Facts(0, diagnosis, ZONES, ["mgmt"], spare="no other may fail now", **facts)
-        before = len(self.messages)
-        for _ in range(seconds // 5):
-            self.now += 5
-            state, messages = decide(self.state, replace(self.facts, now=self.now))
-            self.state = codec.load(State, codec.dump(state))
-            self.messages += messages
-        return [(each.level, each.alert) for each in self.messages[before:]]
-
-
 @pytest.fixture
 def time():
-    return Timeline()
+    return Timeline(ZONES)
 
 
 def evacuating(at, **hosts):

@@ -44,6 +44,8 @@ def test_the_document_has_what_is_known_of_each_host() -> None:
     assert (well["vms"], well["armed"], well["bmc"], well["moving"]) == (3, True, "own", [])
     assert well["networks"] == {"mgmt": "up", "storage": "up", "tenant": "up"}
     assert lost["networks"]["storage"] == "down"
+    assert "attention" not in well
+    assert lost["attention"]["level"] == "warning" and RECORD.proof in lost["attention"]["why"]
     assert (lost["why"], lost["certain"]) == (LOST.why, False)
     assert (lost["moving"], lost["left"]) == (["web1", "web2"], ["gpu1: has a local disk"])
     assert (lost["nova"], lost["bmc"]) == (PROGRESS.said, "none")

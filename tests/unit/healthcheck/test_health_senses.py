@@ -149,7 +149,8 @@ def test_messages_of_the_kernel_are_parted_and_a_damaged_one_ends_them() -> None
         ({"status": "HEALTH_WARN",
           "checks": {"OSD_DOWN": {"severity": "HEALTH_WARN",
                                   "summary": {"message": "1 osds down", "count": 1}}}},
-         Ceph("HEALTH_WARN", (Complaint("1 osds down", "ceph health detail OSD_DOWN"),))),
+         Ceph("HEALTH_WARN",
+              (Complaint("1 osds down", "ceph health detail OSD_DOWN", code="OSD_DOWN"),))),
         ({}, Ceph("")),
     ],
 )  # fmt: skip
