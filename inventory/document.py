@@ -10,6 +10,7 @@ from __future__ import annotations
 import codecs
 import sys
 import unicodedata
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
@@ -24,9 +25,11 @@ from inventory.names import InventoryError, Violation
 
 Place = tuple[str | int, ...]
 """Where a value stands: ("nodes", 2, "bmc", "port")."""
+Verbatim = Callable[[Place], bool]
+"""Selects the values that stay the text that was typed, unless they are null."""
 
 MOST_VALUES = 200_000  # a few lines of aliases of aliases can mean billions
-MERGE = "tag:yaml.org,2002:merge"
+MERGE, NULL = "tag:yaml.org,2002:merge", "tag:yaml.org,2002:null"
 LARGEST = 2_000_000  # bytes; an inventory of a thousand nodes has a quarter of a million
 STDIN = Path("-")
 # PyYAML's words for a bracket or quote that was left open, and for a line at a wrong depth.
@@ -170,16 +173,16 @@ def key(place: Place) -> str:
     return "".join(words).removeprefix(".")
 
 
-def read(file: Path) -> Document:
+def read(file: Path, verbatim: Verbatim | None = None) -> Document:
     """Read a YAML file. Raises `InventoryError` when there is no data in it to look at."""
     try:
         content = read_text(file)
     except NotText as error:
         raise _refusal(file, error.line, str(error)) from error
-    return parse(file, content)
+    return parse(file, content, verbatim)
 
 
-def parse(file: Path, content: str) -> Document:
+def parse(file: Path, content: str, verbatim: Verbatim | None = None) -> Document:
     """Like `read`, of a text that is called `file` in messages.
 
     PyYAML's own errors quote the text around the fault, which may hold a password, so they are
@@ -198,7 +201,7 @@ def parse(file: Path, content: str) -> Document:
         raise _refusal(file, 1, f"not valid YAML: {error}") from None
     if root is None:
         raise _refusal(file, 1, "the file is empty")
-    builder = _Builder(file)
+    builder = _Builder(file, verbatim)
     data = builder.build(root, ())
     return Document(file, data, builder.lines, tuple(builder.violations), tuple(builder.odd))
 
@@ -206,6 +209,7 @@ def parse(file: Path, content: str) -> Document:
 @dataclass
 class _Builder:
     file: Path
+    verbatim: Verbatim | None = None
     lines: dict[Place, int] = field(default_factory=dict)
     violations: list[Violation] = field(default_factory=list)
     odd: list[Violation] = field(default_factory=list)
@@ -238,6 +242,8 @@ class _Builder:
             if isinstance(node, SequenceNode):
                 return [self.build(item, (*place, i)) for i, item in enumerate(node.value)]
             self._look(node, place)
+            if self.verbatim and node.tag != NULL and self.verbatim(place):
+                return node.value
             return self._scalar(node, place)
         finally:
             self._built.add(self._open.pop())

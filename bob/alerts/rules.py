@@ -22,13 +22,14 @@ from bob.environments import record
 from bob.errors import UsageError
 from bob.keys import ALERT_RULES_KEY
 from bob.monitoring import documents, operator_files
+from inventory.document import Place
 from sidecars.runtime.influx import SLOW, Series, identifier, tag_value
 
 OK, FIRING, UNKNOWN = "ok", "firing", "unknown"
 NO_DATA_SECONDS = 120.0
 RULES, SERIES = 200, 20
 Text = Annotated[str, Field(min_length=1, max_length=255)]
-Threshold = Annotated[float, Field(strict=True, allow_inf_nan=False)]
+Threshold = Annotated[float, Field(allow_inf_nan=False)]
 
 
 def _duration(text: str) -> str:
@@ -150,7 +151,12 @@ def read_file(path: Path) -> RuleFile:
             if name in names[:number]:
                 yield ("rules", number, "name"), f"there is already a rule {name}"
 
-    return operator_files.load(path, RuleFile, duplicates)
+    return operator_files.load(path, RuleFile, duplicates, verbatim=_is_verbatim)
+
+
+def _is_verbatim(place: Place) -> bool:
+    """YAML would read the project 007 as 7, the name `no` as false, and 010 as 8."""
+    return place[2:3] in (("name",), ("where",), ("above",), ("below",)) or place[-1:] == ("env",)
 
 
 def stored(consul: Consul) -> RuleFile:

@@ -20,11 +20,14 @@ SHOWN = 20
 
 
 def load(
-    path: Path, model: type[Model], check: Callable[[Model], Iterable[Fault]] = lambda _: ()
+    path: Path,
+    model: type[Model],
+    check: Callable[[Model], Iterable[Fault]] = lambda _: (),
+    verbatim: document.Verbatim | None = None,
 ) -> Model:
     """`check` finds the faults that the model does not. Raises `UsageError`."""
     try:
-        parsed = document.read(path)
+        parsed = document.read(path, verbatim)
     except InventoryError as error:
         raise _refusal(path, error.violations) from None
     try:

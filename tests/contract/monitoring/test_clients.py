@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 import requests
 
-from bob.alerts import rules
+from bob.alerts import rule_checks, rules
 from bob.errors import Temporary, UsageError
 from bob.metering import events, ledger, statement
 from bob.metering.meter import Meter
@@ -101,6 +101,9 @@ def test_names_stay_text_in_rules_top_and_prometheus(site):
         assert cause.id == f"rule/busy/id{number}"
     rule = rules.Rule(name="odd", metric='v"m.x") FROM vm --', above=0)
     assert rules.evaluate(rule, database.query(*rule.query())).state == "no data"
+    good = rules.Rule(name="good", metric="vm.cpu_percent", where={"name": "web"}, above=80)
+    (warning,) = rule_checks.check([good, rule], database)
+    assert warning.startswith("Rule odd: no data has the measurement")
     exported = call(site, "/metrics", auth=READER).text.splitlines()
     assert 'bob_vm_cpu_percent{name="o\'neil\\"; DROP DATABASE bob --",vm="id1"} 90' in exported
     assert sum(each.startswith("bob_vm_") for each in exported) == len(NAMES)
