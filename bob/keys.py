@@ -119,7 +119,7 @@ COLLECTOR_KEY = f"{SECRETS}parts/healthcheck/collector"
 METERING_KEY = "bob/metering"
 """When the ledger was last reconciled with Nova."""
 WEBHOOKS_KEY = f"{SECRETS}webhooks"
-"""The URLs of the heartbeat and of the event endpoint."""
+"""The URLs of the heartbeat, the event endpoint and the proxy of alerts."""
 
 ALERT_TARGETS_KEY = f"{SECRETS}alert-targets"
 ALERT_RULES_KEY = "bob/alerts/rules"

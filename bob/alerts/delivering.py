@@ -1,19 +1,19 @@
-"""Delivers the messages to each target in order, at least once, and independently of the others."""
+"""Delivers the messages to each recipient in order, at least once, whatever the others do."""
 
 from __future__ import annotations
 
 import threading
 from collections.abc import Callable
-from dataclasses import replace
 
 from bob import logs
-from bob.alerts import store, targets
-from bob.alerts.targets import Delivery
+from bob.alerts import progress, store, targets
+from bob.alerts.progress import LOST, Delivery
 from bob.clients.consul import Consul
 from bob.daemon import codec
 from bob.errors import BobError
 from bob.keys import ALERT_DELIVERIES, ALERT_TARGETS_KEY
-from bob.monitoring import documents
+from bob.monitoring import documents, webhooks
+from bob.monitoring.webhooks import Proxy
 from bob.waiting import Deadline
 from healthcheck.findings import Finding, Level
 
@@ -55,29 +55,46 @@ class Courier:
         self._next = Deadline(FIRST_RETRY if waiting else CALM_SECONDS)
 
     def _run(self, name: str, url: str, last: int) -> None:
+        failed: set[str] = set()
         try:
-            while self._leads() and self._deliver_next(name, url, last):
-                self._retries.pop(name, None)
+            proxy = webhooks.proxy_of(self._consul)
+            while self._leads() and self._deliver_next(name, url, proxy, last, failed):
+                pass
         except (BobError, OSError) as error:
             logs.get().warning("alert not delivered", target=name, error=str(error))
-
-    def _deliver_next(self, name: str, url: str, last: int) -> bool:
-        entry = self._consul.kv.get(ALERT_DELIVERIES + name, consistent=True)
-        if entry is None or (known := codec.load(Delivery, entry.value)).sent >= last:
-            return False
-        number = max(known.sent, last - store.KEPT) + 1
-        message = store.message(self._consul, number)
-        finding, result = None, Delivery(known.service, number)
-        if error := targets.send(url, self._cluster, message) if message else "":
+        if failed:
             before = self._retries[name].seconds if name in self._retries else FIRST_RETRY / 2
             self._retries[name] = Deadline(min(2 * before, LAST_RETRY))
-            result = replace(known, error=error, tried=last)
-            finding = Finding(
-                Level.WARNING, f"alert target {name}", f"does not accept messages: {error}",
-                f"Bob keeps retrying. Fix it, or: bob alert remove-target {name}",
-            )  # fmt: skip
+        else:
+            self._retries.pop(name, None)
+
+    def _deliver_next(self, name: str, url: str, proxy: Proxy, last: int, failed: set[str]) -> bool:
+        """Send one message, and add the recipients that miss it to `failed`; whether to go on."""
+        entry = self._consul.kv.get(ALERT_DELIVERIES + name, consistent=True)
+        if entry is None:
+            return False
+        known = codec.load(Delivery, entry.value)
+        batch = progress.next_batch(known, last - store.KEPT + 1, last, failed)
+        if batch is None:
+            return False
+        if message := store.message(self._consul, batch.number):
+            message = progress.with_notice(message, batch.skipped)
+            outcomes = targets.send_to(url, batch.recipients, self._cluster, message, proxy)
+        else:
+            outcomes = dict.fromkeys(batch.recipients, LOST)
+        result = progress.after(known, batch, outcomes, last, failed)
+        failed.update(each for each in outcomes if result.recipients[each].sent < batch.number)
         # Also by a leader that was just deposed: it saves the next one a duplicate.
         stored = self._consul.kv.put(entry.key, codec.dump(result), cas=entry.modify_index)
         if stored:
-            documents.report(self._consul, f"target-{name}", finding)
-        return stored and not error
+            documents.report(self._consul, f"target-{name}", _finding(name, result))
+        return stored
+
+
+def _finding(name: str, delivery: Delivery) -> Finding | None:
+    if not delivery.error:
+        return None
+    return Finding(
+        Level.WARNING, f"alert target {name}", f"does not accept messages: {delivery.error}",
+        f"Bob keeps retrying. Fix it, or: bob alert remove-target {name}",
+    )  # fmt: skip

@@ -17,7 +17,7 @@ def beat(consul: Consul, succeeded: float) -> None:
     finding, url = None, webhooks.url_of(consul, webhooks.HEARTBEAT)
     try:
         if url and time.monotonic() - succeeded < STUCK_SECONDS:
-            webhooks.call(url)
+            webhooks.call(url, proxy=webhooks.proxy_of(consul))
     except Temporary as error:
         cure = "Check the URL, or: bob alert heartbeat --off"
         finding = Finding(Level.WARNING, "heartbeat", f"is not delivered: {error}", cure)

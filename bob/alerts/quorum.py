@@ -9,7 +9,8 @@ from typing import Any
 from bob.alerts import lifecycle, targets
 from bob.alerts.model import CRITICAL, RESOLVED
 from bob.clients.consul import Consul, MemberStatus
-from bob.keys import ALERT_SILENCES_KEY, ALERT_TARGETS_KEY
+from bob.keys import ALERT_SILENCES_KEY, ALERT_TARGETS_KEY, WEBHOOKS_KEY
+from bob.monitoring.webhooks import Proxy
 
 ALERT = "cluster/quorum"
 
@@ -51,7 +52,10 @@ class QuorumWatch:
     def _send(self, url: str, level: str, lines: list[str]) -> bool:
         title = f"{self._node} has lost the quorum"
         message = lifecycle.message(ALERT, level, title, lines, time.time())
-        return not targets.send(url, self._cluster, message)
+        proxy = Proxy.of(self._stale(WEBHOOKS_KEY))
+        outcomes = targets.send_to(url, (), self._cluster, message, proxy).values()
+        # Repeating it for a closed mailbox would flood the other recipients.
+        return any(not each.error for each in outcomes)
 
     def _stale(self, key: str) -> dict[str, Any]:
         answer = self._consul.http.request(

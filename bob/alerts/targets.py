@@ -5,35 +5,25 @@ from __future__ import annotations
 import json
 import re
 import secrets
+from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from itertools import count
 
-from bob.alerts import store
+from bob.alerts import mail_urls, store
 from bob.alerts.model import Message
+from bob.alerts.progress import EVERYBODY, Delivery, Outcome, errors_of
 from bob.clients.consul import Consul
 from bob.daemon import codec
 from bob.errors import Conflict, DeadlinePassed, UsageError
 from bob.keys import ALERT_DELIVERIES, ALERT_REQUESTS, ALERT_TARGETS_KEY
 from bob.machine import programs
 from bob.monitoring import documents
-from bob.monitoring.webhooks import LONGEST_URL
+from bob.monitoring.webhooks import DIRECT, LONGEST_URL, Proxy
 from bob.waiting import Deadline, wait_for
 
 TARGETS = 16
 SEND_SECONDS = 60.0
 TEST_SECONDS = 120.0
-
-
-@dataclass(frozen=True)
-class Delivery:
-    """`sent` is the last message that a target has got. `error` is why the next one failed, while
-    `tried` was the newest."""
-
-    service: str
-    sent: int
-    error: str = ""
-    tried: int = 0
 
 
 def deliveries(consul: Consul) -> dict[str, Delivery]:
@@ -43,19 +33,21 @@ def deliveries(consul: Consul) -> dict[str, Delivery]:
 
 def service_of(url: str) -> str:
     """Like "Slack". Raises `UsageError`, without quoting the URL."""
-    from bob.alerts.notify import plugin
+    from bob.alerts import notify
 
     found = None
     if len(url) <= LONGEST_URL and url.isprintable():
         with suppress(ValueError, TypeError):
-            found = plugin(url)
-    if found is None or not found.enabled:
+            if mail_urls.is_mail(url):
+                mail_urls.check(url)
+            found = notify.service_of(url)
+    if found is None:
         raise UsageError(
             "that is not a valid target URL",
             cure="Use an apprise URL like mailtos://USER:PASSWORD@SERVER?to=ADDRESS, or the "
             "https:// URL of a webhook.",
         )
-    return {"JSON": "webhook", "E-Mail": "mail"}.get(name := str(found.service_name), name)
+    return found
 
 
 def add(consul: Consul, url: str, service: str, name: str = "") -> str:
@@ -86,20 +78,33 @@ def remove(consul: Consul, name: str) -> None:
     documents.report(consul, f"target-{name}", None)
 
 
-def send(url: str, cluster: str, message: Message) -> str:
-    """Why it failed, or ""."""
+def send(url: str, cluster: str, message: Message, proxy: Proxy = DIRECT) -> str:
+    """Send a message to all recipients of a target; why that failed for any, or ""."""
+    return errors_of({r: o.error for r, o in send_to(url, (), cluster, message, proxy).items()})
+
+
+def send_to(
+    url: str, recipients: Sequence[str], cluster: str, message: Message, proxy: Proxy = DIRECT
+) -> dict[str, Outcome]:
+    """Send a message to these recipients of a target, or to all; the outcome for each."""
     arguments = {
         "url": url,
+        "recipients": [each for each in recipients if each != EVERYBODY],
         "level": message.level,
         "title": f"[{cluster}] {message.level.upper()}: {message.title}",
         "body": f"{message.body}\nAlert: {message.alert}",
+        "environment": proxy.environment(),
     }
     child = programs.own_module("bob.alerts.notify")
     try:
         ended = programs.attempt(*child, text=json.dumps(arguments), seconds=SEND_SECONDS)
     except DeadlinePassed:
-        return "timed out"
-    return f"apprise exited with status {ended.code}" if ended.code else ended.output
+        error = "timed out"
+    else:
+        if not ended.code:
+            return {name: Outcome(**each) for name, each in json.loads(ended.output).items()}
+        error = f"apprise exited with status {ended.code}"
+    return dict.fromkeys(recipients or (EVERYBODY,), Outcome(error))
 
 
 def probe(consul: Consul, kind: str) -> dict[str, str]:

@@ -41,6 +41,8 @@ def add_target(
     name = targets.add(load_context(cluster).management(), url, service, name)
     view = {"schema": "bob/alert-target/1", "name": name, "service": service}
     text = f"Alerts go to the target {name}. Try it: bob alert test"
+    if service == "webhook" and "/hooks/" in url:
+        text += "\nIt gets generic JSON. For Mattermost, use mmosts://HOST/KEY instead."
     console.emit(view, output, lambda: console.out.print(text))
 
 
@@ -153,8 +155,8 @@ def set_rules(
     """Show the threshold rules, or replace them."""
     import yaml
 
-    from bob.alerts import rules
-    from bob.monitoring.database import require_deployed
+    from bob.alerts import rule_checks, rules
+    from bob.monitoring.database import on_workstation, require_deployed
 
     new = rules.read_file(file) if file else None
     context = load_context(cluster)
@@ -162,6 +164,8 @@ def set_rules(
         if new.rules:
             require_deployed(context.consul())
         context.management().kv.put(keys.ALERT_RULES_KEY, json.dumps(new.as_json()))
+        for warning in rule_checks.check(new.rules, on_workstation(context)) if new.rules else ():
+            console.err.print(warning)
     found = (new or rules.stored(context.consul())).as_json()
     text = yaml.safe_dump(found, sort_keys=False, allow_unicode=True).rstrip()
     console.emit({"schema": "bob/alert-rules/1", **found}, output, lambda: typer.echo(text))
@@ -177,3 +181,20 @@ def heartbeat(
     url = webhook_url(url, off)
     webhooks.configure(load_context(cluster).management(), webhooks.HEARTBEAT, url)
     console.out.print(f"The heartbeat is {'off' if off else 'on'}.")
+
+
+@app.command()
+def proxy(
+    url: UrlArgument = None,
+    no_proxy: Annotated[
+        str, typer.Option(metavar="HOSTS", help="Hosts, domains and networks to reach directly.")
+    ] = "",
+    off: OffOption = False,
+    cluster: ClusterOption = None,
+) -> None:
+    """Send webhooks, chat messages and the heartbeat through an HTTP proxy."""
+    from bob.monitoring import webhooks
+
+    wanted = webhooks.Proxy(webhook_url(url, off), no_proxy)
+    webhooks.configure_proxy(load_context(cluster).management(), wanted)
+    console.out.print("The proxy is off." if off else "The proxy is on. Try it: bob alert test")

@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import re
 import ssl
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any
 from urllib.parse import urlsplit
 
 from bob.clients.consul import Consul
@@ -13,10 +17,40 @@ from bob.monitoring import documents
 HEARTBEAT, EVENTS = "heartbeat", "events"
 TIMEOUT = 10.0
 LONGEST_URL = 4096
+NO_PROXY = r"([\w.:/-]+(,[\w.:/-]+)*)?"
 
 
 class Undelivered(Temporary):
     """The endpoint has not accepted a request."""
+
+
+@dataclass(frozen=True)
+class Proxy:
+    """The HTTP proxy of alerts. `no_proxy` lists the hosts to reach directly, with commas."""
+
+    url: str = field(default="", repr=False)
+    no_proxy: str = ""
+
+    @classmethod
+    def of(cls, document: Mapping[str, Any]) -> Proxy:
+        """Read it from the stored webhooks."""
+        return cls(document.get("proxy", ""), document.get("no_proxy", ""))
+
+    def environment(self) -> dict[str, str]:
+        """The variables that make a child process use it."""
+        variables = {"http_proxy": self.url, "https_proxy": self.url, "no_proxy": self.no_proxy}
+        return variables if self.url else {}
+
+    def proxies(self, url: str) -> dict[str, str]:
+        """The argument of that name for `requests`."""
+        from requests.utils import should_bypass_proxies
+
+        if not self.url or should_bypass_proxies(url, self.no_proxy):
+            return {}
+        return {"http": self.url, "https": self.url}
+
+
+DIRECT = Proxy()
 
 
 def check(url: str) -> None:
@@ -42,7 +76,24 @@ def url_of(consul: Consul, name: str) -> str:
     return str(documents.read(consul, WEBHOOKS_KEY).get(name, ""))
 
 
-def call(url: str, document: object = None) -> None:
+def configure_proxy(consul: Consul, proxy: Proxy) -> None:
+    """Store the proxy; `DIRECT` turns it off."""
+    if proxy.url:
+        check(proxy.url)
+    if not re.fullmatch(NO_PROXY, proxy.no_proxy) or len(proxy.no_proxy) > LONGEST_URL:
+        raise UsageError(
+            "that is not a list of hosts", cure="Write it like .example.net,chat,10.0.0.0/8"
+        )
+    stored = {"proxy": proxy.url, "no_proxy": proxy.no_proxy}
+    documents.edit(consul, WEBHOOKS_KEY, lambda known: known.update(stored))
+
+
+def proxy_of(consul: Consul) -> Proxy:
+    """The stored proxy, or `DIRECT`."""
+    return Proxy.of(documents.read(consul, WEBHOOKS_KEY))
+
+
+def call(url: str, document: object = None, proxy: Proxy = DIRECT) -> None:
     """POST a JSON document, or GET without one. Raises `Undelivered`."""
     import requests
 
@@ -50,7 +101,7 @@ def call(url: str, document: object = None) -> None:
     try:
         with requests.request(
             "GET" if document is None else "POST", url, json=document, timeout=TIMEOUT, stream=True,
-            allow_redirects=document is None, verify=trusted or True,
+            allow_redirects=document is None, verify=trusted or True, proxies=proxy.proxies(url),
         ) as response:  # fmt: skip
             if response.status_code >= 300:
                 raise Undelivered(f"HTTP {response.status_code}")
