@@ -8,6 +8,7 @@ fencing     requests to BMCs and Ceph, and their answers
 host_store  a host's lease and orders in Consul's KV, on each network
 bmc/, ceph/ the fencing devices
 evacuation/ what Nova has to do for a host, and in which order
+restart/    the restart of a single VM whose QEMU has crashed
 node/       on compute nodes: renew the lease, feed the watchdog, obey orders, self-fence
 leader/     on one server: detect failures, fence, prove it, evacuate, readmit
 

@@ -124,7 +124,7 @@ class Lease:
     which this host has reached it since its boot.
 
     `uplink` is the network whose NIC carries the guests, `UPLINK_CUT` while a NIC of their own has
-    no link, and else empty.
+    no link, and else empty. `crashed` has the ids of the VMs whose QEMU has crashed here.
     """
 
     node: str
@@ -143,6 +143,7 @@ class Lease:
     ceph_addresses: tuple[str, ...] = added(())
     softdog: bool = added(False)
     uplink: str = added("")
+    crashed: tuple[str, ...] = added(())
 
     @property
     def running(self) -> int:

@@ -10,6 +10,7 @@ from bob.alerts import departures, findings, hosts, lifecycle
 from bob.alerts.facts import Facts
 from bob.alerts.model import INFO, NO_DATA, WARNING, Cause, Incident, Message, State
 from bob.alerts.rules import UNKNOWN
+from bob.cloud import crashes
 from bob.operations import record
 from bob.operations.record import ROBOT
 
@@ -18,6 +19,7 @@ REPEAT_SECONDS = 3600.0  # between two messages about the same repair
 ROUTINE = ("db-backup", "tune")
 AFTER_FAILURE = ("replace-server", "promote", "demote", "rejoin", "deploy-storage")
 ACTIONS = 10
+CRASH = "vm/crash"
 
 
 def decide(state: State, facts: Facts) -> tuple[State, list[Message]]:
@@ -44,6 +46,11 @@ def decide(state: State, facts: Facts) -> tuple[State, list[Message]]:
     alerts, messages = lifecycle.advance(state.alerts, sight, facts.silences, now)
     if news and not lifecycle.is_silenced(ROBOT, facts.silences, now):
         messages.append(lifecycle.message(ROBOT, INFO, f"robot: {news[0]}", news, now))
+    ended = {key: text for key, text in _ended_crashes(facts) if key not in events}
+    events |= dict.fromkeys(ended, now)
+    if ended and not lifecycle.is_silenced(CRASH, facts.silences, now):
+        first, *_ = texts = list(ended.values())
+        messages.append(lifecycle.message(CRASH, INFO, f"VM {first}", texts, now))
     unresolved = {name for name, alert in alerts.items() if alert.firing}
     kept = {h: each for h, each in incidents.items() if h in lost or _ids(h, facts) & unresolved}
     rules = {name: each.state for name, each in facts.rules.items()}
@@ -70,6 +77,14 @@ def _actions(facts: Facts) -> Iterator[tuple[str, bool]]:
         if each.requested_by == ROBOT and each.kind not in ROUTINE:
             yield f"{each.kind} {each.target}: {each.state}", each.kind in AFTER_FAILURE
     yield from ((text, False) for text in facts.repairs)
+
+
+def _ended_crashes(facts: Facts) -> Iterator[tuple[str, str]]:
+    """A key and a text for each crash that has ended, for as long as events are remembered."""
+    for each in facts.crashes:
+        recent = facts.now - (each.back or each.at) < REPEAT_SECONDS
+        if recent and (text := crashes.outcome(each)):
+            yield f"{CRASH} {each.vm} {each.at:.0f}", text
 
 
 def _sight(state: State, facts: Facts, incidents: Mapping[str, Incident]) -> lifecycle.Sight:

@@ -9,6 +9,7 @@ from bob.alerts.model import Cause
 from bob.operations.record import Operation
 from computeha.evacuation.facts import Progress
 from computeha.model import Lease, Record
+from computeha.restart.facts import Crash
 from healthcheck.doctor.decide import Diagnosis
 
 
@@ -74,3 +75,4 @@ class Facts:
     rules: Mapping[str, Evaluation] = field(default_factory=dict)
     silences: Mapping[str, float] = field(default_factory=dict)
     starting: frozenset[str] = frozenset()
+    crashes: Sequence[Crash] = ()

@@ -8,6 +8,7 @@ from bob import keys
 from bob.alerts.facts import Attention, ComputeHa, Facts
 from bob.alerts.model import State
 from bob.clients.consul import Consul, MemberStatus
+from bob.cloud import crashes
 from bob.daemon.codec import Shelf
 from bob.errors import Temporary
 from bob.monitoring import documents
@@ -75,6 +76,7 @@ def sense(consul: Consul, state: State) -> Facts:
             if (entry := consul.kv.get(keys.HISTORY + name))
         ],
         silences=documents.read(consul, keys.ALERT_SILENCES_KEY),
+        crashes=crashes.read(consul),
         starting=frozenset(
             name for name, spec in services.items() if spec.operation in running and not spec.before
         ),

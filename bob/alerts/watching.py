@@ -25,7 +25,7 @@ from healthcheck.findings import Finding, Level
 CALM, PENDING, URGENT = 60.0, 15.0, 2.0
 CHANGE_SECONDS = 15.0  # the networks notice a lost host one after another
 STALE_RULES_SECONDS = 180.0
-WATCHED = (keys.HA_HOSTS, keys.ALERT_REQUESTS)
+WATCHED = (keys.HA_HOSTS, keys.HA_CRASHES, keys.ALERT_REQUESTS)
 REQUESTS_AT_ONCE = 5
 
 
@@ -49,7 +49,7 @@ class Watcher:
     def step(self) -> bool:
         """Run a cycle if one is due; whether it recorded messages. Raises `BobError`."""
         watched, now = self._consul.kv.lists(WATCHED), time.monotonic()
-        seen = sense.alive(self._consul), watched[keys.HA_HOSTS]
+        seen = sense.alive(self._consul), watched[keys.HA_HOSTS], watched[keys.HA_CRASHES]
         if seen != self._seen:
             self._seen, self._changed, self._due = seen, now, now
         requests = watched[keys.ALERT_REQUESTS][:REQUESTS_AT_ONCE]

@@ -1,7 +1,7 @@
 """The leader compares Nova with the hosts and with Ceph, for `bob status` and `bob doctor`.
 
-It asks Nova when the set of running VMs has changed or its last result was deleted, and otherwise
-every `CALM_SECONDS`; never during an evacuation.
+It asks Nova when the set of running VMs or a broken VM has changed, or its last result was deleted,
+and otherwise every `CALM_SECONDS`; never during an evacuation.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from typing import Any
 from bob import logs
 from bob.clients.consul import Consul, MemberStatus, Txn, TxnResult
 from bob.clients.nomad import Nomad
-from bob.cloud import failover
+from bob.cloud import broken_vms, failover
 from bob.cloud.failover import Load
 from bob.cloud.plan import COMPUTE
 from bob.cloud.room import PRE_CEPH
@@ -47,6 +47,7 @@ class Facts:
     running: Mapping[str, Collection[str]] = field(default_factory=dict)
     unknown_disks: Sequence[str] = ()
     on_ceph: bool = False
+    now: float = 0.0
 
 
 def judge(facts: Facts) -> dict[str, Any]:
@@ -63,7 +64,10 @@ def judge(facts: Facts) -> dict[str, Any]:
         for host, units in facts.capacities.items()
     }
     stranded = failover.stranded({h: room for h, room in free.items() if h not in closed}, vms)
-    findings = (*_capacity(facts, free, stranded), *map(_pre_ceph, closed), *_unknown(facts))
+    findings = (
+        *_capacity(facts, free, stranded), *map(_pre_ceph, closed), *_unknown(facts),
+        *broken_vms.findings(facts.servers, facts.now),
+    )  # fmt: skip
     return {
         "stranded": stranded,
         "findings": [dict(zip(("subject", "what", "cure"), f, strict=True)) for f in findings],
@@ -132,6 +136,7 @@ class Auditor:
         self._leads = leads
         self._commit = commit
         self._reader: NovaReader | None = None
+        self._broken: Sequence[Server] = ()
         self._last: tuple[object, float] = (None, 0.0)
 
     def run(self, stop: threading.Event, beat: Beat) -> None:
@@ -160,12 +165,20 @@ class Auditor:
         running, (seen, at) = self._running(), self._last
         # Somebody may be removing what it has listed.
         urgent = not before or any(UNKNOWN in f["subject"] for f in before.json()["findings"])
-        if running == seen and not urgent and time.monotonic() - at < CALM_SECONDS:
+        calm = running == seen and not urgent and time.monotonic() - at < CALM_SECONDS
+        if calm and not self._has_changed(self._broken):
             return
-        found = judge(self._sense(running, alive))
+        facts = self._sense(running, alive)
+        found = judge(facts)
+        self._broken = broken_vms.among(facts.servers, facts.now)[: broken_vms.LISTED]
         if before is None or before.json() != found:
             self._commit(self._consul.txn().set(CLOUD_AUDIT_KEY, json.dumps(found, indent=2)))
         self._last = running, time.monotonic()
+
+    def _has_changed(self, servers: Sequence[Server]) -> bool:
+        """Whether Nova has changed or deleted one of these VMs. It is cheaper than its list."""
+        nova = self._reader
+        return any(nova is None or nova.server(each.id) != each for each in servers)
 
     def _sense(self, running: Mapping[str, set[str]], alive: Callable[[], None]) -> Facts:
         """Only what is there before and after Nova's answer counts: VMs come and go meanwhile."""
@@ -186,6 +199,7 @@ class Auditor:
             {host: vms & running.get(host, set()) for host, vms in self._running().items()},
             sorted(image for image in left if image[:UUID_LENGTH] in gone),
             on_ceph=ceph is not None,
+            now=time.time(),
         )
 
     def _running(self) -> dict[str, set[str]]:

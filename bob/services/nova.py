@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
+from datetime import datetime
 from http import HTTPStatus
 from typing import Any
 
@@ -19,7 +20,7 @@ ANSWER_SECONDS = 30.0
 
 @dataclass(frozen=True)
 class Server:
-    """A VM. `memory` is in MiB, `disk` in GiB."""
+    """A VM. `memory` is in MiB, `disk` in GiB. `updated` is when Nova last changed it."""
 
     id: str
     name: str
@@ -27,6 +28,9 @@ class Server:
     cores: int = 0
     memory: int = 0
     disk: int = 0
+    state: str = ""
+    task: str = ""
+    updated: float = 0.0
 
 
 class NovaReader:
@@ -104,4 +108,6 @@ def _server(found: Mapping[str, Any]) -> Server:
     return Server(
         found["id"], found.get("name", ""), host_name(found.get("OS-EXT-SRV-ATTR:host")),
         flavor.get("vcpus", 0), flavor.get("ram", 0), flavor.get("disk", 0),
+        found.get("OS-EXT-STS:vm_state") or "", found.get("OS-EXT-STS:task_state") or "",
+        datetime.fromisoformat(found["updated"]).timestamp() if found.get("updated") else 0.0,
     )  # fmt: skip

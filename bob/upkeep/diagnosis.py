@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 
 from bob import logs
 from bob.clients.consul import Consul
+from bob.cloud import crashes
 from bob.cloud.upgrade import advice as upgrades
 from bob.errors import BobError
 from bob.services.catalogue import own_catalogue
@@ -13,15 +14,22 @@ from bob.services.release import recorded
 from bob.upkeep import advice
 from healthcheck.doctor.decide import Diagnosis, decide
 from healthcheck.doctor.facts import Observation
-from healthcheck.findings import Finding
+from healthcheck.findings import Finding, Level
 
 
 def diagnose(seen: Observation, consul: Consul) -> Diagnosis:
-    """The observation's findings, with advice on the cluster's settings."""
-    more = _advice(consul) if seen.told else []
+    """The observation's findings, with crashed VMs and advice on the cluster's settings."""
+    more = [*_crashes(consul), *_advice(consul)] if seen.told else []
     found = decide(seen, advice=more)
     # Services may be to blame for others.
     return decide(seen, _needs(), more) if len(found.bad) > 1 else found
+
+
+def _crashes(consul: Consul) -> list[Finding]:
+    try:
+        return list(crashes.findings(crashes.read(consul)))
+    except BobError as error:
+        return [Finding(Level.WARNING, "crashed VMs", f"cannot be checked: {error}", "Try again.")]
 
 
 def _advice(consul: Consul) -> list[Finding]:

@@ -37,6 +37,16 @@ class Vm:
     lock: str = ""
 
 
+@dataclass(frozen=True, slots=True)
+class Instance:
+    """A VM as Nova has it. `stopped_by_user`: it is stopped, and not because Nova found it dead."""
+
+    vm: Vm
+    host: str
+    opted_out: bool = False
+    stopped_by_user: bool = False
+
+
 class MoveState(enum.StrEnum):
     """How far a migration record of Nova is."""
 
@@ -191,6 +201,7 @@ class Task:
     `is_back`: the host is well, and is opened as soon as nothing moves away from it any more.
     `cut_off`: of its VMs, those that cannot write any more, whether they are dead or not (see
     `model.ending`). `silent`: hosts that are not heard, and of which Nova may not know it yet.
+    `ran`: all VMs that ran on it, once it is cut off from Ceph; else None.
     """
 
     record: Record
@@ -201,6 +212,13 @@ class Task:
     is_back: bool = False
     cut_off: frozenset[str] = frozenset()
     silent: frozenset[str] = frozenset()
+    ran: frozenset[str] | None = None
+
+    def may_evacuate(self, vm: Vm) -> bool:
+        """Like `may_start`; a stopped VM has no process that could write anywhere."""
+        stopped = vm.state is VmState.STOPPED and not vm.task
+        idle = stopped and self.ran is not None and ending(vm.id) not in self.ran
+        return idle or self.may_start(vm.id)
 
     def may_start(self, vm: str) -> bool:
         """Whether a VM of the host may start elsewhere.

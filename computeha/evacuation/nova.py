@@ -12,7 +12,17 @@ from typing import Any
 
 from bob.clients.http import Answer, Unreachable
 from bob.errors import Permanent
-from computeha.evacuation.facts import Call, HostFacts, Move, MoveState, Service, Verb, Vm, VmState
+from computeha.evacuation.facts import (
+    Call,
+    HostFacts,
+    Instance,
+    Move,
+    MoveState,
+    Service,
+    Verb,
+    Vm,
+    VmState,
+)
 from computeha.evacuation.session import Entrance, Login
 from computeha.evacuation.session import Pass as Pass  # a released name of this module
 
@@ -78,6 +88,29 @@ class NovaApi:
                 cure="Its user needs the admin role: bob ha nova",
             ) from missing
         return HostFacts(service, vms, tuple(move for move in moves if move))
+
+    def instance(self, vm: str) -> Instance | None:
+        """What Nova knows of a VM; None if there is no such VM."""
+        answer = self._ask("GET", f"/servers/{vm}", accept=(HTTPStatus.NOT_FOUND,))
+        if answer.status == HTTPStatus.NOT_FOUND:
+            return None
+        try:
+            record = answer.json()["server"]
+            found = read_vm(record, shared_disks=True)
+            by_user = found.state is VmState.STOPPED and not self._has_died(vm)
+            host = host_name(record["OS-EXT-SRV-ATTR:host"])
+        except KeyError as missing:
+            raise Unreachable(f"Nova's response lacks {missing}", sent=False) from missing
+        return Instance(found, host, opts_out(record), by_user)
+
+    def _has_died(self, vm: str) -> bool:
+        """Whether a stopped VM's last action is a failed reboot, or a stop without a user: that is
+        nova-compute's, when it finds a VM dead."""
+        answer = self._ask("GET", f"/servers/{vm}/os-instance-actions", params={"limit": 1})
+        return any(
+            each["action"] == "reboot" or (each["action"] == "stop" and not each["user_id"])
+            for each in answer.json()["instanceActions"][:1]
+        )
 
     def do(self, call: Call) -> None:
         service, server = f"/os-services/{call.subject}", f"/servers/{call.subject}/action"
@@ -217,7 +250,7 @@ def read_vm(record: Record, *, shared_disks: bool) -> Vm:
 def unfit(record: Record, *, shared_disks: bool) -> str:
     """Why the VM would not survive an evacuation, or is not to have one."""
     flavor, metadata = record["flavor"], record["metadata"]
-    if any(metadata.get(name, "").lower() in NO for name in WANTED):
+    if opts_out(record):
         return "its metadata opts out of HA"
     if TPM in metadata or any(n.startswith("hw:tpm_") for n in flavor.get("extra_specs") or ()):
         return "its TPM state is on the host"
@@ -225,6 +258,11 @@ def unfit(record: Record, *, shared_disks: bool) -> str:
     if not shared_disks and (record["image"] or flavor["ephemeral"]):
         return LOCAL_DISK
     return ""
+
+
+def opts_out(record: Record) -> bool:
+    """Whether the VM's metadata turns HA off."""
+    return any(record["metadata"].get(name, "").lower() in NO for name in WANTED)
 
 
 def read_move(record: Record) -> Move | None:

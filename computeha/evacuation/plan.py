@@ -59,9 +59,11 @@ def plan(task: Task, progress: Progress, facts: HostFacts, waited: Mapping[str, 
     leases = {host: lease for host, lease in task.leases.items() if host != record.node}
     others = Others(task.dead - {record.node}, leases, home, task.silent - {record.node})
     leaving = list(evacuations(progress, facts, waited, others))
-    if record.stage in (Stage.EVACUATING, Stage.FENCED) and (task.proven or task.cut_off):
+    cut_off = bool(task.cut_off) or task.ran is not None
+    if record.stage in (Stage.EVACUATING, Stage.FENCED) and (task.proven or cut_off):
         reason = f"fenced: {record.reason}"
-        return evacuate(progress, facts.service, leaving, reason, task.may_start)
+        free = {vm.id for vm in facts.vms if task.may_evacuate(vm)}
+        return evacuate(progress, facts.service, leaving, reason, free.__contains__)
     if record.stage is Stage.MIGRATING:
         own = task.leases.get(record.node)
         return leave(progress, facts.service, leaving, record.reason, own)

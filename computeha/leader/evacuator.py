@@ -6,6 +6,7 @@ It has a thread of its own: however slow Nova is, the leader goes on looking.
 from __future__ import annotations
 
 import threading
+import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
@@ -15,10 +16,20 @@ from bob import logs
 from bob.clients.http import Refused, Unreachable
 from bob.daemon.parts import Beat
 from bob.errors import BobError, LockLost
-from computeha.evacuation.facts import OF_SERVICE, Call, HostFacts, Progress, Task, Try, Verb
+from computeha.evacuation.facts import (
+    OF_SERVICE,
+    Call,
+    HostFacts,
+    Instance,
+    Progress,
+    Task,
+    Try,
+    Verb,
+)
 from computeha.evacuation.plan import plan
 from computeha.leader.loop import HeldEpoch, LeaderLoop, LeaderThread
 from computeha.model import Record, Stage, ending
+from computeha.restart.restarter import Restarter
 
 AGAIN_SECONDS = 1.0  # between two looks at Nova for the same host
 NEXT_SECONDS = 0.05  # when something was asked for: the next thing may be due
@@ -44,6 +55,9 @@ class Nova(Protocol):
 
     def look(self, host: str) -> HostFacts:
         """What it knows of a host."""
+
+    def instance(self, vm: str) -> Instance | None:
+        """What it knows of a VM; None if there is no such VM."""
 
     def do(self, call: Call) -> None:
         """Ask for something."""
@@ -102,7 +116,8 @@ class Evacuator:
             latest = look()
             if latest is None or latest.record != record or latest.proven != task.proven:
                 return False
-            if call.verb is Verb.EVACUATE and not latest.may_start(call.subject):
+            vm = next((each for each in facts.vms if each.id == call.subject), None)
+            if call.verb is Verb.EVACUATE and not (vm and latest.may_evacuate(vm)):
                 return False
             if call.verb in STARTS and runs(call.subject, latest):
                 return False
@@ -205,6 +220,8 @@ class Evacuating:
         self._now = now
         self._served: tuple[HeldEpoch, Nova] | None = None
         self._evacuator: Evacuator | None = None
+        self._restarter: tuple[HeldEpoch, Restarter] | None = None
+        self._restart_fault = logs.Fault("restart of crashed VMs")
         self._turns: dict[str, Turn] = {}
         self._tried = float("-inf")
         self._faults: dict[str, logs.Fault] = {}
@@ -222,7 +239,7 @@ class Evacuating:
                 stop.wait(IDLE_SECONDS)
 
     def step(self) -> bool:
-        """Do what is next for the host whose turn it is. False when none is due."""
+        """Serve the host whose turn it is, or else a crashed VM. False when none is due."""
         held = self._leading.held_epoch
         if held is None:
             return False
@@ -232,6 +249,8 @@ class Evacuating:
             return False
         host = self._next(held.loop)
         if host is None:
+            if nova is not None and self._restart_crashed(held, nova):
+                return True
             self._try(nova)
             return False
         began, stage = self._now(), held.loop.situations[host].record.stage
@@ -248,6 +267,21 @@ class Evacuating:
         else:
             fault.passed()
         return True
+
+    def _restart_crashed(self, held: HeldEpoch, nova: Nova) -> bool:
+        """Whether more may be due at once."""
+        if self._restarter is None or self._restarter[0] is not held:
+            self._restarter = held, Restarter(held.store, held.loop.hosts, self._now, time.time)
+        try:
+            served = self._restarter[1].step(nova)
+        except LockLost:
+            return False
+        except BobError as error:
+            self._restart_fault.failed(error)
+            return False
+        if served:
+            self._restart_fault.passed()
+        return served
 
     def _serve(self, held: HeldEpoch, nova: Nova | None, host: str) -> bool:
         """Whether more may be due for the host at once."""

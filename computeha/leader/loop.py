@@ -31,7 +31,8 @@ from computeha.leader.network_state import (
 )
 from computeha.leader.situation import Site, Situation, Snapshot
 from computeha.leader.store import ConsulLeaderStore, SiteReader
-from computeha.model import Lease, Order, Phase, Record, Stage
+from computeha.model import UNNAMED, UNSEEN, Lease, Order, Phase, Record, Stage
+from computeha.restart.facts import Hosts
 
 if TYPE_CHECKING:
     from computeha.bmc.power import PowerController
@@ -48,7 +49,7 @@ class LeaderLoop:
     """From taking the lead to losing it: what one leader remembers ends with it.
 
     `leadership` raises `LockLost`. `acts`: False only says what it would do. `step` belongs to one
-    thread, `task` to any.
+    thread, `task` and `hosts` to any.
     """
 
     def __init__(
@@ -77,6 +78,7 @@ class LeaderLoop:
         self._turn = 0
         self._given: dict[tuple[str, str], tuple[Order, float]] = {}
         self._judged = float("-inf")
+        self._away: frozenset[str] = frozenset()
         self._unsure: set[str] = set()
         self._faults = {name: logs.Fault(f"leases on {name}") for name in rules.matrix.networks}
         self._would: dict[str, tuple[Stage, str]] = {}
@@ -108,7 +110,7 @@ class LeaderLoop:
                 )  # fmt: skip
         if entered:
             self._memory = replace(self._memory, entered={**self._memory.entered, **entered})
-        self.situations = situations
+        self.situations, self._away = situations, site.away
         self._judged = snapshot.now
         if self._acts:
             for host, situation in situations.items():
@@ -123,26 +125,56 @@ class LeaderLoop:
         )  # in this order: they are replaced so
         if situation is None or situation.record.stage not in WORKS:
             return None
-        if self._now() - judged > JUDGEMENT_SECONDS:
-            return None
         if situation.shut_out and situation.record.stage is Stage.UNFENCING:
             return None  # its VMs could not write
-        try:
-            self._leadership()
-        except LockLost:
+        if not self._may_act(judged):
             return None
         dead = frozenset(name for name, each in self.situations.items() if each.proof)
         is_open = situation.heard is not None and situation.heard.lease.phase is Phase.OPEN
         is_back = not stays_closed(situation, self._now(), self._rules.patience)
-        since = self._now() - LEASE_SECONDS  # by now: we may have heard nobody for some seconds
-        leases = {name: each.lease for name, each in self._heard.items() if each.moment >= since}
-        lease = situation.lease
+        leases, lease = self._fresh_leases(), situation.lease
         cut_off = frozenset(lease.ceph_vms) if lease and situation.cut_off else frozenset[str]()
         proven = bool(situation.proof)
         silent = frozenset(
             name for name in self.situations if name not in leases and not self._is_shut(name)
         )
-        return Task(situation.record, proven, is_open, dead, leases, is_back, cut_off, silent)
+        known = lease and situation.cut_off and not {UNNAMED, UNSEEN}.intersection(lease.vms)
+        ran = frozenset(lease.vms) if lease and known else None
+        return Task(situation.record, proven, is_open, dead, leases, is_back, cut_off, silent, ran)
+
+    def hosts(self) -> Hosts | None:
+        """What the restart of a single VM rests on; None when we cannot be sure to lead."""
+        judged, situations = self._judged, self.situations
+        if not self._may_act(judged):
+            return None
+        leases = self._fresh_leases()
+        out = self._away.union(
+            host
+            for host, each in situations.items()
+            if each.record.stage is not Stage.IN_SERVICE or each.shut_out
+        )
+        serving = frozenset(
+            host
+            for host, lease in leases.items()
+            if host not in out and lease.phase is Phase.OPEN and UNSEEN not in lease.vms
+        )
+        return Hosts(leases, serving)
+
+    @property
+    def crashed(self) -> frozenset[str]:
+        """The VMs that any host reports as crashed."""
+        return frozenset(vm for each in self._heard.values() for vm in each.lease.crashed)
+
+    def _may_act(self, judged: float) -> bool:
+        try:
+            self._leadership()
+        except LockLost:
+            return False
+        return self._now() - judged <= JUDGEMENT_SECONDS
+
+    def _fresh_leases(self) -> dict[str, Lease]:
+        since = self._now() - LEASE_SECONDS  # by now: we may have heard nobody for some seconds
+        return {name: each.lease for name, each in self._heard.items() if each.moment >= since}
 
     def _is_shut(self, host: str) -> bool:
         """Nova was told long ago that the host is dead."""
@@ -327,8 +359,9 @@ class LeaderThread:
         self.took = 0.0
         """Seconds that the last look took."""
         self._guids: dict[str, str] = {}
+        self._crashed: frozenset[str] = frozenset()
         self.nova_is_due = threading.Event()
-        """Set while Nova may have to do something for a host."""
+        """Set while Nova may have to do something for a host, or for a crashed VM."""
 
     @property
     def paused(self) -> str:
@@ -362,7 +395,9 @@ class LeaderThread:
             self._fault.failed(error)
             return BUSY_SECONDS
         self._fault.passed()
-        if any(each.record.stage in WORKS for each in self.held_epoch.loop.situations.values()):
+        situations, before = self.held_epoch.loop.situations.values(), self._crashed
+        self._crashed = self.held_epoch.loop.crashed
+        if self._crashed != before or any(each.record.stage in WORKS for each in situations):
             self.nova_is_due.set()
         else:
             self.nova_is_due.clear()

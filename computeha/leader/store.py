@@ -16,6 +16,7 @@ from bob.errors import BobError, LockLost, Permanent, Temporary
 from bob.keys import (
     CLUSTER_KEY,
     HA_ASKED,
+    HA_CRASHES,
     HA_EVACUATIONS,
     HA_EVENT,
     HA_HISTORY,
@@ -32,6 +33,7 @@ from computeha.evacuation.facts import Progress
 from computeha.host_store import Signer
 from computeha.leader.situation import Asked, Site
 from computeha.model import Lease, Order, Record, Sighting, Stage, unknown_record
+from computeha.restart.facts import Crash
 
 LOOKED_AT = (HA_SIGHTINGS, HA_HOSTS, HA_EVACUATIONS, HA_ASKED, HA_LEASES)
 KEPT_HISTORY = 200
@@ -156,6 +158,17 @@ class ConsulLeaderStore:
     def save_progress(self, progress: Progress) -> None:
         """Write what is about to be asked of Nova."""
         self._replace(HA_EVACUATIONS, progress.node, progress, self._mgmt.txn())
+
+    def crashes(self) -> Mapping[str, Crash]:
+        """The latest crash of each VM."""
+        return Shelf(Crash, HA_CRASHES).read(self._mgmt.kv.list(HA_CRASHES))
+
+    def save_crash(self, vm: str, crash: Crash | None) -> None:
+        """Replace or delete a VM's record. A late write can only cost a count."""
+        txn = self._mgmt.txn()
+        self._commit(
+            txn.set(HA_CRASHES + vm, dump(crash)) if crash else txn.delete(HA_CRASHES + vm)
+        )
 
     def save_report(self, content: bytes) -> None:
         """Let everybody read what we say of the hosts."""

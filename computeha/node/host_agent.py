@@ -20,6 +20,7 @@ from computeha.config import HaConfig, Mode
 from computeha.host_store import Answered, ConsulHostStore, HostStore, Leasing, Renewer
 from computeha.model import Isolation, Lease, Order, Own, Phase, Times
 from computeha.node import ipmi
+from computeha.node.crashes import Crashes
 from computeha.node.decide import Found, State, decide
 from computeha.node.disks import Disks, Used
 from computeha.node.kept import (
@@ -72,7 +73,11 @@ class HostAgent:
         self._guid = ""
         self._ordered = threading.Event()
         self._vms = HostVms(run_dir, config.compute_unit, now)
-        self._roster = Roster(config.compute_unit, now, self.tell)
+        self._roster = Roster(config.compute_unit, now, self._vms_changed)
+        self._crashes = Crashes(
+            lambda: self._roster.seen[1], lambda: self._keeper.state.phase is Phase.OPEN, now,
+            self.tell,
+        )  # fmt: skip
         used = Kept(Used(), run_dir / "ceph")
         self._disks = Disks(Path(config.ceph_config), used, now, self.tell)
         wanted = Promise(config.watchdog, config.times.watchdog, self._isolation)
@@ -129,6 +134,7 @@ class HostAgent:
             "lease": self._leasing.run,
             "bmc": self._learn_guid,
             "roster": self._roster.run,
+            "crashes": self._crashes.run,
             "disks": self._disks.run,
             **listeners,
         }
@@ -163,6 +169,10 @@ class HostAgent:
         yield Sample("computeha_starts_total", self._boot.starts)
         yield Sample("computeha_watchdog_armed", float(self._feeder.armed))
         yield Sample("computeha_lease_age_seconds", since_boot() - self._renewer.answered.sent)
+
+    def _vms_changed(self) -> None:
+        self._crashes.wake()
+        self.tell()
 
     def _keep(self, stop: threading.Event, beat: Beat) -> None:
         """Decide until `stop` is set."""
@@ -219,6 +229,7 @@ class HostAgent:
             ceph_addresses=ceph_addresses,
             softdog=self._feeder.soft,
             uplink=self._uplink(),
+            crashed=self._crashes.seen,
         )
 
 

@@ -61,6 +61,8 @@ class FakeCloud:
     migrations: list[Json] = field(default_factory=list)
     agents: list[Json] = field(default_factory=list)
     """Those of Neutron."""
+    actions: list[Json] = field(default_factory=list)
+    """Those of every server, the latest first."""
     left_out: set[str] = field(default_factory=set)
     """Ids that the list of servers leaves out, as when a database did not answer."""
     refuse: Reply | None = None
@@ -132,6 +134,8 @@ class FakeCloud:
         }
         if path in views:
             return views[path](query)
+        if path.endswith("/os-instance-actions"):
+            return 200, {"instanceActions": self.actions[: int(query["limit"])]}
         found = [each for each in self.servers if path == f"/servers/{each['id']}"]
         return (200, {"server": found[0]}) if found else _missing(path)
 

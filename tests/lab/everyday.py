@@ -59,6 +59,11 @@ def inside(cloud: Cloud, name: str, command: str) -> list[str]:
     return await_true(printed, what=command, deadline=2 * LONG, interval=3).stdout.split()
 
 
+def kill_qemu(vm_id: str) -> str:
+    """The command that kills a VM's process on its host, as the OOM killer would."""
+    return f'kill -9 "$(cat /run/libvirt/qemu/"$(virsh domname {vm_id})".pid)"'
+
+
 def await_console(cloud: Cloud, vm: dict, text: str) -> str:
     """The console's output from that text on."""
     nova = cloud.openstack().compute

@@ -6,7 +6,7 @@ import yaml
 from bob.sandbox.equipment import Equipment
 from tests.lab import console, day_two, revocation, ssh_guest
 from tests.lab.clouds import BUILD_SECONDS, given_or_reduced, new_key, of_bare_hosts
-from tests.lab.everyday import inside, run, shown
+from tests.lab.everyday import inside, kill_qemu, run, shown
 from tests.lab.harness import LONG, Lab, await_true
 from tests.lab.monitored import await_message, receiving
 from tests.lab.sandboxes import sandboxes
@@ -109,6 +109,15 @@ def test_a_guest_with_a_slow_freeze_hook_is_reported_and_thawed(cloud, tmp_path)
         interval=3,
     )
     assert inside(cloud, VM, "rm freeze-seconds && sync && echo written") == ["written"]
+
+
+def test_a_killed_qemu_is_restarted_and_reported(cloud):
+    boot, vm = inside(cloud, VM, f"sync; {BOOT_ID}"), shown(cloud, VM)
+    with receiving(cloud) as (hook, _):
+        cloud.lab.on(vm["host"], kill_qemu(vm["id"]))
+        message = await_message(hook, f"{VM} crashed on {vm['host']}")
+    assert "runs again after about" in message.body["title"]
+    assert inside(cloud, VM, BOOT_ID) != boot
 
 
 def test_a_drain_migrates_it_live(cloud):

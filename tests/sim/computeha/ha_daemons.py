@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from bob.errors import BobError, LockLost
 from computeha.config import Rules
-from computeha.evacuation.facts import Call, HostFacts, Progress
+from computeha.evacuation.facts import Call, HostFacts, Instance, Progress
 from computeha.host_store import Answered, Renewer
 from computeha.leader.evacuator import Evacuator
 from computeha.leader.loop import LeaderLoop
@@ -16,6 +16,8 @@ from computeha.leader.situation import Asked, Site
 from computeha.model import Isolation, Lease, Order, Own, Phase, Record, Sighting
 from computeha.node.decide import State
 from computeha.node.host_agent import Keeper
+from computeha.restart.facts import Crash
+from computeha.restart.restarter import Restarter
 from computeha.serving import unfit
 from tests.sim.computeha.ha_bmc import BmcTruth
 from tests.sim.computeha.ha_ceph import CephClient
@@ -60,6 +62,7 @@ class HostVms:
     def kill(self) -> None:
         machine = self._world.machines[self._host]
         machine.permit = False
+        machine.crashed.clear()
         if self._compute.running:
             self._world.nova.compute_ends(self._host)
         if not machine.stuck and machine.vms:
@@ -165,6 +168,7 @@ class HostDaemon:
                     tuple(machine.vms), f"{boot_id}.{world.nova.computes[self._host].runs}",
                     ceph_vms=tuple(machine.vms - world.ceph.elsewhere) if self._ceph else (),
                     ceph_addresses=tuple(sorted(world.ceph.used[self._host])) if self._ceph else (),
+                    crashed=tuple(sorted(machine.crashed)),
                 )  # fmt: skip
                 renewer.renew(lease, wide=not well or state.phase is not Phase.OPEN)
                 yield max(1.0 - (world.turns.now - began), 0.05)
@@ -189,6 +193,11 @@ class SlowNova:
 
     def look(self, host: str) -> HostFacts:
         found = self._world.nova.look(host)
+        self._world.turns.sleep(self._world.nova.late + self._world.chance.uniform(0.0, 0.2))
+        return found
+
+    def instance(self, vm: str) -> Instance | None:
+        found = self._world.nova.instance(vm)
         self._world.turns.sleep(self._world.nova.late + self._world.chance.uniform(0.0, 0.2))
         return found
 
@@ -270,6 +279,17 @@ class LeaderKv:
         def write(kv: Kv) -> None:
             self._write(kv, key, known)
             kv.progress[progress.node] = progress
+
+        self._mgmt(write)
+
+    def crashes(self) -> Mapping[str, Crash]:
+        return self._world.call(self._server, "mgmt", lambda kv: dict(kv.crashes))
+
+    def save_crash(self, vm: str, crash: Crash | None) -> None:
+        def write(kv: Kv) -> None:
+            self._world.guard(self._server, self._epoch)
+            kv.crashes.pop(vm, None)
+            kv.crashes.update({vm: crash} if crash else {})
 
         self._mgmt(write)
 
@@ -360,6 +380,10 @@ class ServerDaemon:
                         SlowNova(world, self._server),
                         self._board.save_progress, self._board.confirm, lambda: world.turns.now,
                     )  # fmt: skip
+                    self._restarter = Restarter(
+                        self._board, self._term.hosts,
+                        lambda: world.turns.now, lambda: world.turns.now,
+                    )  # fmt: skip
                 busy = self._term.step(Site(world.hosts, world.servers, frozenset(world.away)))
             except LockLost:
                 self._term = None
@@ -382,6 +406,9 @@ class ServerDaemon:
         while True:
             hosts = world.hosts if self._term and self._term.situations else ()
             did = [host for host in hosts if self._help(host)]
+            if self._term and world.crashes:
+                with suppress(BobError):
+                    self._restarter.step(SlowNova(world, self._server))
             yield 0.5 if did else 1.0
 
     def _help(self, host: str) -> bool:

@@ -201,6 +201,22 @@ def compute(run: Run) -> Fault:
     return Fault(run, f"the nova-compute of {name} is restarted", (), begin, lambda: None)
 
 
+def qemu(run: Run) -> Fault:
+    """A VM's QEMU crashes, perhaps again soon after each of its next starts."""
+    world, chance = run.world, run.chance
+    vm, times = chance.choice(sorted(world.copies)), chance.choice((1, 1, 3, 4))
+
+    def strike(left: int, patience: int) -> None:
+        if hosts := sorted(world.copies[vm]):
+            world.end_vm(vm, chance.choice(hosts), crash=True)
+            world.nova.aborts += chance.random() < 0.1
+            left -= 1
+        if left and patience and not run.quiet:
+            world.turns.later(chance.uniform(1.0, 6.0), lambda: strike(left, patience - 1))
+
+    return Fault(run, f"the QEMU of {vm} crashes {times} times", (), lambda: strike(times, 12), int)
+
+
 def stuck(run: Run) -> Fault:
     """VMs that no signal ends."""
     world = run.world
@@ -357,3 +373,4 @@ FAULTS = (
     maintenance,
     restore,
 )
+CRASHES = (qemu, qemu)

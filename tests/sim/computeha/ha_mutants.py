@@ -17,6 +17,8 @@ from computeha.leader.situation import Situation
 from computeha.model import Isolation, Phase
 from computeha.node import decide as node_decide
 from computeha.node import host_agent
+from computeha.restart import decide as restart_decide
+from computeha.restart.facts import Hosts
 from tests.sim.computeha import ha_ceph, ha_world
 from tests.sim.computeha.ha_daemons import HostDaemon, LeaderKv
 
@@ -150,6 +152,12 @@ def _feeds(state: Any, now: float, times: Any, isolation: Any) -> float:
 
 
 MUTANTS = {
+    "a crashed VM is restarted although another host runs it": Mutant(
+        "a_vm_runs_on_after_its_old_copy_has_crashed", ((Hosts, "running", lambda self, vm: ""),)
+    ),
+    "a VM that its owner has stopped is restarted": Mutant(
+        "a_vm_is_meant_to_be_off", ((restart_decide, "_stays_off", lambda found: ""),)
+    ),
     "an old acknowledgement counts": Mutant(
         "a_host_is_lost_right_after_it_was_opened", ((situation, "says_so", _says_so_always),)
     ),

@@ -14,6 +14,7 @@ from bob.clients.http import Refused, Unreachable
 from computeha.evacuation.facts import (
     Call,
     HostFacts,
+    Instance,
     Move,
     MoveState,
     Service,
@@ -37,6 +38,10 @@ class Row:
     """No other host takes it: its zone is full, or its group may not share one."""
     rebuilding: bool = False
     """An evacuation was asked for, and none has ended since."""
+    opted_out: bool = False
+    stopped_by_user: bool = False
+    task: tuple[str, int] | None = None
+    """A migration or a reboot, and the run of its host's nova-compute, with which it ends."""
 
 
 @dataclass
@@ -98,6 +103,8 @@ class NovaTruth:
     """Seconds that every start of a VM takes longer."""
     queued: float = 0.0
     """Seconds that a message waits before a host takes it."""
+    aborts: int = 0
+    """In so many reboots QEMU dies before Nova has finished."""
     late: float = 0.0
     """Seconds that every answer takes longer."""
 
@@ -119,6 +126,17 @@ class NovaTruth:
             Move(m.id, m.vm, m.live, m.target, m.state) for m in self.moves if m.source == host
         )
         return HostFacts(service, vms, moves)
+
+    def instance(self, vm: str) -> Instance | None:
+        if self.down:
+            raise Unreachable("Nova does not answer", sent=True)
+        row = self.rows[vm]
+        found = Vm(vm, vm, row.state, self._task(row), lock=row.lock)
+        return Instance(found, row.host, row.opted_out, row.stopped_by_user)
+
+    def _task(self, row: Row) -> str:
+        task, runs = row.task or ("", -1)
+        return task if runs == self.computes[row.host].runs else ""
 
     def do(self, call: Call) -> None:
         if not self.down:
@@ -157,6 +175,14 @@ class NovaTruth:
                 self._restart(self.rows[call.subject])
 
     # What happens
+
+    def notices_death(self, vm: str, host: str) -> None:
+        """nova-compute marks a VM as stopped some time after its process has ended."""
+        row = self.rows[vm]
+        idle = row.state is VmState.ACTIVE and not self._task(row) and not row.rebuilding
+        dead = row.host == host and not self.runs_on(vm, host)
+        if idle and dead and self.computes[host].running and self.reaches(host):
+            row.state = VmState.STOPPED
 
     def _evacuate(self, row: Row, target: str) -> None:
         """Nova sends it to a host that it takes for up, where the message may wait for long."""
@@ -225,14 +251,17 @@ class NovaTruth:
         if move.state is MoveState.FAILED:
             return
         runs = source.runs, self.computes[move.target].runs
+        row.task = "migrating", source.runs
         self.turns.later(self.chance.uniform(0.5, 4.0), lambda: self._switch_over(row, move, runs))
 
     def _switch_over(self, row: Row, move: Migration, runs: tuple[int, int]) -> None:
         """The guest goes on at the target; the source tells the database a moment later."""
         source, target = self.computes[move.source], self.computes[move.target]
         if (source.runs, target.runs) != runs or not (source.running and target.running):
+            row.task = None
             return
         if not self.runs_on(row.id, move.source):
+            move.state, row.task = MoveState.FAILED, None
             return
         self.stop(row.id, move.source)
         self.start(row.id, move.target)
@@ -243,7 +272,7 @@ class NovaTruth:
             if not self.reaches(move.source):  # its messages wait for it
                 self.turns.later(1.0, tell)
                 return
-            move.state, row.host = MoveState.OVER, move.target
+            move.state, row.host, row.task = MoveState.OVER, move.target, None
 
         self.turns.later(self.chance.uniform(0.05, 1.0), tell)
 
@@ -251,9 +280,24 @@ class NovaTruth:
         compute = self.computes[row.host]
         if not compute.running or not self.reaches(row.host):
             raise Refused("Compute service is unavailable", status=409)
+        if self._task(row) == "migrating":
+            raise Refused("Cannot reboot while it is migrating", status=409)
         host, runs = row.host, compute.runs
+        row.task, row.stopped_by_user = ("rebooting_hard", runs), False
+
+        def abort() -> None:
+            """Measured: Nova then undefines the domain, so libvirt reports no crash."""
+            if compute.runs == runs:
+                self.stop(row.id, host)
+                row.state, row.task = VmState.ERROR, None
 
         def boot() -> None:
+            if self.aborts and compute.running and compute.runs == runs:
+                self.aborts -= 1
+                self.start(row.id, host)
+                self.turns.later(4.0, abort)
+                return
+            row.task = None
             if compute.running and compute.runs == runs and self.chance.random() > FAILING:
                 self.stop(row.id, host)
                 self.start(row.id, host)

@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable
+from contextlib import suppress
 
+from bob.errors import BobError
 from computeha.config import Rules, matrix
+from computeha.evacuation.facts import Call, Verb
 from computeha.evacuation.plan import OLD
 from computeha.evacuation.vm_evacuation import STUCK_SECONDS
 from computeha.model import Isolation, Phase, Record, Stage
+from computeha.restart.facts import Crash, Recovery
 from tests.sim.computeha.ha_daemons import HostDaemon, ServerDaemon
-from tests.sim.computeha.ha_faults import FAULTS, Fault
+from tests.sim.computeha.ha_faults import CRASHES, FAULTS, Fault
 from tests.sim.computeha.ha_wires import NETWORKS
 from tests.sim.computeha.ha_world import Broken, World
 
@@ -38,6 +42,7 @@ class Run:
         self.rules = rules or Rules(matrix(NETWORKS, {}))
         self.faulty: dict[str, float] = {}
         self.fences = 0
+        self.quiet = False  # no more faults begin
         self.restored_midway = False
         self.forgotten: set[str] = set()  # blocklist entries whose record a restore has dropped
         self.hosts = {
@@ -97,6 +102,8 @@ class Run:
             if progress.said == OLD and not progress.done:  # a person does what he is told
                 world.nova.compute_ends(host)
                 world.nova.compute_starts(host)
+        for vm, crash in list(world.kv["mgmt"].crashes.items()):
+            self._answer_alert(vm, crash)
         records = world.kv["mgmt"].records
         # Bob cannot tell these from an administrator's entries. They expire, and block nobody.
         unused = self.forgotten - set(world.ceph.address.values())
@@ -112,12 +119,21 @@ class Run:
             if world.machines[host].on
         )
 
+    def _answer_alert(self, vm: str, crash: Crash) -> None:
+        """An operator starts a VM that compute HA has given up."""
+        world = self.world
+        if crash.recovery is Recovery.FAILED and not world.copies[vm]:
+            with suppress(BobError):
+                if not world.nova.instance(vm).vm.task:
+                    world.nova.do(Call(Verb.RESTART, vm))
+
     def trace(self) -> str:
         state = [
             f"{vm}: {sorted(found)}, Nova: {self.world.nova.rows[vm]}"
             for vm, found in self.world.copies.items()
         ]
         records = [str(record) for record in self.world.kv["mgmt"].records.values()]
+        records += map(str, self.world.kv["mgmt"].crashes.values())
         return "\n".join([f"seed {self.seed}", *self.world.told, *state, *records])
 
 
@@ -129,7 +145,7 @@ def chaos(run: Run, seconds: float) -> list[Fault]:
     under_way: list[Fault] = []
     end = world.turns.now + seconds
     while world.turns.now < end:
-        fault = chance.choice(FAULTS)(run)
+        fault = chance.choice(FAULTS + CRASHES if world.crashes else FAULTS)(run)
         world.tell(f"fault: {fault}")
         fault.begin()
         under_way.append(fault)
@@ -141,13 +157,15 @@ def chaos(run: Run, seconds: float) -> list[Fault]:
     return under_way
 
 
-def check(seed: int) -> Run:
-    """Run one schedule. Raises `Broken` with its trace."""
+def check(seed: int, *, crashes: bool = True) -> Run:
+    """Run one schedule, with or without `crashes` of QEMU. Raises `Broken` with its trace."""
     isolation = Isolation.FENCE if seed % 8 else Isolation.KEEP
     run = Run(seed, isolation=isolation, ceph=seed % 3 > 0)
+    run.world.crashes = crashes
     try:
         run.go(run.chance.uniform(2.0, 5.0))
         left = chaos(run, run.chance.choice((3.0, 10.0, 30.0)))
+        run.quiet, run.world.nova.aborts = True, 0
         run.world.lossy = run.world.nova.slow = 0.0
         for fault in left:
             run.world.tell(f"mended: {fault}")

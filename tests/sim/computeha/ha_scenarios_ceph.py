@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from computeha.evacuation.facts import VmState
 from computeha.model import Isolation, Stage
 from tests.sim.computeha.ha_nova import Row
 from tests.sim.computeha.ha_run import Run
@@ -137,6 +138,16 @@ def a_vm_has_a_disk_that_is_not_on_ceph(run: Run) -> None:
     run.until(lambda: len(world.copies["new"]) > 1, QUICK)
     hands.stays(60)
     _returns(hands)
+
+
+@scenario(ceph=True)
+def a_stopped_vm_needs_no_proof_of_death(run: Run) -> None:
+    world = run.world
+    world.nova.rows["off"], world.copies["off"] = Row("off", "h1", VmState.STOPPED), set()
+    _undead(run)
+    run.until(lambda: world.nova.rows["off"].host != "h1", QUICK)
+    if world.copies["off"]:
+        raise Broken("it was started")
 
 
 @scenario(79, ceph=True)

@@ -17,6 +17,7 @@ from bob.errors import BobError, LockLost
 from computeha.evacuation.facts import Progress
 from computeha.leader.situation import Asked
 from computeha.model import Lease, Order, Record, Sighting
+from computeha.restart.facts import Crash
 from tests.sim.computeha.ha_ceph import CephTruth
 from tests.sim.computeha.ha_nova import Compute, NovaTruth, Row
 from tests.sim.computeha.ha_turns import Process, Turns
@@ -24,6 +25,7 @@ from tests.sim.computeha.ha_wires import NETWORKS, Gossip, Wire
 
 T = TypeVar("T")
 CALL_SECONDS = 1.0
+NOTICE_SECONDS = 15.0
 LOCK_TTL, LOCK_VALID = 10.0, 9.0
 
 
@@ -41,6 +43,7 @@ class Kv:
     records: dict[str, Record] = field(default_factory=dict)
     progress: dict[str, Progress] = field(default_factory=dict)
     asked: dict[str, Asked] = field(default_factory=dict)
+    crashes: dict[str, Crash] = field(default_factory=dict)
     writes: dict[tuple[str, str], int] = field(default_factory=dict)
     """How often each of the leader's keys was written: what Consul calls its modify index."""
 
@@ -67,6 +70,7 @@ class Machine:
     on: bool = True
     boots: int = 0
     vms: set[str] = field(default_factory=set)
+    crashed: set[str] = field(default_factory=set)
     stuck: bool = False
     permit: bool = True
     fed_until: float = float("inf")
@@ -93,6 +97,7 @@ class World:
         self.lock = Lock()
         self.beliefs: dict[str, Leadership] = {}
         self.lossy = 0.0
+        self.crashes = True  # single VMs may crash, and the leader looks for that
         self.unread: set[tuple[str, str]] = set()  # who gets no answer from which network's KV
         self.away: dict[str, float] = {}  # since when a person works on these hosts
         self.back: dict[str, float] = {}  # since when nobody does any more
@@ -122,6 +127,7 @@ class World:
             return
         self.tell(f"{vm} starts on {host}")
         machine.vms.add(vm)
+        machine.crashed.discard(vm)
         self.copies[vm].add(host)
         address = self.ceph.clients[vm, host] = self.ceph.address[host]
         if address in self.ceph.entries and vm not in self.ceph.elsewhere:
@@ -147,7 +153,16 @@ class World:
         self.machines[host].vms.discard(vm)
         self.copies[vm].discard(host)
 
+    def end_vm(self, vm: str, host: str, *, crash: bool) -> None:
+        """QEMU crashes, or its guest shuts down."""
+        self.tell(f"{vm} {'crashes' if crash else 'shuts down'} on {host}")
+        self.stop_vm(vm, host)
+        if crash:
+            self.machines[host].crashed.add(vm)
+        self.turns.later(NOTICE_SECONDS, lambda: self.nova.notices_death(vm, host))
+
     def kill_all(self, host: str) -> None:
+        self.machines[host].crashed.clear()
         for vm in list(self.machines[host].vms):
             self.stop_vm(vm, host)
 

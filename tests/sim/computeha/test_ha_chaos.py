@@ -32,6 +32,6 @@ def test_no_vm_runs_twice_and_all_run_in_the_end() -> None:
     ],
 )
 def test_schedules_that_once_failed(seed: int) -> None:
-    run = check(seed)
+    run = check(seed, crashes=False)  # as they were found
     assert all(len(hosts) <= 1 for hosts in run.world.copies.values())
     assert run.restored_midway or run.settled()

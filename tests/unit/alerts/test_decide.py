@@ -8,8 +8,11 @@ import pytest
 from bob.alerts import rules, weekly
 from bob.alerts.facts import ComputeHa, Evaluation
 from bob.alerts.model import State
+from bob.cloud import crashes
 from bob.operations.record import Operation
 from computeha.model import Isolation, Lease, Phase, Record, Stage, Times
+from computeha.restart.facts import Crash, Recovery
+from healthcheck.doctor.causes import Line
 from healthcheck.findings import Level
 from tests.unit.alerts.timeline import Timeline, found
 
@@ -137,6 +140,26 @@ def test_repairs_and_failed_operations(time):
     assert time.run(600, repairs=["restart nova on n1"]) == [("info", "robot")]
     failed = Operation(id="1", kind="db-backup", target="mariadb", scopes=(), state="failed")
     assert time.run(100, operations=[failed]) == [("warning", "operation/1")]
+
+
+def test_a_crash_is_one_message_with_its_downtime(time):
+    crash = Crash("id1", "n2", (time.now,), "web")
+    assert time.run(10, crash_findings(crash), crashes=[crash]) == []
+    back = replace(crash, recovery=Recovery.RUNNING, back=time.now)
+    assert time.run(7200, crash_findings(back), crashes=[back]) == [("info", "vm/crash")]
+    assert time.messages[0].title == "VM web crashed on n2, and runs again after about 10 s"
+
+
+def test_each_vm_that_stays_down_after_a_crash_is_an_alert(time):
+    web, db = (Crash(vm, "n2", (time.now,), vm, Recovery.FAILED, why="why") for vm in ("web", "db"))
+    for down in ([web], [web, db]):
+        sent = time.run(300, crash_findings(*down), crashes=down)
+        assert sent == [("critical", "cluster/crashed-VM")]
+    assert "db crashed on n2, and stays off: why" in time.messages[-1].body
+
+
+def crash_findings(*records):
+    return [Line("cluster", each) for each in crashes.findings(records)]
 
 
 def load(host="n1", **vms):

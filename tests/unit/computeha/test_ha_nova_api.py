@@ -64,6 +64,23 @@ def test_vms_may_leave_a_host_whose_disks_are_on_the_storage(
     assert [vm.unfit for vm in nova.look("n1").vms] == [unfit]
 
 
+@pytest.mark.parametrize(
+    ("action", "user", "by_user"),
+    [("stop", "alice", True), ("resize", "alice", True), ("stop", None, False),
+     ("reboot", "admin", False)],
+)  # fmt: skip
+def test_who_has_stopped_a_vm(
+    cloud: FakeCloud, action: str, user: str | None, by_user: bool
+) -> None:
+    cloud.servers = [a_server("a", N1, "stopped", metadata={"ha": "off"})]
+    cloud.actions = [{"action": action, "user_id": user}, {"action": "stop", "user_id": None}]
+    nova = NovaApi(cloud.login)
+    found = nova.instance("id-a")
+    assert found is not None
+    assert (found.host, found.opted_out, found.stopped_by_user) == ("n1", True, by_user)
+    assert nova.instance("id-gone") is None
+
+
 def test_a_host_is_known_by_its_first_name_only(cloud: FakeCloud) -> None:
     nova = NovaApi(cloud.login)
     cloud.services[2]["host"] = "n2"

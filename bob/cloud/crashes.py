@@ -1,0 +1,57 @@
+"""Compute HA's records of crashed VMs, as findings and as messages."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from bob.clients.consul import Consul
+from bob.daemon.codec import Shelf
+from bob.durations import rounded
+from bob.keys import HA_CRASHES
+from computeha.restart.decide import MOVE_AT
+from computeha.restart.facts import Crash, Recovery
+from healthcheck.findings import Finding, Level
+
+SUBJECT = "crashed VM"
+
+
+def read(consul: Consul) -> list[Crash]:
+    """The latest crash of each VM that has had one lately."""
+    return list(Shelf(Crash, HA_CRASHES).read(consul.kv.list(HA_CRASHES)).values())
+
+
+def findings(crashes: Iterable[Crash]) -> Iterator[Finding]:
+    """One for each VM that is down and should run. Pure."""
+    for crash in crashes:
+        if crash.recovery is Recovery.DOWN and not crash.back:
+            yield Finding(
+                Level.WARNING, SUBJECT, f"{_crashed(crash)}, and is not running yet",
+                "Compute HA restarts it. If it does not: bob ha status", members=(_member(crash),),
+            )  # fmt: skip
+        elif crash.recovery is Recovery.FAILED:
+            yield Finding(
+                Level.CRITICAL, SUBJECT, f"{_crashed(crash)}, and stays off: {crash.why}",
+                f"See /var/log/libvirt/qemu and dmesg on {crash.host}. Then: openstack server "
+                f"reboot --hard {crash.vm}. To leave it off, set its property ha=off.",
+                members=(_member(crash),),
+            )  # fmt: skip
+
+
+def outcome(crash: Crash) -> str:
+    """How a crash has ended, if it needs no operator; else "". Pure."""
+    if crash.recovery is Recovery.OFF:
+        return f"{_crashed(crash)}, and stays off: {crash.why}"
+    if crash.recovery is not Recovery.RUNNING:
+        return ""
+    text = f"{_crashed(crash)}, and runs again after about {rounded(crash.back - crash.at)}"
+    if len(crash.times) == MOVE_AT:
+        text += f"; after {MOVE_AT} crashes within an hour, Bob tries to live-migrate it"
+    return text
+
+
+def _member(crash: Crash) -> str:
+    return f"{crash.vm} ({crash.recovery})"
+
+
+def _crashed(crash: Crash) -> str:
+    return f"{crash.name or crash.vm} crashed on {crash.host}"

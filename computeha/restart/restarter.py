@@ -1,0 +1,123 @@
+"""Carries out the restarts of crashed VMs: look, decide, save the record, then call Nova."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from math import inf
+from typing import Protocol
+
+from bob import logs
+from bob.clients.http import Refused
+from computeha.evacuation.facts import Call, Instance, Verb
+from computeha.restart.decide import decide, observe, wants_move
+from computeha.restart.facts import Crash, Hosts, Recovery
+
+POLL_SECONDS, FAILED_POLL_SECONDS = 2.0, 60.0  # between two questions to Nova about one VM
+
+
+class Nova(Protocol):
+    """Calls raise `bob.clients.http.Unreachable` (nobody knows) or `Refused` (nothing was done)."""
+
+    def instance(self, vm: str) -> Instance | None:
+        """What it knows of a VM; None if there is no such VM."""
+
+    def do(self, call: Call) -> None:
+        """Ask for something."""
+
+
+class Store(Protocol):
+    """Writes and `confirm` raise `LockLost` unless we lead."""
+
+    def crashes(self) -> Mapping[str, Crash]:
+        """The records by VM."""
+
+    def save_crash(self, vm: str, crash: Crash | None) -> None:
+        """Replace or delete a record."""
+
+    def confirm(self) -> None:
+        """Ask the servers whether we lead."""
+
+
+class Restarter:
+    """For one epoch and one thread. `look` returns None when we may not act.
+
+    `now` is a monotonic clock, and `at` Unix time.
+    """
+
+    def __init__(
+        self,
+        store: Store,
+        look: Callable[[], Hosts | None],
+        now: Callable[[], float],
+        at: Callable[[], float],
+    ) -> None:
+        self._store = store
+        self._look = look
+        self._now = now
+        self._at = at
+        self._records: dict[str, Crash] | None = None
+        self._polled: dict[str, float] = {}
+        self._idle_since: dict[str, float] = {}
+
+    def step(self, nova: Nova) -> bool:
+        """Serve one VM, so that an evacuation waits for no more; whether one was due.
+
+        Raises `BobError`; the next step goes on.
+        """
+        if (hosts := self._look()) is None:
+            return False
+        if self._records is None:
+            self._records = dict(self._store.crashes())
+        records, crashed, at = self._records, hosts.crashed(), self._at()
+        for vm in sorted(records.keys() | crashed.keys()):
+            self._keep(records, vm, observe(vm, records.get(vm), hosts, crashed.get(vm, ""), at))
+        due = [vm for vm, crash in records.items() if self._is_due(crash, at)]
+        if not due:
+            return False
+        vm = min(due, key=lambda each: self._polled.get(each, -inf))
+        self._polled[vm] = self._now()
+        self._serve(nova, records, vm)
+        return True
+
+    def _is_due(self, crash: Crash, at: float) -> bool:
+        waited = self._now() - self._polled.get(crash.vm, -inf)
+        if crash.recovery is Recovery.FAILED:
+            return waited >= FAILED_POLL_SECONDS
+        return (crash.recovery is Recovery.DOWN or wants_move(crash, at)) and waited >= POLL_SECONDS
+
+    def _serve(self, nova: Nova, records: dict[str, Crash], vm: str) -> None:
+        found = nova.instance(vm)
+        if (hosts := self._look()) is None:
+            return
+        if found is None or found.vm.task:
+            self._idle_since.pop(vm, None)
+        idle = self._now() - self._idle_since.setdefault(vm, self._now())
+        crash, call = decide(records[vm], found, hosts, idle, self._at())
+        self._keep(records, vm, crash)
+        if call is None or found is None:
+            return
+        self._idle_since.pop(vm, None)
+        self._store.confirm()
+        hosts = self._look()
+        if hosts is None or found.host not in hosts.serving:
+            return
+        if call.verb is Verb.RESTART and hosts.running(vm):
+            return
+        logs.get().warning("VM crashed", vm=vm, host=found.host, action=call.verb)
+        try:
+            nova.do(call)
+        except Refused as error:
+            logs.get().warning("Nova refused", vm=vm, verb=call.verb, reason=str(error))
+
+    def _keep(self, records: dict[str, Crash], vm: str, crash: Crash | None) -> None:
+        known = records.get(vm)
+        if crash == known:
+            return
+        self._store.save_crash(vm, crash)
+        if crash is None or known is None or crash.at != known.at:
+            self._polled.pop(vm, None)
+            self._idle_since.pop(vm, None)
+        if crash is None:
+            del records[vm]
+        else:
+            records[vm] = crash
