@@ -104,11 +104,12 @@ class NovaApi:
         return Instance(found, host, opts_out(record), by_user)
 
     def _has_died(self, vm: str) -> bool:
-        """Whether a stopped VM's last action is a failed reboot, or a stop without a user: that is
-        nova-compute's, when it finds a VM dead."""
+        """Whether a stopped VM's last action is a failed reboot, an evacuation, or a stop without
+        a user: that is nova-compute's, when it finds a VM dead."""
         answer = self._ask("GET", f"/servers/{vm}/os-instance-actions", params={"limit": 1})
         return any(
-            each["action"] == "reboot" or (each["action"] == "stop" and not each["user_id"])
+            each["action"] in ("reboot", "evacuate")
+            or (each["action"] == "stop" and not each["user_id"])
             for each in answer.json()["instanceActions"][:1]
         )
 

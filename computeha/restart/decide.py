@@ -14,7 +14,6 @@ MOVE_AT, GIVE_UP_AT = 3, 6  # crashes within the window
 MOVE_SECONDS = 600.0  # a migration that could not begin by then is dropped
 TRIES = 7  # restarts after one crash, with doubling pauses: about ten minutes
 KEPT_SECONDS = 86400.0
-OPTED_OUT = "its metadata opts out of HA"
 
 
 def observe(vm: str, known: Crash | None, hosts: Hosts, crashed_on: str, at: float) -> Crash | None:
@@ -51,13 +50,15 @@ def decide(
     if found is None:
         return None, None
     crash = replace(crash, name=found.vm.name)
-    if crash.recovery is Recovery.FAILED and found.opted_out:
-        return replace(crash, recovery=Recovery.OFF, why=OPTED_OUT), None
     if crash.recovery is Recovery.DOWN and hosts.running(crash.vm):
         if found.vm.task or (found.vm.state is not VmState.ACTIVE and idle < LATE_SECONDS):
             return crash, None
         return replace(crash, recovery=Recovery.RUNNING, back=crash.back or at), None
-    if found.vm.task or found.host not in hosts.serving:
+    if found.vm.task:
+        return crash, None
+    if crash.recovery is not Recovery.RUNNING and (why := _stays_off(found)):
+        return replace(crash, recovery=Recovery.OFF, why=why), None
+    if found.host not in hosts.serving:
         return crash, None
     if wants_move(crash, at):
         if found.vm.state is not VmState.ACTIVE or hosts.running(crash.vm) != found.host:
@@ -69,8 +70,6 @@ def decide(
 
 
 def _restart(crash: Crash, found: Instance, hosts: Hosts, idle: float) -> tuple[Crash, Call | None]:
-    if why := _stays_off(found):
-        return replace(crash, recovery=Recovery.OFF, why=why), None
     if found.vm.state is VmState.ERROR:  # after a failed migration, it may run on a silent host
         confirmed = crash.tries > 0 and found.host == crash.host
     else:
@@ -93,9 +92,9 @@ def _restart(crash: Crash, found: Instance, hosts: Hosts, idle: float) -> tuple[
 def _stays_off(found: Instance) -> str:
     state = found.vm.state
     if found.opted_out:
-        return OPTED_OUT
+        return "its metadata opts out of HA"
     if found.stopped_by_user:
         return "its owner has stopped it"
     if state not in (VmState.ACTIVE, VmState.STOPPED, VmState.ERROR):
-        return "it was paused, rescued or being resized"
+        return "its owner has paused, rescued, resized or shelved it"
     return ""

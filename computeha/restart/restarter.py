@@ -12,7 +12,8 @@ from computeha.evacuation.facts import Call, Instance, Verb
 from computeha.restart.decide import decide, observe, wants_move
 from computeha.restart.facts import Crash, Hosts, Recovery
 
-POLL_SECONDS, FAILED_POLL_SECONDS = 2.0, 60.0  # between two questions to Nova about one VM
+# Between two questions to Nova about one VM: a share of the crash's age, within these limits.
+FIRST_POLL_SECONDS, LAST_POLL_SECONDS, POLL_SHARE = 2.0, 60.0, 0.05
 
 
 class Nova(Protocol):
@@ -81,9 +82,9 @@ class Restarter:
 
     def _is_due(self, crash: Crash, at: float) -> bool:
         waited = self._now() - self._polled.get(crash.vm, -inf)
-        if crash.recovery is Recovery.FAILED:
-            return waited >= FAILED_POLL_SECONDS
-        return (crash.recovery is Recovery.DOWN or wants_move(crash, at)) and waited >= POLL_SECONDS
+        pause = min(max(POLL_SHARE * (at - crash.at), FIRST_POLL_SECONDS), LAST_POLL_SECONDS)
+        is_open = crash.recovery in (Recovery.DOWN, Recovery.FAILED) or wants_move(crash, at)
+        return is_open and waited >= pause
 
     def _serve(self, nova: Nova, records: dict[str, Crash], vm: str) -> None:
         found = nova.instance(vm)

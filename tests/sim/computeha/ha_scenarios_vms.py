@@ -68,6 +68,18 @@ def qemu_keeps_crashing(run: Run) -> None:
     run.until(lambda: not run.world.kv["mgmt"].crashes, SOON)
 
 
+@scenario()
+def a_crashed_vm_is_shelved_by_its_owner(run: Run) -> None:
+    """It has no host then, and must not count as down for ever."""
+    hands = Hands(run)
+    run.world.nova.down = True
+    _crash(hands)
+    _reaches(run, Recovery.DOWN)
+    run.world.away["h1"] = run.world.turns.now
+    run.world.nova.rows["vm1"].state, run.world.nova.down = VmState.OTHER, False
+    _reaches(run, Recovery.OFF)
+
+
 @scenario(84)
 def qemu_crashes_while_nobody_can_help(run: Run) -> None:
     hands = Hands(run)
