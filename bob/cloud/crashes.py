@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from bob.clients.consul import Consul
 from bob.daemon.codec import Shelf
 from bob.durations import rounded
-from bob.keys import HA_CRASHES
+from bob.keys import HA_CRASHES, HA_RECOVERIES
 from computeha.restart.decide import MOVE_AT
 from computeha.restart.facts import Crash, Recovery
 from healthcheck.findings import Finding, Level
@@ -18,6 +18,11 @@ SUBJECT = "crashed VM"
 def read(consul: Consul) -> list[Crash]:
     """The latest crash of each VM that has had one lately."""
     return list(Shelf(Crash, HA_CRASHES).read(consul.kv.list(HA_CRASHES)).values())
+
+
+def history(consul: Consul) -> list[Crash]:
+    """The crashes that have ended, oldest first."""
+    return list(Shelf(Crash, HA_RECOVERIES).read(consul.kv.list(HA_RECOVERIES)).values())
 
 
 def findings(crashes: Iterable[Crash]) -> Iterator[Finding]:

@@ -22,6 +22,7 @@ from bob.census import access
 from bob.clients.consul import Consul
 from bob.clients.nomad import Nomad
 from bob.clients.nomad.state import Reservations
+from bob.cloud import crashes
 from bob.daemon.codec import Shelf
 from bob.errors import BobError
 from bob.metering.usage import Prices
@@ -45,6 +46,7 @@ from bob.upkeep.diagnosis import diagnose
 from bob.web.keystone import Keystone
 from bob.web.metrics import LightDatabase
 from computeha.model import Record
+from computeha.restart.facts import Crash
 from healthcheck.doctor import sense as doctor
 from healthcheck.doctor.decide import Diagnosis
 from inventory import NetworkName
@@ -100,6 +102,7 @@ class Records:
     requests: Sequence[approvals.QuotaRequest] = ()
     prices: Prices | None = None
     ha_history: Sequence[Record] = ()
+    crashes: Sequence[Crash] = ()
 
 
 @dataclass(frozen=True)
@@ -203,6 +206,7 @@ class Site:
             overview.overview(consul, time.time()), list(filter(None, newest)), pending(consul),
             approvals.read_all(consul), Prices(**prices) if prices else None,
             list(Shelf(Record, keys.HA_HISTORY).read(consul.kv.list(keys.HA_HISTORY)).values()),
+            crashes.history(consul),
         )  # fmt: skip
 
     def backups(self) -> dict[str, tuple[str, Backup]]:

@@ -24,6 +24,7 @@ from bob.keys import (
     HA_LEASES,
     HA_ORDERS,
     HA_PAUSE_KEY,
+    HA_RECOVERIES,
     HA_REPORT_KEY,
     HA_SIGHTINGS,
     NODES,
@@ -33,7 +34,7 @@ from computeha.evacuation.facts import Progress
 from computeha.host_store import Signer
 from computeha.leader.situation import Asked, Site
 from computeha.model import Lease, Order, Record, Sighting, Stage, unknown_record
-from computeha.restart.facts import Crash
+from computeha.restart.facts import Crash, Recovery
 
 LOOKED_AT = (HA_SIGHTINGS, HA_HOSTS, HA_EVACUATIONS, HA_ASKED, HA_LEASES)
 KEPT_HISTORY = 200
@@ -149,9 +150,7 @@ class ConsulLeaderStore:
         """Write a decision. A new stage also makes an entry of the history."""
         txn, host = self._mgmt.txn(), record.node
         if record.stage is not self.record(host).stage:
-            txn.set(f"{HA_HISTORY}{round(record.at * 1000)}-{host}", dump(record))
-            for old in self._mgmt.kv.keys(HA_HISTORY)[: 1 - KEPT_HISTORY][:TRIMMED_AT_ONCE]:
-                txn.delete(old)
+            self._append(txn, HA_HISTORY, record.at, host, record)
         self._replace(HA_HOSTS, host, record, txn)
         self._known = {**self._known, host: record}
 
@@ -164,11 +163,14 @@ class ConsulLeaderStore:
         return Shelf(Crash, HA_CRASHES).read(self._mgmt.kv.list(HA_CRASHES))
 
     def save_crash(self, vm: str, crash: Crash | None) -> None:
-        """Replace or delete a VM's record. A late write can only cost a count."""
-        txn = self._mgmt.txn()
-        self._commit(
-            txn.set(HA_CRASHES + vm, dump(crash)) if crash else txn.delete(HA_CRASHES + vm)
-        )
+        """Replace or delete a VM's record; one that has ended also enters the history.
+
+        A write that arrives late can only cost a count, so none is compared and set.
+        """
+        txn, key = self._mgmt.txn(), HA_CRASHES + vm
+        if crash and crash.recovery is not Recovery.DOWN:
+            self._append(txn, HA_RECOVERIES, crash.at, vm, crash)
+        self._commit(txn.set(key, dump(crash)) if crash else txn.delete(key))
 
     def save_report(self, content: bytes) -> None:
         """Let everybody read what we say of the hosts."""
@@ -192,6 +194,12 @@ class ConsulLeaderStore:
                     consul.event.fire(HA_EVENT, self._signer.sign(host, order.number))
                     return
         raise Temporary(f"{network}: {key} was changed concurrently {ATTEMPTS} times")
+
+    def _append(self, txn: Txn, history: str, at: float, name: str, value: object) -> None:
+        """Drop the oldest entries of a history, and add one."""
+        for old in self._mgmt.kv.keys(history)[: 1 - KEPT_HISTORY][:TRIMMED_AT_ONCE]:
+            txn.delete(old)
+        txn.set(f"{history}{round(at * 1000)}-{name}", dump(value))
 
     def _list(self, prefix: str) -> Iterable[KvEntry]:
         """The entries, whose places in time are noted: only what we know is replaced."""

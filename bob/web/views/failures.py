@@ -16,6 +16,7 @@ from bob.web.visit import AsAdmin, Visit
 from bob.whatif.facts import Facts
 from bob.whatif.predict import Prediction, predict
 from computeha.model import ending
+from computeha.restart.facts import Recovery
 
 INCIDENTS = 10
 Target = Annotated[
@@ -35,11 +36,23 @@ class WhatIf:
 
 
 @dataclass(frozen=True)
+class CrashedVm:
+    """`seconds` is its downtime; None if it stayed off, and then `why` has the reason."""
+
+    at: float
+    name: str
+    host: str
+    seconds: float | None
+    why: str
+
+
+@dataclass(frozen=True)
 class Incidents:
-    """Newest first, ten on a page."""
+    """Newest first. `paging` is that of the host failures, ten on a page."""
 
     incidents: list[Timeline]
     paging: Paging
+    crashes: list[CrashedVm]
 
 
 def facts_of(visit: Visit) -> Facts:
@@ -79,4 +92,11 @@ def timelines(visit: Visit, failures: Sequence[Failure]) -> list[Timeline]:
 def incidents(visit: AsAdmin, page: Number = 1) -> Incidents:
     """What failed, the proof, what Bob did, and each VM's downtime."""
     found, paging = cut(visit.need(visit.state.healing).failures[::-1], page, INCIDENTS)
-    return Incidents(timelines(visit, found), paging)
+    crashes = [
+        CrashedVm(
+            each.at, each.name or each.vm, each.host,
+            round(each.back - each.at, 1) if each.recovery is Recovery.RUNNING else None, each.why,
+        )
+        for each in reversed((visit.read(visit.state.records) or Records()).crashes)
+    ]  # fmt: skip
+    return Incidents(timelines(visit, found), paging, crashes)

@@ -8,6 +8,7 @@ import pytest
 
 from bob import keys
 from bob.clients.consul import KvEntry
+from bob.cloud import crashes
 from bob.daemon.codec import dump, load
 from bob.errors import BobError, LockLost
 from computeha.evacuation.facts import Progress
@@ -26,6 +27,7 @@ from computeha.model import (
     Stage,
     Times,
 )
+from computeha.restart.facts import Crash, Recovery
 from tests.contract.computeha.ha_networks import SIGNER, HaNetworks
 
 HOST = "host14"
@@ -167,6 +169,16 @@ def test_the_history_is_trimmed(networks: HaNetworks) -> None:
     found = networks.mgmt.kv.keys(keys.HA_HISTORY)
     assert len(found) == KEPT_HISTORY
     assert (found[0][-19:-7], found[-1][-20:-7]) == ("600000000004", "1700000000000")
+
+
+def test_a_crash_enters_the_history_once_it_has_ended(networks: HaNetworks) -> None:
+    leader, down = networks.leader(), Crash("id1", HOST, (1_700_000_000.0,))
+    leader.save_crash(down.vm, down)
+    assert (leader.crashes(), crashes.history(networks.mgmt)) == ({down.vm: down}, [])
+    back = replace(down, recovery=Recovery.RUNNING, back=down.at + 5)
+    leader.save_crash(down.vm, back)
+    leader.save_crash(down.vm, None)
+    assert (leader.crashes(), crashes.history(networks.mgmt)) == ({}, [back])
 
 
 def test_nothing_is_written_without_the_lock(networks: HaNetworks) -> None:

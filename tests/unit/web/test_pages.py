@@ -4,12 +4,13 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 from bob.daemon import codec
-from bob.keys import HA_HOSTS
+from bob.keys import HA_HOSTS, HA_RECOVERIES
 from bob.waiting import wait_for
 from bob.web import source
 from bob.web.source import Source
 from bob.whatif.scenario import after, parse
 from computeha.model import Record, Stage
+from computeha.restart.facts import Crash, Recovery
 from tests.web import PAGES, routes
 
 
@@ -32,6 +33,17 @@ def test_a_host_that_waits_to_be_unfenced_leads_the_overview(fleet, admin):
     found = admin.get("/overview")
     assert found["headline"] == "n2 is fenced: failed 3 times within an hour."
     assert "bob ha unfence n2" in found["causes"][0]["cure"]
+
+
+def test_crashed_vms_are_incidents(fleet, admin):
+    restarted = Crash("id1", "n2", (100.0,), "<b>web", Recovery.RUNNING, back=106.0)
+    left = Crash("id2", "n3", (200.0,), "db", Recovery.OFF, why="its owner has stopped it")
+    for each in (restarted, left):
+        fleet.consul.kv.put(f"{HA_RECOVERIES}{each.at:.0f}-{each.vm}", codec.dump(each))
+    found = admin.until("/incidents", lambda data, _: data["crashes"])["crashes"]
+    assert [(each["name"], each["seconds"]) for each in found] == [("db", None), ("<b>web", 6)]
+    page = admin.ask("GET", "/incidents").text
+    assert "&lt;b&gt;web" in page and "not restarted: its owner has stopped it" in page
 
 
 def test_names_stay_text_on_every_page(admin, alpha, vm):
