@@ -76,7 +76,7 @@ def sense(consul: Consul, state: State) -> Facts:
             if (entry := consul.kv.get(keys.HISTORY + name))
         ],
         silences=documents.read(consul, keys.ALERT_SILENCES_KEY),
-        crashes=crashes.read(consul),
+        crashes=crashes.parse(seen.told.crashes),
         starting=frozenset(
             name for name, spec in services.items() if spec.operation in running and not spec.before
         ),

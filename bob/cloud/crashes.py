@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from bob.clients.consul import Consul
+from bob.clients.consul import Consul, KvEntry
 from bob.daemon.codec import Shelf
 from bob.durations import rounded
-from bob.keys import HA_CRASHES, HA_RECOVERIES
+from bob.keys import HA_RECOVERIES
 from computeha.restart.decide import MOVE_AT
 from computeha.restart.facts import Crash, Recovery
 from healthcheck.findings import Finding, Level
@@ -15,14 +15,14 @@ from healthcheck.findings import Finding, Level
 SUBJECT = "crashed VM"
 
 
-def read(consul: Consul) -> list[Crash]:
-    """The latest crash of each VM that has had one lately."""
-    return list(Shelf(Crash, HA_CRASHES).read(consul.kv.list(HA_CRASHES)).values())
+def parse(entries: Iterable[KvEntry]) -> list[Crash]:
+    """The crashes in entries of the KV store."""
+    return list(Shelf(Crash, "").read(entries).values())
 
 
 def history(consul: Consul) -> list[Crash]:
     """The crashes that have ended, oldest first."""
-    return list(Shelf(Crash, HA_RECOVERIES).read(consul.kv.list(HA_RECOVERIES)).values())
+    return parse(consul.kv.list(HA_RECOVERIES))
 
 
 def findings(crashes: Iterable[Crash]) -> Iterator[Finding]:

@@ -14,22 +14,17 @@ from bob.services.release import recorded
 from bob.upkeep import advice
 from healthcheck.doctor.decide import Diagnosis, decide
 from healthcheck.doctor.facts import Observation
-from healthcheck.findings import Finding, Level
+from healthcheck.findings import Finding
 
 
 def diagnose(seen: Observation, consul: Consul) -> Diagnosis:
     """The observation's findings, with crashed VMs and advice on the cluster's settings."""
-    more = [*_crashes(consul), *_advice(consul)] if seen.told else []
+    more: list[Finding] = []
+    if seen.told:
+        more = [*crashes.findings(crashes.parse(seen.told.crashes)), *_advice(consul)]
     found = decide(seen, advice=more)
     # Services may be to blame for others.
     return decide(seen, _needs(), more) if len(found.bad) > 1 else found
-
-
-def _crashes(consul: Consul) -> list[Finding]:
-    try:
-        return list(crashes.findings(crashes.read(consul)))
-    except BobError as error:
-        return [Finding(Level.WARNING, "crashed VMs", f"cannot be checked: {error}", "Try again.")]
 
 
 def _advice(consul: Consul) -> list[Finding]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from bob.clients.consul import Check
+from bob.clients.consul import Check, KvEntry
 from bob.state.status.view import ClusterStatus
 from healthcheck.findings import Finding
 from healthcheck.records import Record
@@ -17,7 +17,8 @@ class Told:
 
     `outdated`: nodes whose certificates ended while they were away. `late`: services without a new
     backup, and of which day the last one is ("" without one). `cloud`: what the robot's audit of
-    the cloud has found. `reports`: the findings of alerting and metering.
+    the cloud has found. `reports`: the findings of alerting and metering. `crashes`: compute HA's
+    records of crashed VMs.
     """
 
     nodes: Mapping[str, Record]
@@ -27,6 +28,7 @@ class Told:
     late: Mapping[str, str] = field(default_factory=dict)
     cloud: tuple[Finding, ...] = ()
     reports: tuple[Finding, ...] = ()
+    crashes: tuple[KvEntry, ...] = ()
 
 
 @dataclass(frozen=True)

@@ -11,7 +11,7 @@ from bob import logs
 from bob.clients import routes
 from bob.clients.consul import Consul
 from bob.errors import BobError
-from bob.keys import BACKUPS, CLOUD_AUDIT_KEY, HEALTH, HEALTH_REPORTS, SERVICES
+from bob.keys import BACKUPS, CLOUD_AUDIT_KEY, HA_CRASHES, HEALTH, HEALTH_REPORTS, SERVICES
 from bob.provision.agents import HEALTH_ECHO_PORT
 from bob.state.backups import Backups
 from bob.state.cluster_records import ClusterRecords
@@ -53,6 +53,7 @@ def _told(context: Context) -> Told | str:
     consul = Consul.any(urls, context.tokens().operator, context.consul_ca_file, CALL_SECONDS)
     try:
         entries = consul.kv.list(HEALTH)
+        crashes = consul.kv.list(HA_CRASHES)
         checks = consul.catalog.checks()
         specs = ClusterRecords(consul).nodes()
         late = _late_backups(consul)
@@ -72,6 +73,7 @@ def _told(context: Context) -> Told | str:
             name for name, spec in specs.items() if (spec.certificates_until or inf) < time.time()
         ),
         late=late,
+        crashes=crashes,
         reports=tuple(
             finding
             for key, record in parsed.items()
