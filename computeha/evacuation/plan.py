@@ -245,7 +245,24 @@ def take_back(
     found = _start(progress, due)
     old = {move.vm for move in facts.moves if not move.live and move.state is MoveState.UNDER_WAY}
     there = [each for each in evacuations if each.vm.id in runs]
-    return _outlast(found, old, there)
+    restarted = [each for each in there if each.vm.id in progress.restart]
+    return _outlast(_await_starts(found, restarted), old, there)
+
+
+def _await_starts(found: Next, there: Iterable[VmEvacuation]) -> Next:
+    """Keep the VMs whose restart Nova has not finished: their QEMU may still die."""
+    starting = [
+        each.vm.id
+        for each in there
+        if each.tried and each.tried.count and each.waited < ANSWER_SECONDS
+        and (each.vm.task.startswith(REBOOTING) or each.vm.state is VmState.ERROR)
+    ]  # fmt: skip
+    if not starting:
+        return found
+    progress = found.progress
+    said = f"{len(starting)} VMs are starting" if progress.done else progress.said
+    new = replace(progress, restart=(*progress.restart, *starting), done=False, said=said)
+    return replace(found, progress=new)
 
 
 def _list(

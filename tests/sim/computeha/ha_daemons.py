@@ -62,7 +62,7 @@ class HostVms:
     def kill(self) -> None:
         machine = self._world.machines[self._host]
         machine.permit = False
-        machine.crashed.clear()
+        self._world.forget_crashes(self._host)
         if self._compute.running:
             self._world.nova.compute_ends(self._host)
         if not machine.stuck and machine.vms:

@@ -121,7 +121,10 @@ class NovaTruth:
             host, host, up, str(compute.beat), compute.forced_down, compute.enabled, compute.reason
         )
         rows = [row for row in self.rows.values() if row.host == host]
-        vms = tuple(Vm(row.id, row.id, row.state, unfit=row.unfit, lock=row.lock) for row in rows)
+        vms = tuple(
+            Vm(row.id, row.id, row.state, self._task(row), unfit=row.unfit, lock=row.lock)
+            for row in rows
+        )
         moves = tuple(
             Move(m.id, m.vm, m.live, m.target, m.state) for m in self.moves if m.source == host
         )

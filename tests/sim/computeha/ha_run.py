@@ -8,7 +8,7 @@ from contextlib import suppress
 
 from bob.errors import BobError
 from computeha.config import Rules, matrix
-from computeha.evacuation.facts import Call, Verb
+from computeha.evacuation.facts import Call, Verb, VmState
 from computeha.evacuation.plan import OLD
 from computeha.evacuation.vm_evacuation import STUCK_SECONDS
 from computeha.model import Isolation, Phase, Record, Stage
@@ -102,8 +102,8 @@ class Run:
             if progress.said == OLD and not progress.done:  # a person does what he is told
                 world.nova.compute_ends(host)
                 world.nova.compute_starts(host)
-        for vm, crash in list(world.kv["mgmt"].crashes.items()):
-            self._answer_alert(vm, crash)
+        for vm in world.copies:
+            self._start_by_hand(vm, world.kv["mgmt"].crashes.get(vm))
         records = world.kv["mgmt"].records
         # Bob cannot tell these from an administrator's entries. They expire, and block nobody.
         unused = self.forgotten - set(world.ceph.address.values())
@@ -119,10 +119,12 @@ class Run:
             if world.machines[host].on
         )
 
-    def _answer_alert(self, vm: str, crash: Crash) -> None:
-        """An operator starts a VM that compute HA has given up."""
-        world = self.world
-        if crash.recovery is Recovery.FAILED and not world.copies[vm]:
+    def _start_by_hand(self, vm: str, crash: Crash | None) -> None:
+        """Somebody starts a VM that compute HA has given up, or of whose crash it never heard."""
+        world, recovery = self.world, crash.recovery if crash else Recovery.RUNNING
+        lost = vm in world.forgotten_crashes and world.nova.rows[vm].state is VmState.STOPPED
+        unheard = lost and recovery is Recovery.RUNNING
+        if (recovery is Recovery.FAILED or unheard) and not world.copies[vm]:
             with suppress(BobError):
                 if not world.nova.instance(vm).vm.task:
                     world.nova.do(Call(Verb.RESTART, vm))

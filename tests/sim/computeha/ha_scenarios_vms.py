@@ -38,6 +38,16 @@ def qemu_dies_again_while_it_starts(run: Run) -> None:
     hands.stays(60)
 
 
+@scenario()
+def qemu_dies_while_it_starts_with_its_host(run: Run) -> None:
+    hands = Hands(run)
+    run.world.away["h1"], run.world.nova.aborts = run.world.turns.now, 1
+    run.world.reset("h1")
+    run.until(lambda: not run.world.nova.aborts, 2 * SOON)
+    run.go(5.0)
+    hands.settles()
+
+
 @scenario(82)
 def a_vm_is_meant_to_be_off(run: Run) -> None:
     hands, rows = Hands(run), run.world.nova.rows

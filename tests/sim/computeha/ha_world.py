@@ -104,6 +104,8 @@ class World:
         self.told: list[str] = []
         self.start_daemon: Callable[[str], None] = lambda host: None
         self.copies: dict[str, set[str]] = {}
+        self.forgotten_crashes: set[str] = set()
+        self._ended: dict[str, float] = {}
         self._judging = False
         self.ceph = CephTruth(self)
         rows = {}
@@ -128,6 +130,7 @@ class World:
         self.tell(f"{vm} starts on {host}")
         machine.vms.add(vm)
         machine.crashed.discard(vm)
+        self.forgotten_crashes.discard(vm)
         self.copies[vm].add(host)
         address = self.ceph.clients[vm, host] = self.ceph.address[host]
         if address in self.ceph.entries and vm not in self.ceph.elsewhere:
@@ -159,10 +162,18 @@ class World:
         self.stop_vm(vm, host)
         if crash:
             self.machines[host].crashed.add(vm)
-        self.turns.later(NOTICE_SECONDS, lambda: self.nova.notices_death(vm, host))
+        self._ended[vm] = ended = self.turns.now
+        self.turns.later(
+            NOTICE_SECONDS, lambda: self._ended[vm] == ended and self.nova.notices_death(vm, host)
+        )
+
+    def forget_crashes(self, host: str) -> None:
+        """The host is fenced or reset."""
+        self.forgotten_crashes |= self.machines[host].crashed
+        self.machines[host].crashed.clear()
 
     def kill_all(self, host: str) -> None:
-        self.machines[host].crashed.clear()
+        self.forget_crashes(host)
         for vm in list(self.machines[host].vms):
             self.stop_vm(vm, host)
 
