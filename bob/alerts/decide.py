@@ -92,7 +92,7 @@ def _sight(state: State, facts: Facts, incidents: Mapping[str, Incident]) -> lif
     firing = {name for name, alert in state.alerts.items() if alert.firing}
     busy = any(each.state is record.State.RUNNING for each in facts.operations)
     causes = [hosts.cause(*each, incidents, facts) for each in hosts.groups(facts, firing).items()]
-    causes += findings.causes(facts, state, disturbed=busy or bool(away))
+    causes += findings.causes(facts, away, disturbed=busy or bool(away), explained=state.explained)
     causes += _failed_operations(facts)
     muted = {name for rule in facts.rules.values() for name in rule.merged}
     for cause in (each for rule in facts.rules.values() for each in rule.causes):

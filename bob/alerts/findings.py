@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
 
 from bob.alerts.facts import ComputeHa, Facts
-from bob.alerts.model import CRITICAL, Cause, State
+from bob.alerts.model import CRITICAL, Cause
 from healthcheck.doctor.causes import CLUSTER, SERVICE, ZONE, Line
 from healthcheck.findings import Finding, Level
 
@@ -65,12 +65,18 @@ def is_first_start(line: Line, starting: Collection[str]) -> bool:
     return line.place == CLUSTER and any(f"{name}-".startswith(f"{each}-") for each in starting)
 
 
-def causes(facts: Facts, state: State, *, disturbed: bool) -> Iterator[Cause]:
-    """One for each place, subject and code."""
+def causes(
+    facts: Facts,
+    excused: Collection[str],
+    *,
+    disturbed: bool,
+    explained: Collection[str] | None = None,
+) -> Iterator[Cause]:
+    """One for each place, subject and code. For `explained`, see `is_side_effect`."""
     diagnosis, grouped = facts.diagnosis, defaultdict(list)
     for number, line in enumerate(diagnosis.lines):
         root = line.finding.bad and number not in diagnosis.causes
-        news = root and not is_side_effect(line, state.away, facts.ha, state.explained)
+        news = root and not is_side_effect(line, excused, facts.ha, explained)
         if news and not is_first_start(line, facts.starting):
             grouped[id_of(line)].append(number)
     for name, numbers in grouped.items():
@@ -79,7 +85,7 @@ def causes(facts: Facts, state: State, *, disturbed: bool) -> Iterator[Cause]:
         level, members = worst.finding.level.word, dict[str, str]()
         details = [f"What to do: {worst.finding.cure or 'see bob doctor'}"]
         for line in (worst, *symptoms):
-            its = _members(line, facts.ha, state.away)
+            its = _members(line, facts.ha, excused)
             members |= _qualified(line, its)
             if line.finding.subject == COMPUTE_HA:
                 details += [f"Compute HA: {label}" for label in its.values()][:SYMPTOMS]

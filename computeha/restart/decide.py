@@ -12,7 +12,7 @@ from computeha.restart.facts import Crash, Hosts, Recovery
 WINDOW_SECONDS = 3600.0
 MOVE_AT, GIVE_UP_AT = 3, 6  # crashes within the window
 MOVE_SECONDS = 600.0  # a migration that could not begin by then is dropped
-TRIES = 7  # restarts after one crash, with doubling pauses: about ten minutes
+TRIES = 7  # restarts after one crash, with doubling pauses: about 17 minutes
 KEPT_SECONDS = 86400.0
 
 
