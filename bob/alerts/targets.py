@@ -78,9 +78,9 @@ def remove(consul: Consul, name: str) -> None:
     documents.report(consul, f"target-{name}", None)
 
 
-def send(url: str, cluster: str, message: Message, proxy: Proxy = DIRECT) -> str:
+def send(url: str, cluster: str, message: Message) -> str:
     """Send a message to all recipients of a target; why that failed for any, or ""."""
-    return errors_of({r: o.error for r, o in send_to(url, (), cluster, message, proxy).items()})
+    return errors_of({r: o.error for r, o in send_to(url, (), cluster, message).items()})
 
 
 def send_to(

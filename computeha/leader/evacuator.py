@@ -16,19 +16,11 @@ from bob import logs
 from bob.clients.http import Refused, Unreachable
 from bob.daemon.parts import Beat
 from bob.errors import BobError, LockLost
-from computeha.evacuation.facts import (
-    OF_SERVICE,
-    Call,
-    HostFacts,
-    Instance,
-    Progress,
-    Task,
-    Try,
-    Verb,
-)
+from computeha.evacuation.facts import OF_SERVICE, Call, HostFacts, Progress, Task, Try, Verb
 from computeha.evacuation.plan import plan
 from computeha.leader.loop import HeldEpoch, LeaderLoop, LeaderThread
 from computeha.model import Record, Stage, ending
+from computeha.restart import restarter
 from computeha.restart.restarter import Restarter
 
 AGAIN_SECONDS = 1.0  # between two looks at Nova for the same host
@@ -47,7 +39,7 @@ TryKey = tuple[str, int, str, int, str, bool]
 """An order, a VM, and what was known of its last try."""
 
 
-class Nova(Protocol):
+class Nova(restarter.Nova, Protocol):
     """Calls raise `bob.clients.http.Unreachable` (nobody knows) or `Refused` (nothing was done)."""
 
     def hosts(self) -> frozenset[str]:
@@ -55,12 +47,6 @@ class Nova(Protocol):
 
     def look(self, host: str) -> HostFacts:
         """What it knows of a host."""
-
-    def instance(self, vm: str) -> Instance | None:
-        """What it knows of a VM; None if there is no such VM."""
-
-    def do(self, call: Call) -> None:
-        """Ask for something."""
 
 
 class Evacuator:

@@ -17,7 +17,7 @@ class Recovery(enum.StrEnum):
     OFF = "off"
     """It is meant to stay off."""
     FAILED = "failed"
-    """It stays off until somebody starts it."""
+    """Compute HA has given up; it must be started manually."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -63,7 +63,7 @@ class Restarter:
     def step(self, nova: Nova) -> bool:
         """Serve one VM, so that an evacuation waits for no more; whether one was due.
 
-        Raises `BobError`; the next step goes on.
+        Raises `BobError`; the next step retries.
         """
         if (hosts := self._look()) is None:
             return False

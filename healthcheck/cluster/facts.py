@@ -49,7 +49,7 @@ class Answer:
 
 @dataclass(frozen=True, slots=True)
 class Complaint:
-    """What is wrong with the storage, and what to do. See `bob.storage.report.Trouble`."""
+    """A Ceph health problem and its fix. See `bob.storage.report.Trouble`."""
 
     what: str
     cure: str
