@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 CLOUD, COMPUTE = "cloud", "compute"
 HORIZON = "horizon"
 OPTIONAL = ("cinder", HORIZON, "monitoring")
-SINGLE_WHEN_REDUCED = ("cinder", "keystone", "neutron", "nova", "placement", "rabbitmq")
+SINGLE_WHEN_REDUCED = ("cinder", "glance", "keystone", "neutron", "nova", "placement", "rabbitmq")
 
 
 class CloudPlan(BaseModel):

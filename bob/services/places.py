@@ -130,6 +130,8 @@ def count_of(
     if isinstance(service.count, CountRule) and service.count.per_node is not None:
         return instances(service.count, len(_fit(service, places)))
     number = instances(service.count, len(places.members))
+    if service.maximum_pinned and _is_pinned(service, places, before):
+        number = min(number, service.maximum_pinned)
     if service.stays and before:
         least = min(before.count, sum(node in places.zones for node in before.nodes))
         return max(number if current else min(number, before.count), least)
@@ -152,16 +154,19 @@ def placed(
         if all(name in places.running.get(other, ()) for other in service.colocation)
     ]
     nodes: tuple[str, ...] = ()
-    elsewhere = (
-        service.stays == WITHOUT_STORAGE and places.storage and not (before and before.nodes)
-    )
-    if service.stays and not elsewhere:
+    if _is_pinned(service, places, before):
         kept = tuple(n for n in (before.nodes if before else ()) if n in places.zones)
         nodes = choose(wanted.count, kept, allowed, places.zones, near, far)
     elif service.colocation:
         enough = len(allowed) >= wanted.count
         nodes = tuple(sorted(allowed)) if enough or not before else before.nodes
     return wanted.model_copy(update={"nodes": nodes, "near": near, "far": far})
+
+
+def _is_pinned(service: Service, places: Places, before: ServiceSpec | None) -> bool:
+    """Whether its data is on its nodes."""
+    on_ceph = service.stays == WITHOUT_STORAGE and places.storage and not (before and before.nodes)
+    return bool(service.stays) and not on_ceph
 
 
 def choose(

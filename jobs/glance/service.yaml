@@ -1,8 +1,8 @@
 title: OpenStack Image service
 driver: docker
 logs: journal
-count: 1
-maximum: 1
+count: {by_size: {"1": 1, "2": 2}}
+maximum_pinned: 1
 depends: [haproxy, mariadb, keystone]
 routed_by: haproxy
 pull: glance

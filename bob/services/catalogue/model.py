@@ -215,6 +215,8 @@ class Service(Part):
     """Fewer instances than this do not work together."""
     maximum: Positive | None = None
     """More instances than this do not work together, as when each would have data of its own."""
+    maximum_pinned: Positive | None = None
+    """The same, but only while its data is on its nodes: see `stays`."""
     depends: tuple[Name, ...] = ()
     """Services that are deployed first."""
     routed_by: Name | None = None

@@ -45,13 +45,13 @@ class Scale(ServiceOperation):
             )
         if service.majority and count:
             _keep_majority(service, count, view)
-        if service.maximum is not None and count > service.maximum:
-            raise UsageError(
-                f"{count} instances of {name} were requested, but it supports at most "
-                f"{service.maximum}",
-                cure=f"Use at most {service.maximum}: bob scale {name} {service.maximum}",
-            )
         known = parse_spec(view.services[name])
+        maximum = (service.maximum_pinned if known.nodes else None) or service.maximum
+        if maximum is not None and count > maximum:
+            raise UsageError(
+                f"{count} instances of {name} were requested, but it supports at most {maximum}",
+                cure=f"Use at most {maximum}: bob scale {name} {maximum}",
+            )
         if service.stays and count > known.count and not is_current(self.known(view), name, known):
             raise UsageError(
                 f"{name} was deployed by another release of Bob and may not support more instances",

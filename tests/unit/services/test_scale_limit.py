@@ -11,12 +11,26 @@ from bob.errors import UsageError
 from bob.operations.record import Request
 from bob.services.catalogue import Catalogue
 from bob.services.operations.scale import Scale
+from bob.services.places import Places, count_of
+from bob.services.specs import ServiceSpec
 from bob.state.view import ClusterView
+
+PINNED = {"count": 1, "definition": "", "nodes": ["n1"]}
+
+
+@pytest.mark.parametrize(
+    ("storage", "before", "count"), [(False, None, 1), (True, PINNED, 1), (True, None, 2)]
+)
+def test_glance_is_redundant_only_if_all_its_images_are_on_ceph(storage, before, count) -> None:
+    hosts = ("n1", "n2", "n3")
+    places = Places(dict.fromkeys(hosts, "a"), frozenset(hosts), {}, {}, storage)
+    spec = before and ServiceSpec.model_validate(before)
+    assert count_of(Catalogue().service("glance"), places, spec) == count
 
 
 def test_more_instances_than_can_share_their_data_are_refused() -> None:
     name = "glance"
-    view = cast("ClusterView", SimpleNamespace(catalogue={}, services={name: {}}))
+    view = cast("ClusterView", SimpleNamespace(catalogue={}, services={name: PINNED}))
     with pytest.raises(
         UsageError, match=f"3 instances of {name} were requested, but it supports at most 1"
     ):

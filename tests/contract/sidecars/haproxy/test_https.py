@@ -179,6 +179,21 @@ def test_during_an_upgrade_instances_with_and_without_tls_serve(balancer: Balanc
             assert seen == {True, False}
 
 
+def test_the_requests_for_one_image_reach_one_instance(balancer: Balancer) -> None:
+    def reached(image: int) -> frozenset[bool]:
+        paths = (f"/api/v2/images/{image}{end}" for end in ("", "/stage", "/import", "?a=b"))
+        return frozenset(json.loads(balancer.get(path, tls=True)[1])["tls"] for path in paths)
+
+    with (
+        instance(balancer.directory, "internal", "api") as one,
+        instance(balancer.directory) as other,
+    ):
+        register(balancer.consul, "api", "127.0.0.1", one, ROUTED, TLS, "haproxy-sticky-path=3")
+        register(balancer.consul, "api", "127.0.1", other, ROUTED)
+        with balancer.running():
+            assert set(map(reached, range(12))) == {frozenset({True}), frozenset({False})}
+
+
 def test_with_plain_http_off_only_the_health_check_answers_there(balancer: Balancer) -> None:
     balancer.consul.kv.put(f"{PARAMETERS}plain_http", "false")
     with instance(balancer.directory) as port:
