@@ -125,6 +125,7 @@ class Lease:
 
     `uplink` is the network whose NIC carries the guests, `UPLINK_CUT` while a NIC of their own has
     no link, and else empty. `crashed` has the ids of the VMs whose QEMU has crashed here.
+    `faults` and `storage_ok` are as in `bob.daemon.host_faults`.
     """
 
     node: str
@@ -144,6 +145,8 @@ class Lease:
     softdog: bool = added(False)
     uplink: str = added("")
     crashed: tuple[str, ...] = added(())
+    faults: tuple[str, ...] = added(())
+    storage_ok: bool = added(False)
 
     @property
     def running(self) -> int:

@@ -5,6 +5,7 @@ It says that it is ready at once, and waits for nobody: it is there to tell what
 
 from __future__ import annotations
 
+import os
 import signal
 import threading
 import time
@@ -27,6 +28,7 @@ from healthcheck.node.facts import NodeFacts
 from healthcheck.node.sense import NodeSensor
 from healthcheck.records import CLUSTERCHECK, NODECHECK
 from healthcheck.reporting import Report
+from healthcheck.supervision.supervisor import Supervisor
 from healthcheck.table import summary
 
 if TYPE_CHECKING:
@@ -49,6 +51,9 @@ class Daemon:
         self._began = time.time()
         self._sensor = NodeSensor(config)
         self._facts: NodeFacts | None = None
+        self._supervisor = Supervisor(config, lambda: self._facts)
+        # Started by hand, it restarts nothing.
+        self._supervises = os.environ.get("RUNTIME_DIRECTORY") == str(run_dir)
         self._report = Report(consul, config.node, NODECHECK, f"{records.NODES}{config.node}")
         self._responder = Responder(config.echo_port, config.networks)
         self._cluster = _cluster_watch(config, address, run_dir)
@@ -82,6 +87,7 @@ class Daemon:
             "echo": self._responder.run,
             "metrics": self._metrics.run,
             **self._collector,
+            **(self._supervisor.works if self._supervises else {}),
         }
         if self._cluster is not None:
             works |= {"election": self._cluster.elect, "cluster": self._cluster.run}
@@ -95,7 +101,8 @@ class Daemon:
             self._sensor.step()
             if (facts := self._sensor.facts()) != self._facts:
                 self._facts, findings = facts, decide(facts)
-            self._report.tell(findings, host.uptime(), self._sensor.complete())
+            found = (*findings, *self._supervisor.findings)
+            self._report.tell(found, host.uptime(), self._sensor.complete())
             stop.wait(LOOK_SECONDS)
 
     def _tell(self, stop: threading.Event, beat: Beat) -> None:

@@ -19,6 +19,7 @@ BEFORE_AHCI = r"win(dows)?[ _-]?(server )?(xp|net|200[03]|9[58])"
 HOST_ONLY = r"rhel|red ?hat|centos|rocky|alma|oracle|fedora|sles|suse|photon"
 LINUX = r"linux|debian|ubuntu|alpine"
 OF_KVM = ("qcow2", "raw")
+WATCHDOG = {"hw_watchdog_action": "pause"}  # so that the host notices it, resets the VM and alerts
 
 
 @dataclass(frozen=True)
@@ -99,6 +100,8 @@ def properties(guest: Appliance, chosen: Choices, *, installed: bool) -> dict[st
         found["hw_vif_model"] = "e1000e" if bus == "sata" else "rtl8139"
     if kind == "windows":
         found |= {"os_type": "windows", "hw_video_model": "vga"}
+    elif kind:  # the device does nothing until the guest opens it
+        found |= WATCHDOG
     return found
 
 

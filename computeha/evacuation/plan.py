@@ -50,6 +50,7 @@ LOST = "it is down, and its owner must decide how to recover it"
 REBOOTING = "reboot"  # the prefix of Nova's task states for it
 PATIENT_TRIES = 3  # 75 s for a restart that is only slow
 REFUSALS = 8  # within ten minutes: then a person has to see why it does not start
+MIGRATE_AGAIN_SECONDS = 120.0  # after so many failed migrations: Nova keeps a record of each
 
 
 def plan(task: Task, progress: Progress, facts: HostFacts, waited: Mapping[str, float]) -> Next:
@@ -177,7 +178,7 @@ def leave(
     reason: str,
     lease: Lease | None,
 ) -> Next:
-    """The VMs of a host that has lost a network move away alive: the next call.
+    """Return the next call to live-migrate the VMs of a host that has a fault.
 
     The host must stay in service for Nova meanwhile: one that is forced down cannot be emptied. One
     VM moves at a time, as Nova itself does it, and one that failed has its turn again. `lease` is
@@ -200,6 +201,8 @@ def leave(
     if any(_is_moving(each) for each in alive):
         return Next(new)
     first = min(alive, key=lambda each: each.tried.count if each.tried else 0)
+    if first.tried and first.tried.count >= REFUSALS and first.waited < MIGRATE_AGAIN_SECONDS:
+        return Next(new)
     call = Call(Verb.MIGRATE, first.vm.id, first.vm.name, tried=first.next_try())
     return Next(new, (call,))
 

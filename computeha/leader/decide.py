@@ -22,6 +22,7 @@ SHUT_OUT = "Ceph blocklists its VMs until the host reboots"
 SILENT_SECONDS = 30.0  # longer than a restart takes
 SILENT = "its computeha sends no heartbeat: see journalctl -u computeha on the host"
 RETURN_SECONDS = 900.0  # a large host takes minutes to boot
+FAULT_SECONDS = 20.0  # hosts report a shared fault one after another
 FORGOTTEN_SECONDS = 60.0  # who is silent for so long needs no haste any more
 
 
@@ -86,8 +87,9 @@ def _migrating(situation: Situation, now: float, patience: Patience) -> Record:
         return record
     # Longer each time that it failed within the hour: its VMs do not move for a loose plug.
     hold = patience.hold * max(len(situation.record.fences), 1)
-    if situation.host_state.well and now - situation.host_state.since >= hold:
-        return _open(situation, "its networks are back")
+    well = situation.host_state.well and not situation.host_state.faults
+    if well and now - situation.host_state.since >= hold:
+        return _open(situation, "the host is healthy again")
     if situation.waits_for_us:
         return _fallen(situation, now, patience)
     stays = situation.host_state.action is Action.MIGRATE and not situation.evacuated
@@ -227,8 +229,10 @@ def _lost(situation: Situation, now: float, patience: Patience) -> Record | None
     if situation.shut_out and not situation.storm:  # its VMs cannot write, and may run elsewhere
         return _fence_blocklisted(situation, now)
     host_state = situation.host_state
-    if host_state.action not in (Action.FENCE, Action.MIGRATE):
+    if host_state.faults and now - host_state.since < FAULT_SECONDS:
         return None
+    if host_state.action not in (Action.FENCE, Action.MIGRATE):
+        return _drained(situation) if host_state.faults else None
     if now - host_state.since < (patience.gather if host_state.certain else patience.confirm):
         return None
     if situation.storm:
@@ -240,6 +244,13 @@ def _lost(situation: Situation, now: float, patience: Patience) -> Record | None
     if situation.record.stage is Stage.IN_SERVICE:
         return _order(situation, Stage.MIGRATING, host_state.why)
     return None
+
+
+def _drained(situation: Situation) -> Record | None:
+    """The record of a host whose VMs still work, but should leave; None when they cannot yet."""
+    if situation.record.stage is not Stage.IN_SERVICE or situation.waits_for_us or situation.storm:
+        return None
+    return _order(situation, Stage.MIGRATING, situation.host_state.why)
 
 
 def _still_refused(situation: Situation) -> str:
@@ -370,7 +381,8 @@ def order(record: Record, listed: bool) -> Order | None:
 def waits(situation: Situation, now: float) -> bool:
     """The leader has to look more often: something is under way with this host, or may be."""
     heard = situation.heard
-    if situation.record.stage not in (Stage.IN_SERVICE, Stage.FENCED):
+    drained = situation.record.stage is Stage.MIGRATING and situation.host_state.well
+    if situation.record.stage not in (Stage.IN_SERVICE, Stage.FENCED) and not drained:
         return True
     if heard is None or now - heard.moment > FORGOTTEN_SECONDS:
         return False

@@ -19,11 +19,13 @@ from bob.errors import BobError, LockLost
 from computeha.evacuation.facts import OF_SERVICE, Call, HostFacts, Progress, Task, Try, Verb
 from computeha.evacuation.plan import plan
 from computeha.leader.loop import HeldEpoch, LeaderLoop, LeaderThread
+from computeha.leader.situation import Situation
 from computeha.model import Record, Stage, ending
 from computeha.restart import restarter
 from computeha.restart.restarter import Restarter
 
 AGAIN_SECONDS = 1.0  # between two looks at Nova for the same host
+DRAIN_SECONDS = 5.0  # the same while its VMs are in no danger
 NEXT_SECONDS = 0.05  # when something was asked for: the next thing may be due
 IDLE_SECONDS = 0.05
 CALM_SECONDS = 1.0  # while no host needs anything of Nova; ends at once when one does
@@ -191,6 +193,15 @@ class Turn:
 NEVER = Turn(Stage.IN_SERVICE, float("-inf"))
 
 
+def _pause(situation: Situation) -> float:
+    """Seconds until the next look at Nova for a host. A drain may last for days."""
+    stage = situation.record.stage
+    if stage is Stage.FENCED or (stage is Stage.MIGRATING and situation.evacuated):
+        return LATER_SECONDS
+    drains = stage is Stage.MIGRATING and situation.host_state.well
+    return DRAIN_SECONDS if drains else AGAIN_SECONDS
+
+
 class Evacuating:
     """`nova` gives None while no login is stored: then hosts are opened, and no VM is moved. It
     raises `BobError` when that is not known yet.
@@ -239,9 +250,9 @@ class Evacuating:
                 return True
             self._try(nova)
             return False
-        began, stage = self._now(), held.loop.situations[host].record.stage
-        again = LATER_SECONDS if stage is Stage.FENCED else AGAIN_SECONDS
-        self._turns[host] = Turn(stage, began + again)
+        began, situation = self._now(), held.loop.situations[host]
+        stage = situation.record.stage
+        self._turns[host] = Turn(stage, began + _pause(situation))
         fault = self._faults.setdefault(host, logs.Fault(f"Nova for {host}"))
         try:
             if self._serve(held, nova, host):

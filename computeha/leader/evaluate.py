@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 
 from computeha.config import Action, Matrix, Rules
 from computeha.fencing import Power, Reading
+from computeha.leader.host_faults import blamed, with_faults
 from computeha.leader.network_state import (
     LATE_SECONDS,
     LEASE_SECONDS,
@@ -79,13 +80,16 @@ def evaluate(
             for name in rules.matrix.networks
         }
     records, host_states, entered = {}, {}, {}
-    for host in in_question(snapshot, network_states):
+    hosts = in_question(snapshot, network_states)
+    faults = _faults(hosts, snapshot)
+    for host in hosts:
         record = records[host] = snapshot.records.get(host) or Record(host)
         link_states = links_of(host, snapshot, network_states)
         since = began(host, snapshot)
         host_states[host] = host_state(
-            link_states, rules.matrix, since, memory.host_states.get(host), _uplink(host, snapshot)
-        )
+            link_states, rules.matrix, since, memory.host_states.get(host),
+            _uplink(host, snapshot), faults.get(host, ()),
+        )  # fmt: skip
         entered[host] = Entered.of(record, memory.entered.get(host), snapshot.now)
     lost = dict.fromkeys(  # in an order that stays the same, and quick to look into
         host for host in sorted(records)
@@ -116,6 +120,14 @@ def evaluate(
             spared=bool(record.blocked) and lost.keys() <= {host} and _all_speak(snapshot),
         )
     return situations, Memory(network_states, basis, host_states, entered)
+
+
+def _faults(hosts: Iterable[str], snapshot: Snapshot) -> Mapping[str, tuple[str, ...]]:
+    """See `blamed`. Only `hosts` can have any."""
+    if not any(host in snapshot.heard and snapshot.heard[host].lease.faults for host in hosts):
+        return {}
+    out = {host for host, each in snapshot.records.items() if each.stage is not Stage.IN_SERVICE}
+    return blamed(snapshot.heard, out, snapshot.now)
 
 
 def ceph_addresses(host: str, snapshot: Snapshot, since: float) -> tuple[str, ...]:
@@ -245,24 +257,31 @@ def host_state(
     since: float,
     before: HostState | None,
     uplink: str = "",
+    faults: tuple[str, ...] = (),
 ) -> HostState:
-    """What follows from the networks: since `since`, if it was not the same `before`."""
+    """What follows from networks and faults: since `since`, if it was not the same `before`."""
     links = tuple(each.link for each in link_states)
     action = matrix.action(dict(zip(matrix.networks, links, strict=True)), uplink)
     telling = [each for each in link_states if each.link is not Link.UP]
     blind, cut = any(each.blind for each in link_states), uplink == UPLINK_CUT
-    found = action, links, blind, cut
-    same = before and (before.action, before.links, before.blind, before.uplink_cut) == found
     reasons = (_why(link_states, matrix), "its VM NIC has no link" if cut else "")
-    return HostState(
+    state = HostState(
         action=action,
         why="; ".join(filter(None, reasons)) or "all its networks are up",
         certain=all(each.certain for each in telling) and not cut,
-        since=before.since if before is not None and same else since,
+        since=since,
         links=links,
         blind=blind,
         uplink_cut=cut,
     )
+    state = with_faults(state, faults)
+    if before is not None and _verdict(before) == _verdict(state):
+        return replace(state, since=before.since)
+    return state
+
+
+def _verdict(state: HostState) -> tuple[object, ...]:
+    return state.action, state.links, state.blind, state.uplink_cut, bool(state.faults)
 
 
 def _why(link_states: tuple[LinkState, ...], matrix: Matrix) -> str:

@@ -111,8 +111,8 @@ def most(count: int, total: int) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Heard:
-    """The newest lease of a host, and when we saw it first. `calm`: it is open and finds itself
-    well on every network."""
+    """The newest lease of a host, and when we saw it first. `calm`: it is open, finds itself
+    well on every network, and reports no fault."""
 
     lease: Lease
     moment: float
@@ -147,7 +147,7 @@ def hear(before: Heard | None, found: Iterable[Lease], now: float) -> Heard | No
     if newest is None or newest is known:
         return before
     well = all(own is Own.WELL for own in newest.links.values()) and newest.uplink != UPLINK_CUT
-    return Heard(newest, now, calm=well and newest.phase is Phase.OPEN)
+    return Heard(newest, now, calm=well and newest.phase is Phase.OPEN and not newest.faults)
 
 
 def see(before: ObservedSighting | None, found: Sighting, now: float) -> ObservedSighting:

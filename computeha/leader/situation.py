@@ -122,7 +122,8 @@ class HostState:
     """What follows for a host from its networks; `since` when it has been so on our clock.
 
     `blind`: on one of them nothing is known of any host. `uplink_cut`: the guests' own NIC has no
-    link.
+    link. `faults`: those that it reports and is to blame for. Without an `action` they only drain
+    the host, which does not count as lost then.
     """
 
     action: Action
@@ -132,11 +133,13 @@ class HostState:
     links: tuple[Link, ...]
     blind: bool = False
     uplink_cut: bool = False
+    faults: tuple[str, ...] = ()
 
     @property
     def well(self) -> bool:
-        """It is up on every network, and its guests can be reached."""
-        return not self.uplink_cut and all(link is Link.UP for link in self.links)
+        """It is up on every network, and its guests work and can be reached."""
+        useless = self.uplink_cut or (bool(self.faults) and self.action is not Action.NONE)
+        return not useless and all(link is Link.UP for link in self.links)
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Protocol
 
 from bob import logs
+from bob.daemon import host_faults
 from bob.daemon.metrics import Sample
 from bob.daemon.parts import Beat
 from bob.errors import BobError
@@ -212,6 +213,7 @@ class HostAgent:
     def _lease(self) -> Lease:
         state, (compute, vms) = self._keeper.state, self._roster.seen
         ceph_vms, ceph_addresses = self._disks.seen
+        probed = host_faults.read(time.monotonic())
         return Lease(
             node=self._config.node,
             boot_id=self._boot.id,
@@ -230,6 +232,8 @@ class HostAgent:
             softdog=self._feeder.soft,
             uplink=self._uplink(),
             crashed=self._crashes.seen,
+            faults=probed.faults,
+            storage_ok=probed.storage_ok,
         )
 
 

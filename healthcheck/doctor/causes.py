@@ -13,6 +13,7 @@ whether what was found there explains it.
     a host that others do not hear on mgmt       the same as said by more of them, and its programs
     another program of a host                    what misses just that
     a service of which nothing is well           services that need it
+    Ceph or a storage network is down            the I/O of hosts to Ceph
 """
 
 from __future__ import annotations
@@ -21,12 +22,13 @@ import enum
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
+from bob.daemon.host_faults import STORAGE
 from healthcheck.findings import Finding, Level
 from inventory import NetworkName
 
 CLUSTER = "cluster"
 # Subjects of findings that stand for much else.
-HOSTS, HOST, CERTIFICATES, CONSUL = "hosts", "host", "certificates", "Consul"
+HOSTS, HOST, CERTIFICATES, CONSUL, CEPH = "hosts", "host", "certificates", "Consul", "Ceph"
 ZONE, NETWORK, SERVICE = "zone ", "network ", "service "
 NETWORKS = tuple(network.value for network in NetworkName)
 MGMT = NetworkName.MGMT.value
@@ -86,7 +88,8 @@ def causes(lines: Sequence[Line], zones: Mapping[str, str], needs: Needs) -> dic
         wider = [n for n in order[:place] if said_again or roles[n].width < width]
         by = _explained(line, [(n, roles[n].reach) for n in wider])
         if by is None:
-            by = _needed(line, bad, needs)
+            io = line.finding.subject == STORAGE
+            by = _storage_outage(line, bad) if io else _needed(line, bad, needs)
         if by is not None:
             found[number] = by
     return {number: _first(found, number) for number in found}
@@ -157,6 +160,18 @@ def _covers(reach: str, part: str) -> bool:
     host, _, what = reach.partition("/")
     its_host, _, its_what = part.partition("/")
     return host in ("", its_host) and what in ("", its_what)
+
+
+def _storage_outage(line: Line, bad: Mapping[int, Line]) -> int | None:
+    """The critical finding that explains why a host's I/O to Ceph hangs."""
+    network = NetworkName.STORAGE.value
+    outages = ((CLUSTER, CEPH), (CLUSTER, NETWORK + network), (line.place, network))
+    found = (
+        number
+        for number, other in bad.items()
+        if other.finding.level is Level.CRITICAL and (other.place, other.finding.subject) in outages
+    )
+    return next(found, None)
 
 
 def _needed(line: Line, bad: Mapping[int, Line], needs: Needs) -> int | None:

@@ -106,6 +106,8 @@ class Unit:
     state: str
     restarts: int
     result: str = ""
+    pid: int = 0
+    loaded: bool = True
 
 
 Missing = Mapping[str, str]

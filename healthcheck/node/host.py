@@ -23,7 +23,9 @@ GETENT_SECONDS = 12.0
 KNOWN_NAME = "consul.service.consul"
 ORIGIN = Path(__file__).parents[2] / "bundle.json"  # what Bob was made for here
 PYTHONS = Path("/usr/bin")
-PROPERTIES = ("Id", "ActiveState", "NRestarts", "Result")
+PROPERTIES = ("Id", "ActiveState", "NRestarts", "Result", "MainPID", "LoadState")
+INVOCATIONS = Path("/run/systemd/units")  # changes whenever a unit starts or stops
+SETTLED, CACHED_SECONDS = ("active", "inactive", "failed"), 120.0
 
 
 def memory() -> Memory:
@@ -74,6 +76,24 @@ def units(children: Children, names: Sequence[str]) -> tuple[Unit, ...]:
     return parse_units(ended.output)
 
 
+class Systemd:
+    """Caches `units` until a unit starts or stops: asking costs a process."""
+
+    def __init__(self, children: Children, names: Sequence[str]) -> None:
+        self._children = children
+        self._names = names
+        self._key: object = None
+        self._units: tuple[Unit, ...] = ()
+
+    def units(self) -> tuple[Unit, ...]:
+        """Raises like `units`."""
+        changed = INVOCATIONS.stat().st_mtime_ns if INVOCATIONS.exists() else object()
+        key = changed, time.monotonic() // CACHED_SECONDS
+        if key != self._key or any(unit.state not in SETTLED for unit in self._units):
+            self._units, self._key = units(self._children, self._names), key
+        return self._units
+
+
 def lost_python() -> str:
     """The version that Bob was made for here, when it is gone: Debian was upgraded in place."""
     try:
@@ -100,6 +120,8 @@ def parse_units(text: str) -> tuple[Unit, ...]:
                     values.get("ActiveState", ""),
                     int(values.get("NRestarts") or 0),
                     values.get("Result", ""),
+                    int(values.get("MainPID") or 0),
+                    values.get("LoadState") not in ("not-found", "masked"),
                 )
             )
     return tuple(found)

@@ -69,7 +69,7 @@ class NodeSensor:
             Probe(MEMORY, host.memory, 15, 5),
             Probe(PRESSURE, host.CpuPressure().sense, 5, 20),
             Probe(CLOCK, host.clock, 60, 5),
-            Probe(UNITS, lambda: host.units(children, names), 10, 15),
+            Probe(UNITS, host.Systemd(children, names).units, 10, 15),
             Probe(NAMES, lambda: host.names(children), 30, 15),
             Probe(PYTHON, host.lost_python, 60, 5),
             Probe(FREEZES, freezes.ages, 15, 20),

@@ -15,6 +15,7 @@ packages:
   - cloud-init
   - cloud-guest-utils
   - qemu-guest-agent
+  - watchdog
   - fdisk
   - iproute2
   - iputils-ping

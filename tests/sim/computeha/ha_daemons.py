@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 
+from bob.daemon.host_faults import STORAGE
 from bob.errors import BobError, LockLost
 from computeha.config import Rules
 from computeha.evacuation.facts import Call, HostFacts, Instance, Progress
@@ -168,7 +169,9 @@ class HostDaemon:
                     tuple(machine.vms), f"{boot_id}.{world.nova.computes[self._host].runs}",
                     ceph_vms=tuple(machine.vms - world.ceph.elsewhere) if self._ceph else (),
                     ceph_addresses=tuple(sorted(world.ceph.used[self._host])) if self._ceph else (),
-                    crashed=tuple(sorted(machine.crashed)),
+                    crashed=tuple(sorted(machine.crashed)), faults=tuple(sorted(machine.faults)),
+                    storage_ok=STORAGE not in machine.faults
+                    and world.turns.now >= world.storage_ok_from,
                 )  # fmt: skip
                 renewer.renew(lease, wide=not well or state.phase is not Phase.OPEN)
                 yield max(1.0 - (world.turns.now - began), 0.05)

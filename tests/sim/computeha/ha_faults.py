@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING
 
+from bob.daemon.host_faults import STORAGE, SWITCH
 from computeha.model import Stage
+from healthcheck.supervision.storage import WITNESS_SECONDS
 from tests.sim.computeha.ha_wires import NETWORKS, Wire
 
 if TYPE_CHECKING:
@@ -217,6 +220,40 @@ def qemu(run: Run) -> Fault:
     return Fault(run, f"the QEMU of {vm} crashes {times} times", (), lambda: strike(times, 12), int)
 
 
+def half_dead(run: Run) -> Fault:
+    """A host lives, and reports that something its VMs need does not work."""
+    machine = run.world.machines[run.chance.choice(run.world.hosts)]
+    kind = run.chance.choice((STORAGE, STORAGE, SWITCH, "libvirtd"))
+    lasts = run.chance.choice((0.0, 25.0, 40.0))  # it outlasts the schedule's other faults
+
+    def end() -> None:
+        run.faulty[machine.name] += lasts
+        run.world.turns.later(lasts, lambda: machine.faults.discard(kind))
+
+    return Fault(
+        run, f"{kind} fails on {machine.name}", (machine.name,),
+        lambda: machine.faults.add(kind), end,
+    )  # fmt: skip
+
+
+def ceph_outage(run: Run) -> Fault:
+    """All hosts' I/O hangs, and each notices the start and the end at its own time."""
+    world, chance = run.world, run.chance
+    machines = [world.machines[host] for host in world.hosts]
+
+    def begin() -> None:
+        world.storage_ok_from = float("inf")
+        for each in machines:
+            world.turns.later(chance.uniform(0, 25), partial(each.faults.add, STORAGE))
+
+    def end() -> None:
+        world.storage_ok_from = world.turns.now + WITNESS_SECONDS
+        for each in machines:
+            world.turns.later(chance.uniform(26, 60), partial(each.faults.discard, STORAGE))
+
+    return Fault(run, "Ceph hangs for all hosts", (), begin, end)
+
+
 def stuck(run: Run) -> Fault:
     """VMs that no signal ends."""
     world = run.world
@@ -373,4 +410,4 @@ FAULTS = (
     maintenance,
     restore,
 )
-CRASHES = (qemu, qemu)
+ON_LIVE_HOSTS = (qemu, qemu, half_dead, half_dead, ceph_outage)

@@ -93,6 +93,11 @@ def _counts_from_the_answer(renewer: Any, lease: Any, *, wide: bool) -> bool:
     return heard
 
 
+def _all_are_blamed(heard: Any, out_of_service: Any, now: float) -> Any:
+    first = next(host for host, each in heard.items() if each.lease.faults)
+    return {first: heard[first].lease.faults}
+
+
 def _boots_open(daemon: HostDaemon) -> None:
     if daemon._kept.boots != daemon._world.machines[daemon._host].boots:
         daemon._kept.boots = daemon._world.machines[daemon._host].boots
@@ -261,6 +266,9 @@ MUTANTS = {
     "nobody looks whether Ceph refuses a host": Mutant(
         "an_entry_that_nobody_remembers_keeps_a_host_out",
         ((survey, "_shut_out", lambda record, heard, snapshot: ()),),
+    ),
+    "a host is blamed for a fault that all have": Mutant(
+        "storage_hangs_for_all_hosts", ((survey, "blamed", _all_are_blamed),)
     ),
     "there is no storm": Mutant("half_of_the_cloud_is_lost", ((survey, "storm", lambda *_: ""),)),
 }

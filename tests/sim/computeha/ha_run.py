@@ -14,7 +14,7 @@ from computeha.evacuation.vm_evacuation import STUCK_SECONDS
 from computeha.model import Isolation, Phase, Record, Stage
 from computeha.restart.facts import Crash, Recovery
 from tests.sim.computeha.ha_daemons import HostDaemon, ServerDaemon
-from tests.sim.computeha.ha_faults import CRASHES, FAULTS, Fault
+from tests.sim.computeha.ha_faults import FAULTS, ON_LIVE_HOSTS, Fault
 from tests.sim.computeha.ha_wires import NETWORKS
 from tests.sim.computeha.ha_world import Broken, World
 
@@ -104,6 +104,8 @@ class Run:
                 world.nova.compute_starts(host)
         for vm in world.copies:
             self._start_by_hand(vm, world.kv["mgmt"].crashes.get(vm))
+        if any(machine.faults for machine in world.machines.values()):
+            return False
         records = world.kv["mgmt"].records
         # Bob cannot tell these from an administrator's entries. They expire, and block nobody.
         unused = self.forgotten - set(world.ceph.address.values())
@@ -147,7 +149,7 @@ def chaos(run: Run, seconds: float) -> list[Fault]:
     under_way: list[Fault] = []
     end = world.turns.now + seconds
     while world.turns.now < end:
-        fault = chance.choice(FAULTS + CRASHES if world.crashes else FAULTS)(run)
+        fault = chance.choice(FAULTS + ON_LIVE_HOSTS if world.crashes else FAULTS)(run)
         world.tell(f"fault: {fault}")
         fault.begin()
         under_way.append(fault)
@@ -160,7 +162,7 @@ def chaos(run: Run, seconds: float) -> list[Fault]:
 
 
 def check(seed: int, *, crashes: bool = True) -> Run:
-    """Run one schedule, with or without `crashes` of QEMU. Raises `Broken` with its trace."""
+    """Run one schedule, with faults on live hosts if `crashes`. Raises `Broken` with its trace."""
     isolation = Isolation.FENCE if seed % 8 else Isolation.KEEP
     run = Run(seed, isolation=isolation, ceph=seed % 3 > 0)
     run.world.crashes = crashes

@@ -6,7 +6,7 @@ from importlib import import_module
 
 from tests.sim.computeha.ha_script import SCENARIOS, play
 
-KINDS = ("networks", "hosts", "many", "leader", "nova", "proofs", "ceph", "vms")
+KINDS = ("networks", "hosts", "many", "leader", "nova", "proofs", "ceph", "vms", "faults")
 
 for kind in KINDS:  # each of its functions registers itself
     import_module(f"tests.sim.computeha.ha_scenarios_{kind}")

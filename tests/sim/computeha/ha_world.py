@@ -71,6 +71,7 @@ class Machine:
     boots: int = 0
     vms: set[str] = field(default_factory=set)
     crashed: set[str] = field(default_factory=set)
+    faults: set[str] = field(default_factory=set)
     stuck: bool = False
     permit: bool = True
     fed_until: float = float("inf")
@@ -98,6 +99,7 @@ class World:
         self.beliefs: dict[str, Leadership] = {}
         self.lossy = 0.0
         self.crashes = True  # single VMs may crash, and the leader looks for that
+        self.storage_ok_from = 0.0  # after an outage of all of Ceph, no host is a witness before
         self.unread: set[tuple[str, str]] = set()  # who gets no answer from which network's KV
         self.away: dict[str, float] = {}  # since when a person works on these hosts
         self.back: dict[str, float] = {}  # since when nobody does any more

@@ -1,0 +1,144 @@
+"""Decides when a daemon is reported, restarted, or counts as a fault of its host. Pure.
+
+A daemon is *frozen* while it uses no CPU time at all, and *unresponsive* while it runs but answers
+no ping. Saturated CPUs explain the latter, never the former.
+"""
+
+from __future__ import annotations
+
+import enum
+from dataclasses import dataclass, replace
+
+from healthcheck.findings import Finding, Level
+
+FROZEN_SECONDS = 15.0  # with an unanswered ping
+ASLEEP_SECONDS = 40.0  # without a ping: longer than any of the daemons' timers
+REPORT_SECONDS = 30.0
+UNRESPONSIVE_SECONDS = 120.0
+FAULT_SECONDS = 120.0  # of trouble in all, so a restart has not helped
+RECOVERED_SECONDS = 60.0
+PAUSE_SECONDS = 30.0  # after a restart; it doubles with each one in the window
+WINDOW_SECONDS, NOTE_SECONDS = 3600.0, 600.0
+OFTEN = 3  # restarts in the window
+
+
+@dataclass(frozen=True, slots=True)
+class Policy:
+    """`for_vms`: a host is drained without it. `event_loop`: its main thread does all the work.
+
+    `restart_failed`: it is started again after systemd has given up. Bob's own units are not,
+    because operations stop them. `must_run`: it is a fault if somebody stops it.
+    """
+
+    for_vms: bool = False
+    event_loop: bool = False
+    restart_failed: bool = False
+    must_run: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Look:
+    """One probe of a unit. `cpu` and `switches` only rise; `answered` is None without a ping."""
+
+    unit: str
+    policy: Policy
+    state: str
+    pid: int = 0
+    cpu: int = 0
+    switches: int = 0
+    answered: bool | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Track:
+    """For how many seconds each condition has held. `trouble` adds up over restarts, until the
+    daemon is `well` for a while. `restarts` are the times of ours."""
+
+    last: Look
+    frozen: float = 0.0
+    unresponsive: float = 0.0
+    down: float = 0.0
+    trouble: float = 0.0
+    well: float = 0.0
+    restarts: tuple[float, ...] = ()
+
+    @property
+    def is_fault(self) -> bool:
+        """Whether VMs should leave this host."""
+        return self.last.policy.for_vms and self.trouble >= FAULT_SECONDS
+
+    @property
+    def is_frozen(self) -> bool:
+        """Whether it has not run for too long."""
+        return self.frozen >= (FROZEN_SECONDS if self.last.answered is False else ASLEEP_SECONDS)
+
+    @property
+    def is_suspect(self) -> bool:
+        """Whether to look again soon."""
+        return bool(self.frozen or self.unresponsive or self.last.answered is False)
+
+
+class Act(enum.Enum):
+    """What to tell systemd. After a kill it starts the unit again by itself."""
+
+    KILL = enum.auto()
+    START = enum.auto()
+
+
+def advance(before: Track | None, look: Look, passed: float, *, saturated: bool) -> Track:
+    """Add a look, `passed` seconds after the one before."""
+    if before is None:
+        return Track(look)
+    last, policy = before.last, look.policy
+    same = look.pid != 0 and look.pid == last.pid
+    idle = same and look.cpu == last.cpu and not look.answered
+    blocked = policy.event_loop and look.switches == last.switches
+    silent = same and (look.answered is False or blocked)
+    stopped = look.state == "inactive" or (look.state == "failed" and not policy.restart_failed)
+    down = not look.pid and (policy.must_run or not stopped)
+    found = replace(
+        before,
+        last=look,
+        frozen=before.frozen + passed if idle else 0.0,
+        unresponsive=before.unresponsive + (0.0 if saturated else passed) if silent else 0.0,
+        down=before.down + passed if down else 0.0,
+    )
+    crashed = look.pid != 0 and last.pid != 0 and not same
+    if down or crashed or found.is_frozen or found.unresponsive >= REPORT_SECONDS:
+        return replace(found, trouble=before.trouble + passed, well=0.0)
+    well = before.well + (0.0 if found.is_suspect else passed)
+    return replace(found, trouble=before.trouble if well < RECOVERED_SECONDS else 0.0, well=well)
+
+
+def decide(track: Track, now: float) -> tuple[Track, Act | None]:
+    """Return what to do, and the track that remembers it."""
+    recent = _recent(track, now)
+    if recent and now - recent[-1] < PAUSE_SECONDS * 2 ** (len(recent) - 1):
+        return track, None
+    if track.is_frozen or track.unresponsive >= UNRESPONSIVE_SECONDS:
+        return replace(track, restarts=(*recent, now)), Act.KILL
+    if track.last.state == "failed" and track.last.policy.restart_failed:
+        return replace(track, restarts=(*recent, now)), Act.START
+    return track, None
+
+
+def judge(track: Track, now: float) -> Finding | None:
+    """Return the finding about a daemon, if there is one."""
+    unit, policy, recent = track.last.unit, track.last.policy, _recent(track, now)
+    journal = f"journalctl -u {unit} -n 50"
+    if track.is_frozen or track.unresponsive >= REPORT_SECONDS:
+        cure = f"Bob restarts it. If that does not help: {journal}; dmesg"
+        return Finding(Level.CRITICAL, unit, "is not responding", cure)
+    if track.down >= REPORT_SECONDS and (policy.restart_failed or policy.for_vms):
+        return Finding(Level.CRITICAL, unit, "is not running", f"{journal}; systemctl start {unit}")
+    if track.is_fault:
+        return Finding(Level.CRITICAL, unit, "keeps failing", journal)
+    if recent and now - recent[-1] < NOTE_SECONDS:
+        if len(recent) >= OFTEN:
+            return Finding(Level.WARNING, unit, "was restarted repeatedly within an hour", journal)
+        return Finding(Level.NOTE, unit, "was restarted, because it had hung or failed", journal)
+    return None
+
+
+def _recent(track: Track, now: float) -> tuple[float, ...]:
+    return tuple(at for at in track.restarts if now - at < WINDOW_SECONDS)

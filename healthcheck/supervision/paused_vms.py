@@ -1,0 +1,94 @@
+"""Resumes VMs that QEMU has paused after an I/O error, and resets those whose watchdog has fired.
+
+It is the same QEMU process before and after, so this cannot race with fencing. libvirt's status
+files in /run tell the reason without a call.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from bob import logs
+from bob.errors import BobError
+from bob.machine.programs import run
+from healthcheck.findings import Finding, Level
+
+RUNNING = Path("/run/libvirt/qemu")
+IO_ERROR, WATCHDOG = "ioerror", "watchdog"
+PAUSED = re.compile(rf"<domstatus state='paused' reason='({IO_ERROR}|{WATCHDOG})'")
+UUID = re.compile(r"<uuid>([0-9a-f-]{36})</uuid>")
+VERBS = {IO_ERROR: ("resume",), WATCHDOG: ("reset", "resume")}
+VIRSH_SECONDS = 20.0
+REPORT_SECONDS = 600.0
+
+
+def virsh(verb: str, vm: str) -> None:
+    """Run one command. Raises `BobError`."""
+    run("virsh", "--connect=qemu:///system", verb, vm, seconds=VIRSH_SECONDS)
+
+
+class PausedVms:
+    """`step` belongs to one thread, `findings` to any."""
+
+    def __init__(
+        self,
+        now: Callable[[], float],
+        running: Path = RUNNING,
+        act: Callable[[str, str], None] = virsh,
+    ) -> None:
+        self._now = now
+        self._running = running
+        self._act = act
+        self._files: dict[Path, tuple[int, str, str]] = {}
+        self._resets: dict[str, float] = {}
+        self.findings: tuple[Finding, ...] = ()
+
+    def step(self) -> None:
+        """Try each paused VM once. One whose storage still fails pauses again at once."""
+        paused, now = self._look(), self._now()
+        self._resets = {vm: at for vm, at in self._resets.items() if now - at < REPORT_SECONDS}
+        self.findings = tuple(judge(paused, self._resets))
+        for vm, reason in paused.items():
+            try:
+                for verb in VERBS[reason]:
+                    self._act(verb, vm)
+            except BobError as error:
+                logs.get().warning("VM not resumed", vm=vm, reason=reason, error=str(error))
+                continue
+            logs.get().warning("VM resumed", vm=vm, reason=reason)
+            if reason == WATCHDOG:
+                self._resets[vm] = now
+
+    def _look(self) -> dict[str, str]:
+        """Return the reason of each paused VM by its id."""
+        files = {}
+        for file in self._running.glob("*.xml"):
+            with suppress(OSError):  # the VM has just ended
+                changed, known = file.stat().st_mtime_ns, self._files.get(file, (0, "", ""))
+                files[file] = known if known[0] == changed else (changed, *parse(file.read_text()))
+        self._files = files
+        return {vm: reason for _, vm, reason in files.values() if vm}
+
+
+def parse(status: str) -> tuple[str, str]:
+    """Return the VM's id and the reason, or two empty strings unless it is paused for ours."""
+    paused, vm = PAUSED.search(status.partition("<domain ")[0]), UUID.search(status)
+    return (vm[1], paused[1]) if paused and vm else ("", "")
+
+
+def judge(paused: dict[str, str], resets: dict[str, float]) -> Iterator[Finding]:
+    """Yield a finding for each VM that is paused, or was reset lately. Pure."""
+    for vm in sorted({*paused, *resets}):
+        if paused.get(vm) == IO_ERROR:
+            yield Finding(
+                Level.CRITICAL, f"VM {vm}", "is paused by an I/O error",
+                "Free space on its storage. Bob resumes it then.", code=IO_ERROR,
+            )  # fmt: skip
+        else:
+            yield Finding(
+                Level.WARNING, f"VM {vm}", "its guest has hung or panicked, so Bob resets it",
+                f"See its kernel's last messages: bob vm console {vm}", code=WATCHDOG,
+            )  # fmt: skip
