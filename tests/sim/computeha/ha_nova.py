@@ -232,6 +232,7 @@ class NovaTruth:
         if self.runs_on(row.id, move.target):  # "already exists"
             self._fail(row, move)
             return
+        row.task = None  # the rebuild has replaced a task that the dead host left
         if row.state is VmState.STOPPED:  # it stays off
             move.state, row.host, row.rebuilding = MoveState.DONE, move.target, False
             return
