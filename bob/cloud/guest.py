@@ -30,7 +30,7 @@ PROPERTIES = {
     "os_distro": "debian", "os_version": "12", "os_admin_user": USER, "architecture": "x86_64",
     # The kernel for clouds sees the configuration drive on no other bus of a modern computer.
     "hw_cdrom_bus": "scsi", "hw_scsi_model": "virtio-scsi",
-    "hw_qemu_guest_agent": "yes", "hw_watchdog_action": "pause",
+    "hw_qemu_guest_agent": "yes",
 }  # fmt: skip
 FINISHED = "finished-packets"  # key of a virtual machine's metadata; see guest.sh
 DISK = "disk.qcow2"

@@ -193,21 +193,6 @@ ExecStart=/usr/local/sbin/first-login
 [Install]
 WantedBy=ssh.service
 END
-# Not systemd's own feeder: PID 1 blocks while storage hangs, and the guest would be reset for that.
-printf 'watchdog-device = /dev/watchdog\nwatchdog-timeout = 90\ninterval = 5\nrealtime = yes\n' \
-    > etc/watchdog.conf
-cat > etc/systemd/system/feed-watchdog.service <<'END'
-[Unit]
-Description=Feed the watchdog while the kernel runs
-After=ssh.service
-
-[Service]
-ExecStart=/usr/sbin/wd_keepalive --foreground
-Restart=on-failure
-END
-echo 'SUBSYSTEM=="misc", KERNEL=="watchdog", TAG+="systemd", ENV{SYSTEMD_WANTS}+="feed-watchdog.service"' \
-    > etc/udev/rules.d/60-watchdog.rules
-chroot . systemctl --quiet mask watchdog.service wd_keepalive.service
 # Nothing of these has to be there before one can log in.
 for unit in cloud-init-local cloud-init systemd-resolved systemd-timesyncd; do
     sed -e '/^Before=/d' -e 's/^DefaultDependencies=no/After=ssh.service/' -e 's/^WantedBy=sys.*/WantedBy=multi-user.target/' \
@@ -270,7 +255,7 @@ umount proc dev
 
 mkdir -p boot/grub
 cat > boot/grub/grub.cfg <<'END'
-linux /vmlinuz root=LABEL=root ro console=tty0 console=ttyS0,115200 quiet
+linux /vmlinuz root=LABEL=root ro console=tty0 console=ttyS0,115200 quiet panic=10
 initrd /initrd.img
 boot
 END

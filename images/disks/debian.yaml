@@ -15,7 +15,6 @@ packages:
   - cloud-init
   - cloud-guest-utils
   - qemu-guest-agent
-  - watchdog
   - fdisk
   - iproute2
   - iputils-ping

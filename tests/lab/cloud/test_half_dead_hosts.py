@@ -104,11 +104,9 @@ def test_a_host_whose_neutron_agent_cannot_start_is_drained_without_a_restart(cl
     await_stage(cloud, "in service")
 
 
-def test_a_guest_that_panics_is_reset(cloud, tmp_path):
+def test_bobs_own_image_reboots_after_a_panic(cloud, tmp_path):
     with removing_new_vms(cloud):
         name = cloud.launch(new_key(tmp_path))["name"]
-        fed = "until pidof wd_keepalive >/dev/null; do sleep 3; done"
-        before, began = inside(cloud, name, f"{fed}; {BOOT_ID}"), time.monotonic()
+        before = inside(cloud, name, BOOT_ID)
         inside(cloud, name, "sudo systemd-run -q --on-active=2 sh -c 'echo c >/proc/sysrq-trigger'")
-        await_finding(cloud, "its guest has hung or panicked", began)
-        assert inside(cloud, name, BOOT_ID) != before
+        await_true(lambda: inside(cloud, name, BOOT_ID) != before, what="a boot", deadline=2 * LONG)
