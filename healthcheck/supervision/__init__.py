@@ -1,6 +1,7 @@
 """Finds what hangs on a live host, restarts it, and tells compute HA if that does not help.
 
 daemons      which daemons are supervised, and how each is probed
+tasks        the same for tasks of Nomad that have no health check
 pings        one request in each daemon's protocol
 decide       when a daemon is reported, restarted or given up (pure)
 storage      I/O to Ceph from this host; `storage_child` holds the connection

@@ -28,12 +28,14 @@ class Policy:
 
     `restart_failed`: it is started again after systemd has given up. Bob's own units are not,
     because operations stop them. `must_run`: it is a fault if somebody stops it.
+    `task`: it is no unit, but a task of Nomad, named "job/task".
     """
 
     for_vms: bool = False
     event_loop: bool = False
     restart_failed: bool = False
     must_run: bool = False
+    task: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,7 +127,8 @@ def decide(track: Track, now: float) -> tuple[Track, Act | None]:
 def judge(track: Track, now: float) -> Finding | None:
     """Return the finding about a daemon, if there is one."""
     unit, policy, recent = track.last.unit, track.last.policy, _recent(track, now)
-    journal = f"journalctl -u {unit} -n 50"
+    job = unit.partition("/")[0]
+    journal = f"bob service logs {job}" if policy.task else f"journalctl -u {unit} -n 50"
     if track.is_frozen or track.unresponsive >= REPORT_SECONDS:
         cure = f"Bob restarts it. If that does not help: {journal}; dmesg"
         return Finding(Level.CRITICAL, unit, "is not responding", cure)

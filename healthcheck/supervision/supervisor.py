@@ -20,8 +20,9 @@ from healthcheck.node.children import Children
 from healthcheck.node.facts import NodeFacts, Space
 from healthcheck.node.host import Systemd
 from healthcheck.supervision import daemons, decide, storage
-from healthcheck.supervision.decide import Act, Track
+from healthcheck.supervision.decide import Act, Look, Track
 from healthcheck.supervision.paused_vms import PausedVms
+from healthcheck.supervision.tasks import Tasks
 
 CALM_SECONDS, SUSPECT_SECONDS, RETRY_SECONDS = 10.0, 3.0, 1.0
 LONGEST_GAP = 15.0  # between two looks: the whole host may have been suspended
@@ -42,6 +43,7 @@ class Supervisor:
         self._facts = facts
         self._systemd = Systemd(Children(), daemons.unit_names(config))
         self._pings = daemons.pings_of(config)
+        self._tasks = Tasks()
         self._tracks: dict[str, Track] = {}
         self._looked = inf
         self._client = storage.Client()
@@ -53,6 +55,7 @@ class Supervisor:
         """One thread each, so that what hangs in one delays no other."""
         return {
             "daemons": self._run,
+            **paced("tasks", self._tasks.scan),
             **paced("storage", self._probe_storage),
             **paced("paused VMs", self._resume_vms),
         }
@@ -78,7 +81,8 @@ class Supervisor:
             stop.wait(SUSPECT_SECONDS if suspect else CALM_SECONDS)
 
     def _supervise(self) -> None:
-        looks, now = list(daemons.look(self._systemd.units(), self._pings)), time.monotonic()
+        looks = [*daemons.look(self._systemd.units(), self._pings), *self._tasks.look()]
+        now = time.monotonic()
         passed, self._looked = min(max(now - self._looked, 0.0), LONGEST_GAP), now
         tracks, acts = {}, {}
         for look in looks:
@@ -88,9 +92,15 @@ class Supervisor:
         self._tracks = tracks
         for unit, act in acts.items():
             if act is not None:
-                logs.get().warning("restarting", unit=unit, state=tracks[unit].last.state)
-                for words in COMMANDS[act]:
-                    run("systemctl", *words, unit, seconds=SYSTEMCTL_SECONDS, check=False)
+                self._restart(tracks[unit].last, act)
+
+    def _restart(self, look: Look, act: Act) -> None:
+        logs.get().warning("restarting", unit=look.unit, state=look.state)
+        if look.policy.task:
+            self._tasks.kill(look.unit)
+            return
+        for words in COMMANDS[act]:
+            run("systemctl", *words, look.unit, seconds=SYSTEMCTL_SECONDS, check=False)
 
     def _probe_storage(self) -> float:
         answer, saturated = self._client.ask(), self._saturated()

@@ -7,6 +7,7 @@ services and endpoints, whose names may be there twice, the first one stays.
 from __future__ import annotations
 
 import os
+import threading
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -34,7 +35,7 @@ TYPES = {
 }
 ROLES = ("admin", "service")
 VALIDATORS = ("glance", "placement")  # they only ask whether tokens are valid, as "service" may
-RETRY_SECONDS, IDLE_SECONDS = 2, 3600
+RETRY_SECONDS, IDLE_SECONDS, WAKE_SECONDS = 2, 3600, 15
 
 
 @dataclass(frozen=True)
@@ -152,6 +153,11 @@ class Users(Daemon):
         else:
             LOG.info("users and endpoints are up to date: %s", ", ".join(self._settings.passwords))
             self.interval = IDLE_SECONDS
+
+    def pause(self, stop: threading.Event, began: float) -> None:
+        """Wake up now and then: healthcheck restarts this task if it uses no CPU time at all."""
+        for waited in range(0, int(self.interval), WAKE_SECONDS):
+            stop.wait(min(self.interval - waited, WAKE_SECONDS))
 
 
 if __name__ == "__main__":

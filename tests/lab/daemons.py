@@ -10,7 +10,9 @@ from bob.sandbox.faults import processes
 
 MAIN_PIDS = "systemctl show -p Id,MainPID '*.service'"
 # All other units count, so that a new daemon cannot be overlooked.
-OF_DEBIAN = re.compile(r"systemd-.*|dbus|ssh|cron|polkit|user@.*|.*getty.*|virtl.*d|ceph-crash")
+OF_DEBIAN = re.compile(
+    r"systemd-.*|dbus|ssh|cron|polkit|uuidd|user@.*|.*getty.*|virtl.*d|ceph-crash"
+)
 
 
 @dataclass(frozen=True, order=True)

@@ -12,6 +12,7 @@ from bob.daemon.host_faults import STORAGE, HostFaults
 from bob.errors import Permanent
 from bob.monitoring.settings import STORE_PORT
 from bob.provision import agents
+from bob.waiting import wait_for
 from healthcheck.doctor.causes import CLUSTER, Line, causes
 from healthcheck.findings import Finding, Level
 from healthcheck.node.facts import Mount, Space, Unit
@@ -19,6 +20,7 @@ from healthcheck.supervision import daemons, decide, pings, storage
 from healthcheck.supervision.decide import Act, Look, Policy
 from healthcheck.supervision.paused_vms import PausedVms
 from healthcheck.supervision.supervisor import SYSTEM_DISK, disk_faults
+from healthcheck.supervision.tasks import Tasks
 
 STEP = 5.0
 VM = "0b1e3a0c-1111-2222-3333-444455556666"
@@ -124,6 +126,24 @@ def test_a_stopped_process_makes_no_progress():
             child.kill()
     with pytest.raises(OSError, match="Invalid argument"):
         daemons.progress(child.pid)
+
+
+def test_a_marked_task_is_found_with_its_workers_and_killed():
+    task = {"NOMAD_JOB_NAME": f"job{os.getpid()}", "NOMAD_TASK_NAME": "t"}
+    name, tasks = f"job{os.getpid()}/t", Tasks()
+    argv = ["/bin/sh", "-c", "env -i /bin/sh -c 'echo; exec sleep 60' & wait"]
+
+    def looks():
+        return [each.pid for each in tasks.look() if each.unit == name]
+
+    with subprocess.Popen(argv, env=task | {"BOB_NEVER_IDLE": "1"}, stdout=subprocess.PIPE) as root:
+        root.stdout.readline()
+        tasks.scan()
+        assert looks() == [root.pid]
+        tasks.kill(name)
+        root.communicate(timeout=30)  # the worker holds the pipe, too
+    assert looks() == [0]
+    wait_for(lambda: tasks.scan() and not looks(), what="the task is forgotten", deadline=30)
 
 
 def test_a_ping_tells_silence_from_absence_and_gets_a_late_answer(tmp_path, monkeypatch):
