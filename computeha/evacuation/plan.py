@@ -50,7 +50,7 @@ LOST = "it is down, and its owner must decide how to recover it"
 REBOOTING = "reboot"  # the prefix of Nova's task states for it
 PATIENT_TRIES = 3  # 75 s for a restart that is only slow
 REFUSALS = 8  # within ten minutes: then a person has to see why it does not start
-MIGRATE_AGAIN_SECONDS = 120.0  # after so many failed migrations: Nova keeps a record of each
+MIGRATE_AGAIN_SECONDS = 120.0  # after `REFUSALS` failed migrations: Nova keeps a record of each
 
 
 def plan(task: Task, progress: Progress, facts: HostFacts, waited: Mapping[str, float]) -> Next:

@@ -381,8 +381,7 @@ def order(record: Record, listed: bool) -> Order | None:
 def waits(situation: Situation, now: float) -> bool:
     """The leader has to look more often: something is under way with this host, or may be."""
     heard = situation.heard
-    drained = situation.record.stage is Stage.MIGRATING and situation.host_state.well
-    if situation.record.stage not in (Stage.IN_SERVICE, Stage.FENCED) and not drained:
+    if situation.record.stage not in (Stage.IN_SERVICE, Stage.FENCED) and not situation.is_drained:
         return True
     if heard is None or now - heard.moment > FORGOTTEN_SECONDS:
         return False

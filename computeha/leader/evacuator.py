@@ -198,8 +198,7 @@ def _pause(situation: Situation) -> float:
     stage = situation.record.stage
     if stage is Stage.FENCED or (stage is Stage.MIGRATING and situation.evacuated):
         return LATER_SECONDS
-    drains = stage is Stage.MIGRATING and situation.host_state.well
-    return DRAIN_SECONDS if drains else AGAIN_SECONDS
+    return DRAIN_SECONDS if situation.is_drained else AGAIN_SECONDS
 
 
 class Evacuating:

@@ -201,6 +201,11 @@ class Situation:
         return self.storm or ("it is in maintenance, or compute HA is paused" if rests else "")
 
     @property
+    def is_drained(self) -> bool:
+        """Its VMs are live-migrated although they still work, so nothing is urgent."""
+        return self.record.stage is Stage.MIGRATING and self.host_state.well
+
+    @property
     def waits_for_us(self) -> bool:
         """The host keeps itself fenced: only we can open it."""
         return self.lease is not None and self.lease.phase is Phase.FENCED

@@ -87,5 +87,9 @@ def progress(pid: int) -> tuple[int, int]:
 
     Neither read waits for the process. Raises `OSError`.
     """
-    cpu = time.clock_gettime_ns(~pid << 3 | CPUCLOCK_SCHED)  # as clock_getcpuclockid(3)
-    return cpu, sum(map(int, SWITCHES.findall(Path(f"/proc/{pid}/status").read_text())))
+    return cpu_time(pid), sum(map(int, SWITCHES.findall(Path(f"/proc/{pid}/status").read_text())))
+
+
+def cpu_time(pid: int) -> int:
+    """Return a process's CPU time in nanoseconds. Raises `OSError`."""
+    return time.clock_gettime_ns(~pid << 3 | CPUCLOCK_SCHED)  # as clock_getcpuclockid(3)

@@ -26,8 +26,8 @@ OFTEN = 3  # restarts in the window
 class Policy:
     """`for_vms`: a host is drained without it. `event_loop`: its main thread does all the work.
 
-    `restart_failed`: it is started again after systemd has given up. Bob's own units are not,
-    because operations stop them. `must_run`: it is a fault if somebody stops it.
+    `restart_failed`: it is restarted after systemd has given up. Bob's own units are not,
+    because operations stop them. `must_run`: even a manual stop is a fault.
     `task`: it is no unit, but a task of Nomad, named "job/task".
     """
 
@@ -81,7 +81,7 @@ class Track:
 
 
 class Act(enum.Enum):
-    """What to tell systemd. After a kill it starts the unit again by itself."""
+    """What to tell systemd. After a kill it restarts the unit automatically."""
 
     KILL = enum.auto()
     START = enum.auto()

@@ -13,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from healthcheck.supervision.daemons import progress
+from healthcheck.supervision.daemons import cpu_time
 from healthcheck.supervision.decide import Look, Policy
 
 PROC = Path("/proc")
@@ -59,7 +59,7 @@ class Tasks:
         """Probe each task. One that has lost a process since the scan counts as starting."""
         for name, members in self._members.items():
             try:
-                cpu = sum(progress(each.pid)[0] for each in members)
+                cpu = sum(cpu_time(each.pid) for each in members)
             except OSError:
                 yield Look(name, POLICY, "activating")
             else:

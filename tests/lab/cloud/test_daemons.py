@@ -9,16 +9,17 @@ import re
 import signal
 import time
 from collections import defaultdict
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import zip_longest
 
 import pytest
 
 from bob.alerts.findings import DISTURBED_SECONDS
-from bob.errors import BobError
+from bob.errors import BobError, DeadlinePassed
 from bob.sandbox.faults import processes
 from bob.services.catalogue import own_catalogue
-from bob.waiting import sleep
+from bob.waiting import wait_for
 from tests.lab import daemons
 from tests.lab.clouds import BUILD_SECONDS
 from tests.lab.everyday import run
@@ -100,10 +101,8 @@ def running(node):
 
 def observe(cloud, hook, cases, before):
     began = time.monotonic()
-    while not all(each.passed for each in cases):
-        elapsed = time.monotonic() - began
-        if elapsed > DISTURBED_SECONDS + LONG:
-            return
+
+    def all_passed():
         said = "\n".join(findings(cloud) - before)
         alerts = "\n".join(f"{call.body['title']} {call.body['message']}" for call in hook.calls)
         hosts = {node.name: running(node) for node in cloud.lab.sandbox.nodes}
@@ -114,7 +113,10 @@ def observe(cloud, hook, cases, before):
             if not case.healed and case.is_named_in(said):
                 case.named = case.named or time.monotonic() - began
             case.alerted |= case.is_named_in(alerts)
-        sleep(3)
+        return all(each.passed for each in cases)
+
+    with suppress(DeadlinePassed):  # the test names those that have not passed
+        wait_for(all_passed, what="recovery", deadline=DISTURBED_SECONDS + LONG, interval=3)
 
 
 @pytest.mark.parametrize("group", ["host", "infrastructure", "openstack", "core"])

@@ -47,12 +47,12 @@ def boot(cloud, patient):
 
 
 @contextmanager
-def broken(cloud, damage, repair, host=HOST):
-    cloud.lab.on(host, damage)
+def broken(cloud, damage, repair):
+    cloud.lab.on(HOST, damage)
     try:
         yield time.monotonic()
     finally:
-        cloud.lab.on(host, repair)
+        cloud.lab.on(HOST, repair)
 
 
 def await_finding(cloud, text, since):
