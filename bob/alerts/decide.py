@@ -110,7 +110,7 @@ def _sight(state: State, facts: Facts, incidents: Mapping[str, Incident]) -> lif
             lacks_data = rule.state == NO_DATA and bool(rule.causes)  # and has an alert for that
             return name in muted or rule.state == UNKNOWN or lacks_data
         if subject == "host":
-            return place in facts.down
+            return place in facts.down or hosts.is_returning(place, facts)
         return name in muted or place in facts.settling or away.get(place) == 0
 
     def vanished(name: str) -> bool:

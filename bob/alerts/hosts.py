@@ -26,6 +26,12 @@ def failed(facts: Facts) -> frozenset[str]:
     return frozenset((facts.down | acted) & facts.zones.keys()) - facts.planned
 
 
+def is_returning(host: str, facts: Facts) -> bool:
+    """Whether the host is being unfenced: it is up, but takes no VMs yet."""
+    record = facts.ha.records.get(host)
+    return record is not None and record.stage is Stage.UNFENCING and host in facts.zones
+
+
 def track(known: Mapping[str, Incident], facts: Facts) -> dict[str, Incident]:
     """The incidents with what compute HA has done since."""
     lost, leases = failed(facts), facts.ha.leases

@@ -148,8 +148,11 @@ def _silent_servers(seen: Observation) -> Iterator[str]:
 
 
 def _status(seen: Observation) -> Iterator[Finding]:
-    """Each reason begins with the node that it is about, if it is about one."""
-    for reason in seen.status.complaints:
+    """Each reason begins with the node that it is about, if it is about one.
+
+    Compute HA reports the hosts that are out of service in a check of its own.
+    """
+    for reason in (*seen.status.reasons, *seen.status.failures):
         who = reason.partition(": ")[0]
         about = (who,) if who in seen.nodes else (CONSUL,) if seen.told is None else ()
         yield Finding(Level.WARNING, "status", reason, "bob status", about)

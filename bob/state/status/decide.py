@@ -79,6 +79,7 @@ def decide(context: Context, snapshot: Snapshot, least: Least = one) -> ClusterS
         nodes=nodes,
         services=(*services, *_storage_of(snapshot.robot)),
         spare=spare_of(parts, nodes, snapshot, least),
+        out_of_service=tuple(_out_of_service(snapshot.robot, nodes)),
     )
 
 
@@ -199,6 +200,14 @@ def _storage_of(robot: RobotView | Unknown) -> Iterator[ServiceStatus]:
 def _storage_troubles(robot: RobotView | Unknown) -> Iterator[str]:
     if not isinstance(robot, Unknown) and robot.storage:
         yield from (f"Ceph: {trouble}" for trouble in robot.storage.troubles)
+
+
+def _out_of_service(robot: RobotView | Unknown, nodes: Sequence[NodeStatus]) -> Iterator[str]:
+    """Hosts that are up, but take no VMs. One that is down has a reason of its own."""
+    stages = {} if isinstance(robot, Unknown) else robot.out_of_service
+    for node in nodes:
+        if node.name in stages and node.networks[NetworkName.MGMT] is AgentState.ALIVE:
+            yield f"{node.name}: takes no VMs: {stages[node.name]} (bob ha status)"
 
 
 def _failures(robot: RobotView | Unknown) -> Iterator[str]:

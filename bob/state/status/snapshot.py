@@ -23,7 +23,7 @@ from bob.clients.consul import SERF_HEALTH, Check, Consul, KvEntry, Member, Memb
 from bob.clients.consul.kv import leader_of
 from bob.clients.nomad import Allocation, JobState, Node, Nomad
 from bob.errors import BobError
-from bob.keys import CLOUD_AUDIT_KEY, LEADER_KEY, OPERATIONS, PAUSE_KEY, SERVICES, STORAGE
+from bob.keys import CLOUD_AUDIT_KEY, HA_HOSTS, LEADER_KEY, OPERATIONS, PAUSE_KEY, SERVICES, STORAGE
 from inventory import NetworkName
 
 if TYPE_CHECKING:
@@ -36,6 +36,7 @@ ROLE_TAG = "role"
 ALLOCATION_OF = re.compile(r"_nomad-task-([0-9a-f-]{36})-")
 SERVICE = "bob"  # each agent registers it with a check whose output is a sentence
 FAILED, PAUSED = "failed", "paused"
+IN_SERVICE = "in service"  # the stage of a host that compute HA leaves alone
 CALL_SECONDS = 2.5  # stale reads are answered from a server's memory within milliseconds
 
 T = TypeVar("T")
@@ -79,6 +80,8 @@ class RobotView:
     storage: StorageLine | None = None
     stranded: frozenset[str] = frozenset()
     """Hosts whose VMs would not fit on the others."""
+    out_of_service: Mapping[str, str] = field(default_factory=dict)
+    """The stage of each host that compute HA is draining, fencing or unfencing."""
 
 
 def at_work(operations: Iterable[OperationLine]) -> tuple[OperationLine, ...]:
@@ -315,7 +318,7 @@ def _robot(context: Context, tokens: Tokens) -> RobotView:
 
 
 def look_at_robot(consul: Consul) -> RobotView:
-    """Six reads. Raises what the client raises."""
+    """Seven reads. Raises what the client raises."""
     lock, stop = consul.kv.get(LEADER_KEY), consul.kv.get(PAUSE_KEY)
     audit = consul.kv.get(CLOUD_AUDIT_KEY)
     return RobotView(
@@ -330,7 +333,20 @@ def look_at_robot(consul: Consul) -> RobotView:
         },
         storage=_storage(consul.kv.get(f"{STORAGE}report")),
         stranded=frozenset(audit.json()["stranded"] if audit else ()),
+        out_of_service={
+            entry.key.removeprefix(HA_HOSTS): stage
+            for entry in consul.kv.list(HA_HOSTS)
+            if (stage := _stage(entry)) != IN_SERVICE
+        },
     )
+
+
+def _stage(entry: KvEntry) -> str:
+    """The stage in a `computeha.model.Record`. Compute HA fences a host with an unreadable one."""
+    try:
+        return str(entry.json()["stage"])
+    except (BobError, ValueError, TypeError, KeyError):
+        return "fenced"
 
 
 def _storage(entry: KvEntry | None) -> StorageLine | None:

@@ -132,7 +132,8 @@ class ClusterStatus:
     """The cluster; healthy when there is no reason to say otherwise. A leader is a node's name.
 
     `failures` are operations that wait for a person: the cluster itself may be in order. `spare` is
-    None when too little is known.
+    None when too little is known. `out_of_service` describes the hosts that are up, but that
+    compute HA keeps from taking VMs.
     """
 
     cluster: str
@@ -144,6 +145,7 @@ class ClusterStatus:
     nodes: tuple[NodeStatus, ...]
     services: tuple[ServiceStatus, ...]
     spare: Spare | None = None
+    out_of_service: tuple[str, ...] = ()
 
     @property
     def healthy(self) -> bool:
@@ -153,7 +155,7 @@ class ClusterStatus:
     @property
     def complaints(self) -> tuple[str, ...]:
         """Everything that needs attention."""
-        return (*self.reasons, *self.failures)
+        return (*self.reasons, *self.out_of_service, *self.failures)
 
     def as_json(self) -> dict[str, Any]:
         """The view in JSON types."""

@@ -71,6 +71,12 @@ def test_the_message_waits_for_the_evacuation_and_has_each_downtime(time):
     assert [each.title for each in time.messages] == ["n2 is down"] * 2
 
 
+def test_a_host_is_not_back_while_it_is_being_unfenced(time):
+    assert time.run(10, DEAD, down=N2) == [("critical", "n2/host")]
+    assert time.run(200, ha=ComputeHa({"n2": Record("n2", Stage.UNFENCING)})) == []
+    assert time.run(70) == [("resolved", "n2/host")]
+
+
 def test_a_stuck_evacuation_does_not_hold_the_message_back(time):
     assert len(time.run(130, DEAD, down=N2, ha=evacuating(time.now))) == 1
     assert "web: not recovered yet" in time.messages[0].body

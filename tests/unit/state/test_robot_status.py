@@ -9,10 +9,13 @@ from dataclasses import replace
 import pytest
 
 from bob.commands._status import render
+from bob.daemon.codec import dump
+from bob.keys import HA_HOSTS
 from bob.operations.record import Operation, State, StepRecord, StepState
 from bob.state.pause import Pause
 from bob.state.status.decide import decide
 from bob.state.status.snapshot import OperationLine, RobotView, Snapshot, Unknown, look_at_robot
+from computeha.model import Record, Stage
 from tests.fakes.fake_consul import FakeConsul
 from tests.fakes.fake_consul_state import ConsulState
 from tests.fakes.sim_clock import SimClock
@@ -65,6 +68,10 @@ def test_the_word_of_another_agent_is_not_the_leaders() -> None:
         (
             with_robot(operations=(OperationLine("01A", "move", "n4", "failed", "no road"),)),
             "operation move n4 failed: no road (bob op show 01A)",
+        ),
+        (
+            with_robot(out_of_service={"n4": "unfencing", "removed": "fenced"}),
+            "n4: takes no VMs: unfencing (bob ha status)",
         ),
         (agent_check("n4", "critical", "TTL expired"), "n4: bob-agent is critical: TTL expired"),
     ],
@@ -136,3 +143,11 @@ def test_it_is_read_from_the_kv() -> None:
     consul.session.destroy(session)
     seen = look_at_robot(consul)
     assert (seen.leader, seen.epoch) == ("", 1)
+
+
+def test_the_stages_of_compute_ha_are_read_from_the_kv() -> None:
+    consul = FakeConsul(ConsulState(SimClock()))
+    consul.kv.put(f"{HA_HOSTS}n1", dump(Record("n1")))
+    consul.kv.put(f"{HA_HOSTS}n2", dump(Record("n2", Stage.UNFENCING)))
+    consul.kv.put(f"{HA_HOSTS}n3", "{")
+    assert look_at_robot(consul).out_of_service == {"n2": "unfencing", "n3": "fenced"}
