@@ -18,11 +18,15 @@ Status = fun() ->
       #{running => false, booting => Try(fun() -> rabbit:is_booting() end, fun() -> true end),
         waits => Try(Unloaded, fun() -> false end)};
     true ->
-      There = Try(fun() -> rabbit_nodes:list_running() end, fun() -> rabbit_nodes:all_running() end),
       Members = Try(fun() -> rabbit_nodes:list_members() end, fun() -> rabbit_nodes:all() end),
+      % rabbit_nodes:list_running() would wait 10 s for one slow or dead member.
+      Peers = [N || N <- Members, lists:member(N, nodes())],
+      Answers = lists:zip(Peers, erpc:multicall(Peers, rabbit, is_running, [], 2000)),
+      There = [node() | [N || {N, {ok, true}} <- Answers]],
       Queues = rabbit_amqqueue:list_by_type(rabbit_quorum_queue),
       Has = fun(N, Q) -> lists:member(N, maps:get(nodes, amqqueue:get_type_state(Q))) end,
       #{running => true, members => Texts(Members), there => Texts(There),
+        slow => Texts([N || {N, {error, {erpc, timeout}}} <- Answers]),
         lacking => Texts([N || N <- There, not lists:all(fun(Q) -> Has(N, Q) end, Queues)]),
         alarms => Texts([R || {{resource_limit, R, _}, _} <- rabbit_alarm:get_local_alarms()]),
         vhosts_down => Down(),

@@ -44,6 +44,7 @@ ROUND_SECONDS = 2.0
 CALM_SECONDS = 20.0
 LEAVE_SECONDS = 30.0  # with `STOP_SECONDS` less than Nomad waits
 STALE_SECONDS = 2 * COMMAND_SECONDS  # what was seen longer ago says nothing
+SLOW_SECONDS = 45.0  # since its last status, a silent server stays in DNS: all may be slow at once
 ALONE_SECONDS = 15.0  # without Consul a node with data starts all the same
 
 TOKEN = Path("/secrets/kolla/consul_token")
@@ -67,6 +68,7 @@ class Supervisor(Daemon):
         self._since = time.monotonic()
         self._changed = threading.Event()
         self._calm = False
+        self._served = float("-inf")
 
     def start(self) -> None:
         self._server.clean()
@@ -112,6 +114,8 @@ class Supervisor(Daemon):
         if self.stalled:
             return super().health(path)
         if self._own.phase is not Phase.RUNNING:
+            if self._server.silent and time.monotonic() - self._served < SLOW_SECONDS:
+                return 429, "the server is slow to respond"
             return 503, self._decision.why or "starting"
         if path == "/metrics":
             return 200, json.dumps(self._server.metrics())
@@ -124,6 +128,8 @@ class Supervisor(Daemon):
     def cycle(self) -> None:
         self._changed.clear()
         self._own, self._calm = self._server.observe(), False
+        if self._own.phase is Phase.RUNNING:
+            self._served = time.monotonic()
         try:
             now, entries = self._look()
             self._remember(now, entries)

@@ -82,6 +82,9 @@ class Server:
         self._joins = ""  # a member of the cluster that it is joining
         self._imported = ""
         self._leaderless: frozenset[str] = frozenset()
+        self._there: tuple[str, ...] = ()
+        self.silent = False
+        """It gave no status at the last look."""
 
     def observe(self) -> Node:
         """How this node is. Raises `SystemExit` when the server has ended by itself."""
@@ -95,6 +98,7 @@ class Server:
                 write_durably(FAILED_STARTS, str(failed + 1))
             sys.exit(f"bob: the server exited with status {code}")
         found = self._ask("status", ASK_SECONDS)
+        self.silent = not found
         if not found.get("running"):
             waits = found.get("waits") or (self._ran and found.get("booting") is False)
             phase = Phase.WAITING if waits else Phase.STARTING
@@ -116,6 +120,9 @@ class Server:
             FAILED_STARTS.unlink()
         names = ("members", "there", "lacking", "alarms", "vhosts_down")
         lists: dict[str, Any] = {name: tuple(sorted(found[name])) for name in names}
+        # A member that is connected, but slow, stays what it was.
+        slow = set(found.get("slow", ())).intersection(self._there)
+        lists["there"] = self._there = tuple(sorted({*lists["there"], *slow}))
         # A new queue is briefly without a leader. Only those count that stay so.
         leaderless = frozenset(found["leaderless"])
         self._leaderless = leaderless & (self._leaderless or leaderless)

@@ -47,6 +47,7 @@ class Server:
     def __init__(self, node: Node) -> None:
         self.node = node
         self.done: list[str] = []
+        self.silent = False
 
     def observe(self) -> Node:
         return self.node
@@ -110,6 +111,16 @@ def test_without_consul_who_has_data_starts_and_nobody_else(
             each.cycle()
     assert (holder._server.done, empty._server.done) == (["start"], [])
     assert empty.health("/")[0] == 503
+
+
+def test_a_slow_server_stays_in_dns_for_a_while(monkeypatch, clock) -> None:
+    mine = program(monkeypatch, ME, Node(Phase.RUNNING, (ME,), (ME,)), Keys())
+    mine.cycle()
+    mine._server.node, mine._server.silent = Node(Phase.STARTING, (ME,)), True
+    mine.cycle()
+    assert mine.health("/")[0] == 429
+    clock[0] += module.SLOW_SECONDS
+    assert mine.health("/")[0] == 503
 
 
 def test_the_check_tells_who_serves_and_who_makes_senders_wait(

@@ -1,0 +1,41 @@
+"""One of three real RabbitMQ servers is frozen."""
+
+import os
+import signal
+import time
+from pathlib import Path
+
+import pytest
+
+from bob.waiting import wait_for
+from sidecars.rabbitmq.server import ASK_SECONDS
+from tests.contract.sidecars.rabbitmq.site import Site
+
+pytestmark = [pytest.mark.full, pytest.mark.timeout(900)]
+
+
+def server_below(pid):
+    """The process id of the Erlang VM among a process's descendants."""
+    if Path(f"/proc/{pid}/comm").read_text().startswith("beam"):
+        return pid
+    files = Path(f"/proc/{pid}/task").glob("*/children")
+    children = (int(each) for file in files for each in file.read_text().split())
+    return next(filter(None, map(server_below, children)), None)
+
+
+def test_the_others_keep_passing_their_checks(tmp_path):
+    with Site(tmp_path) as site:
+        site.power_on()
+        site.wait_for()
+        *others, frozen = site.nodes.values()
+        server = server_below(frozen.process.pid)
+        os.kill(server, signal.SIGSTOP)
+        try:
+            wait_for(lambda: frozen.name not in site.serving(), what="its check fails", deadline=60)
+            ends = time.monotonic() + 4 * ASK_SECONDS
+            while time.monotonic() < ends:
+                assert site.serving() == [each.name for each in others]
+                time.sleep(0.5)
+        finally:
+            os.kill(server, signal.SIGCONT)
+        site.wait_for()
