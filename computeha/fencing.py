@@ -49,7 +49,8 @@ class Blocklist:
 @dataclass(frozen=True, slots=True)
 class Shutout:
     """Which addresses Ceph is to be told to refuse from now on, and which no more. With neither it
-    is only asked."""
+    is only asked. The OSDs at the addresses in `down` are marked down first."""
 
     block: tuple[str, ...] = ()
     free: tuple[str, ...] = ()
+    down: tuple[str, ...] = ()

@@ -25,6 +25,7 @@ from bob.storage.pools import Pools
 from bob.storage.sensing import look
 from bob.storage.trash import PurgeSchedule
 from bob.waiting import Deadline, sleep
+from computeha import ceph as compute_ha
 
 CONFIGURE, PACKAGES = "configure", "packages"  # tasks of agents
 NAMES = (
@@ -154,7 +155,7 @@ class Capabilities(Step[OperationContext]):
             record.ceph(context).ask(Ask("auth caps", {"entity": user, "caps": caps}))
 
     def _stale(self, context: OperationContext) -> list[str]:
-        ceph, users = record.ceph(context), sorted({*files.CLIENTS.values()})
+        ceph, users = record.ceph(context), sorted({*files.CLIENTS.values(), compute_ha.USER})
         return [u for u in users if ceph.get("auth get", entity=u)[0]["caps"] != files.CAPS[u]]
 
 

@@ -124,8 +124,9 @@ class CephStorage:
         fresh = [wish for at, wish in self._wants.values() if now - at < FRESH_SECONDS]
         block = tuple(sorted({address for wish in fresh for address in wish.block}))
         free = tuple(sorted({address for wish in fresh for address in wish.free} - set(block)))
+        down = tuple(sorted({address for wish in fresh for address in wish.down}))
         again = AGAIN_SECONDS if fresh else CALM_SECONDS
-        return Shutout(block, free) if block or free or now - looked >= again else None
+        return Shutout(block, free, down) if block or free or now - looked >= again else None
 
     def ask(self, wish: Shutout) -> None:
         """Tell Ceph and note what it answers. What goes wrong is told in `trouble`."""
@@ -146,7 +147,7 @@ class CephStorage:
         """The answer, and what was said besides."""
         question = {
             "config": str(self._files[0]), "keyring": str(self._files[1]), "user": USER,
-            "namespace": NAMESPACE, "block": wish.block, "free": wish.free,
+            "namespace": NAMESPACE, "block": wish.block, "free": wish.free, "down": wish.down,
             "seconds": LASTING_SECONDS, "wait": WAIT_SECONDS,
         }  # fmt: skip
         ended = attempt(*self._argv, text=json.dumps(question), seconds=ANSWER_SECONDS)

@@ -1,9 +1,9 @@
 """Changes Ceph's blocklist, and finds out whether all of Ceph goes by it.
 
 Started with the Python of the host and nothing of ours. Reads one JSON object: `config`, `keyring`,
-`user` and `namespace`, the addresses to `block` for `seconds` and those to `free`, and for how long
-to `wait` for an answer. Writes one: the `addresses` on the list, those that it was `told` to block,
-and whether they are `refused` everywhere.
+`user` and `namespace`, the addresses to `block` for `seconds` and those to `free`, those whose OSDs
+are `down`, and for how long to `wait` for an answer. Writes one: the `addresses` on the list, those
+that it was `told` to block, and whether they are `refused` everywhere.
 
 Placement groups learn of a change one after the other, and a client of the new map is answered by
 none that has an older one. So we look for an object in each of them: whoever was put on the list
@@ -50,6 +50,8 @@ def main() -> None:
 def carry_out(cluster: Any, asked: dict[str, Any]) -> dict[str, Any]:
     """Change the list, read it, and see who goes by it."""
     told = []
+    if asked["down"]:
+        mark_down(cluster, asked["down"])
     for address in asked["block"]:
         words = {"blocklistop": "add", "addr": spelled(address), "expire": asked["seconds"]}
         code, _, said = command(cluster, "osd blocklist", **words)
@@ -66,6 +68,25 @@ def carry_out(cluster: Any, asked: dict[str, Any]) -> dict[str, Any]:
     found = [entry.removesuffix(WHOLE) for entry in known["blocklist"] if entry.endswith(WHOLE)]
     refused = bool(told) and everybody_knows(cluster, known["pools"], asked)
     return {"addresses": [each.strip("[]") for each in found], "told": told, "refused": refused}
+
+
+def mark_down(cluster: Any, addresses: list[str]) -> None:
+    """Mark the OSDs at these addresses down, without waiting for their heartbeat grace.
+
+    One that lives marks itself up again. If Ceph refuses, the grace applies.
+    """
+    code, text, _ = command(cluster, "osd dump", format="json")
+    if not code and (ids := osds_at(json.loads(text)["osds"], addresses)):
+        command(cluster, "osd down", ids=ids)
+
+
+def osds_at(osds: list[dict[str, Any]], addresses: list[str]) -> list[str]:
+    """Return the ids of the OSDs that are up at one of the addresses."""
+    return [
+        str(each["osd"])
+        for each in osds
+        if each["up"] and each["public_addr"].rpartition(":")[0].strip("[]") in addresses
+    ]
 
 
 def command(cluster: Any, prefix: str, **words: Any) -> tuple[int, bytes, str]:

@@ -111,10 +111,11 @@ def _fencing(situation: Situation, now: float, patience: Patience) -> Record:
         if situation.cut_off and not situation.hands_off:
             return replace(record, stage=Stage.EVACUATING, proof=situation.cut_off, cut_off=True)
         # Nothing follows from a proof then, and who is off cannot come back by itself.
-        due = now - situation.entered >= patience.kill and (
-            record.manual or not situation.hands_off
-        )
-        blocked = _blocked(situation) if due else record.blocked
+        may = record.manual or not situation.hands_off
+        due = may and now - situation.entered >= patience.kill
+        # A silent host cannot obey, so Ceph need not wait for that.
+        early = may and situation.is_silent(now) and not record.unheard
+        blocked = _blocked(situation) if due or early else record.blocked
         return replace(
             record,
             held="there is no proof yet that its VMs are dead",
@@ -353,7 +354,7 @@ def shutout(situation: Situation, blocklist: Blocklist, now: float) -> Shutout |
         or blocklist.refused.get(address, float("-inf")) < since
     )  # fmt: skip
     if due:
-        return Shutout(block=due)
+        return Shutout(block=due, down=due if situation.is_silent(now) else ())
     settled = record.stage is Stage.FENCED and (record.manual or not situation.waits_for_us)
     silent = situation.heard is not None and situation.heard.is_late(now)
     return Shutout() if not settled and (silent or situation.waits_for_us) else None

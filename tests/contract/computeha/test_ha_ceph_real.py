@@ -139,3 +139,25 @@ def test_a_host_that_is_shut_out_writes_nothing_any_more(tmp_path: Path) -> None
 
     programs()  # from where there are other networks
     in_own_network(network)
+
+
+def test_the_osds_of_a_silent_host_are_marked_down_and_a_live_one_returns(tmp_path: Path) -> None:
+    def scene(ceph: SmallCeph) -> None:
+        def up() -> list[int]:
+            return [each["osd"] for each in ceph.get("osd dump")["osds"] if each["up"]]
+
+        storage = storage_of(ceph)
+        ceph.signal("osd1", signal.SIGSTOP)
+        storage.ask(Shutout(down=(OTHER,)))
+        assert up() == [0, 1]
+        storage.ask(Shutout(down=(ADDRESS,)))
+        assert (storage.trouble, 1 in up()) == ("", False)
+        wait_for(lambda: up() == [0], what="the live OSD", deadline=SOON, interval=0.2)
+        ceph.signal("osd1", signal.SIGCONT)
+
+    def network() -> None:
+        with another_host():
+            with_ceph(tmp_path, scene)
+
+    programs()
+    in_own_network(network)

@@ -29,6 +29,7 @@ class CephTruth:
         self.mons = self.obeys = True
         self.entries: dict[str, tuple[float, float]] = {}  # since when, and until when
         self.behind: dict[str, float] = {}  # OSDs that hear clients, and no monitor
+        self.marked: dict[str, float] = {}  # when an OSD was last marked down
         self.elsewhere: set[str] = set()
         self.address = {host: f"10.0.0.{number}" for number, host in enumerate(world.hosts, 1)}
         self.used = {host: {address} for host, address in self.address.items()}
@@ -52,7 +53,8 @@ class CephTruth:
     def is_up(self, osd: str) -> bool:
         """For the monitors."""
         silent = self._world.gossip["storage"].silent_since.get(osd, NEVER)
-        return self._world.turns.now - silent < GRACE_SECONDS
+        marked = silent <= self.marked.get(osd, -NEVER)  # one that hears of it comes up again
+        return not marked and self._world.turns.now - silent < GRACE_SECONDS
 
     def ask(self, server: str, wish: Shutout) -> Answer | None:
         """What a server is answered; None for nothing. Commands may be carried out all the same."""
@@ -66,6 +68,7 @@ class CephTruth:
             return None
         if not self.obeys:
             return Answer(frozenset(self.entries))
+        self.marked |= {osd: now for osd in world.hosts if self.address[osd] in wish.down}
         for address in wish.block:
             if address not in self.entries:
                 world.tell(f"{server}: Ceph refuses {address}")

@@ -5,21 +5,24 @@ from __future__ import annotations
 import json
 import sys
 import time
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from computeha.ceph.blocklist import Answer, CephStorage, noted
-from computeha.ceph.child import names
+from computeha.ceph.child import names, osds_at
+from computeha.config import Action, Patience
 from computeha.fencing import LASTING_SECONDS, Blocklist, Shutout
-from computeha.leader.decide import shutout
+from computeha.leader.decide import decide, shutout
 from computeha.leader.situation import RENEW_SECONDS, Evidence, cannot_write
-from computeha.model import Phase, Stage
-from tests.unit.computeha.ha_samples import NOW, case, heard, record
+from computeha.model import Link, Phase, Stage
+from tests.unit.computeha.ha_samples import NOW, case, heard, record, verdict
 
 A, B = "10.0.0.1", "10.0.0.2"
 LIST = Blocklist(NOW, frozenset({A, B}), {A: NOW - 5, B: NOW - 5})
+SILENT = (Link.DOWN,) * 3
 LOST = {"ceph_addresses": (A,), "ceph_vms": ("a",)}
 
 
@@ -72,6 +75,27 @@ def test_ceph_is_told_until_it_says_so_and_again_before_the_entry_ends() -> None
     assert shutout(found, Blocklist(), NOW) == Shutout(block=(A,))
     assert shutout(found, LIST, NOW) == Shutout()
     assert shutout(found, LIST, NOW + RENEW_SECONDS) == Shutout(block=(A,))
+
+
+@pytest.mark.parametrize(
+    ("links", "unheard", "at_once"),
+    [(SILENT, False, True), (SILENT, True, False), ((Link.UP, Link.DOWN, Link.DOWN), False, False)],
+)
+def test_only_a_host_that_is_silent_everywhere_is_blocklisted_at_once(links, unheard, at_once):
+    found = case(
+        record=record(unheard=unheard), heard=heard(8, **LOST), entered=NOW,
+        state=verdict(Action.FENCE, links=links), ceph_addresses=(A,),
+    )  # fmt: skip
+    after = decide(found, NOW, 0.0, 1, Patience())
+    assert (after.blocked, after.switched_off) == ((A,) if at_once else (), False)
+    wish = shutout(replace(found, record=replace(after, blocked=(A,))), Blocklist(), NOW)
+    assert wish == Shutout(block=(A,), down=(A,) if links == SILENT else ())
+
+
+def test_osds_are_found_by_address() -> None:
+    places = [(f"{A}:6801/7", 1), (f"{A}0:6801/7", 1), (f"{A}:6805/7", 0), ("[fd00::1]:6801/7", 1)]
+    osds = [{"osd": n, "public_addr": at, "up": up} for n, (at, up) in enumerate(places)]
+    assert osds_at(osds, [A, "fd00::1"]) == ["0", "3"]
 
 
 def test_ceph_takes_a_host_again_only_after_a_new_boot() -> None:
