@@ -20,6 +20,7 @@ from bob.election import BOOT_CLOCK, Elector, SessionFile, Timing
 from bob.errors import BobError
 from bob.incidents.recording import Recorder
 from bob.keys import CLUSTER_KEY, NODES
+from bob.monitoring.silent_agents import SilentAgents
 from bob.operations.duty import duties
 from bob.provision import nomad_config
 from bob.provision.agent_config import AgentConfig
@@ -71,6 +72,7 @@ class Leading:
         nomad = partial(self._nomad, unfenced)
         self._pruner = Pruner(agents, nomad)
         self._monitoring = Monitoring(config, unfenced, nomad, self._elector, self._robot.repairs)
+        self._silent_agents = SilentAgents(mgmt, self._nomad, self.leads)
         self._incidents = Recorder(self._networks, self.leads, self._elector.commit)
         self._web = WebUnit(config.node, unfenced)
         self._robot_over = threading.Event()
@@ -84,6 +86,7 @@ class Leading:
             "forgetting": self._pruner.run,
             "cloud-audit": self._auditor.run,
             **self._monitoring.works(),
+            **paced("silent agents", self._silent_agents.step),
             **paced("incidents", self._incidents.step),
             **paced("web console", self._web.step),
             **repeated("storage", self._storage.look, reporting.SECONDS, (Exception,)),

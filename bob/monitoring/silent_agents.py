@@ -1,0 +1,107 @@
+"""Reports nova-compute and Neutron's agent where they run, but OpenStack gets no heartbeat.
+
+A host's own probes cannot see that: the process works, and only its way through RabbitMQ is broken.
+The leader makes one request each to Nova and Neutron per minute.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from typing import Any
+
+from bob.clients.consul import Consul, MemberStatus
+from bob.clients.nomad import Nomad
+from bob.cloud.plan import COMPUTE
+from bob.errors import BobError
+from bob.keys import EVACUATION_KEY, SERVICES
+from bob.monitoring import documents
+from bob.projects.api import Client
+from bob.services.catalogue import own_catalogue
+from bob.services.openstack import environment, login_of
+from computeha.evacuation.nova import host_name
+from healthcheck.findings import Finding, Level
+from sidecars.compute import units
+
+CALM_SECONDS, SUSPECT_SECONDS = 60.0, 15.0
+REPORT_SECONDS = 90.0  # on top of OpenStack's own timeout: a host may just have booted
+LISTED = 10
+SUBJECT = "heartbeats"
+OVS_AGENT = "neutron-openvswitch-agent"
+SERVERS = {units.COMPUTE: "Nova", units.SWITCH: "Neutron"}
+
+Agent = tuple[str, str]
+"""A host and a unit."""
+Json = Mapping[str, Any]
+
+
+def silent(services: Sequence[Json], agents: Sequence[Json], alive: Collection[str]) -> set[Agent]:
+    """Return those without a heartbeat, on live hosts that are meant to take VMs. Pure."""
+    serving = {
+        host: each["state"]
+        for each in services
+        if (host := host_name(each["host"])) in alive
+        and each.get("status") == "enabled"
+        and not each.get("forced_down")
+    }
+    dead = {host_name(each["host"]) for each in agents if not each["alive"]}
+    return {(host, units.COMPUTE) for host, state in serving.items() if state == "down"} | {
+        (host, units.SWITCH) for host in dead & serving.keys()
+    }
+
+
+def judge(since: Mapping[Agent, float], now: float) -> Iterator[Finding]:
+    """Yield a finding for each that has been silent for too long. Pure."""
+    late = sorted(agent for agent, at in since.items() if now - at >= REPORT_SECONDS)
+    for host, unit in late[:LISTED]:
+        yield Finding(
+            Level.WARNING, SUBJECT,
+            f"{SERVERS[unit]} gets no heartbeat from {unit} on {host}, so no VM can start there",
+            f"On {host}: journalctl -u {unit} -n 50; systemctl restart {unit}. If it is on all "
+            "hosts: bob service logs rabbitmq",
+            about=(f"{host}/{unit}",), members=(f"{unit} on {host}",),
+        )  # fmt: skip
+    if rest := late[LISTED:]:
+        what = f"{len(rest)} more agents send no heartbeat"
+        yield Finding(Level.CRITICAL, SUBJECT, what, "bob service logs rabbitmq")
+
+
+class SilentAgents:
+    """`consul` needs the rights of the robot."""
+
+    def __init__(
+        self, consul: Consul, nomad: Callable[[], Nomad], leads: Callable[[], bool]
+    ) -> None:
+        self._consul = consul
+        self._nomad = nomad
+        self._leads = leads
+        self._api: Client | None = None
+        self._since: dict[Agent, float] = {}
+
+    def step(self) -> float:
+        """Look once if this agent leads; return the seconds until the next. Raises `BobError`."""
+        if not self._leads():
+            self._since = {}
+            return CALM_SECONDS
+        if self._consul.kv.get(EVACUATION_KEY):
+            return CALM_SECONDS  # Nova is needed for that
+        found, now = self._look(), time.monotonic()
+        self._since = {agent: self._since.get(agent, now) for agent in found}
+        documents.report(self._consul, SUBJECT, *judge(self._since, now))
+        return SUSPECT_SECONDS if found else CALM_SECONDS
+
+    def _look(self) -> set[Agent]:
+        """Find none while an API fails, which has its own check."""
+        if self._consul.kv.get(SERVICES + COMPUTE) is None:
+            return set()
+        alive = {m.name for m in self._consul.agent.members() if m.status is MemberStatus.ALIVE}
+        try:
+            if self._api is None:
+                admin = environment(own_catalogue(), self._consul, self._nomad().variables)
+                self._api = Client(login_of(self._consul, admin))
+            services = self._api.listed("compute", "/os-services", "services", binary=units.COMPUTE)
+            agents = self._api.listed("network", "/agents", "agents", binary=OVS_AGENT)
+        except BobError:
+            self._api = None  # the password may have changed
+            return set()
+        return silent([each for each in services if "state" in each], agents, alive)
