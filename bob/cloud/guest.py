@@ -19,8 +19,10 @@ from typing import IO
 
 from bob.errors import Permanent, PreflightRefused
 from bob.images import building, store
+from bob.images.model import Recipe
 from bob.images.recipes import Recipes
 from bob.images.store import Layer
+from bob.machine import apt
 from bob.machine.caching import Say, build_once
 from bob.toolchain.children import ChildFailed, Children
 
@@ -30,9 +32,10 @@ PROPERTIES = {
     "os_distro": "debian", "os_version": "12", "os_admin_user": USER, "architecture": "x86_64",
     # The kernel for clouds sees the configuration drive on no other bus of a modern computer.
     "hw_cdrom_bus": "scsi", "hw_scsi_model": "virtio-scsi",
-    "hw_qemu_guest_agent": "yes",
+    "hw_qemu_guest_agent": "yes", "hw_watchdog_action": "pause",
 }  # fmt: skip
 FINISHED = "finished-packets"  # key of a virtual machine's metadata; see guest.sh
+KERNEL, OLD_KERNEL = "linux-image-6.12-cloud-amd64", "linux-image-cloud-amd64"
 DISK = "disk.qcow2"
 SCRIPT = "guest.sh"
 SECONDS = 900.0  # a minute on a quiet machine
@@ -66,8 +69,19 @@ def ensure(say: Say) -> Path:
     return target / DISK
 
 
+class _Recipes(Recipes):
+    """Debian has the newer kernel only among its security updates, which a mirror may lack."""
+
+    def recipe(self, name: str) -> Recipe:
+        found = super().recipe(name)
+        if apt.security_mirror():
+            return found
+        packages = tuple(OLD_KERNEL if each == KERNEL else each for each in found.packages)
+        return found.model_copy(update={"packages": packages})
+
+
 def _recipes() -> Recipes:
-    return Recipes(resources.files("images") / "disks")
+    return _Recipes(resources.files("images") / "disks")
 
 
 def _folder(layer: Layer) -> Path:

@@ -236,6 +236,24 @@ chroot . systemctl --quiet mask modprobe@.service e2scrub_reap.service e2scrub_a
 mkdir -p etc/systemd/system/ssh.service.d
 printf '[Service]\nExecStartPre=\n' > etc/systemd/system/ssh.service.d/quick.conf
 
+# Unlike systemd, wd_keepalive never waits for the disk, so a storage outage resets no VM.
+printf '%s\n' 'watchdog-device = /dev/watchdog' 'watchdog-timeout = 60' 'interval = 10' \
+    'realtime = yes' >> etc/watchdog.conf
+chroot . systemctl --quiet mask watchdog.service
+cat > etc/systemd/system/wd_keepalive.service <<'END'
+[Unit]
+Description=Feed the watchdog
+
+[Service]
+Type=forking
+PIDFile=/run/wd_keepalive.pid
+ExecStart=/usr/sbin/wd_keepalive
+Restart=on-failure
+OOMScoreAdjust=-1000
+END
+echo 'KERNEL=="watchdog0", TAG+="systemd", ENV{SYSTEMD_WANTS}+="wd_keepalive.service"' \
+    > etc/udev/rules.d/90-keepalive.rules
+
 # Only what the disk needs: to look for every device takes as long as the kernel's own start.
 printf 'MODULES=list\nCOMPRESS=gzip\nFSTYPE=ext4\n' > etc/initramfs-tools/conf.d/disk
 printf '%s\n' virtio_pci virtio_blk virtio_scsi sd_mod sr_mod virtio_net > etc/initramfs-tools/modules
@@ -253,9 +271,10 @@ mount --bind /dev dev
 chroot . update-initramfs -u > /dev/null
 umount proc dev
 
+# The watchdog fires first, so that the host reports a panic. The timeout is for VMs without one.
 mkdir -p boot/grub
 cat > boot/grub/grub.cfg <<'END'
-linux /vmlinuz root=LABEL=root ro console=tty0 console=ttyS0,115200 quiet panic=10
+linux /vmlinuz root=LABEL=root ro console=tty0 console=ttyS0,115200 quiet panic=180
 initrd /initrd.img
 boot
 END

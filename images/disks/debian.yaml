@@ -1,7 +1,7 @@
 title: Debian 12 for virtual machines, with cloud-init
 debian: bookworm
 packages:
-  - linux-image-cloud-amd64
+  - linux-image-6.12-cloud-amd64  # 6.1 lacks the driver of the watchdog
   - initramfs-tools
   - grub-pc-bin
   - grub-common
@@ -15,6 +15,7 @@ packages:
   - cloud-init
   - cloud-guest-utils
   - qemu-guest-agent
+  - watchdog
   - fdisk
   - iproute2
   - iputils-ping

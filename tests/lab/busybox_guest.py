@@ -45,8 +45,9 @@ def disk(directory: Path, option: str = "") -> Path:
         f"""mkdir -p root/bin esp/EFI/BOOT esp/loader/entries
         install init root; cp /bin/busybox root/bin
         for each in {MODULES}; do
-          find {debian}/usr/lib/modules -name $each.ko -exec cp -t root {{}} +
+          find {debian}/usr/lib/modules -name "$each.ko*" -exec cp -t root {{}} +
         done
+        find root -name '*.ko.xz' -exec busybox unxz {{}} +
         (cd root; find . | busybox cpio -o -H newc) >esp/initrd
         cp {debian}/boot/vmlinuz-* esp/linux
         cp /usr/lib/systemd/boot/efi/systemd-bootx64.efi esp/EFI/BOOT/BOOTX64.EFI

@@ -61,6 +61,7 @@ def disk(directory: Path) -> Path:
           chroot {debian} env LD_TRACE_LOADED_OBJECTS=1 $each
         done | grep -o '/[^ ]*' | sort -u)
         chroot {debian} tar -ch {PROGRAMS} $libraries $(cat ram/modules) | tar -xC ram
+        find ram -name '*.ko.xz' -exec busybox unxz {{}} +; sed -i 's/[.]xz$//' ram/modules
         (cd ram; find . | busybox cpio -o -H newc) >boot/initrd
         cp {debian}/boot/vmlinuz-* boot/linux; cp grub.cfg boot
         chroot {debian} grub-mkimage -O i386-pc -p '(hd0,msdos1)/' \\
