@@ -51,7 +51,7 @@ class Daemon:
         self._began = time.time()
         self._sensor = NodeSensor(config)
         self._facts: NodeFacts | None = None
-        self._supervisor = Supervisor(config, lambda: self._facts)
+        self._supervisor = Supervisor(config, consul, lambda: self._facts)
         # Started by hand, it restarts nothing.
         self._supervises = os.environ.get("RUNTIME_DIRECTORY") == str(run_dir)
         self._report = Report(consul, config.node, NODECHECK, f"{records.NODES}{config.node}")

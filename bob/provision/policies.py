@@ -33,6 +33,7 @@ from bob.keys import (
     HA_SIGHTINGS,
     HEALTH,
     HEALTH_NOMAD_TOKEN_KEY,
+    HEALTH_PAUSES,
     HISTORY,
     LEADER_KEY,
     NODES,
@@ -128,6 +129,7 @@ def health_policy(node: str, network: NetworkName) -> Policy:
     if network is NetworkName.MGMT:
         rules += [
             ("key", f"{HEALTH}nodes/{node}", "write"),
+            ("key", f"{HEALTH_PAUSES}{node}", "write"),
             ("key", COLLECTOR_KEY, "read"),
             ("service", "nodecheck", "write"),
             ("session", node, "write"),

@@ -23,6 +23,7 @@ from bob.clients.consul import Consul
 from bob.clients.nomad import Nomad
 from bob.clients.nomad.state import Reservations
 from bob.cloud import crashes
+from bob.daemon import vm_pauses
 from bob.daemon.codec import Shelf
 from bob.errors import BobError
 from bob.metering.usage import Prices
@@ -103,6 +104,7 @@ class Records:
     prices: Prices | None = None
     ha_history: Sequence[Record] = ()
     crashes: Sequence[Crash] = ()
+    pauses: Mapping[str, vm_pauses.Pauses] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)
@@ -206,7 +208,7 @@ class Site:
             overview.overview(consul, time.time()), list(filter(None, newest)), pending(consul),
             approvals.read_all(consul), Prices(**prices) if prices else None,
             list(Shelf(Record, keys.HA_HISTORY).read(consul.kv.list(keys.HA_HISTORY)).values()),
-            crashes.history(consul),
+            crashes.history(consul), vm_pauses.read_all(consul),
         )  # fmt: skip
 
     def backups(self) -> dict[str, tuple[str, Backup]]:

@@ -7,17 +7,20 @@ files in /run tell the reason without a call.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator
+import time
+from collections import deque
+from collections.abc import Callable, Collection, Iterator
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 from bob import logs
+from bob.daemon.vm_pauses import IO_ERROR, KEPT, WATCHDOG, Pause
 from bob.errors import BobError
 from bob.machine.programs import run
 from healthcheck.findings import Finding, Level
 
 RUNNING = Path("/run/libvirt/qemu")
-IO_ERROR, WATCHDOG = "ioerror", "watchdog"
 PAUSED = re.compile(rf"<domstatus state='paused' reason='({IO_ERROR}|{WATCHDOG})'")
 UUID = re.compile(r"<uuid>([0-9a-f-]{36})</uuid>")
 VERBS = {IO_ERROR: ("resume",), WATCHDOG: ("reset", "resume")}
@@ -31,19 +34,26 @@ def virsh(verb: str, vm: str) -> None:
 
 
 class PausedVms:
-    """`step` belongs to one thread, `findings` to any."""
+    """`record` stores a pause that has ended, or raises `BobError`.
+
+    `step` belongs to one thread, `findings` to any.
+    """
 
     def __init__(
         self,
         now: Callable[[], float],
+        record: Callable[[Pause], None],
         running: Path = RUNNING,
         act: Callable[[str, str], None] = virsh,
     ) -> None:
         self._now = now
+        self._record = record
         self._running = running
         self._act = act
         self._files: dict[Path, tuple[int, str, str]] = {}
         self._resets: dict[str, float] = {}
+        self._open: dict[str, Pause] = {}
+        self._ended = deque[Pause](maxlen=KEPT)
         self.findings: tuple[Finding, ...] = ()
 
     def step(self) -> None:
@@ -51,7 +61,9 @@ class PausedVms:
         paused, now = self._look(), self._now()
         self._resets = {vm: at for vm, at in self._resets.items() if now - at < REPORT_SECONDS}
         self.findings = tuple(judge(paused, self._resets))
+        self._close(paused)
         for vm, reason in paused.items():
+            pause = self._open.setdefault(vm, Pause(vm, reason, time.time(), 0.0))
             try:
                 for verb in VERBS[reason]:
                     self._act(verb, vm)
@@ -59,8 +71,18 @@ class PausedVms:
                 logs.get().warning("VM not resumed", vm=vm, reason=reason, error=str(error))
                 continue
             logs.get().warning("VM resumed", vm=vm, reason=reason)
+            self._open[vm] = replace(pause, back=time.time())
             if reason == WATCHDOG:
                 self._resets[vm] = now
+        with suppress(BobError):  # the next step tries again
+            while self._ended:
+                self._record(self._ended[0])
+                self._ended.popleft()
+
+    def _close(self, paused: Collection[str]) -> None:
+        """A pause has ended with the last resume, if the VM has not paused again since."""
+        over = [self._open.pop(vm) for vm in list(self._open) if vm not in paused]
+        self._ended.extend(each for each in over if each.back)
 
     def _look(self) -> dict[str, str]:
         """Return the reason of each paused VM by its id."""

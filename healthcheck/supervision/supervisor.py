@@ -5,11 +5,13 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 from math import inf
 from pathlib import PurePosixPath
 
 from bob import logs
-from bob.daemon import host_faults
+from bob.clients.consul import Consul
+from bob.daemon import host_faults, vm_pauses
 from bob.daemon.host_faults import HostFaults
 from bob.daemon.parts import Beat, Works, paced
 from bob.errors import BobError
@@ -39,7 +41,9 @@ FULL_BYTES = 256 * 2**20
 class Supervisor:
     """`facts` returns what the node's other probes have found."""
 
-    def __init__(self, config: HealthConfig, facts: Callable[[], NodeFacts | None]) -> None:
+    def __init__(
+        self, config: HealthConfig, consul: Consul, facts: Callable[[], NodeFacts | None]
+    ) -> None:
         self._facts = facts
         self._systemd = Systemd(Children(), daemons.unit_names(config))
         self._pings = daemons.pings_of(config)
@@ -48,7 +52,7 @@ class Supervisor:
         self._looked = inf
         self._client = storage.Client()
         self._storage = storage.Storage()
-        self._paused = PausedVms(time.monotonic)
+        self._paused = PausedVms(time.monotonic, partial(vm_pauses.append, consul, config.node))
 
     @property
     def works(self) -> Works:

@@ -13,6 +13,16 @@ MARKS = [
     pytest.mark.vms, pytest.mark.alone, pytest.mark.full, pytest.mark.timeout(3 * BUILD_SECONDS),
 ]  # fmt: skip
 TINY = ("--image", "tiny", "--memory", "128MB", "--disk", "1", "--no-wait")
+# Ceph's clients on this host get nowhere, while its daemons, which run as ceph, work.
+BLACK_HOLE = """nft -f - <<END
+table inet black_hole {
+  chain out {
+    type filter hook output priority 0
+    meta skuid != ceph tcp dport 6800-7300 meta length > 1000 drop
+  }
+}
+END"""
+NO_BLACK_HOLE = "nft delete table inet black_hole"
 
 
 def tiny(cloud: Cloud, key: str, *words: str) -> list[dict]:

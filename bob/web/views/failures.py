@@ -8,6 +8,7 @@ from typing import Annotated
 
 from fastapi import Query
 
+from bob.daemon.vm_pauses import IO_ERROR, WATCHDOG
 from bob.incidents.record import Failure
 from bob.incidents.timeline import Timeline, timeline
 from bob.web.site import Records, Tasks
@@ -19,6 +20,7 @@ from computeha.model import ending
 from computeha.restart.facts import Recovery
 
 INCIDENTS = 10
+PAUSED = {IO_ERROR: "paused by an I/O error", WATCHDOG: "the guest hung or panicked"}
 Target = Annotated[
     str, Query(max_length=200, description="HOST, zone:ZONE, network:NETWORK or HOST/NETWORK.")
 ]
@@ -44,6 +46,7 @@ class CrashedVm:
     host: str
     seconds: float | None
     why: str
+    cause: str = "QEMU crashed"
 
 
 @dataclass(frozen=True)
@@ -92,11 +95,23 @@ def timelines(visit: Visit, failures: Sequence[Failure]) -> list[Timeline]:
 def incidents(visit: AsAdmin, page: Number = 1) -> Incidents:
     """What failed, the proof, what Bob did, and each VM's downtime."""
     found, paging = cut(visit.need(visit.state.healing).failures[::-1], page, INCIDENTS)
+    records = visit.read(visit.state.records) or Records()
     crashes = [
         CrashedVm(
             each.at, each.name or each.vm, each.host,
             round(each.back - each.at, 1) if each.recovery is Recovery.RUNNING else None, each.why,
         )
-        for each in reversed((visit.read(visit.state.records) or Records()).crashes)
+        for each in records.crashes
     ]  # fmt: skip
+    vms = visit.state.vms.get() if records.pauses else None
+    names = {each.id: each.name for each in vms.ordered} if vms else {}
+    crashes += (
+        CrashedVm(
+            each.at, names.get(each.vm, each.vm), host, round(each.back - each.at, 1), "",
+            PAUSED.get(each.reason, each.reason),
+        )
+        for host, known in records.pauses.items()
+        for each in known.pauses
+    )  # fmt: skip
+    crashes.sort(key=lambda each: -each.at)
     return Incidents(timelines(visit, found), paging, crashes)

@@ -5,9 +5,11 @@ from contextlib import contextmanager
 
 import pytest
 
+from bob.daemon import vm_pauses
 from tests.lab import ssh_guest
 from tests.lab.clouds import BUILD_SECONDS, new_key
-from tests.lab.everyday import inside, removing_new_vms, run, shown
+from tests.lab.end_state import consul
+from tests.lab.everyday import BLACK_HOLE, NO_BLACK_HOLE, inside, removing_new_vms, run, shown
 from tests.lab.harness import LONG, await_true
 
 pytestmark = [
@@ -16,15 +18,6 @@ pytestmark = [
 ]  # fmt: skip
 VM, HOST = "patient", "n3"
 BOOT_ID = "sync; cat /proc/sys/kernel/random/boot_id"
-# Ceph's clients on this host get nowhere, while its daemons, which run as ceph, work.
-BLACK_HOLE = """nft -f - <<END
-table inet black_hole {
-  chain out {
-    type filter hook output priority 0
-    meta skuid != ceph tcp dport 6800-7300 meta length > 1000 drop
-  }
-}
-END"""
 
 
 @pytest.fixture(scope="module")
@@ -83,7 +76,7 @@ def test_a_frozen_switch_is_restarted_and_the_vm_is_reachable_again(cloud, boot)
 
 
 def test_a_host_whose_storage_hangs_is_fenced_until_it_works(cloud, boot):
-    with broken(cloud, BLACK_HOLE, "nft delete table inet black_hole") as began:
+    with broken(cloud, BLACK_HOLE, NO_BLACK_HOLE) as began:
         await_finding(cloud, f"{HOST}: Ceph I/O: hangs", began)
         await_move(cloud, began)
         assert inside(cloud, VM, BOOT_ID) != boot
@@ -104,9 +97,16 @@ def test_a_host_whose_neutron_agent_cannot_start_is_drained_without_a_restart(cl
     await_stage(cloud, "in service")
 
 
-def test_bobs_own_image_reboots_after_a_panic(cloud, tmp_path):
+def test_bobs_own_image_is_reset_after_a_panic_and_reported(cloud, tmp_path):
     with removing_new_vms(cloud):
-        name = cloud.launch(new_key(tmp_path))["name"]
+        vm = cloud.launch(new_key(tmp_path))
+        name, panic = vm["name"], "sh -c 'echo c >/proc/sysrq-trigger'"
         before = inside(cloud, name, BOOT_ID)
-        inside(cloud, name, "sudo systemd-run -q --on-active=2 sh -c 'echo c >/proc/sysrq-trigger'")
-        await_true(lambda: inside(cloud, name, BOOT_ID) != before, what="a boot", deadline=2 * LONG)
+        feeds = "until systemctl is-active -q wd_keepalive; do sleep 1; done"
+        inside(cloud, name, f"{feeds}; sudo systemd-run -q --on-active=2 {panic}")
+        await_finding(cloud, "its guest has hung or panicked", time.monotonic())
+        assert inside(cloud, name, BOOT_ID) != before
+        hosts = vm_pauses.read_all(consul(cloud.lab)).values()
+        assert [it.reason for each in hosts for it in each.pauses if it.vm == vm["id"]] == [
+            "watchdog"
+        ]

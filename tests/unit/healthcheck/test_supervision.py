@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from bob.daemon import host_faults
+from bob.daemon import host_faults, vm_pauses
 from bob.daemon.host_faults import STORAGE, HostFaults
 from bob.errors import Permanent
 from bob.monitoring.settings import STORE_PORT
@@ -21,6 +21,9 @@ from healthcheck.supervision.decide import Act, Look, Policy
 from healthcheck.supervision.paused_vms import PausedVms
 from healthcheck.supervision.supervisor import SYSTEM_DISK, disk_faults
 from healthcheck.supervision.tasks import Tasks
+from tests.fakes.fake_consul import FakeConsul
+from tests.fakes.fake_consul_state import ConsulState
+from tests.fakes.sim_clock import SimClock
 
 STEP = 5.0
 VM = "0b1e3a0c-1111-2222-3333-444455556666"
@@ -238,7 +241,18 @@ class Libvirt:
     def __init__(self, directory, reason):
         self.file, self.calls, self.now, self.refuses = directory / "instance-1.xml", [], 0.0, False
         self.set("paused", reason)
-        self.vms = PausedVms(lambda: self.now, directory, self.virsh)
+        self.consul = FakeConsul(ConsulState(SimClock()))
+        self.vms = PausedVms(lambda: self.now, self.record, directory, self.virsh)
+
+    def record(self, pause):
+        vm_pauses.append(self.consul, "node-01", pause)
+        if self.refuses:
+            raise Permanent("no response, although it was written")
+
+    def recorded(self):
+        found = vm_pauses.read_all(self.consul).get("node-01", vm_pauses.Pauses())
+        assert all(each.at <= each.back for each in found.pauses)
+        return [(each.vm, each.reason) for each in found.pauses]
 
     def set(self, state, reason):
         name = "<domstatus state='paused' reason='watchdog'"
@@ -263,6 +277,18 @@ def test_a_vm_paused_by_an_io_error_is_reported_until_it_resumes(tmp_path):
     assert libvirt.findings() == libvirt.findings() == [Level.CRITICAL]
     libvirt.set("running", "unpaused")
     assert (libvirt.findings(), libvirt.calls) == ([], [("resume", VM)] * 2)
+
+
+def test_a_pause_is_recorded_once_when_it_has_ended(tmp_path):
+    libvirt = Libvirt(tmp_path, "ioerror")
+    libvirt.findings()
+    libvirt.findings()
+    assert libvirt.recorded() == []
+    libvirt.set("running", "unpaused")
+    for refuses in (True, False, False):
+        libvirt.refuses = refuses
+        libvirt.findings()
+        assert libvirt.recorded() == [(VM, "ioerror")]
 
 
 def test_a_guest_whose_watchdog_has_fired_is_reset_and_reported(tmp_path):

@@ -23,7 +23,7 @@ from tests.unit.provision.provision_samples import NETWORKS, SERVERS
 WRITTEN = {
     "bob-node": {"tasks", "facts"},
     "bob-requ": {"ops", "active", "services", "history", "pause"},
-    "bob-heal": {"nodes"},  # below `health/`, like the next one
+    "bob-heal": {"nodes", "pauses"},  # below `health/`, like the next one
     "bob-clus": {"cluster", "leader"},
 }
 
@@ -135,7 +135,12 @@ def test_healthchecks_of_servers_alone_watch_the_cluster(
 def test_a_healthcheck_writes_of_itself_only() -> None:
     rules = health_policy("n1", NetworkName.MGMT).rules
     written = re.findall(r'^(\w+ "[^"]*") \{ policy = "write" \}', rules, re.MULTILINE)
-    assert written == ['key "health/nodes/n1"', 'service "nodecheck"', 'session "n1"']
+    assert written == [
+        'key "health/nodes/n1"',
+        'key "health/pauses/n1"',
+        'service "nodecheck"',
+        'session "n1"',
+    ]
     elsewhere = health_policy("n1", NetworkName.STORAGE).rules
     assert elsewhere == 'node_prefix "" { policy = "read" }\n'
 

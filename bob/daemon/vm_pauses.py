@@ -1,0 +1,42 @@
+"""The record of VMs that QEMU had paused, and that their host has resumed or reset."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from bob.clients.consul import Consul
+from bob.daemon.codec import Shelf, dump
+from bob.keys import HEALTH_PAUSES
+
+IO_ERROR, WATCHDOG = "ioerror", "watchdog"  # libvirt's reasons
+KEPT = 20  # for each host
+
+
+@dataclass(frozen=True, slots=True)
+class Pause:
+    """`at` is the Unix time when the host noticed it, `back` when the VM ran again."""
+
+    vm: str
+    reason: str
+    at: float
+    back: float
+
+
+@dataclass(frozen=True, slots=True)
+class Pauses:
+    """Those of one host, oldest first."""
+
+    pauses: tuple[Pause, ...] = ()
+
+
+def append(consul: Consul, host: str, pause: Pause) -> None:
+    """Add one to a host's record, unless it is there. Raises `BobError`."""
+    entry = consul.kv.get(HEALTH_PAUSES + host)
+    known = Shelf(Pauses, HEALTH_PAUSES).read([entry] if entry else []).get(host, Pauses()).pauses
+    if pause not in known:
+        consul.kv.put(HEALTH_PAUSES + host, dump(Pauses((*known, pause)[-KEPT:])))
+
+
+def read_all(consul: Consul) -> dict[str, Pauses]:
+    """Return the records by host."""
+    return Shelf(Pauses, HEALTH_PAUSES).read(consul.kv.list(HEALTH_PAUSES))
