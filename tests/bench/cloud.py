@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from bob.waiting import wait_for
-from tests.bench import burst, evacuation, https, idle, logins, startup, vms, web
+from tests.bench import burst, evacuation, https, idle, logins, recovery, startup, vms, web
 from tests.lab.clouds import Cloud, behind_router, given, given_or_new, new_key, said
 from tests.lab.harness import power
 
@@ -52,6 +52,7 @@ def main() -> None:
         key = new_key(Path(home))
         vms.measure(cloud, key)
         evacuation.measure(cloud, key)
+        recovery.measure(cloud, key)
         startup.measure(cloud)
         reroute(cloud, key)
         heal(cloud, key)

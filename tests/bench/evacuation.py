@@ -1,6 +1,8 @@
-"""From a host's power loss to its VM's process on another host, as a timeline.
+"""From a host's power loss until its VMs' processes run elsewhere, and the host's return.
 
-BOB_TESTS_CLOUD=NAME python -m tests.bench.evacuation [RUNS]
+BOB_TESTS_CLOUD=NAME python -m tests.bench.evacuation [HOST...]
+
+L is Nova's time from the request for a new VM until its QEMU runs.
 """
 
 from __future__ import annotations
@@ -9,31 +11,75 @@ import json
 import re
 import sys
 import tempfile
+import threading
 import time
-from collections.abc import Iterator
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
+from statistics import median
+
+from keystoneauth1.exceptions import ClientException
 
 from bob.clients.consul.kv import leader_of
+from bob.cloud import defaults
 from bob.keys import HA_LEADER_KEY
 from bob.waiting import wait_for
+from tests.lab import tiny_guest
 from tests.lab.clouds import Cloud, given, new_key
 from tests.lab.end_state import consul, nomad
-from tests.lab.harness import LONG, await_true
+from tests.lab.everyday import removing_new_vms, tiny
+from tests.lab.harness import LONG, await_true, power
 
-RUNS, GOAL = 5, 12
+LAUNCHES, MANY = 3, 10
 PATIENCE = 900.0
 NOVA = re.compile(r"Evacuating instance|Claim successful|Creating image|MessagingTimeout")
+APIS = {"compute": "/flavors?limit=1", "network": "/networks?limit=1", "image": "/images?limit=1"}
 
 
-def measure(cloud: Cloud, key: str, runs: int = RUNS) -> None:
-    """The first run loses the host that leads compute HA."""
-    vm = cloud.launch(key)
-    migrate(cloud, vm["id"], leaders(cloud)["compute HA"])
-    seconds = [lose_host(cloud, vm["id"]) for _ in range(runs)]
-    each = ", ".join(f"{one:.1f}" for one in seconds)
-    print(f"power loss -> the VM's process runs elsewhere: {each} s (goal {GOAL} s)", flush=True)
-    cloud.bob("vm", "rm", vm["name"], "--yes")
+def measure(cloud: Cloud, key: str, hosts: Sequence[str] = ()) -> None:
+    """Each host is lost with one VM. If none are named, the last is lost with ten too."""
+    names = hosts or [each.name for each in cloud.lab.sandbox.nodes]
+    with removing_new_vms(cloud):
+        (vm,) = tiny(cloud, key)
+        launch = launch_seconds(cloud)
+        for host in names:
+            migrate(cloud, vm["id"], host)
+            one = lose_host(cloud, host, [vm["id"]])
+            print(f"{host}: QEMU runs after {one:.1f} s (goal {10 + 1.5 * launch:.1f})", flush=True)
+        if not hosts:
+            migrate(cloud, vm["id"], names[-1])
+            vms = [vm["id"], *(create(cloud, names[-1])[0] for _ in range(MANY - 1))]
+            for each in vms:
+                host_of(cloud, each)
+            last = lose_host(cloud, names[-1], vms)
+            print(f"the last of {MANY} VMs: {last:.1f} s, {last / one:.1f} times one (goal 3)")
+
+
+def create(cloud: Cloud, host: str = "") -> tuple[str, float]:
+    """Request a tiny VM; return its id, and when the request was sent."""
+    api = cloud.openstack()
+    flavor = defaults.ensure_size(api, defaults.Size(1, 128, 1))
+    body = {
+        "name": "bench", "imageRef": tiny_guest.image(api).id, "flavorRef": flavor.id,
+        "networks": [{"uuid": defaults.find_network(api).id}], **({"host": host} if host else {}),
+    }  # fmt: skip
+    began = time.time()
+    answer = api.compute.post("/servers", json={"server": body}, microversion="2.74")
+    assert answer.ok, answer.text
+    return answer.json()["server"]["id"], began
+
+
+def launch_seconds(cloud: Cloud) -> float:
+    """Measure L."""
+    seconds = []
+    for _ in range(LAUNCHES):
+        vm, began = create(cloud)
+        wait_for(lambda vm=vm: processes(vm), what="QEMU", deadline=PATIENCE, interval=0.2)
+        seconds.append(round(time.time() - began, 1))
+        host_of(cloud, vm)
+        cloud.bob("vm", "rm", vm, "--yes")
+    print(f"L: {median(seconds)} s of {seconds}", flush=True)
+    return median(seconds)
 
 
 def leaders(cloud: Cloud) -> dict[str, str]:
@@ -62,21 +108,66 @@ def migrate(cloud: Cloud, vm: str, host: str) -> None:
         await_true(lambda: host_of(cloud, vm) == host, what=f"it is on {host}", deadline=3 * LONG)
 
 
-def lose_host(cloud: Cloud, vm: str) -> float:
-    """Print one timeline; the seconds until the process runs."""
-    host, before = host_of(cloud, vm), processes(vm)
+def lose_host(cloud: Cloud, host: str, vms: Sequence[str]) -> float:
+    """Print one timeline; return the seconds until the last process runs."""
+    before = {vm: processes(vm) for vm in vms}
     led = [what for what, node in leaders(cloud).items() if node == host]
     began = time.time()
-    with cloud.without(host):
-        wait_for(lambda: processes(vm) - before, what="QEMU", deadline=PATIENCE, interval=0.2)
+    power(cloud.lab.sandbox, [host], "off")
+    try:
+        for vm, old in before.items():
+            wait_for(
+                lambda vm=vm, old=old: processes(vm) - old,
+                what="QEMU", deadline=PATIENCE, interval=0.2,
+            )  # fmt: skip
         ended = time.time()
-        print(f"  0.0  {host} loses power; it led {', '.join(led) or 'nothing'}")
+        print(f"  0.0  {host} loses power at {began:.1f}; it led {', '.join(led) or 'nothing'}")
         for moment, text in sorted(events(cloud, host, began)):
             if moment <= ended:
                 print(f"{moment - began:5.1f}  {text}")
-        print(f"{ended - began:5.1f}  QEMU runs\n", flush=True)
-        host_of(cloud, vm)
+        print(f"{ended - began:5.1f}  QEMU runs", flush=True)
+        for vm in vms:
+            host_of(cloud, vm)
+    finally:
+        bring_back(cloud, host)
     return ended - began
+
+
+def bring_back(cloud: Cloud, host: str) -> None:
+    """Print how long the host's return takes, and what it does to the APIs."""
+    with watching_apis(cloud) as gaps:
+        began = time.monotonic()
+        power(cloud.lab.sandbox, [host], "on")
+        cloud.lab.sound(deadline=3 * LONG)
+    longest = ", ".join(f"{api} {seconds:.0f} s" for api, seconds in gaps.items())
+    seconds = time.monotonic() - began
+    print(f"healthy {seconds:.0f} s after power on; longest wait for: {longest}", flush=True)
+
+
+@contextmanager
+def watching_apis(cloud: Cloud) -> Iterator[dict[str, float]]:
+    """Ask each API every two seconds; yield the longest time that one took to answer well."""
+    api, gaps, stop = cloud.openstack(), dict.fromkeys(APIS, 0.0), threading.Event()
+
+    def watch(name: str) -> None:
+        since = 0.0
+        while not stop.wait(2):
+            since = since or time.monotonic()
+            answered = False
+            with suppress(ClientException):
+                answered = getattr(api, name).get(APIS[name], timeout=60).ok
+            gaps[name] = max(gaps[name], time.monotonic() - since)
+            since = 0.0 if answered else since
+
+    threads = [threading.Thread(target=watch, args=(name,)) for name in APIS]
+    for thread in threads:
+        thread.start()
+    try:
+        yield gaps
+    finally:
+        stop.set()
+        for thread in threads:
+            thread.join()
 
 
 def processes(vm: str) -> set[str]:
@@ -109,4 +200,4 @@ def describe(message: str) -> str:
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as home:
-        measure(given() or sys.exit(__doc__), new_key(Path(home)), *map(int, sys.argv[1:2]))
+        measure(given() or sys.exit(__doc__), new_key(Path(home)), sys.argv[1:])
