@@ -152,8 +152,8 @@ def test_the_osds_of_a_silent_host_are_marked_down_and_a_live_one_returns(tmp_pa
         assert up() == [0, 1]
         storage.ask(Shutout(down=(ADDRESS,)))
         assert (storage.trouble, 1 in up()) == ("", False)
-        wait_for(lambda: up() == [0], what="the live OSD", deadline=SOON, interval=0.2)
-        ceph.signal("osd1", signal.SIGCONT)
+        ceph.signal("osd1", signal.SIGCONT)  # an OSD boots only while a third of its peers answer
+        wait_for(lambda: up() == [0, 1], what="the live OSDs", deadline=SOON, interval=0.2)
 
     def network() -> None:
         with another_host():
