@@ -66,7 +66,8 @@ class Overview:
 
 def _causes(health: Health, records: Records, lasting: list[Failure]) -> Iterator[Cause]:
     diagnosis = health.diagnosis
-    since = {**health.since, **{e["id"]: e["since"] for e in records.alerts.get("alerts", ())}}
+    alerted = {each["id"]: each["since"] for each in records.alerts.get("alerts", ())}
+    since = {**health.since, **alerted}
     failed = {each.host: each.incident.since for each in lasting}
     roots = [
         n for n, e in enumerate(diagnosis.lines) if e.finding.bad and n not in diagnosis.causes
@@ -76,6 +77,7 @@ def _causes(health: Health, records: Records, lasting: list[Failure]) -> Iterato
         if failed and diagnosis.lines[n].place not in failed
         and not diagnosis.lines[n].finding.subject.startswith(ZONE)
         and findings.is_side_effect(diagnosis.lines[n], failed)
+        and findings.id_of(diagnosis.lines[n]) not in alerted
     ]  # fmt: skip
     roots = [n for n in roots if n not in effects] or roots
     roots.sort(key=lambda number: diagnosis.lines[number].place not in failed)

@@ -3,14 +3,20 @@
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
+from bob.alerts.model import Incident
 from bob.daemon import codec
+from bob.incidents.record import Failure
 from bob.keys import HA_HOSTS, HA_RECOVERIES
 from bob.waiting import wait_for
 from bob.web import source
+from bob.web.site import Health, Records
 from bob.web.source import Source
+from bob.web.views import overview
 from bob.whatif.scenario import after, parse
 from computeha.model import Record, Stage
 from computeha.restart.facts import Crash, Recovery
+from healthcheck.doctor.decide import Diagnosis
+from tests.unit.alerts.timeline import found as finding
 from tests.web import PAGES, routes
 
 
@@ -33,6 +39,15 @@ def test_a_host_that_waits_to_be_unfenced_leads_the_overview(fleet, admin):
     found = admin.get("/overview")
     assert found["headline"] == "n2 is fenced: failed 3 times within an hour."
     assert "bob ha unfence n2" in found["causes"][0]["cure"]
+
+
+def test_a_failed_host_does_not_hide_a_finding_that_has_its_own_alert():
+    lines = finding("n2", "host"), finding("cluster", "failover", "the VMs of n1 would not fit")
+    health = Health(None, Diagnosis("prod", lines, {}))
+    lasting = [Failure("n2", "down", Incident(1.0))]
+    alerted = Records({"alerts": [{"id": "cluster/failover", "since": 0.5}]})
+    assert [each.since for each in overview._causes(health, Records(), lasting)] == [1.0]
+    assert [each.since for each in overview._causes(health, alerted, lasting)] == [1.0, 0.5]
 
 
 def test_crashed_vms_are_incidents(fleet, admin):
