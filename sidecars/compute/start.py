@@ -11,7 +11,9 @@ from __future__ import annotations
 
 import configparser
 import os
+import signal
 import sys
+import time
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
@@ -32,6 +34,7 @@ IDENTITY = Path("/var/lib/nova/compute_id")
 READS_IDENTITY = Path("/usr/lib/python3/dist-packages/nova/virt/node.py")
 LOGIN = ("auth_url", "username", "password", "project_name", "user_domain_id", "project_domain_id")
 SECONDS = 60
+LOOKUP_SECONDS, POLL_SECONDS = 10 * SECONDS, 0.2
 
 
 def id_of(host: str, hypervisors: Iterable[Mapping[str, Any]]) -> str:
@@ -57,6 +60,19 @@ def restore_identity(files: Iterable[str]) -> None:
         write_durably(IDENTITY, known)
 
 
+def succeeds(child: int, seconds: float = LOOKUP_SECONDS) -> bool:
+    """Wait for a child, and kill it after `seconds`.
+
+    It polls, because healthcheck restarts a daemon whose main process uses no CPU time.
+    """
+    deadline = time.monotonic() + seconds
+    while not (ended := os.waitpid(child, os.WNOHANG))[0]:
+        if time.monotonic() >= deadline:
+            os.kill(child, signal.SIGKILL)
+        time.sleep(POLL_SECONDS)
+    return ended[1] == 0
+
+
 def main() -> None:
     """The lookup runs in a child: Nova has to patch the standard library before it is used."""
     sys.argv = sys.argv[1:]
@@ -64,7 +80,7 @@ def main() -> None:
         if not (child := os.fork()):
             restore_identity(word for word in sys.argv if word.endswith(".conf"))
             os._exit(0)
-        if os.waitpid(child, 0)[1]:
+        if not succeeds(child):
             sys.exit("cannot ask Nova whether it knows this host")
     from nova.cmd import compute  # isort: skip
     import libvirt
