@@ -1,7 +1,8 @@
 """Decides when a daemon is reported, restarted, or counts as a fault of its host. Pure.
 
 A daemon is *frozen* while it uses no CPU time at all, and *unresponsive* while it runs but answers
-no ping. Saturated CPUs explain the latter, never the former.
+no ping. Saturated CPUs explain the latter. They also delay the verdict on a daemon without a ping,
+which may be waiting for a slow API.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from healthcheck.findings import Finding, Level
 
 FROZEN_SECONDS = 15.0  # with an unanswered ping
 ASLEEP_SECONDS = 40.0  # without a ping: longer than any of the daemons' timers
+SATURATED_FACTOR = 5  # of ASLEEP_SECONDS
 REPORT_SECONDS = 30.0
 UNRESPONSIVE_SECONDS = 120.0
 FAULT_SECONDS = 120.0  # of trouble in all, so a restart has not helped
@@ -98,10 +100,11 @@ def advance(before: Track | None, look: Look, passed: float, *, saturated: bool)
     silent = same and (look.answered is False or blocked)
     stopped = look.state == "inactive" or (look.state == "failed" and not policy.restart_failed)
     down = not look.pid and (policy.must_run or not stopped)
+    asleep = passed / SATURATED_FACTOR if saturated and look.answered is None else passed
     found = replace(
         before,
         last=look,
-        frozen=before.frozen + passed if idle else 0.0,
+        frozen=before.frozen + asleep if idle else 0.0,
         unresponsive=before.unresponsive + (0.0 if saturated else passed) if silent else 0.0,
         down=before.down + passed if down else 0.0,
     )

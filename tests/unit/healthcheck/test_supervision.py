@@ -62,6 +62,12 @@ def test_a_daemon_that_runs_and_does_no_work_is_reported_long_before_its_restart
     assert play(120, look)[1] == {120: Act.KILL}
 
 
+def test_a_daemon_without_a_ping_may_wait_longer_while_the_cpus_are_saturated():
+    waits = running(Policy(task=True), cpu=1, answered=None)
+    assert play(40, waits)[1] == {40: Act.KILL}
+    assert play(200, waits, saturated=True)[1] == {200: Act.KILL}
+
+
 def test_an_idle_daemon_is_healthy():
     assert play(600, running(cpu=1, switches=1))[1] == {}
     wakes = running(Policy(), answered=None)
