@@ -356,8 +356,7 @@ def shutout(situation: Situation, blocklist: Blocklist, now: float) -> Shutout |
     if due:
         return Shutout(block=due, down=due if situation.is_silent(now) else ())
     settled = record.stage is Stage.FENCED and (record.manual or not situation.waits_for_us)
-    silent = situation.heard is not None and situation.heard.is_late(now)
-    return Shutout() if not settled and (silent or situation.waits_for_us) else None
+    return Shutout() if not settled and (situation.is_late(now) or situation.waits_for_us) else None
 
 
 def order(record: Record, listed: bool) -> Order | None:

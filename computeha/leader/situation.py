@@ -200,10 +200,13 @@ class Situation:
         rests = self.away and not self.record.manual
         return self.storm or ("it is in maintenance, or compute HA is paused" if rests else "")
 
+    def is_late(self, now: float) -> bool:
+        """Whether the host's heartbeat is overdue."""
+        return self.heard is not None and self.heard.is_late(now)
+
     def is_silent(self, now: float) -> bool:
         """Whether the host is down on every network and sends no heartbeat."""
-        late = self.heard is not None and self.heard.is_late(now)
-        return late and all(link is Link.DOWN for link in self.host_state.links)
+        return self.is_late(now) and all(link is Link.DOWN for link in self.host_state.links)
 
     @property
     def is_drained(self) -> bool:
