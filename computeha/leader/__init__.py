@@ -1,6 +1,7 @@
 """The part of one server, elected by a lock: who is lost, fence, proof, and the way back.
 
-loop        its thread, and one loop for each time that it is elected: read, judge, write down, do
+loop        its thread, which starts a term at each election
+term        the cycle of one term: sense, decide, store, act
 
 network_state  who was heard when, and what is said of a host on each network -> up, down or unknown
 situation      all that is known of a host: also what proves its VMs dead, and how many are lost

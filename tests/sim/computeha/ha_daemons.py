@@ -11,9 +11,9 @@ from computeha.config import Rules
 from computeha.evacuation.facts import Call, HostFacts, Instance, Progress
 from computeha.host_store import Answered, Renewer
 from computeha.leader.evacuator import Evacuator
-from computeha.leader.loop import LeaderLoop
 from computeha.leader.network_state import ObservedSighting, see
 from computeha.leader.situation import Asked, Site
+from computeha.leader.term import LeaderLoop
 from computeha.model import Isolation, Lease, Order, Own, Phase, Record, Sighting
 from computeha.node.decide import State
 from computeha.node.host_agent import Keeper

@@ -12,8 +12,8 @@ from bob import logs
 from bob.clients.http import Unreachable
 from bob.election import Leadership
 from computeha.config import Rules, matrix
-from computeha.leader.loop import LeaderLoop
 from computeha.leader.situation import Site
+from computeha.leader.term import LeaderLoop
 from computeha.model import Own, Record, Stage
 from tests.unit.computeha.ha_samples import NETWORKS, NOW, OBSERVERS, lease, sightings
 
