@@ -16,13 +16,13 @@ from dataclasses import asdict
 from functools import partial
 from http import HTTPStatus
 from typing import Any
-from urllib.parse import urlsplit
 
 import apprise
 import requests
 
 from bob.alerts import mail_urls
 from bob.alerts.progress import EVERYBODY, Outcome
+from bob.monitoring.webhooks import is_http
 
 TYPES = {"critical": "failure", "resolved": "success", "info": "info"}
 # The library's messages can quote the URL, so only these parts of them are passed on.
@@ -53,7 +53,7 @@ def plugin(url: str) -> Any:
 def service_of(url: str) -> str | None:
     """Like "Slack", "mail" or "webhook". None if nothing can be sent to the URL."""
     if (found := plugin(url)) is None:
-        return "webhook" if _is_http(url) else None
+        return "webhook" if is_http(url) else None
     if mail_urls.is_mail(url):
         return "mail" if found.smtp_host and found.targets and not found.invalid_targets else None
     name = str(found.service_name)
@@ -66,7 +66,7 @@ def send(
     """Send a message to these addresses of a mail target, or to the whole target."""
     kind = apprise.NotifyType(TYPES.get(level, "warning"))
     if (target := plugin(url)) is None:
-        if not _is_http(url):
+        if not is_http(url):
             return {EVERYBODY: Outcome("the URL is not supported")}
         return {EVERYBODY: _attempt(partial(_post, url, kind.value, title, body))}
     if "overflow=" not in url:  # or else a long message would be refused
@@ -91,11 +91,6 @@ def send(
         if outcome.error not in ("", UNEXPLAINED) and not outcome.error.isdigit():
             unreachable = outcome
     return outcomes
-
-
-def _is_http(url: str) -> bool:
-    parts = urlsplit(url)
-    return parts.scheme in ("http", "https") and bool(parts.hostname) and parts.port != 0
 
 
 def _post(url: str, kind: str, title: str, body: str) -> bool:

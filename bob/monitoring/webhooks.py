@@ -53,14 +53,18 @@ class Proxy:
 DIRECT = Proxy()
 
 
-def check(url: str) -> None:
-    """Raise `UsageError` unless it is an HTTP URL."""
+def is_http(url: str) -> bool:
+    """Whether it is an HTTP URL with a host and a valid port."""
     try:
         parts = urlsplit(url)
-        valid = parts.scheme in ("http", "https") and parts.hostname and parts.port != 0
+        return parts.scheme in ("http", "https") and bool(parts.hostname) and parts.port != 0
     except ValueError:
-        valid = False
-    if not valid or len(url) > LONGEST_URL or not url.isprintable() or " " in url:
+        return False
+
+
+def check(url: str) -> None:
+    """Raise `UsageError` unless it is an HTTP URL."""
+    if not is_http(url) or len(url) > LONGEST_URL or not url.isprintable() or " " in url:
         raise UsageError("that is not an HTTP URL", cure="Write it like https://example.net/path")
 
 
