@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 import time
 from collections import deque
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -61,9 +61,9 @@ class PausedVms:
         paused, now = self._look(), self._now()
         self._resets = {vm: at for vm, at in self._resets.items() if now - at < REPORT_SECONDS}
         self.findings = tuple(judge(paused, self._resets))
-        self._close(paused)
+        self._open, ended = follow(self._open, paused, time.time())
+        self._ended.extend(ended)
         for vm, reason in paused.items():
-            pause = self._open.setdefault(vm, Pause(vm, reason, time.time(), 0.0))
             try:
                 for verb in VERBS[reason]:
                     self._act(verb, vm)
@@ -71,18 +71,13 @@ class PausedVms:
                 logs.get().warning("VM not resumed", vm=vm, reason=reason, error=str(error))
                 continue
             logs.get().warning("VM resumed", vm=vm, reason=reason)
-            self._open[vm] = replace(pause, back=time.time())
+            self._open[vm] = replace(self._open[vm], back=time.time())
             if reason == WATCHDOG:
                 self._resets[vm] = now
         with suppress(BobError):  # the next step tries again
             while self._ended:
                 self._record(self._ended[0])
                 self._ended.popleft()
-
-    def _close(self, paused: Collection[str]) -> None:
-        """A pause has ended with the last resume, if the VM has not paused again since."""
-        over = [self._open.pop(vm) for vm in list(self._open) if vm not in paused]
-        self._ended.extend(each for each in over if each.back)
 
     def _look(self) -> dict[str, str]:
         """Return the reason of each paused VM by its id."""
@@ -99,6 +94,14 @@ def parse(status: str) -> tuple[str, str]:
     """Return the VM's id and the reason, or two empty strings unless it is paused for ours."""
     paused, vm = PAUSED.search(status.partition("<domain ")[0]), UUID.search(status)
     return (vm[1], paused[1]) if paused and vm else ("", "")
+
+
+def follow(
+    known: Mapping[str, Pause], paused: Mapping[str, str], at: float
+) -> tuple[dict[str, Pause], list[Pause]]:
+    """Return the pauses that last, and those that Bob's last resume has ended. Pure."""
+    lasting = {vm: known.get(vm) or Pause(vm, reason, at, 0.0) for vm, reason in paused.items()}
+    return lasting, [each for vm, each in known.items() if vm not in paused and each.back]
 
 
 def judge(paused: dict[str, str], resets: dict[str, float]) -> Iterator[Finding]:
