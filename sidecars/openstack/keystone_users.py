@@ -36,6 +36,7 @@ TYPES = {
 ROLES = ("admin", "service")
 VALIDATORS = ("glance", "placement")  # they only ask whether tokens are valid, as "service" may
 RETRY_SECONDS, IDLE_SECONDS, WAKE_SECONDS = 2, 3600, 15
+REQUEST_SECONDS = 30  # healthcheck restarts a task that is blocked for longer
 
 
 @dataclass(frozen=True)
@@ -66,6 +67,7 @@ def connect(settings: Settings) -> Any:
         project_domain_id="default",
         region_name=settings.region,
         identity_endpoint_override=url,
+        api_timeout=REQUEST_SECONDS,
     )
 
 
