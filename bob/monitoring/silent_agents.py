@@ -1,4 +1,4 @@
-"""Reports nova-compute and Neutron's agent where they run, but OpenStack gets no heartbeat.
+"""Reports nova-compute and Neutron's agents where they run, but OpenStack gets no heartbeat.
 
 A host's own probes cannot see that: the process works, and only its way through RabbitMQ is broken.
 The leader makes one request each to Nova and Neutron per minute.
@@ -27,16 +27,25 @@ CALM_SECONDS, SUSPECT_SECONDS = 60.0, 15.0
 REPORT_SECONDS = 90.0  # on top of OpenStack's own timeout: a host may just have booted
 LISTED = 10
 SUBJECT = "heartbeats"
-OVS_AGENT = "neutron-openvswitch-agent"
-SERVERS = {units.COMPUTE: "Nova", units.SWITCH: "Neutron"}
+UNITS = {"neutron-openvswitch-agent": units.SWITCH} | {
+    program: unit for unit, (_, program) in units.ROUTING.items()
+}
 
 Agent = tuple[str, str]
 """A host and a unit."""
 Json = Mapping[str, Any]
 
 
-def silent(services: Sequence[Json], agents: Sequence[Json], alive: Collection[str]) -> set[Agent]:
-    """Return those without a heartbeat, on live hosts that are meant to take VMs. Pure."""
+def silent(
+    services: Sequence[Json],
+    agents: Sequence[Json],
+    alive: Collection[str],
+    servers: Collection[str] = (),
+) -> set[Agent]:
+    """Return those without a heartbeat, on live hosts that are meant to take VMs. Pure.
+
+    Only `servers` must run the L3, DHCP and metadata agents.
+    """
     serving = {
         host: each["state"]
         for each in services
@@ -44,9 +53,13 @@ def silent(services: Sequence[Json], agents: Sequence[Json], alive: Collection[s
         and each.get("status") == "enabled"
         and not each.get("forced_down")
     }
-    dead = {host_name(each["host"]) for each in agents if not each["alive"]}
+    dead = {
+        (host_name(it["host"]), UNITS.get(it["binary"], "")) for it in agents if not it["alive"]
+    }
     return {(host, units.COMPUTE) for host, state in serving.items() if state == "down"} | {
-        (host, units.SWITCH) for host in dead & serving.keys()
+        (host, unit)
+        for host, unit in dead
+        if host in serving and (unit == units.SWITCH or (unit and host in servers))
     }
 
 
@@ -54,9 +67,11 @@ def judge(since: Mapping[Agent, float], now: float) -> Iterator[Finding]:
     """Yield a finding for each that has been silent for too long. Pure."""
     late = sorted(agent for agent, at in since.items() if now - at >= REPORT_SECONDS)
     for host, unit in late[:LISTED]:
+        server = "Nova" if unit == units.COMPUTE else "Neutron"
+        effect = "it gets no new networks" if unit in units.ROUTING else "no VM can start there"
         yield Finding(
             Level.WARNING, SUBJECT,
-            f"{SERVERS[unit]} gets no heartbeat from {unit} on {host}, so no VM can start there",
+            f"{server} gets no heartbeat from {unit} on {host}, so {effect}",
             f"On {host}: journalctl -u {unit} -n 50; systemctl restart {unit}. If it is on all "
             "hosts: bob service logs rabbitmq",
             about=(f"{host}/{unit}",), members=(f"{unit} on {host}",),
@@ -94,14 +109,15 @@ class SilentAgents:
         """Find none while an API fails, which has its own check."""
         if self._consul.kv.get(SERVICES + COMPUTE) is None:
             return set()
-        alive = {m.name for m in self._consul.agent.members() if m.status is MemberStatus.ALIVE}
+        members = [m for m in self._consul.agent.members() if m.status is MemberStatus.ALIVE]
+        alive, servers = {m.name for m in members}, {m.name for m in members if m.server}
         try:
             if self._api is None:
                 admin = environment(own_catalogue(), self._consul, self._nomad().variables)
                 self._api = Client(login_of(self._consul, admin))
             services = self._api.listed("compute", "/os-services", "services", binary=units.COMPUTE)
-            agents = self._api.listed("network", "/agents", "agents", binary=OVS_AGENT)
+            agents = self._api.listed("network", "/agents", "agents")
         except BobError:
             self._api = None  # the password may have changed
             return set()
-        return silent([each for each in services if "state" in each], agents, alive)
+        return silent([each for each in services if "state" in each], agents, alive, servers)

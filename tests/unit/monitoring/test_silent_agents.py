@@ -4,7 +4,9 @@ from bob.monitoring.silent_agents import REPORT_SECONDS, judge, silent
 from healthcheck.findings import Level
 
 HOST = "node-01"
-DEAD_AGENT = [{"host": f"{HOST}.example.org", "alive": False}]
+DEAD_AGENT = [
+    {"host": f"{HOST}.example.org", "alive": False, "binary": "neutron-openvswitch-agent"}
+]
 
 
 def service(**changes):
@@ -23,6 +25,15 @@ def test_both_agents_of_a_live_host_are_found():
 )
 def test_a_host_that_is_down_drained_or_fenced_is_not_blamed(services, alive):
     assert not silent(services, DEAD_AGENT, alive)
+
+
+def test_a_routing_agent_counts_only_on_a_server():
+    agents = [
+        {"host": HOST, "alive": False, "binary": binary}
+        for binary in ("neutron-l3-agent", "ironic-neutron-agent")
+    ]
+    assert silent(service(state="up"), agents, {HOST}, {HOST}) == {(HOST, "bob-vm-router")}
+    assert not silent(service(state="up"), agents, {HOST}, ())
 
 
 def test_only_a_lasting_silence_is_reported():
