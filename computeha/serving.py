@@ -180,7 +180,7 @@ class Serving:
         return CephStorage(*files, BOOT_CLOCK.now)
 
     def _nova(self, login: Mapping[str, str]) -> Nova:
-        """Loaded by who leads and has a login."""
+        """Imported only once a login is stored."""
         from computeha.evacuation.nova import NovaApi
 
         return NovaApi(login, lambda host: self._config.shared_disks or self._on_ceph(host))

@@ -8,6 +8,7 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Protocol
@@ -18,8 +19,9 @@ from bob.daemon.parts import Beat
 from bob.errors import BobError, LockLost
 from computeha.evacuation.facts import OF_SERVICE, Call, HostFacts, Progress, Task, Try, Verb
 from computeha.evacuation.plan import plan
-from computeha.leader.loop import HeldEpoch, LeaderLoop, LeaderThread
+from computeha.leader.loop import HeldEpoch, LeaderThread
 from computeha.leader.situation import Situation
+from computeha.leader.term import LeaderLoop
 from computeha.model import Record, Stage, ending
 from computeha.restart import restarter
 from computeha.restart.restarter import Restarter
@@ -31,6 +33,7 @@ IDLE_SECONDS = 0.05
 CALM_SECONDS = 1.0  # while no host needs anything of Nova; ends at once when one does
 TRY_SECONDS = 60.0  # a login that works no more shall be known before a host is lost
 AGAIN_TRYING_SECONDS = 5.0
+STANDBY_SECONDS = 300.0  # between two calls of a follower, which keep its token valid
 NAMED = 5
 LATER_SECONDS = 60.0  # Nova may still find VMs on a host that is done with: some arrived as it died
 PATIENCE = 600.0
@@ -219,7 +222,7 @@ class Evacuating:
         self._restarter: tuple[HeldEpoch, Restarter] | None = None
         self._restart_fault = logs.Fault("restart of crashed VMs")
         self._turns: dict[str, Turn] = {}
-        self._tried = float("-inf")
+        self._tried = self._stood_by = float("-inf")
         self._faults: dict[str, logs.Fault] = {}
         self.facts: Mapping[str, HostFacts] = {}
         """What Nova said of each host last."""
@@ -238,6 +241,7 @@ class Evacuating:
         """Serve the host whose turn it is, or else a crashed VM. False when none is due."""
         held = self._leading.held_epoch
         if held is None:
+            self._stand_by()
             return False
         try:
             nova = self._login()
@@ -263,6 +267,14 @@ class Evacuating:
         else:
             fault.passed()
         return True
+
+    def _stand_by(self) -> None:
+        """Keep a valid token, so that a new leader need not log in while Keystone fails over."""
+        if self._now() - self._stood_by >= STANDBY_SECONDS:
+            self._stood_by = self._now()
+            with suppress(BobError):  # the leader reports a login that fails
+                if nova := self._login():
+                    nova.hosts()
 
     def _restart_crashed(self, held: HeldEpoch, nova: Nova) -> bool:
         """Whether more may be due at once."""

@@ -15,7 +15,7 @@ from bob.daemon.codec import dump, load
 from bob.errors import BobError, LockLost
 from computeha.config import Mode
 from computeha.evacuation.facts import Call, HostFacts, Progress, Service, Verb, Vm, VmState
-from computeha.leader.evacuator import NO_LOGIN, Evacuating, Nova
+from computeha.leader.evacuator import NO_LOGIN, STANDBY_SECONDS, Evacuating, Nova
 from computeha.leader.loop import BUSY_SECONDS
 from computeha.leader.network_state import POLL_SECONDS
 from computeha.leader.store import reason
@@ -339,6 +339,18 @@ def test_a_login_that_works_no_more_is_known_before_it_is_needed(scene: Scene) -
     assert trouble() == "Nova knows no compute host h2"
     login[0] = None
     assert trouble() == NO_LOGIN
+
+
+def test_a_follower_keeps_its_token_valid_and_changes_nothing(scene: Scene) -> None:
+    server, nova, calls = Server(scene, "s1"), FakeNova(), []
+    nova.hosts = lambda: calls.append(scene.time.now())
+    evacuating = Evacuating(server.leading, lambda: nova, scene.time.now)
+    began = scene.time.now()
+    while scene.time.now() - began < 1.5 * STANDBY_SECONDS:
+        assert not evacuating.step()
+        scene.tick()
+    assert len(calls) == 2
+    assert (nova.looked, nova.asked) == ([], [])
 
 
 def test_a_nova_that_hangs_does_not_keep_the_leader_from_looking(scene: Scene) -> None:
