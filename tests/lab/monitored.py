@@ -96,7 +96,7 @@ def receiving(cluster):
     """A webhook and a mailbox that are targets. File systems are this machine's, so silenced."""
     address = cluster.lab.sandbox.layout.machine_address
     with webhook(address) as hook, mailbox(address) as box, ExitStack() as added:
-        await_true(lambda: _forget_past_alerts(cluster), what="no past alerts", deadline=LONG)
+        forget_alerts(cluster, but=lambda alert: not alert.cleared)
         cluster.bob("alert", "silence", "n?//*")
         for url in (hook.url, box.url):
             name = cluster.asked("alert", "add-target", url)["name"]
@@ -111,12 +111,16 @@ def receiving(cluster):
                 print(call.body["title"], call.body["message"], sep="\n")
 
 
-def _forget_past_alerts(cluster):
-    """On a shared cloud, an alert that an earlier test has caused would count as flapping."""
+def forget_alerts(cluster, but=lambda alert: False):
+    """An alert that an earlier fault has caused would absorb the next, or count as flapping."""
     client = consul(cluster.lab)
-    state, index = store.load(client)
-    active = {name: alert for name, alert in state.alerts.items() if not alert.cleared}
-    return store.saving(client, replace(state, alerts=active), index, []).commit().ok
+
+    def forgotten():
+        state, index = store.load(client)
+        kept = {name: alert for name, alert in state.alerts.items() if but(alert)}
+        return store.saving(client, replace(state, alerts=kept), index, []).commit().ok
+
+    await_true(forgotten, what="no past alerts", deadline=LONG)
 
 
 def await_message(hook, part, deadline=LONG):

@@ -24,7 +24,7 @@ from tests.lab import daemons
 from tests.lab.clouds import BUILD_SECONDS
 from tests.lab.everyday import run
 from tests.lab.harness import LONG
-from tests.lab.monitored import receiving
+from tests.lab.monitored import forget_alerts, receiving
 
 pytestmark = [
     pytest.mark.services, pytest.mark.alone, pytest.mark.full,
@@ -129,6 +129,7 @@ def test_every_daemon_heals_or_is_reported(cloud, group, fault):
         for batch in batches:
             nodes, before = survey(cloud), findings(cloud)
             cases = [Case(each, nodes[each], daemons.on(nodes[each])[each]) for each in batch]
+            forget_alerts(cloud)
             hook.calls.clear()
             victims = [process for each in cases for process in each.victims]
             processes.send(victims, SIGNALS[fault])
