@@ -49,15 +49,22 @@ class HungInstances:
         ]
 
     def _watched(self, view: ClusterView) -> Iterator[tuple[Check, str, float]]:
-        """Each failing check that can cause a restart, its allocation, and after how long."""
+        """Each failing check that can cause a restart, its allocation, and after how long.
+
+        Besides the job's own Consul service, those named JOB-PORT count, like nova-console. Others,
+        like redis-master, fail by design.
+        """
         catalogue = self._catalogue.extended(view.catalogue)
         for check in view.failing:
-            job = view.jobs.get(check.service_name)
+            name, _, port = check.service_name.rpartition("-")
+            job = view.jobs.get(check.service_name) or view.jobs.get(name)
             if job is None or job.id not in view.services or not view.alive(check.node):
                 continue
             try:
                 service = catalogue.service(job.id)
             except BobError:  # the duty `services` reports that
+                continue
+            if job.id != check.service_name and port not in service.https:
                 continue
             limit = _restart_after(service, check)
             for each in job.allocations:

@@ -22,9 +22,10 @@ def job(name, *, healthy):
     return JobState(name, "default", name, "service", False, 1, (instance,))
 
 
-def first_restart(service, *, healthy=True, saturated=(), passes_at=None):
+def first_restart(service, *, healthy=True, saturated=(), passes_at=None, part=""):
     """The second at which an instance whose check fails from second 0 on is restarted."""
-    check = Check("n1", "c", "c", "critical", "", f"_nomad-task-{service}-1", service, type="http")
+    task = f"_nomad-task-{service}-1"
+    check = Check("n1", "c", "c", "critical", "", task, service + part, type="http")
     view = replace(
         World().view(), jobs={service: job(service, healthy=healthy)}, services={service: {}}
     )
@@ -42,6 +43,12 @@ def first_restart(service, *, healthy=True, saturated=(), passes_at=None):
 
 def test_a_hung_instance_is_restarted():
     assert first_restart("keystone") == 300
+
+
+def test_a_hung_part_of_an_instance_counts_unless_its_check_tells_a_role():
+    assert first_restart("nova", part="-console") == 300
+    assert first_restart("nova", part="-metadata") == 300
+    assert first_restart("nova", part="-master") is None
 
 
 def test_time_on_a_saturated_host_does_not_count():
