@@ -228,8 +228,8 @@ class LeaderLoop:
     def _hear(self, hosts: Sequence[str], looked: float) -> None:
         """Read the leases; those on mgmt came with the look that began at `looked`.
 
-        A host that is well speaks on one network alone, and one that is not on all of them. So
-        while all are well and on time on mgmt, one of the others is enough, each in turn.
+        A healthy host renews its lease on one network, an unhealthy one on all. So while all are
+        healthy and on time on mgmt, it is enough to read one of the others, each in turn.
         """
         mgmt, *others = self._rules.matrix.networks
         self._take_note(hosts, {mgmt: self._leases(mgmt, looked)})
