@@ -62,9 +62,10 @@ def test_both_checks_tell_what_is_wrong_and_what_to_do(site: Site) -> None:
         # There is no systemd that knows the unit, or none at all: either is told.
         node = until(site, "nodecheck", lambda c: "WHAT TO DO" in c.output and "unit" in c.output)
         assert "mgmt" in node.output
-        cluster = until(site, "clustercheck", lambda c: "host12 is missing" in c.output)
+        # It has no Nomad token here. Each probe reports when it has finished, in any order.
+        texts = ("host12 is missing", "Nomad")
+        cluster = until(site, "clustercheck", lambda c: all(text in c.output for text in texts))
         assert "bob remove-node" in cluster.output
-        assert "Nomad" in cluster.output  # it has no token of Nomad's here
 
         def written() -> Record | None:
             found = record(site, f"{records.NODES}{NODE}")
