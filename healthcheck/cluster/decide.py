@@ -12,6 +12,7 @@ from bob.clients.api import majority
 from bob.clients.consul import Check, MemberStatus
 from bob.clients.nomad import Allocation, JobState, Node
 from bob.clients.nomad.state import SERVICE, SYSTEM
+from bob.keys import HA_EVENT
 from bob.state.status.snapshot import ROLE_TAG, allocation_of, healthy_allocations, lost_nodes
 from healthcheck.cluster.facts import Ceph, ClusterFacts, Complaint, ConsulFacts, NomadFacts
 from healthcheck.findings import Finding, Level, ok
@@ -247,13 +248,24 @@ def _catalog(facts: ClusterFacts, consul: ConsulFacts) -> Iterator[Finding]:
                 if n in dead or not all(c.passing for c in each)
             }
         )
+        told = _leader_report(each for checks in instances.values() for each in checks)
+        where = told if told and len(nodes) == 1 and not dead else f"not on {', '.join(nodes)}"
         yield Finding(
             Level.WARNING if good else Level.CRITICAL, subject,
-            f"{good} of {len(instances)} passing; not on {', '.join(nodes)}",
+            f"{good} of {len(instances)} passing; {where}",
             TELLS.get(name.partition("-")[0])
             or f"See the check's output in the Consul UI, service {name}.",
             _parts(nodes, INSTANCES),
         )  # fmt: skip
+
+
+def _leader_report(checks: Iterable[Check]) -> str:
+    """Why compute HA's check fails: its leader fails it for a fault of any host."""
+    for check in checks:
+        if check.service_name == HA_EVENT and not check.passing:
+            rows = [line for line in check.output.splitlines() if line.strip()]
+            return f"{check.node} reports: {rows[0]}" if rows else ""
+    return ""
 
 
 def _roles(consul: ConsulFacts) -> Iterator[Finding]:
