@@ -72,6 +72,9 @@ class NovaApi:
     def hosts(self) -> frozenset[str]:
         return frozenset(self._services())
 
+    def renew_token(self, within: float) -> None:
+        self._entrance.renew(within)
+
     def look(self, host: str) -> HostFacts:
         try:
             service = self._service(host)

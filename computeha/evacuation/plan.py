@@ -73,6 +73,20 @@ def plan(task: Task, progress: Progress, facts: HostFacts, waited: Mapping[str, 
     return Next(progress)
 
 
+def plan_ahead(
+    task: Task, progress: Progress, facts: HostFacts, waited: Mapping[str, float]
+) -> Next:
+    """Like `plan`, for facts that are older than the proof: only running, idle VMs are evacuated.
+
+    Everything else waits for new facts: a VM may have been started, or have arrived, since.
+    """
+    if progress.tries or any(move.state is MoveState.UNDER_WAY for move in facts.moves):
+        return Next(progress)
+    idle = tuple(vm for vm in facts.vms if vm.state is VmState.ACTIVE and not vm.task)
+    found = plan(task, progress, replace(facts, vms=idle), waited)
+    return Next(replace(found.progress, done=False), found.calls) if idle else Next(progress)
+
+
 def evacuate(
     progress: Progress,
     service: Service | None,

@@ -125,6 +125,12 @@ class Entrance:
             self._shared.until = float("-inf")
             return send(self._enter(deadline), deadline)
 
+    def renew(self, within: float) -> None:
+        """Log in, unless the token lasts for that many more seconds. A failure keeps the token."""
+        if self._pass is None or self._now() + within >= self._pass.until:
+            with self._limited() as deadline:
+                self._pass = self._log_in(deadline)
+
     @contextmanager
     def _limited(self) -> Iterator[Deadline]:
         deadline = Deadline(self._patience)

@@ -1,6 +1,7 @@
-"""Carries the plan out: look at Nova, decide, write it down, then ask. Another leader goes on.
+"""Executes the evacuation plan: read Nova, decide, store the decision, then call Nova.
 
-It has a thread of its own: however slow Nova is, the leader goes on looking.
+A new leader resumes from what is stored. This runs in its own thread, so a slow Nova does not delay
+failure detection.
 """
 
 from __future__ import annotations
@@ -17,8 +18,8 @@ from bob import logs
 from bob.clients.http import Refused, Unreachable
 from bob.daemon.parts import Beat
 from bob.errors import BobError, LockLost
-from computeha.evacuation.facts import OF_SERVICE, Call, HostFacts, Progress, Task, Try, Verb
-from computeha.evacuation.plan import plan
+from computeha.evacuation.facts import OF_SERVICE, Call, HostFacts, Next, Progress, Task, Try, Verb
+from computeha.evacuation.plan import plan, plan_ahead
 from computeha.leader.loop import HeldEpoch, LeaderThread
 from computeha.leader.situation import Situation
 from computeha.leader.term import LeaderLoop
@@ -33,7 +34,8 @@ IDLE_SECONDS = 0.05
 CALM_SECONDS = 1.0  # while no host needs anything of Nova; ends at once when one does
 TRY_SECONDS = 60.0  # a login that works no more shall be known before a host is lost
 AGAIN_TRYING_SECONDS = 5.0
-STANDBY_SECONDS = 300.0  # between two calls of a follower, which keep its token valid
+TOKEN_SECONDS = 300.0  # between two checks that the token outlasts the next one
+PREFETCHED_SECONDS = 3.0  # an older VM list is read again
 NAMED = 5
 LATER_SECONDS = 60.0  # Nova may still find VMs on a host that is done with: some arrived as it died
 PATIENCE = 600.0
@@ -53,6 +55,18 @@ class Nova(restarter.Nova, Protocol):
     def look(self, host: str) -> HostFacts:
         """What it knows of a host."""
 
+    def renew_token(self, within: float) -> None:
+        """Log in, unless the token lasts for that many more seconds."""
+
+
+@dataclass(frozen=True, slots=True)
+class Prefetched:
+    """What Nova said about a host while it was being fenced, and when it was asked."""
+
+    order: tuple[str, int]
+    moment: float
+    facts: HostFacts
+
 
 class Evacuator:
     """`save` writes as leader and `confirm` asks whether we lead: both raise `LockLost` when not.
@@ -71,6 +85,7 @@ class Evacuator:
         self._now = now
         self._saved: dict[str, Progress] = {}
         self._first_seen: dict[str, dict[TryKey, float]] = {}
+        self._prefetched: dict[str, Prefetched] = {}
         self.facts: dict[str, HostFacts] = {}
         """What Nova said of each host last."""
 
@@ -84,9 +99,29 @@ class Evacuator:
         task = look()
         if task is None:
             return False
-        self.facts[task.record.node] = facts = self._nova.look(task.record.node)
+        record = task.record
+        if facts := self._take_prefetched(record):
+            self._go_on(task, stored, facts, look, plan_ahead)
+            return True
+        asked = self._now()
+        self.facts[record.node] = facts = self._nova.look(record.node)
+        if record.stage is Stage.FENCING:
+            self._prefetched[record.node] = Prefetched(
+                (record.boot_id, record.number), asked, facts
+            )
+            return False
         task = look()  # what hosts say has to be newer: Nova may take its time to answer
-        return task is not None and self._go_on(task, stored, facts, look)
+        if task is None or task.record.stage is Stage.FENCING:
+            return False
+        return self._go_on(task, stored, facts, look, plan)
+
+    def _take_prefetched(self, record: Record) -> HostFacts | None:
+        """The prefetched facts, once, if the host's evacuation has just begun."""
+        found = self._prefetched.pop(record.node, None)
+        if found is None or record.stage is not Stage.EVACUATING:
+            return None
+        fresh = self._now() - found.moment <= PREFETCHED_SECONDS
+        return found.facts if fresh and found.order == (record.boot_id, record.number) else None
 
     def _go_on(
         self,
@@ -94,10 +129,11 @@ class Evacuator:
         stored: Progress | None,
         facts: HostFacts,
         look: Callable[[], Task | None],
+        planner: Callable[[Task, Progress, HostFacts, Mapping[str, float]], Next],
     ) -> bool:
         record = task.record
         progress = self._begun(record, stored, facts)
-        chosen = plan(task, progress, facts, self._waited(progress))
+        chosen = planner(task, progress, facts, self._waited(progress))
         if chosen.progress != stored:
             self._keep(chosen.progress)
         self._saved[record.node] = chosen.progress
@@ -114,10 +150,8 @@ class Evacuator:
                 return False
             self._ask(record.node, call)
             known = known.after(call) if known else None
-        if (
-            chosen.calls and known is not None and latest is not None
-        ):  # another look would cost a third of a second
-            self._go_on(latest, chosen.progress, known, look)
+        if chosen.calls and known is not None and latest is not None:  # this saves a look
+            self._go_on(latest, chosen.progress, known, look, planner)
         return bool(chosen.calls)
 
     def _begun(self, record: Record, stored: Progress | None, facts: HostFacts) -> Progress:
@@ -222,7 +256,7 @@ class Evacuating:
         self._restarter: tuple[HeldEpoch, Restarter] | None = None
         self._restart_fault = logs.Fault("restart of crashed VMs")
         self._turns: dict[str, Turn] = {}
-        self._tried = self._stood_by = float("-inf")
+        self._tried = self._renewed = float("-inf")
         self._faults: dict[str, logs.Fault] = {}
         self.facts: Mapping[str, HostFacts] = {}
         """What Nova said of each host last."""
@@ -241,7 +275,7 @@ class Evacuating:
         """Serve the host whose turn it is, or else a crashed VM. False when none is due."""
         held = self._leading.held_epoch
         if held is None:
-            self._stand_by()
+            self._renew_token()
             return False
         try:
             nova = self._login()
@@ -252,6 +286,7 @@ class Evacuating:
             if nova is not None and self._restart_crashed(held, nova):
                 return True
             self._try(nova)
+            self._renew_token()
             return False
         began, situation = self._now(), held.loop.situations[host]
         stage = situation.record.stage
@@ -268,13 +303,13 @@ class Evacuating:
             fault.passed()
         return True
 
-    def _stand_by(self) -> None:
-        """Keep a valid token, so that a new leader need not log in while Keystone fails over."""
-        if self._now() - self._stood_by >= STANDBY_SECONDS:
-            self._stood_by = self._now()
-            with suppress(BobError):  # the leader reports a login that fails
+    def _renew_token(self) -> None:
+        """Keep a valid token, so that no leader has to log in while Keystone fails over."""
+        if self._now() - self._renewed >= TOKEN_SECONDS:
+            self._renewed = self._now()
+            with suppress(BobError):  # `_try` reports a login that fails
                 if nova := self._login():
-                    nova.hosts()
+                    nova.renew_token(2 * TOKEN_SECONDS)
 
     def _restart_crashed(self, held: HeldEpoch, nova: Nova) -> bool:
         """Whether more may be due at once."""
@@ -296,7 +331,7 @@ class Evacuating:
         look = partial(held.loop.task, host)
         if nova is not None:
             return self._prepared(held, nova).step(held.loop.progress.get(host), look)
-        if task := look():
+        if (task := look()) and task.record.stage is not Stage.FENCING:
             # A login may be stored while the VMs of a dead host are still down.
             ends = {Stage.UNFENCING: task.is_open, Stage.EVACUATING: task.is_back}
             done = ends.get(task.record.stage, True)

@@ -14,7 +14,6 @@ from bob.daemon.parts import Beat
 from bob.election import Elector
 from bob.errors import BobError, LockLost
 from computeha.config import MGMT, HaConfig, Mode, Rules
-from computeha.evacuation.plan import WORKS
 from computeha.host_store import Signer
 from computeha.leader.network_state import POLL_SECONDS
 from computeha.leader.store import ConsulLeaderStore, SiteReader
@@ -108,9 +107,9 @@ class LeaderThread:
             self._fault.failed(error)
             return BUSY_SECONDS
         self._fault.passed()
-        situations, before = self.held_epoch.loop.situations.values(), self._crashed
-        self._crashed = self.held_epoch.loop.crashed
-        if self._crashed != before or any(each.record.stage in WORKS for each in situations):
+        loop, before = self.held_epoch.loop, self._crashed
+        self._crashed = loop.crashed
+        if self._crashed != before or any(map(loop.needs_nova, loop.situations.values())):
             self.nova_is_due.set()
         else:
             self.nova_is_due.clear()

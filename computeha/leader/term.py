@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from computeha.ceph.blocklist import CephStorage
 
 JUDGEMENT_SECONDS = 2.0  # a judgement that is older is none: nothing irreversible rests on it
+PREFETCH_SECONDS = 60.0  # of fencing: a proof that takes longer may take days
 REPEAT_SECONDS = 5.0  # an order that was not obeyed is given again: events get lost
 
 
@@ -109,13 +110,19 @@ class LeaderLoop:
                 self._carry_out(host, situation, snapshot)
         return any(waits(situation, snapshot.now) for situation in situations.values())
 
+    def needs_nova(self, situation: Situation) -> bool:
+        """Whether Nova has work for the host, or its VM list should be ready for the proof."""
+        if situation.record.stage is Stage.FENCING:
+            return self._now() - situation.entered < PREFETCH_SECONDS
+        return situation.record.stage in WORKS
+
     def task(self, host: str) -> Task | None:
         """What Nova has to do for a host; None when nothing, or when we cannot be sure to lead."""
         judged, situation = (
             self._judged,
             self.situations.get(host),
         )  # in this order: they are replaced so
-        if situation is None or situation.record.stage not in WORKS:
+        if situation is None or not self.needs_nova(situation):
             return None
         if situation.shut_out and situation.record.stage is Stage.UNFENCING:
             return None  # its VMs could not write

@@ -180,6 +180,18 @@ def test_a_token_is_used_until_most_of_its_life_is_over(
         assert cloud.logins == logins
 
 
+def test_a_token_is_renewed_ahead_of_time(cloud: FakeCloud) -> None:
+    now = [0.0]
+    entrance = Entrance(Login(**cloud.login), 10.0, lambda: now[0])
+    for moment, logins in ((0.0, 1), (2200.0, 1), (2300.0, 2)):
+        now[0] = moment
+        entrance.renew(600.0)
+        assert cloud.logins == logins
+    now[0] = 3000.0
+    entrance.ask("GET", "/os-services", "2.93")
+    assert cloud.logins == 2
+
+
 def test_a_token_that_is_revoked_is_replaced(cloud: FakeCloud) -> None:
     nova = NovaApi(cloud.login)
     nova.look("n1")

@@ -15,7 +15,7 @@ from bob.daemon.codec import dump, load
 from bob.errors import BobError, LockLost
 from computeha.config import Mode
 from computeha.evacuation.facts import Call, HostFacts, Progress, Service, Verb, Vm, VmState
-from computeha.leader.evacuator import NO_LOGIN, STANDBY_SECONDS, Evacuating, Nova
+from computeha.leader.evacuator import NO_LOGIN, TOKEN_SECONDS, Evacuating, Nova
 from computeha.leader.loop import BUSY_SECONDS
 from computeha.leader.network_state import POLL_SECONDS
 from computeha.leader.store import reason
@@ -288,6 +288,9 @@ class FakeNova:
             raise self.refusal
         return self.known
 
+    def renew_token(self, within: float) -> None:
+        pass
+
     def look(self, host: str) -> HostFacts:
         self.looked.append(host)
         if host in self.broken:
@@ -343,13 +346,14 @@ def test_a_login_that_works_no_more_is_known_before_it_is_needed(scene: Scene) -
 
 def test_a_follower_keeps_its_token_valid_and_changes_nothing(scene: Scene) -> None:
     server, nova, calls = Server(scene, "s1"), FakeNova(), []
-    nova.hosts = lambda: calls.append(scene.time.now())
+    nova.renew_token = calls.append
     evacuating = Evacuating(server.leading, lambda: nova, scene.time.now)
     began = scene.time.now()
-    while scene.time.now() - began < 1.5 * STANDBY_SECONDS:
+    while scene.time.now() - began < 1.5 * TOKEN_SECONDS:
         assert not evacuating.step()
         scene.tick()
     assert len(calls) == 2
+    assert min(calls) > TOKEN_SECONDS
     assert (nova.looked, nova.asked) == ([], [])
 
 
