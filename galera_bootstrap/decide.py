@@ -117,6 +117,16 @@ def choose_writers(me: str, now: Situation) -> tuple[str, ...]:
     return (first, *still)
 
 
+def writer_is_unheard(me: str, now: Situation) -> bool:
+    """Whether the writer has no record, but is still in the Galera component of `me`.
+
+    It has probably only lost its Consul session, and a failover would drop every connection.
+    """
+    history = now.history
+    writers = history.writers[:1] if history and history.opened == history.epoch else ()
+    return any(name not in now.nodes and name in now.nodes[me].group for name in writers)
+
+
 def _running(me: str, now: Situation, running: Mapping[str, NodeFacts]) -> Decision:
     """For a node that belongs to a group which takes writes."""
     own, history = now.nodes[me], now.history

@@ -24,6 +24,7 @@ from galera_bootstrap.decide import (
     only_advanced,
     sst_method,
     without_consul,
+    writer_is_unheard,
 )
 from galera_bootstrap.facts import Data, History, NodeFacts, Server
 from galera_bootstrap.files import Failed, Files
@@ -33,6 +34,7 @@ from galera_bootstrap.situation import (
     ACCEPTED,
     HISTORY,
     NODES,
+    REGISTER,
     SETTLE,
     TTL,
     Decision,
@@ -98,6 +100,7 @@ class Supervisor(Daemon):
         self.own = NodeFacts(Server.DOWN, Data.EMPTY)
         self._writer = threading.Event()
         self._was_writer = float("-inf")
+        self._heard_writer = time.monotonic()
 
     def start(self) -> None:
         self._session.start()
@@ -139,6 +142,8 @@ class Supervisor(Daemon):
         if not all_well(now):  # a node that is to join compares its position with ours
             self._tell()
         self._opened = now.history.opened if now.history else 0
+        if not writer_is_unheard(self._own.name, now):
+            self._heard_writer = time.monotonic()
         self.decision = decide(self._own.name, now)
         held, since = self._held
         if (held.do, held.after) != (self.decision.do, self.decision.after):
@@ -175,6 +180,7 @@ class Supervisor(Daemon):
     def _act_alone(self, reason: str) -> None:
         """Consul does not answer: nothing is begun, and what runs goes on."""
         self._log(f"Consul is not responding: {reason}")
+        self._heard_writer = time.monotonic()  # it could not have registered either
         self.own = self._observe()
         silence = time.monotonic() - self._session.heard
         if silence >= SETTLE:  # who comes back together with Consul has to be heard first
@@ -313,8 +319,9 @@ class Supervisor(Daemon):
     def _charge(self, now: Situation, history: History, known: Entry) -> None:
         """Take writes, or leave them to the node in charge."""
         writers = choose_writers(self._own.name, now)
-        mine = bool(writers) and writers[0] == self._own.name
-        if not mine:
+        unheard = writer_is_unheard(self._own.name, now)
+        waits = unheard and time.monotonic() - self._heard_writer < REGISTER
+        if waits or writers[:1] != (self._own.name,):
             if self.own.writable:
                 self._database.write(False)
             self._writer.clear()

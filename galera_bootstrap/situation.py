@@ -28,6 +28,8 @@ EXPIRE = 2 * TTL
 FENCE = TTL - 3.0
 # So long a finding has to hold before anything is done that others would have to agree with.
 SETTLE = EXPIRE + 5.0
+# A busy host can lose its session, and its record with it. It has this long to write a new one.
+REGISTER = TTL + 5.0
 # A group comes together by itself some seconds after its network is back.
 HEAL = 20.0
 # Everybody is alive and connected, and still nobody takes writes: rare, and mostly over at once.

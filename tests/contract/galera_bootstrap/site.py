@@ -95,6 +95,15 @@ class Site(hosts.Site[Node]):
         text = self._ask(f"/v1/kv/galera/test/{key}?raw") if key else b""
         return json.loads(text) if text else {}
 
+    def session(self, name: str) -> str:
+        """The Consul session that holds a node's record; "" while there is none."""
+        entries = json.loads(self._ask("/v1/kv/galera/test/nodes/?recurse"))
+        return next((e.get("Session", "") for e in entries if e["Key"].endswith(f"/{name}")), "")
+
+    def end_session(self, name: str) -> None:
+        """As Consul does when gossip misses a busy host for a moment."""
+        self._ask(f"/v1/session/destroy/{self.session(name)}", "-X", "PUT")
+
     def set(self, **settings: object) -> None:
         """For the next start of every node."""
         for node in self.nodes.values():

@@ -77,6 +77,18 @@ def test_the_node_in_charge_is_lost(site: Site) -> None:
     assert acknowledged <= site.rows(first)
 
 
+def test_a_writer_that_loses_its_session_stays_the_writer(site: Site) -> None:
+    first = site.writer()
+    for _ in range(4):  # the others may not look before it has a new one
+        old = site.session(first)
+        site.end_session(first)
+        wait_for(
+            lambda old=old: site.session(first) not in ("", old), what="a new session", deadline=60
+        )
+        assert site.kv("history")["writers"] == [first]
+    assert site.wait_for() == first
+
+
 def test_a_node_with_an_empty_disk_gets_a_copy(site: Site) -> None:
     name = next(name for name in NAMES if name != site.writer())
     site.power_off(name)

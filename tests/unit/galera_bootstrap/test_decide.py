@@ -17,6 +17,7 @@ from galera_bootstrap.decide import (
     only_advanced,
     sst_method,
     without_consul,
+    writer_is_unheard,
 )
 from galera_bootstrap.facts import (
     NOBODY,
@@ -311,6 +312,16 @@ def test_the_node_in_charge_of_writes_stays() -> None:
     assert chosen(n1=node(9)) == ("n1",), "nobody runs: it stays written down"
     dead, left = runs(9, writable=True), runs(9, "n2", "n3")
     assert chosen(me="n2", n1=dead, n2=left, n3=left) == ("n2",), "its record outlives it"
+
+
+def test_only_a_writer_that_is_still_in_the_component_is_waited_for() -> None:
+    def unheard(history: History = HISTORY, **nodes: NodeFacts) -> bool:
+        return writer_is_unheard("n2", Situation(MEMBERS, nodes, history))
+
+    assert unheard(n2=runs(9))
+    assert not unheard(n1=runs(9), n2=runs(9))
+    assert not unheard(n2=runs(9, "n2", "n3")), "Galera has evicted it"
+    assert not unheard(replace(HISTORY, opened=HISTORY.epoch - 1), n2=runs(9))
 
 
 # Whatever nodes say
