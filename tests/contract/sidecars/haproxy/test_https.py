@@ -167,6 +167,26 @@ def test_a_burst_waits_in_the_load_balancer(
             assert [*statuses] == [200] * 20
 
 
+def test_the_last_instance_is_kept_while_its_handshakes_are_slow(
+    balancer: Balancer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """As on a host with saturated CPUs: its kernel accepts connections, and TLS has to wait."""
+    woken, setup = threading.Event(), Echo.setup
+
+    def starved(request: Echo) -> None:
+        woken.wait(SECONDS)
+        setup(request)
+
+    monkeypatch.setattr(Echo, "setup", starved)
+    with instance(balancer.directory, "internal", "api") as port:
+        register(balancer.consul, "api", "127.0.0.1", port, ROUTED, TLS)
+        with balancer.running(), ThreadPoolExecutor(4) as pool:
+            statuses = pool.map(lambda _: balancer.get("/api/", tls=True)[0], range(4))
+            time.sleep(3.5)
+            woken.set()
+            assert [*statuses] == [200] * 4
+
+
 def test_during_an_upgrade_instances_with_and_without_tls_serve(balancer: Balancer) -> None:
     with (
         instance(balancer.directory, "internal", "api") as new,
