@@ -29,6 +29,7 @@ from computeha.restart.restarter import Restarter
 
 AGAIN_SECONDS = 1.0  # between two looks at Nova for the same host
 DRAIN_SECONDS = 5.0  # the same while its VMs are in no danger
+REST_SECONDS = 10.0  # at most, after a slow look that led to no call
 NEXT_SECONDS = 0.05  # when something was asked for: the next thing may be due
 IDLE_SECONDS = 0.05
 CALM_SECONDS = 1.0  # while no host needs anything of Nova; ends at once when one does
@@ -61,7 +62,7 @@ class Nova(restarter.Nova, Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Prefetched:
-    """What Nova said about a host while it was being fenced, and when it was asked."""
+    """What Nova said about a host while it was being fenced, and when it answered."""
 
     order: tuple[str, int]
     moment: float
@@ -103,12 +104,10 @@ class Evacuator:
         if facts := self._take_prefetched(record):
             self._go_on(task, stored, facts, look, plan_ahead)
             return True
-        asked = self._now()
         self.facts[record.node] = facts = self._nova.look(record.node)
         if record.stage is Stage.FENCING:
-            self._prefetched[record.node] = Prefetched(
-                (record.boot_id, record.number), asked, facts
-            )
+            order = record.boot_id, record.number
+            self._prefetched[record.node] = Prefetched(order, self._now(), facts)
             return False
         task = look()  # what hosts say has to be newer: Nova may take its time to answer
         if task is None or task.record.stage is Stage.FENCING:
@@ -295,6 +294,9 @@ class Evacuating:
         try:
             if self._serve(held, nova, host):
                 self._turns[host] = Turn(stage, began + NEXT_SECONDS)
+            else:  # a slow Nova needs its CPUs for the VMs, not for our polls
+                rested = self._now() + min(self._now() - began, REST_SECONDS)
+                self._turns[host] = Turn(stage, max(self._turns[host].moment, rested))
         except LockLost:
             return False
         except BobError as error:

@@ -67,6 +67,19 @@ def test_an_old_list_is_read_again():
     assert scene.step(PROVEN)[0] == "look"
 
 
+def test_a_list_that_nova_was_slow_to_give_is_used():
+    scene = Scene(vm())
+
+    def slow(host):
+        scene.now += 10 * PREFETCHED_SECONDS
+        return scene.facts
+
+    scene.look = slow
+    scene.step(FENCING)
+    del scene.look
+    assert scene.step(PROVEN) == [Verb.FORCE_DOWN, Verb.DISABLE, "a"]
+
+
 def test_the_list_of_another_order_is_read_again():
     later = replace(PROVEN, record=replace(PROVEN.record, number=7))
     assert Scene(vm()).step(later)[0] == "look"

@@ -379,6 +379,32 @@ def test_a_nova_that_hangs_does_not_keep_the_leader_from_looking(scene: Scene) -
     assert not asking.is_alive()
 
 
+def test_a_slow_nova_is_polled_at_most_half_of_the_time(scene: Scene) -> None:
+    server, nova, spans = Server(scene, "s1"), FakeNova(), []
+    evacuating = Evacuating(server.leading, lambda: nova, scene.time.now)
+
+    def tick() -> None:
+        scene.tick()
+        server.candidate.step()
+        server.leading.step()
+
+    def slow(host: str) -> HostFacts:
+        if host == "h1":
+            began = scene.time.now()
+            for _ in range(8):
+                tick()
+            spans.append((began, scene.time.now()))
+        return HostFacts(Service(host, host, False, "", False, True))
+
+    nova.look = slow
+    elect(scene, server)
+    for _ in range(60):
+        tick()
+        evacuating.step()
+    (began, ended), (again, _) = spans[-2:]
+    assert again - ended >= ended - began
+
+
 def test_vms_that_are_down_go_first(scene: Scene) -> None:
     server, nova = Server(scene, "s1"), FakeNova()
     evacuating = Evacuating(server.leading, lambda: nova, scene.time.now)
