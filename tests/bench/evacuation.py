@@ -8,6 +8,7 @@ L is Nova's time from the request for a new VM until its QEMU runs.
 from __future__ import annotations
 
 import json
+import os
 import re
 import sys
 import tempfile
@@ -73,8 +74,9 @@ def launch_seconds(cloud: Cloud) -> float:
     """Measure L."""
     seconds = []
     for _ in range(LAUNCHES):
+        new = NewProcesses()
         vm, began = create(cloud)
-        wait_for(lambda vm=vm: processes(vm), what="QEMU", deadline=PATIENCE, interval=0.2)
+        new.await_qemu(vm)
         seconds.append(round(time.time() - began, 1))
         host_of(cloud, vm)
         cloud.bob("vm", "rm", vm, "--yes")
@@ -110,16 +112,13 @@ def migrate(cloud: Cloud, vm: str, host: str) -> None:
 
 def lose_host(cloud: Cloud, host: str, vms: Sequence[str]) -> float:
     """Print one timeline; return the seconds until the last process runs."""
-    before = {vm: processes(vm) for vm in vms}
+    new = NewProcesses()
     led = [what for what, node in leaders(cloud).items() if node == host]
     began = time.time()
     power(cloud.lab.sandbox, [host], "off")
     try:
-        for vm, old in before.items():
-            wait_for(
-                lambda vm=vm, old=old: processes(vm) - old,
-                what="QEMU", deadline=PATIENCE, interval=0.2,
-            )  # fmt: skip
+        for vm in vms:
+            new.await_qemu(vm)
         ended = time.time()
         print(f"  0.0  {host} loses power at {began:.1f}; it led {', '.join(led) or 'nothing'}")
         for moment, text in sorted(events(cloud, host, began)):
@@ -170,14 +169,31 @@ def watching_apis(cloud: Cloud) -> Iterator[dict[str, float]]:
             thread.join()
 
 
-def processes(vm: str) -> set[str]:
-    """The hosts of a sandbox are processes of this machine."""
-    found = set()
-    for process in Path("/proc").glob("[0-9]*"):
-        with suppress(OSError):
-            if (process / "comm").read_text().startswith("qemu-system"):
-                found |= {process.name} if vm in (process / "cmdline").read_text() else set()
-    return found
+class NewProcesses:
+    """Those that start from now on; the hosts of a sandbox are processes of this machine.
+
+    Reading all of them at each poll would take a tenth of a core from the cloud.
+    """
+
+    def __init__(self) -> None:
+        self._old = pids()
+
+    def await_qemu(self, vm: str) -> None:
+        wait_for(lambda: self.has_qemu(vm), what="QEMU", deadline=PATIENCE, interval=0.2)
+
+    def has_qemu(self, vm: str) -> bool:
+        now = pids()
+        self._old &= now
+        for pid in now - self._old:
+            with suppress(OSError):
+                program, _, words = Path(f"/proc/{pid}/cmdline").read_text().partition("\0")
+                if "qemu-system" in program and vm in words:
+                    return True
+        return False
+
+
+def pids() -> set[str]:
+    return {name for name in os.listdir("/proc") if name.isdigit()}  # noqa: PTH208 (faster)
 
 
 def events(cloud: Cloud, lost: str, since: float) -> Iterator[tuple[float, str]]:

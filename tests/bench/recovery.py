@@ -12,7 +12,7 @@ from pathlib import Path
 
 from bob.keys import HEALTH_NODES
 from bob.waiting import wait_for
-from tests.bench.evacuation import PATIENCE, host_of, launch_seconds, processes
+from tests.bench.evacuation import PATIENCE, NewProcesses, host_of, launch_seconds
 from tests.lab.clouds import Cloud, given, new_key
 from tests.lab.end_state import consul
 from tests.lab.everyday import BLACK_HOLE, NO_BLACK_HOLE, kill_qemu, removing_new_vms, tiny
@@ -48,10 +48,10 @@ def measure(cloud: Cloud, key: str) -> None:
 
 
 def crash(cloud: Cloud, vm: str, launch: float) -> None:
-    host, old = host_of(cloud, vm), processes(vm)
+    host, new = host_of(cloud, vm), NewProcesses()
     cloud.lab.on(host, kill_qemu(vm))
     began = time.monotonic()
-    wait_for(lambda: processes(vm) - old, what="QEMU", deadline=PATIENCE, interval=0.1)
+    new.await_qemu(vm)
     seconds = time.monotonic() - began
     print(f"a killed QEMU runs again after {seconds:.1f} s (goal {2 + launch:.1f})", flush=True)
     host_of(cloud, vm)

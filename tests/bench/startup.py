@@ -9,7 +9,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from tests.bench import idle
-from tests.bench.evacuation import processes
+from tests.bench.evacuation import NewProcesses
 from tests.lab import day_two
 from tests.lab.clouds import given_or_new, new_key, said
 from tests.lab.harness import LONG, await_true, power
@@ -19,9 +19,9 @@ def start(cloud, vm, key, after):
     def runs():
         with suppress(FileNotFoundError):
             seen.update(idle.sample(cloud.lab.sandbox)[1])
-        return processes(vm["id"])
+        return new.has_qemu(vm["id"])
 
-    began, seen, used = time.monotonic(), {}, Counter()
+    began, seen, used, new = time.monotonic(), {}, Counter(), NewProcesses()
     power(cloud.lab.sandbox, day_two.hosts(cloud.lab), "on")
     await_true(runs, what="QEMU", deadline=3 * LONG, interval=2)
     for name, seconds in seen.values():

@@ -72,7 +72,8 @@ def await_none(
 ) -> None:
     """Look until nothing is left; an `AssertionError` tells what is after `deadline` seconds.
 
-    A cluster that cannot be asked is asked again, and what it answered last is told.
+    A cluster that cannot be asked is asked again, and what it answered last is told. A long wait
+    polls less often: the cluster needs the CPUs.
     """
     left: list[str] = []
 
@@ -84,7 +85,7 @@ def await_none(
         return not left
 
     try:
-        wait_for(none, what=what, deadline=deadline, interval=interval)
+        wait_for(none, what=what, deadline=deadline, interval=interval, longest=5.0)
     except DeadlinePassed:
         raise AssertionError(f"{what}, after {deadline:.0f} s: {'; '.join(left)}") from None
 
