@@ -57,6 +57,7 @@ class Restarter:
         self._now = now
         self._at = at
         self._records: dict[str, Crash] | None = None
+        self._unsure: dict[str, Crash | None] = {}  # a write that timed out may have taken effect
         self._polled: dict[str, float] = {}
         self._idle_since: dict[str, float] = {}
 
@@ -70,6 +71,8 @@ class Restarter:
         if self._records is None:
             self._records = dict(self._store.crashes())
         records, crashed, at = self._records, hosts.crashed(), self._at()
+        for vm, crash in list(self._unsure.items()):
+            self._keep(records, vm, crash)
         for vm in sorted(records.keys() | crashed.keys()):
             self._keep(records, vm, observe(vm, records.get(vm), hosts, crashed.get(vm, ""), at))
         due = [vm for vm, crash in records.items() if self._is_due(crash, at)]
@@ -114,7 +117,9 @@ class Restarter:
         known = records.get(vm)
         if crash == known:
             return
+        self._unsure[vm] = crash
         self._store.save_crash(vm, crash)
+        del self._unsure[vm]
         if crash is None or known is None or crash.at != known.at:
             self._polled.pop(vm, None)
             self._idle_since.pop(vm, None)
