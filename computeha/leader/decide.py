@@ -62,8 +62,11 @@ def _noted(situation: Situation) -> Record:
         return replace(record, blocked=())
     if record.cut_off:
         return replace(record, blocked=_blocked(situation))
-    if record.stage in SHUT and situation.waits_for_us and situation.shut_out:
-        return replace(record, blocked=tuple(sorted(situation.shut_out)))
+    if record.stage in SHUT and situation.shut_out:
+        if situation.waits_for_us:
+            return replace(record, blocked=tuple(sorted(situation.shut_out)))
+        if record.stage is not Stage.FENCING:  # see `_fence_blocklisted`
+            return replace(record, switched_off=True)
     return record
 
 

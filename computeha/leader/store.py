@@ -17,6 +17,7 @@ from bob.keys import (
     CLUSTER_KEY,
     HA_ASKED,
     HA_CRASHES,
+    HA_DECISION_KEY,
     HA_EVACUATIONS,
     HA_EVENT,
     HA_HISTORY,
@@ -36,7 +37,7 @@ from computeha.leader.situation import Asked, Site
 from computeha.model import Lease, Order, Record, Sighting, Stage, unknown_record
 from computeha.restart.facts import Crash, Recovery
 
-LOOKED_AT = (HA_SIGHTINGS, HA_HOSTS, HA_EVACUATIONS, HA_ASKED, HA_LEASES)
+LOOKED_AT = (HA_SIGHTINGS, HA_HOSTS, HA_DECISION_KEY, HA_EVACUATIONS, HA_ASKED, HA_LEASES)
 KEPT_HISTORY = 200
 TRIMMED_AT_ONCE = 50  # a transaction has 128 operations at most
 ATTEMPTS = 3  # another writer of orders is met only while a former leader is not quite gone
@@ -123,6 +124,7 @@ class ConsulLeaderStore:
 
     def records(self) -> Mapping[str, Record]:
         """What was decided about each host so far."""
+        self._list(HA_DECISION_KEY)
         self._known = self._records.read(self._list(HA_HOSTS))
         return self._known
 
@@ -147,16 +149,19 @@ class ConsulLeaderStore:
         self.leadership()  # we may have been stopped while the answer was on its way
 
     def save_record(self, record: Record) -> None:
-        """Write a decision. A new stage also makes an entry of the history."""
+        """Write a decision. A new stage also makes an entry of the history.
+
+        It fails if a restore has changed any host's record: the storm limits rest on all of them.
+        """
         txn, host = self._mgmt.txn(), record.node
         if record.stage is not self.record(host).stage:
             self._append(txn, HA_HISTORY, record.at, host, record)
-        self._replace(HA_HOSTS, host, record, txn)
+        self._replace({HA_HOSTS: host, HA_DECISION_KEY: ""}, record, txn)
         self._known = {**self._known, host: record}
 
     def save_progress(self, progress: Progress) -> None:
         """Write what is about to be asked of Nova."""
-        self._replace(HA_EVACUATIONS, progress.node, progress, self._mgmt.txn())
+        self._replace({HA_EVACUATIONS: progress.node}, progress, self._mgmt.txn())
 
     def crashes(self) -> Mapping[str, Crash]:
         """The latest crash of each VM."""
@@ -209,14 +214,15 @@ class ConsulLeaderStore:
         }
         return entries
 
-    def _replace(self, prefix: str, host: str, value: object, txn: Txn) -> None:
-        key, places = prefix + host, self._places[prefix]
-        txn = txn.cas(key, dump(value), places.get(key, 0))
-        places.pop(key, None)  # when it is refused a backup may have been put back: read it anew
-        result = self._commit(txn)
-        self._places[prefix][key] = next(
-            entry.modify_index for entry in result.entries if entry.key == key
-        )
+    def _replace(self, names: Mapping[str, str], value: object, txn: Txn) -> None:
+        """Compare and set one key below each prefix of `names`."""
+        prefixes = {prefix + name: prefix for prefix, name in names.items()}
+        for key, prefix in prefixes.items():
+            # The index is read anew after a refusal: a restore may have lowered it.
+            txn = txn.cas(key, dump(value), self._places[prefix].pop(key, 0))
+        for entry in self._commit(txn).entries:
+            if entry.key in prefixes:
+                self._places[prefixes[entry.key]][entry.key] = entry.modify_index
 
     def _commit(self, txn: Txn) -> TxnResult:
         self.leadership()

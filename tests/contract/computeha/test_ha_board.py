@@ -227,6 +227,20 @@ def test_only_what_was_read_is_replaced(networks: HaNetworks) -> None:
     leader.save_progress(Progress(HOST, 5))
 
 
+def test_a_restore_refuses_a_decision_about_any_host(networks: HaNetworks) -> None:
+    leader, other = networks.leader(), replace(RECORD, node="other")
+    seen(leader).records()
+    leader.save_record(RECORD)
+    backup = [each for each in networks.mgmt.kv.list(keys.HA_KEYS) if not each.session]
+    leader.save_record(replace(RECORD, stage=Stage.UNFENCING))
+    for each in backup:
+        networks.mgmt.kv.put(each.key, each.value)
+    with pytest.raises(BobError, match="because of a concurrent change"):
+        leader.save_record(other)
+    assert seen(leader).records() == {HOST: RECORD}
+    leader.save_record(other)
+
+
 def test_a_record_that_cannot_be_read_keeps_hands_off(networks: HaNetworks) -> None:
     networks.mgmt.kv.put(keys.HA_HOSTS + HOST, b'{"schema":99}')
     networks.mgmt.kv.put(keys.HA_EVACUATIONS + HOST, b"?")

@@ -28,6 +28,7 @@ from tests.sim.computeha.ha_world import Kv, World
 
 CLOCK_START = 1000.0
 FEED_SECONDS = 2.0
+DECISION = "decision", ""
 
 
 class Conflict(BobError):
@@ -247,22 +248,22 @@ class LeaderKv:
     def asked(self) -> Mapping[str, Asked]:
         return self._read[2]
 
-    def _write(self, kv: Kv, key: tuple[str, str], known: int) -> None:
+    def _write(self, kv: Kv, known: Mapping[tuple[str, str], int]) -> None:
         """As leader, and only over what we know."""
         self._world.guard(self._server, self._epoch)
-        if kv.writes.get(key, 0) != known:
-            raise Conflict(f"{key} has changed")
-        kv.writes[key] = self._known[key] = known + 1
+        if any(kv.writes.get(key, 0) != index for key, index in known.items()):
+            raise Conflict(f"one of {list(known)} has changed")
+        for key, index in known.items():
+            kv.writes[key] = self._known[key] = index + 1
 
     def confirm(self) -> None:
         self._mgmt(lambda kv: self._world.guard(self._server, self._epoch))
 
     def save_record(self, record: Record) -> None:
-        key = "record", record.node
-        known = self._known.get(key, 0)
+        known = {key: self._known.get(key, 0) for key in (("record", record.node), DECISION)}
 
         def write(kv: Kv) -> None:
-            self._write(kv, key, known)
+            self._write(kv, known)
             before = kv.records.get(record.node, Record(record.node))
             if (before.stage, before.number) != (record.stage, record.number):
                 kv.asked.pop(record.node, None)
@@ -277,10 +278,10 @@ class LeaderKv:
 
     def save_progress(self, progress: Progress) -> None:
         key = "progress", progress.node
-        known = self._known.get(key, 0)
+        known = {key: self._known.get(key, 0)}
 
         def write(kv: Kv) -> None:
-            self._write(kv, key, known)
+            self._write(kv, known)
             kv.progress[progress.node] = progress
 
         self._mgmt(write)

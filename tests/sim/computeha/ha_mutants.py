@@ -216,7 +216,7 @@ MUTANTS = {
         "the_lead_is_taken_away_early",
         (
             (ha_world.World, "guard", lambda self, server, epoch: None),
-            (LeaderKv, "_write", lambda self, kv, key, known: None),
+            (LeaderKv, "_write", lambda self, kv, known: None),
             (VmEvacuation, "place", NOWHERE),  # nor do hosts tell what they run
         ),
     ),

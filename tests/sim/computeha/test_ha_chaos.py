@@ -22,16 +22,18 @@ def test_no_vm_runs_twice_and_all_run_in_the_end() -> None:
 
 
 @pytest.mark.parametrize(
-    "seed",
+    ("seed", "crashes"),
     [
-        pytest.param(27785, id="a restore forgets that a host was powered off"),
-        pytest.param(35893, id="a restore forgets the blocklist while another host is lost"),
-        pytest.param(47525, id="the target of an evacuation restarts unseen"),
-        pytest.param(174608, id="a host obeys an order that a restore has dropped"),
-        pytest.param(177383, id="a restore forgets the former address of a host"),
+        pytest.param(27785, False, id="a restore forgets that a host was powered off"),
+        pytest.param(35893, False, id="a restore forgets the blocklist while another host is lost"),
+        pytest.param(47525, False, id="the target of an evacuation restarts unseen"),
+        pytest.param(63797, True, id="a restore comes between a decision and its write"),
+        pytest.param(174608, False, id="a host obeys an order that a restore has dropped"),
+        pytest.param(177160, True, id="a restore comes between a decision and the power-off"),
+        pytest.param(177383, False, id="a restore forgets the former address of a host"),
     ],
 )
-def test_schedules_that_once_failed(seed: int) -> None:
-    run = check(seed, crashes=False)  # as they were found
+def test_schedules_that_once_failed(seed: int, crashes: bool) -> None:
+    run = check(seed, crashes=crashes)  # as they were found
     assert all(len(hosts) <= 1 for hosts in run.world.copies.values())
     assert run.restored_midway or run.settled()
