@@ -2,7 +2,8 @@
 
 BOB_TESTS_CLOUD=NAME python -m tests.bench.evacuation [HOST...]
 
-L is Nova's time from the request for a new VM until its QEMU runs.
+Each host is lost with one VM, and the last one with ten too. L is Nova's time from the request for
+a new VM until its QEMU runs.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ from bob.waiting import wait_for
 from tests.lab import tiny_guest
 from tests.lab.clouds import Cloud, given, new_key
 from tests.lab.end_state import consul, nomad
-from tests.lab.everyday import removing_new_vms, tiny
+from tests.lab.everyday import forget_failures, removing_new_vms, tiny
 from tests.lab.harness import LONG, await_true, power
 
 LAUNCHES, MANY = 3, 10
@@ -38,22 +39,31 @@ APIS = {"compute": "/flavors?limit=1", "network": "/networks?limit=1", "image": 
 
 
 def measure(cloud: Cloud, key: str, hosts: Sequence[str] = ()) -> None:
-    """Each host is lost with one VM. If none are named, the last is lost with ten too."""
     names = hosts or [each.name for each in cloud.lab.sandbox.nodes]
-    with removing_new_vms(cloud):
+    with room_for_many(cloud), removing_new_vms(cloud):
         (vm,) = tiny(cloud, key)
         launch = launch_seconds(cloud)
         for host in names:
             migrate(cloud, vm["id"], host)
             one = lose_host(cloud, host, [vm["id"]])
             print(f"{host}: QEMU runs after {one:.1f} s (goal {10 + 1.5 * launch:.1f})", flush=True)
-        if not hosts:
-            migrate(cloud, vm["id"], names[-1])
-            vms = [vm["id"], *(create(cloud, names[-1])[0] for _ in range(MANY - 1))]
-            for each in vms:
-                host_of(cloud, each)
-            last = lose_host(cloud, names[-1], vms)
-            print(f"the last of {MANY} VMs: {last:.1f} s, {last / one:.1f} times one (goal 3)")
+        migrate(cloud, vm["id"], names[-1])
+        vms = [vm["id"], *(create(cloud, names[-1])[0] for _ in range(MANY - 1))]
+        for each in vms:
+            host_of(cloud, each)
+        last = lose_host(cloud, names[-1], vms)
+        print(f"the last of {MANY} VMs: {last:.1f} s, {last / one:.1f} times one (goal 3)")
+
+
+@contextmanager
+def room_for_many(cloud: Cloud) -> Iterator[None]:
+    """By default, a host with two cores takes only eight VMs."""
+    cloud.bob("config", "set", "compute", f"cpu_ratio={MANY}", "--yes")
+    try:
+        cloud.lab.sound(deadline=3 * LONG)
+        yield
+    finally:
+        cloud.bob("config", "set", "compute", "cpu_ratio=4", "--yes")
 
 
 def create(cloud: Cloud, host: str = "") -> tuple[str, float]:
@@ -98,7 +108,8 @@ def host_of(cloud: Cloud, vm: str) -> str:
     api = cloud.openstack().compute
 
     def settled() -> str:
-        server = api.get_server(vm)
+        if (server := api.get_server(vm)).status == "ERROR":
+            raise RuntimeError(f"{vm} has failed: {server.fault}")
         return server.compute_host if server.status == "ACTIVE" and not server.task_state else ""
 
     return await_true(settled, what="the VM is active", deadline=PATIENCE)
@@ -112,6 +123,7 @@ def migrate(cloud: Cloud, vm: str, host: str) -> None:
 
 def lose_host(cloud: Cloud, host: str, vms: Sequence[str]) -> float:
     """Print one timeline; return the seconds until the last process runs."""
+    forget_failures(cloud, host)
     new = NewProcesses()
     led = [what for what, node in leaders(cloud).items() if node == host]
     began = time.time()

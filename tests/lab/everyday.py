@@ -1,12 +1,15 @@
 """What the tests of the everyday commands share."""
 
+import json
 import subprocess
 from contextlib import contextmanager
 
 import pytest
 
+from bob.keys import HA_HOSTS
 from tests.lab import tiny_guest
 from tests.lab.clouds import BUILD_SECONDS, Cloud
+from tests.lab.end_state import consul
 from tests.lab.harness import LONG, await_true
 
 MARKS = [
@@ -43,6 +46,18 @@ def removing_new_vms(cloud: Cloud):
     finally:
         if new := listed() - before:
             cloud.bob("vm", "rm", *new, "--yes")
+
+
+def forget_failures(cloud: Cloud, host: str) -> None:
+    """A host that has failed three times within an hour stays fenced, also on a reused cloud."""
+    kv = consul(cloud.lab).kv
+
+    def forgotten() -> bool:
+        if not (entry := kv.get(HA_HOSTS + host)):
+            return True
+        return kv.put(entry.key, json.dumps(entry.json() | {"fences": []}), cas=entry.modify_index)
+
+    await_true(forgotten, what=f"a clean record of {host}", deadline=LONG)
 
 
 def shown(cloud: Cloud, name: str) -> dict:

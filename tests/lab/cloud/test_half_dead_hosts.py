@@ -9,7 +9,15 @@ from bob.daemon import vm_pauses
 from tests.lab import ssh_guest
 from tests.lab.clouds import BUILD_SECONDS, new_key
 from tests.lab.end_state import consul
-from tests.lab.everyday import BLACK_HOLE, NO_BLACK_HOLE, inside, removing_new_vms, run, shown
+from tests.lab.everyday import (
+    BLACK_HOLE,
+    NO_BLACK_HOLE,
+    forget_failures,
+    inside,
+    removing_new_vms,
+    run,
+    shown,
+)
 from tests.lab.harness import LONG, await_true
 
 pytestmark = [
@@ -32,6 +40,7 @@ def patient(cloud, tmp_path_factory):
 @pytest.fixture
 def boot(cloud, patient):
     """The boot id of the VM, on a healthy HOST."""
+    forget_failures(cloud, HOST)
     cloud.lab.sound(deadline=2 * LONG)
     await_stage(cloud, "in service")
     if shown(cloud, VM)["host"] != HOST:
