@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from ipaddress import IPv4Address
+from shlex import quote
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -10,7 +12,7 @@ import typer
 from bob import console
 from bob.commands import _vm_options as options
 from bob.commands import _vm_view
-from bob.commands._cloud import CloudOption, connect, spinner, tell
+from bob.commands._cloud import CloudOption, connect, spinner, tell, warn
 from bob.commands._passphrase import ask_secret
 from bob.commands._tables import table
 from bob.console import Format, OutputOption
@@ -18,6 +20,8 @@ from bob.errors import UsageError
 from bob.vms import values
 
 if TYPE_CHECKING:
+    from bob.cloud.machines import Machine
+    from bob.diskimages.appliance import Appliance
     from bob.diskimages.vcenter import Entry
 
 VCENTER = "vcenter://"
@@ -29,11 +33,15 @@ def import_(
         list[str],
         typer.Argument(
             metavar="SOURCE...",
-            help="An OVA, an OVF, or disks, as files or URLs; or vcenter://USER@HOST/VM. "
-            "Without /VM it lists the vCenter.",
+            help="An OVA, an OVF, a VMX or disks, as files, a directory or URLs; or "
+            "vcenter://USER@HOST/VM. Without /VM it lists the vCenter.",
         ),
     ],
     name: Annotated[str, typer.Option(help="The VM's name. Default: its old one.")] = "",
+    vm: Annotated[
+        list[str] | None,
+        typer.Option(metavar="NAME", help="Import only this VM of an OVF with several."),
+    ] = None,
     cores: options.CoresOption = None,
     memory: options.MemoryOption = None,
     network: Annotated[
@@ -65,7 +73,7 @@ def import_(
 ) -> None:
     """Import a VM with its CPUs, memory, firmware, disks and MAC addresses, and boot it."""
     from bob.diskimages.files import workspace
-    from bob.diskimages.sources import read
+    from bob.diskimages.sources import read_all
     from bob.vms import importing
 
     settings = importing.Settings(
@@ -77,8 +85,11 @@ def import_(
         if sources[0].startswith(VCENTER):
             from bob.diskimages import vcenter
 
-            if sources[1:]:
-                raise UsageError("one VM is imported at a time", cure="Quote a name with spaces.")
+            if sources[1:] or vm:
+                raise UsageError(
+                    "one VM is imported at a time",
+                    cure="Name it in the URL, and quote a name with spaces.",
+                )
             place = vcenter.Address.parse(sources[0])
             password = ask_secret(f"Password of {place.user}", twice=False)
             with vcenter.connected(place, password, thumbprint) as server:
@@ -89,16 +100,39 @@ def import_(
                 with connect(cluster, writes=True, say=say) as session:  # before the download
                     session.free_names(name or importing.vm_name(entry.path.rpartition("/")[2]))
                     session.networks(settings.networks)
-                guest = server.export(entry, snapshot, work)
+                guests = [server.export(entry, snapshot, work)]
         else:
-            guest = read(sources, work, checksum)
-        with connect(cluster, writes=True, say=say) as session:
-            machine, properties = importing.create(session, guest, settings, work)
-    kind, bus_used = properties.get("hw_firmware_type", "bios"), properties["hw_disk_bus"]
-    _vm_view.report([machine], output, firmware=kind, bus=bus_used, disks=len(guest.disks))
-    if output is Format.TEXT:
-        macs = ", ".join(machine.macs) or "kept"
-        tell(f"  firmware {kind}, bus {bus_used}, disks {len(guest.disks)}, MAC {macs}")
+            guests = read_all(sources, work, checksum, vm or ())
+        made: list[tuple[Machine, dict[str, str]]] = []
+        try:
+            with connect(cluster, writes=True, say=say) as session:
+                made.extend(importing.create_all(session, guests, settings, work))
+        finally:
+            if 0 < len(made) < len(guests):
+                rest = " ".join(f"--vm {quote(each.name)}" for each in guests[len(made) :])
+                warn(f"imported: {', '.join(m.name for m, _ in made)}. For the rest, add {rest}")
+    _report(guests, made, output)
+
+
+def _report(
+    guests: Sequence[Appliance], made: Sequence[tuple[Machine, dict[str, str]]], output: Format
+) -> None:
+    """In JSON, the first VM's hardware also stands at the top level."""
+    hardware = [
+        {
+            "firmware": properties.get("hw_firmware_type", "bios"),
+            "bus": properties["hw_disk_bus"],
+            "disks": len(guest.disks),
+        }
+        for guest, (_, properties) in zip(guests, made, strict=True)
+    ]
+    if output is not Format.TEXT:
+        _vm_view.report([machine for machine, _ in made], output, **hardware[0], hardware=hardware)
+        return
+    for (machine, _), facts in zip(made, hardware, strict=True):
+        _vm_view.report([machine], output)
+        told = ", ".join(f"{key} {value}" for key, value in facts.items())
+        tell(f"  {told}, MAC {', '.join(machine.macs) or 'kept'}")
         tell(f"  bob vm console {machine.name} --web")
 
 

@@ -53,7 +53,8 @@ UnpackedOption = Annotated[
     str, typer.Option(metavar="SIZE", help="Refuse an archive that unpacks to more.")
 ]
 SumOption = Annotated[
-    str, typer.Option("--sum", metavar="SUM", help="The expected SHA-256 or SHA-512 checksum.")
+    str,
+    typer.Option("--sum", metavar="SUM", help="The SHA-256 or SHA-512 sum, as HEX or sha256:HEX."),
 ]
 
 

@@ -14,7 +14,8 @@ class Appliance:
 
     `disks` start with the boot disk; a number is an empty disk of so many GiB. `memory` is in MiB.
     `macs` has one item for each NIC. `system` describes the guest OS, and `controller` is the kind
-    of the first disk's. `boot` is what the boot disk shows.
+    of the first disk's, `nic` the model of the first NIC. `boot` is what the boot disk shows.
+    `notes` are warnings about what the source has and the import lacks.
     """
 
     name: str
@@ -28,6 +29,8 @@ class Appliance:
     secure_boot: bool = False
     tpm: bool = False
     boot: Boot = field(default_factory=Boot)
+    nic: str = ""
+    notes: tuple[str, ...] = ()
 
     @property
     def root(self) -> Disk:

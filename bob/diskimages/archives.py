@@ -20,11 +20,11 @@ from typing import IO, Any
 import zstandard
 
 from bob.diskimages import formats
-from bob.diskimages.files import CHUNK, File, Workspace, damaged
+from bob.diskimages.files import CHUNK, MEMBERS, File, Workspace, damaged
 from bob.errors import UsageError
 from bob.machine.programs import attempt
 
-MEMBERS, HEADER_BYTES = 2000, 2**20
+HEADER_BYTES = 2**20
 XZ, ZSTD, ZIP = b"\xfd7zXZ", b"\x28\xb5\x2f\xfd", b"PK\x03\x04"
 SUFFIX = re.compile(r"(\.(tar|tgz|txz|xz|gz|bz2|zstd?|zip))+$", re.IGNORECASE)
 ERRORS = (

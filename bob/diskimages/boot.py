@@ -36,12 +36,16 @@ class Partition(NamedTuple):
 
 @dataclass(frozen=True)
 class Boot:
-    """Which firmware can boot it. `loaders` are the architectures with a fallback boot loader."""
+    """Which firmware can boot it. `loaders` are the architectures with a fallback boot loader.
+
+    `mbr_fault` is why Nova's safety check rejects its first sector, if it does.
+    """
 
     bios: bool = False
     uefi: bool = False
     loaders: frozenset[str] = frozenset()
     file_systems: frozenset[str] = frozenset()
+    mbr_fault: str = ""
 
 
 def inspect(disk: Disk) -> Boot:
@@ -62,7 +66,24 @@ def inspect(disk: Disk) -> Boot:
             file_systems=frozenset(
                 name for at, magic, name in FILE_SYSTEMS for h in heads if h.startswith(magic, at)
             ),
+            mbr_fault=mbr_fault(first),
         )
+
+
+def mbr_fault(sector: bytes) -> str:
+    """Why Nova rejects a disk with this first sector; empty if it does not."""
+    is_fat = sector[0x10] == 2 and sector[0x15] == 0xF8
+    if not sector.endswith(b"\x55\xaa") or is_fat:
+        return ""
+    table = list(struct.iter_unpack("<B3sB3xI4x", sector[446:510]))
+    kinds = [kind for _, _, kind, _ in table]
+    if any(flag not in (0, ACTIVE) for flag, *_ in table) or not any(kinds):
+        return "it has a boot sector, but no partition table"
+    if PROTECTIVE in kinds and kinds != [PROTECTIVE, 0, 0, 0]:
+        return "it has a hybrid MBR"
+    if PROTECTIVE in kinds and table[0][1:] != (b"\0\2\0", PROTECTIVE, 1):
+        return "its protective MBR does not start at the second sector"
+    return ""
 
 
 def _check_size(disk: Disk, needed: int) -> None:

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import json
 import shutil
+import struct
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
 from bob.diskimages import formats, qcow2, vmdk
-from bob.diskimages.files import Beside, File, Workspace, damaged, referenced
+from bob.diskimages.files import Beside, File, Workspace, base_name, damaged, referenced
 from bob.diskimages.formats import SECTOR, VHD_COOKIE
 from bob.errors import PreflightRefused, UsageError
 from bob.machine.programs import attempt
@@ -88,6 +89,16 @@ def open_disk(file: File, beside: Beside, work: Workspace, kind: str = "", depth
         backing = referenced(file, parent, beside)
         options["backing"] = open_disk(backing, beside, work, parent_kind, depth + 1).options
     return disk
+
+
+def parts(file: File) -> list[str]:
+    """The names of the files that belong to a disk: its extents, and its backing file."""
+    kind = formats.detect(file)
+    if kind == "qcow2":
+        start, length = struct.unpack(">QI", file.read(8, 12).ljust(12, b"\0"))
+        name = file.read(start, min(length, 1023)).decode(errors="replace")
+        return [base_name(name)] if start else []
+    return list(map(base_name, vmdk.parts(file))) if kind == "vmdk" else []
 
 
 def _source(options: Options) -> str:

@@ -55,18 +55,25 @@ def download(url: str, work: Workspace) -> File:
 
 
 def algorithm_of(checksum: str) -> str:
-    """Raises `UsageError`."""
-    if not re.fullmatch(r"([0-9a-fA-F]{64}){1,2}", checksum):
+    """Of HEX or ALGORITHM:HEX. Raises `UsageError`."""
+    named, digits = _parts(checksum)
+    algorithm = f"sha{4 * len(digits)}"
+    if not re.fullmatch(r"([0-9a-f]{64}){1,2}", digits) or named not in ("", algorithm):
         raise UsageError(
             f"--sum {checksum!r} is not a checksum",
             cure="Use the SHA-256 or SHA-512 sum that is published with the image.",
         )
-    return f"sha{4 * len(checksum)}"
+    return algorithm
+
+
+def _parts(checksum: str) -> tuple[str, str]:
+    named, _, digits = checksum.strip().lower().replace("=", ":").rpartition(":")
+    return named.replace("sha2-", "sha").replace("-", "").strip(), digits.strip()
 
 
 def verify(file: File, algorithm: str, checksum: str, say: Say) -> None:
     """Raises `Permanent`."""
-    if (found := file.digest(algorithm, say)) != checksum.lower():
+    if (found := file.digest(algorithm, say)) != _parts(checksum)[1]:
         raise Permanent(
             f"{file.name} does not match the checksum: its {algorithm} is {found}",
             cure="Download it again; if it still differs, do not use it.",

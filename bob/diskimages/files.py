@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import codecs
 import hashlib
 import os
+import re
 import shutil
 import stat
 import tempfile
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 
 from bob import console, paths
 from bob.errors import Permanent, UsageError
@@ -19,11 +21,28 @@ from bob.machine.caching import Say
 CHUNK, BLOCK = 2**22, 2**16
 ZEROS = bytes(BLOCK)
 KEEP_FREE = 2**29
+MEMBERS = 2000
+ENCODING = re.compile(rb"""encoding\s*=\s*["']?([\w-]{1,40})""", re.IGNORECASE)
+ENCODINGS = {"windows-949-2000": "cp949", "shift_jis": "cp932", "windows-31j": "cp932"}
 
 
 def damaged(name: str, how: str) -> UsageError:
     """The error for a file that cannot be complete."""
     return UsageError(f"{name} is truncated or damaged: {how}", cure="Download or export it again.")
+
+
+def decoded(content: bytes) -> str:
+    """Decode a descriptor by its byte order mark, else by the encoding it declares, or as UTF-8."""
+    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        return content.decode("utf-16", errors="replace")
+    declared = ENCODING.search(content)
+    name = declared[1].decode().lower() if declared else "utf-8"
+    if not content.startswith(codecs.BOM_UTF8):
+        with suppress(LookupError, ValueError):
+            name = ENCODINGS.get(name, name)
+            if b"a-1".decode(name) == "a-1":  # the declaration was readable as ASCII
+                return content.decode(name, errors="replace")
+    return content.decode("utf-8-sig", errors="replace")
 
 
 @dataclass(frozen=True)
@@ -47,6 +66,16 @@ class File:
             raise UsageError(
                 f"cannot read {path}: {error.strerror}", cure="Give the path of a file."
             ) from error
+
+    @property
+    def identity(self) -> object:
+        """The same for all paths of one file."""
+        return self.path.resolve(), self.offset
+
+    @property
+    def suffix(self) -> str:
+        """The name's extension, in lower case."""
+        return PurePosixPath(self.name).suffix.lower()
 
     def read(self, start: int, length: int) -> bytes:
         """Fewer bytes at the end of the file."""
@@ -72,9 +101,14 @@ Beside = Callable[[str], File | None]
 """Finds a file that another one refers to, by its name without a directory."""
 
 
+def base_name(reference: str) -> str:
+    """Strip the directories from a Unix or Windows path."""
+    return reference.replace("\\", "/").rpartition("/")[2]
+
+
 def referenced(by: File, reference: str, beside: Beside) -> File:
     """The directories of a reference are ignored, so that an image cannot name any local file."""
-    name = reference.replace("\\", "/").rpartition("/")[2]
+    name = base_name(reference)
     if name.isprintable() and (found := beside(name)):
         return found
     raise UsageError(

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from bob.diskimages.files import File
 from bob.errors import UsageError
 
@@ -20,6 +22,24 @@ MAGIC = (
     (0x8001, b"CD001", "iso"),
     (510, b"\x55\xaa", "raw"),
 )
+CONVERT = "Run qemu-img convert -O qcow2 on it, and pass the result."
+UNPACK = "Unpack it, and pass its directory."
+FOREIGN = (
+    (b"VMA\0", "a Proxmox backup", "Decompress it, run vma extract, and pass its disks."),
+    (b"\x89LZO", "compressed with lzop", "Run lzop -d on it first."),
+    (b"\x04\x22\x4d\x18", "compressed with lz4", "Run lz4 -d on it first."),
+    (b"7z\xbc\xaf", "a 7-Zip archive", UNPACK),
+    (b"Rar!", "a RAR archive", UNPACK),
+    (b"QED\0", "a QED image", CONVERT),
+    (b"Withou", "a Parallels disk", CONVERT),
+    (b"version https://git-lfs", "a Git LFS pointer", "Run git lfs pull."),
+)
+SETTINGS_SUFFIXES = (".vbox", ".vbox-prev", ".vmcx", ".vmc", ".pvs", "ova.xml", "config.plist")
+# Of VirtualBox, libvirt, Hyper-V before 2016, Proxmox and Xen.
+SETTINGS = re.compile(
+    rb"\A[^\0]*?(<VirtualBox\b|<domain\s+type=|<configuration>|^(ostype|smbios1): |^disk ?= ?\[)",
+    re.MULTILINE,
+)
 
 
 def by_head(head: bytes) -> str:
@@ -34,9 +54,23 @@ def detect(file: File) -> str:
     return "vhd" if footer and found in ("", "raw") else found
 
 
+def is_settings(name: str, head: bytes) -> bool:
+    """Whether it is a VM's settings file that Bob does not read."""
+    return name.lower().endswith(SETTINGS_SUFFIXES) or bool(SETTINGS.search(head[:HEAD]))
+
+
 def no_disk(name: str, head: bytes) -> UsageError:
     """The error for a file of no known format."""
+    for magic, what, cure in FOREIGN:
+        if head.startswith(magic):
+            return UsageError(f"{name} is {what}", cure=cure)
+    if is_settings(name, head):
+        return UsageError(
+            f"{name} is a VM's settings file that Bob does not read",
+            cure="Export the VM as an OVA, or pass its disks with --cores and --memory.",
+        )
     what = "is not a bootable disk image" if head else "is empty"
-    if head.lstrip()[:1] == b"<":
-        what = "is a web page, not a disk image"
+    if head.removeprefix(BOM).lstrip()[:1] == b"<":
+        is_xml = b"<?xml" in head and b"html" not in head.lower()
+        what = f"is {'an XML document' if is_xml else 'a web page'}, not a disk image"
     return UsageError(f"{name} {what}", cure="Use qcow2, raw, VMDK, VHD, VHDX, VDI, OVA or ISO.")

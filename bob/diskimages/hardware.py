@@ -96,8 +96,9 @@ def properties(guest: Appliance, chosen: Choices, *, installed: bool) -> dict[st
     if bus == "scsi" or (uefi and bus == "virtio" and kind != "windows"):
         # Cloud kernels have no driver for q35's SATA, where the config drive would be.
         found |= {"hw_scsi_model": "virtio-scsi", "hw_cdrom_bus": "scsi"}
-    if bus in ("sata", "ide") and kind not in ("linux", "host-only"):
-        found["hw_vif_model"] = "e1000e" if bus == "sata" else "rtl8139"
+    has_virtio = "virtio" in guest.nic.lower() if guest.nic else bus not in ("sata", "ide")
+    if not has_virtio and kind not in ("linux", "host-only"):
+        found["hw_vif_model"] = "rtl8139" if bus == "ide" else "e1000e"
     if kind == "windows":
         found |= {"os_type": "windows", "hw_video_model": "vga"}
     elif kind:  # the device does nothing until the guest opens it
@@ -106,7 +107,8 @@ def properties(guest: Appliance, chosen: Choices, *, installed: bool) -> dict[st
 
 
 def warnings(guest: Appliance, chosen: Choices) -> Iterator[str]:
-    """What may keep it from booting."""
+    """What is left out, and what may keep it from booting."""
+    yield from guest.notes
     if guest.tpm:
         yield "it gets a new, empty TPM: BitLocker will ask for its recovery key"
     if firmware(guest, chosen) == "uefi" and not guest.boot.loaders and guest.root.format != "iso":
@@ -114,3 +116,11 @@ def warnings(guest: Appliance, chosen: Choices) -> Iterator[str]:
             "its disk has no EFI/BOOT/BOOTX64.EFI, so it may stop at the UEFI shell. Start its "
             "boot loader there once, then run in the guest: grub-install --removable"
         )
+
+
+def mbr_warning(guest: Appliance) -> str:
+    """Why Nova will not boot it from a host's local disk; empty if it will."""
+    return guest.boot.mbr_fault and (
+        f"on hosts without Ceph, {guest.root.file.name} fails Nova's safety check: "
+        f"{guest.boot.mbr_fault}"
+    )

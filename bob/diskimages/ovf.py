@@ -1,174 +1,173 @@
-"""OVF descriptors, as VMware, VirtualBox and others write them."""
+"""OVF descriptors, as VMware, VirtualBox, oVirt and others write them."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
-from pathlib import PurePosixPath
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from itertools import chain, count, takewhile
 from urllib.parse import unquote
-from xml.etree.ElementTree import Element, ParseError, TreeBuilder, XMLParser
+from xml.etree.ElementTree import Element
 
-from bob.diskimages import archives, download, formats
+from bob.diskimages import archives, descriptors, formats
 from bob.diskimages.appliance import Appliance
 from bob.diskimages.disk import Disk, open_disk
-from bob.diskimages.files import Beside, File, Workspace, damaged, referenced
-from bob.errors import UsageError
+from bob.diskimages.files import Beside, File, Workspace, base_name, damaged, referenced
+from bob.diskimages.manifest import Manifest
+from bob.diskimages.ovf_envelope import Envelope, Item
+from bob.diskimages.ovf_system import System, name_of
 
-LARGEST, DEVICES = 8 * 2**20, 60
-CPU, MEMORY, NIC, DISKS = "3", "4", "10", ("17", "31")  # CIM resource types
-UNITS = {"byte": 0, "kilobyte": 10, "megabyte": 20, "gigabyte": 30, "kb": 10, "mb": 20, "gb": 30}
-Item = dict[str, str]
-
-
-class _Builder(TreeBuilder):
-    """Drops namespaces, which differ by version and vendor, and refuses entities."""
-
-    def start(self, tag: str, attrs: dict[str, str]) -> Element:
-        return super().start(_local(tag), {_local(key): text for key, text in attrs.items()})
-
-    def end(self, tag: str) -> Element:
-        return super().end(_local(tag))
-
-    def doctype(self, *_: object) -> None:
-        raise ValueError("it has a DOCTYPE")
-
-
-def _local(name: str) -> str:
-    return name.rpartition("}")[2]
+ENVELOPE = re.compile(rb"\A[^\0]*?<(\w+:)?Envelope\b[^>]*ovf")
+READ_SECTIONS = (
+    "Disk", "Network", "OperatingSystem", "VirtualHardware", "BootOrder", "BootDevice",
+    "DeploymentOption", "Product",
+)  # fmt: skip
 
 
 def is_descriptor(file: File) -> bool:
-    """macOS adds files like ._vm.ovf to an archive."""
-    return file.name.lower().endswith(".ovf") and not file.name.startswith("._")
+    """By its name, or its content. macOS adds files like ._vm.ovf to an archive."""
+    is_ovf = file.suffix == ".ovf" or ENVELOPE.match(file.read(0, 4096))
+    return bool(is_ovf) and not file.name.startswith("._")
+
+
+def names(file: File) -> list[str]:
+    """Those of its VMs. Raises `UsageError`."""
+    with descriptors.importing(file):
+        return list(map(name_of, Envelope(descriptors.descriptor_text(file)).systems))
 
 
 def read(file: File, beside: Beside, work: Workspace) -> Appliance:
-    """With its disks opened, and verified if there is a manifest. Raises `UsageError`."""
-    manifest = beside(f"{PurePosixPath(file.name).stem}.mf")
-    lines = manifest.read(0, LARGEST).decode(errors="replace") if manifest else ""
-    listed = re.findall(r"(SHA(?:1|256|512)) ?\((.{1,255})\) ?= *(\w+)", lines)
-    sums = {name: (algorithm.lower(), checksum) for algorithm, name, checksum in listed}
-
-    def opened(reference: Element) -> Disk:
-        href = reference.attrib["href"]
-        if reference.get("chunkSize"):
-            raise ValueError(f"{href} is split into chunks")
-        name = href if beside(PurePosixPath(href).name) else unquote(href)
-        content = referenced(file, name, beside)
-        if content.name in sums:
-            download.verify(content, *sums[content.name], work.say)
-        described = content.read(0, len(formats.DESCRIPTOR)) == formats.DESCRIPTOR
-        if content.size < int(reference.get("size", 0)) and not described:
-            raise damaged(content.name, f"it has {content.size} of {reference.get('size')} bytes")
-        (content,) = archives.unpacked(content, work, bootable=False)
-        if content.name.endswith(".vmdk") and not formats.detect(content):
-            raise damaged(content.name, "it has no VMDK header")
-        return open_disk(content, beside, work)
-
-    try:
-        if file.size > LARGEST:
-            raise ValueError(f"it is larger than {LARGEST >> 20} MB")
-        parser = XMLParser(target=_Builder())  # noqa: S314 - without a DOCTYPE there is no entity
-        parser.feed(file.read(0, LARGEST))
-        return _appliance(parser.close(), opened)
-    except (ParseError, ValueError, LookupError) as error:
-        reason = f"{error} is missing" if isinstance(error, KeyError) else error
-        raise UsageError(
-            f"cannot import {file.name}: {reason}",
-            cure="Export the VM again, or import its disks: bob vm import DISK...",
-        ) from error
+    """Open its only VM. Raises `UsageError`."""
+    with descriptors.importing(file):
+        if (found := len(names(file))) != 1:
+            raise ValueError(f"it describes {found} VMs instead of one")
+    return read_some(file, beside, work, [0])[0]
 
 
-def _appliance(root: Element, opened: Callable[[Element], Disk]) -> Appliance:
-    systems = list(root.iter("VirtualSystem"))
-    if len(systems) != 1:
-        raise ValueError(f"it describes {len(systems)} VMs instead of one")
-    system, items = systems[0], _items(root)
-
-    def of(*kinds: str) -> list[Item]:
-        return [each for each in items.values() if each.get("ResourceType") in kinds]
-
-    def address(drive: Item) -> tuple[int, int]:
-        places = items.get(drive.get("Parent", ""), {}).get("Address"), drive.get("AddressOnParent")
-        bus, unit = (int(each) if each and each.isdecimal() else 0 for each in places)
-        return bus, unit
-
-    drives = sorted(of(*DISKS), key=address)
-    if max(len(drives), len(of(NIC))) > DEVICES:
-        raise ValueError(f"it has more than {DEVICES} disks or NICs")
-    disks = tuple(_disk(root, each, opened) for each in drives)
-    if not any(isinstance(each, Disk) for each in disks):
-        raise ValueError("it has no disk with content")
-    settings = {each.get("key"): each.get("value", "").lower() for each in system.iter("Config")}
-    virtualbox = next((each.get("type", "") for each in system.iter("Firmware")), "")
-    firmware = settings.get("firmware") or virtualbox.lower()
-    # VirtualBox has the MAC addresses in a section of its own.
-    adapters = [a for a in system.iterfind(".//Network/Adapter") if a.get("enabled") == "true"]
-    macs = [a.get("MACAddress", "") for a in adapters] or [n.get("Address", "") for n in of(NIC)]
-    described = [e for section in system.iter("OperatingSystemSection") for e in section.iter()]
-    memory = (_bytes(m["VirtualQuantity"], m.get("AllocationUnits") or "MB") for m in of(MEMORY))
-    controller = items.get(drives[0].get("Parent", ""))
-    return Appliance(
-        name=system.findtext("Name") or system.get("id") or "",
-        disks=disks,
-        cores=next((_count(each["VirtualQuantity"]) for each in of(CPU)), 0),
-        memory=next(memory, 0) >> 20,
-        macs=tuple(map(mac_address, macs)),
-        system=" ".join(f"{each.get('osType', '')} {each.text or ''}" for each in described),
-        controller=controller.get("ResourceSubType", "ide") if controller else "",
-        firmware=firmware and ("uefi" if "efi" in firmware else "bios"),
-        secure_boot="true"
-        in map(settings.get, ("bootOptions.efiSecureBootEnabled", "uefi.secureBoot.enabled")),
-        tpm=any("vtpm" in each.get("ResourceSubType", "") for each in items.values()),
-    )
+def read_some(
+    file: File, beside: Beside, work: Workspace, numbers: Sequence[int],
+    manifests: Sequence[File] = (),
+) -> list[Appliance]:  # fmt: skip
+    """Open the VMs at these places in `names`, and verify their disks. Raises `UsageError`."""
+    with descriptors.importing(file):
+        envelope = Envelope(descriptors.descriptor_text(file))
+        package = _Package(file, envelope, Manifest(file, beside, manifests, work.say), work)
+        systems = [envelope.systems[number] for number in numbers]
+        empty = [each for each in systems if not package.has_content(each)]
+        if len(empty) == len(systems):
+            raise ValueError(f"{name_of(empty[0])!r} has no disk with content")
+        first, *rest = (package.appliance(each) for each in systems if each not in empty)
+        notes = descriptors.not_imported(f"the VM {name_of(e)!r} (no disk content)" for e in empty)
+        return [replace(first, notes=(*first.notes, *notes)), *rest]
 
 
-def _items(root: Element) -> dict[str, Item]:
-    """The devices of the default configuration, by id."""
-    options = list(root.iterfind("DeploymentOptionSection/Configuration"))
-    chosen = next(iter([each for each in options if each.get("default") == "true"] + options), None)
-    default, found = "" if chosen is None else chosen.get("id"), dict[str, Item]()
-    for number, each in enumerate(root.iterfind(".//VirtualHardwareSection[1]/*")):
-        applies = (
-            "configuration" not in each.attrib or default in each.attrib["configuration"].split()
+class _Package:
+    """A descriptor with its files."""
+
+    def __init__(self, file: File, envelope: Envelope, manifest: Manifest, work: Workspace) -> None:
+        self._file, self._envelope, self._manifest, self._work = file, envelope, manifest, work
+        self._opened: dict[str, Disk] = {}
+        drives = (item for each in envelope.systems for item in envelope.items(each).values())
+        self._attached = {self._file_id(each) for each in drives if each.get("HostResource")}
+
+    def has_content(self, element: Element) -> bool:
+        drives = [e for e in System(self._envelope, element).drives if e.get("HostResource")]
+        return any(self._file_id(each) or self._entry(each) is None for each in drives)
+
+    def appliance(self, element: Element) -> Appliance:
+        system, files = System(self._envelope, element), self._envelope.files
+        attached = [each for each in system.drives if each.get("HostResource")]
+        idents = list(filter(None, map(self._file_id, attached)))
+        descriptors.check_references(
+            files[each].attrib["href"] for each in [*self._opened, *idents]
         )
-        if each.tag.endswith("Item") and applies and each.get("bound", "normal") == "normal":
-            item = {field.tag: (field.text or "").strip() for field in each}
-            found.setdefault(item.get("InstanceID") or f"#{number}", {}).update(item)
-    return found
+        shared = [each for each in idents if each in self._opened or idents.count(each) > 1]
+        disks = tuple(map(self._disk, attached))
+        notes = (
+            *self._manifest.notes,
+            *(f"the shared disk {self._href(each)!r} is copied" for each in dict.fromkeys(shared)),
+            *descriptors.not_imported(self._left_out(system, element)),
+        )
+        return replace(system.appliance(self._entry(attached[0])), disks=disks, notes=notes)
 
+    def _left_out(self, system: System, element: Element) -> Iterator[str]:
+        envelope = self._envelope
+        for each in system.drives:
+            if not each.get("HostResource"):
+                yield f"the drive {each.get('ElementName') or each.get('InstanceID')!r} (no disk)"
+        for each in system.media:
+            yield f"the medium {self._href(self._file_id(each) or each['HostResource'])!r}"
+        for ident in envelope.files:
+            if ident not in self._attached:
+                yield f"the file {self._href(ident)!r}"
+        yield from system.other_devices()
+        yield from (f"the configuration {each!r}" for each in envelope.configurations[1:])
+        for owner in (envelope.root, *envelope.root.iter("VirtualSystemCollection"), element):
+            if owner.find("ProductSection/Property") is not None:
+                yield "the OVF properties, which the guest may need at its first boot"
+            sections = (each.tag for each in owner if each.tag.endswith("Section"))
+            yield from (f"the {t}" for t in sections if t[: -len("Section")] not in READ_SECTIONS)
 
-def _disk(root: Element, drive: Item, opened: Callable[[Element], Disk]) -> Disk | int:
-    files = {each.get("id"): each for each in root.iterfind("References/File")}
-    place, _, ident = drive["HostResource"].rpartition("/")
-    if place.endswith("file"):
-        return opened(files[ident])
-    disk = {each.get("diskId"): each.attrib for each in root.iter("Disk")}[ident]
-    if disk.get("parentRef"):
-        raise ValueError(f"the disk {ident} is a delta of another")
-    if disk.get("fileRef"):
-        return opened(files[disk["fileRef"]])
-    return -(-_bytes(disk["capacity"], disk.get("capacityAllocationUnits", "byte")) // 2**30)
+    def _href(self, ident: str) -> str:
+        file = self._envelope.files.get(ident)
+        return ident if file is None else file.get("href", ident)
 
+    def _entry(self, drive: Item) -> Element | None:
+        """A drive's disk in the DiskSection."""
+        resource, disks = drive["HostResource"], self._envelope.disks
+        if re.search(r"\bfile/", resource):
+            return None
+        named = re.sub(r"^(ovf:)?/*disk/", "", resource), base_name(resource)
+        by_file = (each for each in disks.values() if each.get("fileRef") == resource)  # oVirt
+        return next(chain((disks[each] for each in named if each in disks), by_file), None)
 
-def _count(text: str) -> int:
-    if not re.fullmatch(r"[1-9][0-9]{0,17}", text):
-        raise ValueError(f"{text[:40]!r} is not a quantity")
-    return int(text)
+    def _file_id(self, drive: Item) -> str:
+        """The id of a drive's file; empty if it has none."""
+        entry, files = self._entry(drive), self._envelope.files
+        if entry is None:
+            ident = base_name(drive["HostResource"])
+            return ident if ident in files else ""
+        ident = entry.get("fileRef", "")
+        return ident if ident in files else base_name(ident)  # oVirt refers to GROUP/ID
 
+    def _disk(self, drive: Item) -> Disk | int:
+        entry, ident = self._entry(drive), self._file_id(drive)
+        if entry is not None and entry.get("parentRef"):
+            raise ValueError(f"the disk {entry.get('diskId')} is a delta of another")
+        if ident:
+            if ident not in self._opened:
+                self._opened[ident] = self._open(self._envelope.files[ident])
+            return self._opened[ident]
+        if entry is None:
+            raise KeyError(base_name(drive["HostResource"]))
+        unit = entry.get("capacityAllocationUnits", "byte")
+        return -(-self._envelope.size(entry.attrib["capacity"], unit) // 2**30)
 
-def _bytes(quantity: str, unit: str) -> int:
-    word = unit.lower().replace(" ", "").removesuffix("s")
-    if power := re.fullmatch(r"byte\*(2|10)\^(\d\d?)", word):
-        return int(_count(quantity) * int(power[1]) ** int(power[2]))
-    if word not in UNITS:
-        raise ValueError(f"the unit {unit!r} is unknown")
-    return _count(quantity) << UNITS[word]
+    def _open(self, reference: Element) -> Disk:
+        content, size = self._content(reference), int(reference.get("size") or 0)
+        described = formats.DESCRIPTOR in content.read(0, 32)
+        if content.size < size and not described:
+            raise damaged(content.name, f"it has {content.size} of {size} bytes")
+        content, *others = archives.unpacked(content, self._work, bootable=False)
+        if others:
+            raise ValueError(f"{reference.get('href')} is an archive, not a disk")
+        if content.suffix == ".vmdk" and not formats.detect(content):
+            raise damaged(content.name, "it has no VMDK header")
+        return open_disk(content, self._manifest.verified, self._work)
 
-
-def mac_address(text: str) -> str:
-    """In Neutron's form; empty stays empty. Raises `ValueError`."""
-    digits = re.sub(r"[:.-]", "", text.lower())
-    if text and not re.fullmatch(r"[0-9a-f][02468ace][0-9a-f]{10}", digits):
-        raise ValueError(f"{text[:40]!r} is not a unicast MAC address")
-    return ":".join(re.findall("..", digits))
+    def _content(self, reference: Element) -> File:
+        """The file, joined if it is in chunks."""
+        href, find = reference.attrib["href"], self._manifest.verified
+        tail = ".000000000" if reference.get("chunkSize") else ""
+        name = base_name(href if find(base_name(href) + tail) else unquote(href))
+        if not tail or (not find(name + tail) and find(name)):
+            return referenced(self._file, name, find)
+        later = takewhile(bool, (find(f"{name}.{number:09}") for number in count(1)))
+        chunks = [referenced(self._file, name + tail, find), *filter(None, later)]
+        wanted = descriptors.count(reference.attrib["chunkSize"])
+        if short := [each for each in chunks[:-1] if each.size != wanted]:
+            raise damaged(short[0].name, f"it has {short[0].size} of {wanted} bytes")
+        if len(chunks) == 1:
+            return replace(chunks[0], name=name)
+        content = chain.from_iterable(each.chunks() for each in chunks)
+        return self._work.save(name, content, sum(each.size for each in chunks), "joining")

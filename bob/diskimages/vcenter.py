@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import http.client
 import ssl
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import Any
@@ -16,6 +16,7 @@ from pyVmomi import vim, vmodl
 
 from bob.diskimages import formats, sources
 from bob.diskimages.appliance import Appliance
+from bob.diskimages.descriptors import not_imported
 from bob.diskimages.disk import open_disk
 from bob.diskimages.files import CHUNK, Workspace, damaged
 from bob.errors import Permanent, Temporary, UsageError
@@ -195,6 +196,7 @@ class Vcenter:
             firmware="uefi" if config.firmware == "efi" else "bios",
             secure_boot=bool(config.bootOptions and config.bootOptions.efiSecureBootEnabled),
             tpm=bool(devices(vim.vm.device.VirtualTPM)),
+            notes=not_imported(_left_out(config.hardware.device)),
         )
         return sources.inspected(guest)
 
@@ -216,6 +218,21 @@ class Vcenter:
                 yield chunk
             if answer.length:
                 raise http.client.IncompleteRead(b"", answer.length)
+
+
+def _left_out(devices: Sequence[Any]) -> Iterator[str]:
+    kinds = vim.vm.device
+    media = kinds.VirtualCdrom, kinds.VirtualFloppy
+    others = (
+        kinds.VirtualSerialPort, kinds.VirtualParallelPort, kinds.VirtualSoundCard,
+        kinds.VirtualPCIPassthrough, kinds.VirtualUSB, kinds.VirtualSCSIPassthrough,
+        kinds.VirtualNVDIMM,
+    )  # fmt: skip
+    for each in devices:
+        if isinstance(each, media) and (path := getattr(each.backing, "fileName", "")):
+            yield f"the medium {path!r}"
+        elif isinstance(each, others):
+            yield f"the device {each.deviceInfo.label if each.deviceInfo else each.key!r}"
 
 
 def _snapshot(entry: Entry, name: str) -> Any:

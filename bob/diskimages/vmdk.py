@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import struct
 
-from bob.diskimages.files import Beside, File, Workspace, damaged, referenced
+from bob.diskimages.files import Beside, File, Workspace, damaged, decoded, referenced
 from bob.diskimages.formats import DESCRIPTOR, SECTOR
 
 SPARSE = b"KDMV"
@@ -18,10 +18,7 @@ NO_PARENT = "ffffffff"
 def resolve(file: File, beside: Beside, work: Workspace) -> tuple[File, str]:
     """The file for QEMU, and the name of its parent disk, if any. Raises `UsageError`."""
     sparse = file.read(0, len(SPARSE)) == SPARSE
-    content = _embedded(file) if sparse else file.read(0, LONGEST)
-    encoding = "cp1252" if b"windows-1252" in content else "utf-8"
-    text = content.decode(encoding, errors="replace").replace("\0", "")
-    keys = dict(re.findall(r'(?m)^[ \t]*(\w+)[ \t]*=[ \t]*"?([^"\r\n]*)', text))
+    keys, extents = _descriptor(file)
     parent = keys.get("parentFileNameHint", "")
     if keys.get("parentCID", NO_PARENT).lower().strip() != NO_PARENT and not parent:
         raise damaged(file.name, "it is a snapshot, but names no parent disk")
@@ -33,7 +30,6 @@ def resolve(file: File, beside: Beside, work: Workspace) -> tuple[File, str]:
     lines = [DESCRIPTOR.decode(), "version=1", 'createType="vmfs"']
     for key in ("CID", "parentCID"):
         lines.append(f"{key}={re.sub('[^0-9a-fA-F]', '', keys.get(key, '')) or NO_PARENT}")
-    extents = re.findall(r"(?m)^[ \t]*((?:RW|RDONLY|NOACCESS)[ \t].*)", text)
     for number, line in enumerate(extents or [""]):
         found = EXTENT.fullmatch(line.strip())
         if not found or found[2] not in FLAT + DELTA:
@@ -52,6 +48,22 @@ def resolve(file: File, beside: Beside, work: Workspace) -> tuple[File, str]:
         (directory / str(number)).symlink_to(extent.path)
     path = directory / "descriptor"
     return File(file.name, path, path.write_text("\n".join(lines) + "\n")), parent
+
+
+def parts(file: File) -> list[str]:
+    """The names of its parent disk and its extents."""
+    keys, lines = _descriptor(file)
+    sparse = file.read(0, len(SPARSE)) == SPARSE  # its one extent is itself, under any name
+    extents = [] if sparse else [found[3] for each in lines if (found := EXTENT.match(each))]
+    return [*filter(None, [keys.get("parentFileNameHint")]), *extents]
+
+
+def _descriptor(file: File) -> tuple[dict[str, str], list[str]]:
+    """Its keys, and the lines of its extents."""
+    sparse = file.read(0, len(SPARSE)) == SPARSE
+    text = decoded(_embedded(file) if sparse else file.read(0, LONGEST)).replace("\0", "")
+    keys = dict(re.findall(r'(?m)^[ \t]*(\w+)[ \t]*=[ \t]*"?([^"\r\n]*)', text))
+    return keys, re.findall(r"(?m)^[ \t]*((?:RW|RDONLY|NOACCESS)[ \t].*)", text)
 
 
 def _embedded(file: File) -> bytes:

@@ -32,6 +32,7 @@ class Examined:
     format: str
     properties: Mapping[str, str]
     warnings: tuple[str, ...]
+    mbr_warning: str = ""
 
 
 def check_name(cloud: Cloud, name: str) -> None:
@@ -66,8 +67,9 @@ def examine(source: str, checksum: str, chosen: hardware.Choices, work: Workspac
             cure="Import it as a VM: bob vm import FILE",
         )
     properties = hardware.properties(guest, chosen, installed=bool(guest.system))
+    warnings = tuple(hardware.warnings(guest, chosen))
     return Examined(
-        guest.root, guest.root.format, properties, tuple(hardware.warnings(guest, chosen))
+        guest.root, guest.root.format, properties, warnings, hardware.mbr_warning(guest)
     )
 
 
@@ -76,6 +78,8 @@ def add(session: Session, image: Examined, name: str, user: str, work: Workspace
     check_name(session.cloud, name)
     for warning in image.warnings:
         session.warn(f"{name}: {warning}")
+    if image.mbr_warning and not session.on_ceph:
+        session.warn(image.mbr_warning)
     known = {
         "visibility": "public" if access.is_admin(session.cloud) else "private",
         "architecture": hardware.architecture(name),

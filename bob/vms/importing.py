@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+import unicodedata
+from collections import Counter
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from ipaddress import IPv4Address
@@ -23,6 +25,12 @@ from bob.errors import UsageError
 from bob.vms import images, snapshots, volumes
 from bob.vms.session import Session
 
+# Letters that Unicode does not decompose.
+LATIN = str.maketrans(
+    {"æ": "ae", "œ": "oe", "ø": "o", "ł": "l", "đ": "d", "ð": "d", "þ": "th", "\u0131": "i"}
+)
+LAST_WITHOUT_MBR_CHECK = (2, 93)  # Zed's microversion
+
 
 @dataclass(frozen=True)
 class Settings:
@@ -41,8 +49,12 @@ class Settings:
 
 
 def vm_name(text: str) -> str:
-    """A valid one, like web-server-1 of "Web Server (1)"."""
-    name = re.sub(r"[^a-z0-9]+", "-", text.lower()).strip("-")
+    """A valid one, like web-server-1 of "Web Server (1)". Raises `UsageError`."""
+    letters = unicodedata.normalize("NFKD", text.casefold()).translate(LATIN)
+    plain = "".join(each for each in letters if not unicodedata.combining(each))
+    name = re.sub(r"[^a-z0-9]+", "-", plain.lower()).strip("-")
+    if not name or (any(map(str.isalpha, text)) and not any(map(str.isalpha, name))):
+        raise UsageError(f"the name {text!r} has no Latin letters", cure="Choose one with --name.")
     return (name if name[:1].isalpha() else f"vm-{name}")[:63].strip("-")
 
 
@@ -63,15 +75,56 @@ def nics_of(macs: Sequence[str], networks: Sequence[Network], settings: Settings
     ]
 
 
+@dataclass(frozen=True)
+class _Plan:
+    guest: Appliance
+    request: launch.LaunchRequest
+    properties: dict[str, str]
+    flavor: Any
+
+
 def create(
     session: Session, guest: Appliance, settings: Settings, work: Workspace
 ) -> tuple[Machine, dict[str, str]]:
-    """The running VM and its hardware. All that can be refused is refused before the upload."""
+    """Import one VM; see `create_all`."""
+    return next(create_all(session, [guest], settings, work))
+
+
+def create_all(
+    session: Session, guests: Sequence[Appliance], settings: Settings, work: Workspace
+) -> Iterator[tuple[Machine, dict[str, str]]]:
+    """Yield each running VM and its hardware. All are checked before the first upload."""
+    check_distinct(guests, settings)
+    for plan in [_plan(session, each, settings) for each in guests]:
+        yield _carry_out(session, plan, work), plan.properties
+
+
+def check_distinct(guests: Sequence[Appliance], settings: Settings) -> None:
+    """Raise `UsageError` if several VMs would share a name or an address. Pure."""
+    if len(guests) == 1:
+        return
+    if settings.name or settings.address:
+        raise UsageError(
+            f"--name and --address are for one VM, and the source has {len(guests)}",
+            cure=f"Choose one with --vm: {', '.join(repr(each.name) for each in guests)}",
+        )
+    for name, count in Counter(vm_name(each.name) for each in guests).items():
+        if count > 1:
+            raise UsageError(
+                f"{count} VMs would be named {name}", cure="Import each with --vm and --name."
+            )
+    for mac, count in Counter(mac for each in guests for mac in {*each.macs} if mac).items():
+        if count > 1 and not settings.new_macs:
+            raise UsageError(f"{count} VMs have the MAC address {mac}", cure="Add --new-macs.")
+
+
+def _plan(session: Session, guest: Appliance, settings: Settings) -> _Plan:
     if any(isinstance(each, Disk) and each.format == "iso" for each in guest.disks):
         raise UsageError("an ISO is no disk of a VM", cure="Use: bob launch --iso FILE")
+    _check_mbr(session, guest)
     properties = hardware.properties(guest, settings.hardware, installed=True)
     properties |= {"os_admin_user": settings.user} if settings.user else {}
-    if others := guest.disks[1:]:
+    if guest.disks[1:]:
         access.require(session.cloud, access.VOLUMES, "a VM with several disks")
     networks, checksums = session.networks(settings.networks)
     request = launch.LaunchRequest(
@@ -88,10 +141,33 @@ def create(
         software_checksums=checksums,
         on_ceph=session.on_ceph,
     )
-    sizes = [each.gigabytes if isinstance(each, Disk) else each for each in others]
-    flavor = launch.check(session.cloud, request, session.warn, properties, sum(sizes))
+    more = sum(map(_gigabytes, guest.disks[1:]))
+    flavor = launch.check(session.cloud, request, session.warn, properties, more)
     for warning in hardware.warnings(guest, settings.hardware):
         session.warn(f"{request.names[0]}: {warning}")
+    return _Plan(guest, request, properties, flavor)
+
+
+def _check_mbr(session: Session, guest: Appliance) -> None:
+    """Nova inspects a boot disk when it copies it to a host, and never a clone on Ceph."""
+    if session.on_ceph or not guest.boot.mbr_fault:
+        return
+    if session.cloud.compute.get_endpoint_data().max_microversion <= LAST_WITHOUT_MBR_CHECK:
+        return
+    if session.context is None:
+        session.warn(hardware.mbr_warning(guest))
+        return
+    raise UsageError(
+        hardware.mbr_warning(guest), cure="Repair its partition table with gdisk, or use Ceph."
+    )
+
+
+def _gigabytes(disk: Disk | int) -> int:
+    return disk.gigabytes if isinstance(disk, Disk) else disk
+
+
+def _carry_out(session: Session, plan: _Plan, work: Workspace) -> Machine:
+    request = plan.request
     with ExitStack() as stack:
 
         def uploaded(disk: Disk, fields: dict[str, str]) -> Any:
@@ -99,11 +175,11 @@ def create(
             stack.callback(snapshots.discard_image, session, image)
             return image
 
-        root = uploaded(guest.root, properties)
+        root = uploaded(plan.guest.root, plan.properties)
         disks = tuple(
-            volumes.mapping("image", size, uploaded(each, {}).id)
+            volumes.mapping("image", each.gigabytes, uploaded(each, {}).id)
             if isinstance(each, Disk)
-            else volumes.mapping("blank", size)
-            for each, size in zip(others, sizes, strict=True)
+            else volumes.mapping("blank", each)
+            for each in plan.guest.disks[1:]
         )
-        return session.create(replace(request, disks=disks), root, flavor)[0], properties
+        return session.create(replace(request, disks=disks), root, plan.flavor)[0]

@@ -76,6 +76,7 @@ def test_virtualbox_has_its_own_units_and_sections(read):
         (">384<", ">lots<", "'lots' is not a quantity"),
         ("00:50:56", "01:50:56", "not a unicast MAC"),
         ("</Envelope>", "<VirtualSystem/></Envelope>", "describes 2 VMs"),
+        ("</References>", '<File ovf:id="f0" ovf:href="b"/></References>', "have the id 'f0'"),
     ],
 )
 def test_a_wrong_descriptor_is_refused(read, old, new, message):

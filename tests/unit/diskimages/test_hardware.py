@@ -28,6 +28,13 @@ def holding(*file_systems):
         (guest("vmdk", system="rhel8_64Guest Red Hat Linux"), True, "sata", None),
         (guest("vmdk", system="ubuntu64Guest"), True, "scsi", None),
         (guest("vmdk", system="Windows", controller="VirtioSCSI"), True, "scsi", None),
+        (
+            guest("vmdk", system="otherGuest", controller="virtio", nic="E1000"),
+            True,
+            "virtio",
+            "e1000e",
+        ),
+        (guest("vmdk", system="Windows", controller="AHCI", nic="virtio"), True, "sata", None),
         (guest("vhdx", boot=holding("ext")), True, "scsi", None),
         (guest("vhdx", boot=holding("xfs")), True, "sata", None),
         (guest("vhdx"), True, "sata", "e1000e"),
