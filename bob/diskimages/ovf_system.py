@@ -69,7 +69,7 @@ class System:
                 label = each.get("ElementName") or each.get("Caption") or model or kind
                 yield f"the {DEVICES.get(kind, 'device')} {label!r}"
         for folder in self._element.iter("SharedFolder"):
-            yield f"the shared folder {folder.get('name', '')!r}"
+            yield f"the shared directory {folder.get('name', '')!r}"
 
     def _of(self, *kinds: str) -> list[Item]:
         return [each for each in self._items.values() if each.get("ResourceType") in kinds]

@@ -18,7 +18,7 @@ DRIVE = re.compile(rf"({'|'.join(BUSES)})(\d{{1,3}}):(\d{{1,3}})")
 NIC = re.compile(r"ethernet(\d{1,3})")
 DEVICES = {
     "serial": "serial port", "parallel": "parallel port", "sound": "sound card",
-    "pcipassthru": "PCI device", "sharedfolder": "shared folder", "nvdimm": "NVDIMM",
+    "pcipassthru": "PCI device", "sharedfolder": "shared directory", "nvdimm": "NVDIMM",
 }  # fmt: skip
 DEVICE = re.compile(rf"({'|'.join(DEVICES)})[\d:]*")
 
