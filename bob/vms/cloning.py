@@ -51,6 +51,7 @@ def clone(session: Session, server: Any, name: str, snapshot: str, key: Key | No
     with ExitStack() as stack:
         if snapshot:
             source = snapshots.find(cloud, server, snapshot)
+            snapshots.warn_of_ephemeral(session, server)
         else:
             source = snapshots.take(session, server, f"clone-{secrets.token_hex(3)}")
             stack.callback(snapshots.discard, session, source)

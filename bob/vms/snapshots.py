@@ -104,6 +104,7 @@ def take(session: Session, server: Any, name: str) -> Snapshot:
         )
     if name in (each.name for each in listed(cloud, server)):
         raise UsageError(f"{server.name} already has a snapshot {name}", cure="Use another name.")
+    warn_of_ephemeral(session, server)
     disks = volumes.attached(cloud, server) if (server.image or {}).get("id") else []
     full = f"{server.name[:150]}@{name}"
     metadata = {
@@ -126,6 +127,12 @@ def take(session: Session, server: Any, name: str) -> Snapshot:
             remove(cloud, made)
         raise
     return made
+
+
+def warn_of_ephemeral(session: Session, server: Any) -> None:
+    """Nova's snapshot holds only the root disk."""
+    if server.flavor.get("ephemeral"):
+        session.warn(f"a snapshot or a clone of {server.name} lacks its flavor's ephemeral disk")
 
 
 def remove(cloud: Cloud, snapshot: Snapshot) -> None:
@@ -205,6 +212,8 @@ def _obstacle(cloud: Cloud, server: Any, parts: Sequence[Any]) -> str:
         return "it boots from a volume"
     if machines.TPM in server.metadata:
         return "Nova cannot rebuild a VM with a TPM"
+    if server.flavor.get("ephemeral"):
+        return "that would erase its flavor's ephemeral disk, which no snapshot holds"
     for part in parts:
         volume = cloud.block_storage.get_volume(part.volume_id)
         others = cloud.block_storage.snapshots(volume_id=volume.id)
