@@ -85,9 +85,11 @@ lab: setup apt-test
 	  $(PYTEST) --durations=25 --numprocesses=2 -m 'not alone' tests/lab $(GO_ON); \
 	  $(PYTEST) --durations=15 -m alone tests/lab; exit $$failed
 
-campaign: $(if $(filter galera power-cuts,$(ONLY)),setup apt-test,$(BIN)/.ready) ## Simulated outages (SEEDS, FIRST), or N real ones: ONLY=galera, ONLY=power-cuts
+campaign: $(if $(filter galera power-cuts backups,$(ONLY)),setup apt-test,$(BIN)/.ready) ## Simulated outages (SEEDS, FIRST), or N real ones: ONLY=galera, power-cuts or backups
 ifeq ($(ONLY),galera)
 	@$(BIN)/python -m tests.contract.galera_bootstrap.campaign $(N) $(FIRST)
+else ifeq ($(ONLY),backups)
+	@$(BIN)/python -m tests.contract.backups.model $(N) $(FIRST)
 else ifeq ($(ONLY),power-cuts)
 	@$(BIN)/python -m tests.contract.power_cuts mariadb $(N) $(FIRST)
 	@$(BIN)/python -m tests.contract.power_cuts rabbitmq $(N) $(FIRST)

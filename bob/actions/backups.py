@@ -26,7 +26,7 @@ class BackUp(OnTarget):
         target = records.chosen(scene.consul, self.target)
         if self.vm is None:
             line = command("backups", "run", target=target)
-            return Plan("Back up everything", line, Request("back-up", target))
+            return Plan("Back up everything", line, Request("back-up", target, {"manual": True}))
         vm = scene.user.vm(scene.vms(), self.vm)
         line = command("vm", "backup", handle(scene, vm), target=target)
         return Plan(f"Back up {vm.name}", line, Request("back-up", target, {"vm": vm.id}), vm=vm.id)

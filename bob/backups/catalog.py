@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Literal
 from urllib.parse import quote, unquote
 
@@ -28,13 +28,17 @@ def time_of(ident: str) -> float:
 
 
 class Part(BaseModel):
-    """A disk (POOL/IMAGE) or a file. `version` is the id of the backup that last stored it."""
+    """A disk (POOL/IMAGE) or a file. `version` is the id of the backup that last stored it.
+
+    `length` is the bytes of all streams in its chain; 0 if an older Bob has written one of them.
+    """
 
     model_config = ConfigDict(frozen=True, extra="ignore")
 
     source: str
     version: str
     size: int
+    length: int = 0
 
     @property
     def stream(self) -> str:
@@ -43,7 +47,11 @@ class Part(BaseModel):
 
 
 class Backup(BaseModel):
-    """Of one `subject`: the id of a VM, a volume, an image or the cluster. `read` is in bytes."""
+    """Of one `subject`: the id of a VM, a volume, an image or the cluster. `read` is in bytes.
+
+    `run` is when the run that took it was due; 0 for a single VM's, and from an older Bob.
+    `excluded` are its volumes with backup=off. `drill` is false for a VM with drill=off.
+    """
 
     model_config = ConfigDict(frozen=True, extra="ignore")
 
@@ -57,6 +65,9 @@ class Backup(BaseModel):
     frozen: bool = False
     read: int = 0
     parts: tuple[Part, ...] = ()
+    run: float = 0.0
+    excluded: tuple[Part, ...] = ()
+    drill: bool = True
 
     @property
     def time(self) -> float:
@@ -76,11 +87,12 @@ class Backup(BaseModel):
 
 @dataclass(frozen=True)
 class Stream:
-    """`snapshot` is restic's id."""
+    """`snapshot` is restic's id. `copies` are those that `restic repair` has made of it."""
 
     name: str
     snapshot: str
     base: str = ""
+    copies: tuple[str, ...] = ()
 
 
 class Catalog:
@@ -90,8 +102,11 @@ class Catalog:
         """Raises `Permanent` for a manifest that it cannot read: its streams would seem unused."""
         self.streams: dict[str, Stream] = {}
         self.history: dict[str, list[Backup]] = defaultdict(list)
-        for each in snapshots:
+        for each in sorted(snapshots, key=lambda each: "original" in each):
             name, tags = each["paths"][0].lstrip("/"), each.get("tags") or ()
+            if known := self.streams.get(name):
+                self.streams[name] = replace(known, copies=(*known.copies, each["id"]))
+                continue
             self.streams[name] = Stream(name, each["id"], _tagged(tags, BASE))
             if manifest := _tagged(tags, MANIFEST):
                 try:

@@ -35,12 +35,16 @@ def cluster_id() -> str:
     return Path(CLAIM_FILE).read_text(encoding="utf-8").split()[1]
 
 
-def save(context: OperationContext, store: Store, covered: Sequence[Subject]) -> None:
+def save(
+    context: OperationContext, store: Store, covered: Sequence[Subject],
+    *, scheduled: bool = True, run: float = 0.0,
+) -> None:  # fmt: skip
     """Its description lists the subjects whose disks a recovery needs."""
     view = context.view()
     backup = Backup(
-        id=new_id(), kind=CLOUD, subject=cluster_id(), name=view.cluster.name, scheduled=True
-    )
+        id=new_id(), kind=CLOUD, subject=cluster_id(), name=view.cluster.name,
+        scheduled=scheduled, run=run,
+    )  # fmt: skip
     parts = [_save_database(context, store, backup)] if SERVICE in view.services else []
     context.say("backing up Consul, Nomad and the secrets")
     with content.private_temporary() as sealed:

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from bob.backups.catalog import Backup
+from bob.backups.catalog import IMAGE, VM, Backup, Catalog
 from bob.backups.records import Status
 from bob.cloud.launch import free_names
 from bob.durations import parse_seconds, timestamp
@@ -18,8 +18,9 @@ ATTEMPTS, RETRY_SECONDS = 3, HOUR
 BACKUP, VM_BACKUP = "backup", "VM backup"
 DRILL, RESTORE, VERIFY = "drill", "restore", "verification"
 RETRIES = {
-    BACKUP: "bob backups run", VM_BACKUP: "bob vm backup NAME", DRILL: "bob backups drill",
-    RESTORE: "bob vm restore NAME, or bob backups drill", VERIFY: "bob backups verify",
+    BACKUP: "bob backups run --expiring", VM_BACKUP: "bob vm backup NAME",
+    DRILL: "bob backups drill", RESTORE: "bob vm restore NAME, or bob backups drill",
+    VERIFY: "bob backups verify",
 }  # fmt: skip
 
 
@@ -32,9 +33,54 @@ def backup_due(status: Status, now: float) -> int | None:
 
 
 def drill_due(status: Status, now: float) -> bool:
-    """The first one follows the first backup. One that has failed is repeated daily."""
+    """The first one follows the first backup. After a failure, the next comes within a day."""
     pause = min(status.drill_period, DAY) if DRILL in status.errors else status.drill_period
-    return bool(status.period and pause and status.vms) and now - status.drill_attempted >= pause
+    is_time = status.drills_left > 0 or now - status.drill_attempted >= pause
+    return bool(status.period and pause and status.vms) and is_time
+
+
+def drillable(catalog: Catalog) -> list[Backup]:
+    """The newest backup of each VM without drill=off."""
+    newest = (known[-1] for known in catalog.history.values() if known)
+    return [each for each in newest if each.kind == VM and each.drill]
+
+
+def next_drill(catalog: Catalog, status: Status) -> Backup | None:
+    """Take the VMs in turn, whether or not their drills succeed. Deleted ones get none."""
+    newest = drillable(catalog)
+    current = [each for each in newest if each.time >= status.complete] or newest
+    return min(current, key=lambda b: (b.subject <= status.drill_subject, b.subject), default=None)
+
+
+def done(history: Sequence[Backup], due: float) -> list[Backup]:
+    """The backups that spare a subject the run due then. An image never changes."""
+    return [
+        each for each in history
+        if each.kind == IMAGE or each.run == due
+        or (each.scheduled and not each.run and each.time >= due)
+    ]  # fmt: skip
+
+
+def for_recovery(history: Sequence[Backup], cloud: Backup, until: float) -> list[Backup]:
+    """A subject's backups that go with the cloud's backup `cloud`, the best first.
+
+    That of the same run comes before older ones, and those before later ones. None is from after
+    `until`. Without an `until`, the newest is the best.
+    """
+    if not until or any(each.kind == IMAGE for each in history):
+        return list(reversed(history))
+    usable = [each for each in history if each.time <= until]
+    later = [each for each in usable if each.id > cloud.id]
+    own = in_run(usable, cloud)
+    ordered = *own, *reversed([each for each in usable if each.id < cloud.id]), *later
+    return list(dict.fromkeys(ordered))
+
+
+def in_run(history: Sequence[Backup], cloud: Backup) -> list[Backup]:
+    """A subject's backups from the run of `cloud`. An older Bob's run is known only by its time."""
+    if cloud.run:
+        return [each for each in reversed(history) if each.run == cloud.run]
+    return [b for b in history if b.scheduled and not b.run and 0 <= b.time - cloud.time < DAY][:1]
 
 
 def findings(name: str, status: Status, now: float) -> Iterator[Finding]:
@@ -46,7 +92,12 @@ def findings(name: str, status: Status, now: float) -> Iterator[Finding]:
     if status.damaged:
         yield Finding(
             Level.CRITICAL, f"backup target {name}", f"{len(status.damaged)} backups are damaged",
-            "bob backups ls marks them. Check the target's disks, and add another target.",
+            "bob backups ls marks them. Check the target's disks, then: bob backups repair",
+        )  # fmt: skip
+    if failed := sorted(status.failed_drills.values()):
+        yield Finding(
+            Level.WARNING, f"failed drills with {name}", "; ".join(failed[:5]),
+            "Fix the cause, then: bob backups drill VM. Or give the VM the property drill=off.",
         )  # fmt: skip
     if not status.period:
         yield Finding(Level.NOTE, subject, "there is no schedule", "bob backups schedule daily")
@@ -86,6 +137,20 @@ def named(backups: Sequence[Backup], name: str) -> list[Backup]:
     if found := [each for each in backups if each.subject in subjects or each.id == name]:
         return sorted(found, key=lambda each: each.id)
     raise UsageError(f"there is no backup of {name!r}", cure="See: bob backups ls")
+
+
+def to_remove(backups: Sequence[Backup], names: Sequence[str], *, whole_runs: bool) -> list[Backup]:
+    """The backups of these names or ids. Later runs need an image's. Raises `UsageError`."""
+    found = []
+    for name in names:
+        found += (own := named(backups, name))
+        if len(subjects := {each.subject for each in own}) != 1:
+            cure = f"Give one of these ids: {', '.join(sorted(subjects))}"
+            raise UsageError(f"the name {name!r} is ambiguous", cure=cure)
+    if whole_runs and not {*names} <= {each.id for each in found}:
+        raise UsageError("--run takes the ids of backups", cure="See: bob backups ls NAME")
+    runs = {each.run for each in found if each.run and whole_runs}
+    return [*dict.fromkeys([*found, *(b for b in backups if b.run in runs and b.kind != IMAGE)])]
 
 
 def choose(backups: Sequence[Backup], name: str, at: str, now: float) -> Backup:

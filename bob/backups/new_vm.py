@@ -11,11 +11,12 @@ from http import HTTPStatus
 from bob.backups.subjects import MISSING, OPT_OUT, opts_out
 from bob.cloud import site_dhcp
 from bob.errors import Permanent
-from bob.projects.api import COMPUTE, IMAGE, NETWORK, Api, Json
+from bob.projects.api import COMPUTE, IMAGE, NETWORK, VOLUME, Api, Json
 from bob.waiting import Deadline, wait_for
 
 TAKEN = (HTTPStatus.CONFLICT,)
 CD = "cd"
+CINDERS_OWN = ("attached_mode", "readonly")  # metadata
 
 
 @dataclass(frozen=True)
@@ -54,10 +55,12 @@ def create(api: Api, request: Request, description: Json, deadline: Deadline) ->
 
 def _body(api: Api, request: Request, description: Json) -> Json:
     old, image = description["server"], _blank_image(api, request.label, description["hardware"])
+    types = _volume_types(api) if volumes_of(description) else set()
     disks = [
         {
             "source_type": "blank", "destination_type": "volume", "volume_size": each["size"],
             "delete_on_termination": True, "boot_index": -1,
+            **({"volume_type": each["volume_type"]} if each.get("volume_type") in types else {}),
         }
         for each in volumes_of(description)
     ]  # fmt: skip
@@ -83,6 +86,12 @@ def _body(api: Api, request: Request, description: Json) -> Json:
         if api.ask(COMPUTE, "GET", f"/os-server-groups/{group}", accept=MISSING):
             return {"server": server, "os:scheduler_hints": {"group": group}}
     return {"server": server}
+
+
+def _volume_types(api: Api) -> set[str]:
+    """A type may have become encrypted since, and the restored data is plain."""
+    known = api.listed(VOLUME, "/types", "volume_types")
+    return {t["name"] for t in known if not api.ask(VOLUME, "GET", f"/types/{t['id']}/encryption")}
 
 
 def _blank_image(api: Api, label: str, hardware: Json) -> str:
@@ -161,10 +170,25 @@ def keep(api: Api, label: str, description: Json) -> None:
     """Make it an ordinary VM: until now no backup has included it."""
     if server := find(api, label):
         path = f"/servers/{server['id']}"
+        _keep_volumes(api, path, description)
         if not opts_out(description["server"]["metadata"]):
             api.delete(COMPUTE, f"{path}/metadata/{OPT_OUT}")
         _tidy(api, label)
         api.ask(COMPUTE, "PUT", f"{path}/tags", {"tags": description["server"]["tags"]})
+
+
+def _keep_volumes(api: Api, path: str, description: Json) -> None:
+    """Give them their old attributes. Until now, a failure had to delete them with the VM."""
+    path += "/os-volume_attachments"
+    attached = api.ask(COMPUTE, "GET", path)["volumeAttachments"]
+    attached.sort(key=lambda each: (len(each["device"]), each["device"]))
+    for old, new in zip(volumes_of(description), attached, strict=False):
+        ident = new["volumeId"]
+        metadata = {k: v for k, v in old.get("metadata", {}).items() if k not in CINDERS_OWN}
+        fields = {key: old.get(key) for key in ("name", "description")} | {"metadata": metadata}
+        api.ask(VOLUME, "PUT", f"/volumes/{ident}", {"volume": fields})
+        owned = {"volumeId": ident, "delete_on_termination": bool(old.get("delete_on_termination"))}
+        api.ask(COMPUTE, "PUT", f"{path}/{ident}", {"volumeAttachment": owned})
 
 
 def remove(api: Api, label: str, deadline: Deadline) -> None:

@@ -62,10 +62,22 @@ class Runner:
             output.seek(0)
             return output.read()
 
+    def read(self, source: Command, consume: Callable[[bytes], None], progress: Progress) -> int:
+        """Hand its output to `consume` piece by piece; the bytes read."""
+        with self._started(source, subprocess.DEVNULL, subprocess.PIPE) as child:
+            inlet, total = _widened(child.process.stdout), 0
+            while True:
+                self._ready(child, inlet, select.POLLIN, self.stall)
+                if not (piece := os.read(inlet.fileno(), CHUNK)):
+                    self._finish(child, self.stall)
+                    return total
+                consume(piece)
+                progress(total := total + len(piece))
+
     def pipe(
-        self, source: Command, sink: Command | None, progress: Progress, *, empty: int = 0
+        self, source: Command, sink: Command, progress: Progress, *, empty: int = 0
     ) -> tuple[int, bytes]:
-        """The bytes streamed, and the output of `sink`; without one the stream is dropped.
+        """The bytes streamed, and the output of `sink`.
 
         `sink` sees the end of the stream only once `source` has succeeded. It is not started for a
         stream of up to `empty` bytes, which counts as 0.
@@ -80,7 +92,6 @@ class Runner:
                     return 0, b""
                 head += more
             output = stack.enter_context(tempfile.TemporaryFile())
-            sink = sink or Command(("dd", "of=/dev/null", "bs=1M"))
             second = stack.enter_context(self._started(sink, subprocess.PIPE, output))
             outlet = _widened(second.process.stdin)
             try:

@@ -34,6 +34,12 @@ class Status(Routine):
 
     `complete` is when the last run that left nothing out was due. `attempts` counts the runs since
     the time that is due now. `errors` has the last failure of each kind of work, until it succeeds.
+
+    `in_week` is the scheduled time as an offset into the week, which outlasts a change of `period`.
+    `absent` has the seconds for which each subject has been deleted, as of the run due `counted`.
+    `excluded` names what the last run left out because of backup=off. `failed_drills` has a name
+    and an error for each VM. `drills_left` counts the rest of a round of `drill_vms`.
+    `pruning` is the operation that is removing backups.
     """
 
     url: str = ""
@@ -52,6 +58,15 @@ class Status(Routine):
     drill: Drill | None = None
     errors: Mapping[str, str] = {}
     damaged: tuple[str, ...] = ()
+    in_week: int | None = None
+    keep_deleted: int = 0
+    absent: Mapping[str, int] = {}
+    counted: float = 0.0
+    excluded: tuple[str, ...] = ()
+    drill_vms: int = 1
+    drills_left: int = 0
+    failed_drills: Mapping[str, str] = {}
+    pruning: str = ""
 
 
 def scope(name: str) -> str:

@@ -6,7 +6,7 @@ import json
 import shutil
 import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import closing
 from pathlib import Path
 
@@ -15,7 +15,7 @@ from pydantic import BaseModel
 
 from bob import paths
 from bob.backups import decide, records, restic
-from bob.backups.catalog import CLOUD, Backup
+from bob.backups.catalog import CLOUD, Backup, Catalog
 from bob.backups.cloud_state import CLUSTER
 from bob.backups.processes import Runner
 from bob.backups.rbd import Rbd
@@ -53,12 +53,28 @@ HARDWARE = ("disks", "vm_nic", "bmc")
 
 
 class Recovery(BaseModel):
-    """`target` is the name that the cluster has for it. `until` is 0 for the newest data."""
+    """`target` is the name that the cluster has for it. `until` is 0 for the newest data.
+
+    `disks` has each subject's name and the time of the backup that it gets, 0 for none.
+    """
 
     backup: Backup
     target: str
     until: float
     done: list[str] = []
+    disks: dict[str, tuple[str, float]] = {}
+
+    def subjects(self, names: Sequence[str]) -> list[str]:
+        """The ids of these names or ids, in their order. Raises `UsageError`."""
+        found = []
+        for name in names:
+            if not (ids := [each for each, disk in self.disks.items() if name in (each, disk[0])]):
+                raise UsageError(
+                    f"the backup has no VM, volume or image {name!r}",
+                    cure="Run the command without --skip and --first to see the list.",
+                )
+            found += ids
+        return found
 
     @property
     def directory(self) -> Path:
@@ -107,12 +123,28 @@ def _begin(store: Store, at: str) -> Recovery:
                 cure=f"Continue it with --at {begun.backup.id}, or reinstall the hosts and "
                 f"delete {begun.directory}.",
             )
-        return begun
+        return _with_disks(store, begun)
     for part in backup.parts:
         with (paths.private_folder(_directory(backup)) / part.source).open("wb") as sink:
             store.fetch(part, sink)
-    later = min((each.time for each in clouds if each.id > backup.id), default=0.0)
-    return Recovery(backup=backup, target=store.description(backup)["target"], until=later)
+    until = limit(store.catalog, backup, at, time.time())
+    return _with_disks(store, Recovery(backup=backup, target="", until=until))
+
+
+def limit(catalog: Catalog, cloud: Backup, at: str, now: float) -> float:
+    """The time that no disk may be newer than, 0 for none. An id stands for its run's end. Pure."""
+    if at != cloud.id:
+        return decide.parse_time(at, now) if at else 0.0
+    taken = (b for known in catalog.history.values() for b in decide.in_run(known, cloud))
+    return max(each.time for each in (cloud, *taken))
+
+
+def _with_disks(store: Store, state: Recovery) -> Recovery:
+    described, history, disks = store.description(state.backup), store.catalog.history, {}
+    for subject, name in described["subjects"].items():
+        known = decide.for_recovery(history.get(subject, ()), state.backup, state.until)
+        disks[subject] = name, known[0].time if known else 0.0
+    return state.model_copy(update={"target": described["target"], "disks": disks})
 
 
 def refuse_living(cluster: Cluster) -> None:

@@ -6,8 +6,9 @@ import json
 import os
 import re
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import IO, Any
 from urllib.parse import urlsplit
@@ -38,31 +39,41 @@ class Damaged(Permanent):
     """Some data in it is missing or fails its checksum."""
 
 
+NO_CONFIG = r"unable to open config.*(no such|not exist|not found|not a dir)|repository does not"
 FAULTS: Sequence[tuple[str, type[BobError], str]] = (
     (r"wrong password", TargetFault, "does not open with this recovery key"),
     (r"no space left|quota|insufficient storage", TargetFault, "is full"),
     (r"read-only file", TargetFault, "is read-only"),
     (r"already locked", Locked, "is locked; a stale lock expires after 30 minutes"),
     (r"host key verification", TargetFault, "has a new SSH host key; if rightly, add it again"),
+    (r"skewed|request time|not yet valid", TargetFault, "disagrees with this host's clock"),
+    (r"slow ?down|request rate|too many requests|\b429\b", TargetFault, "limits the request rate"),
     (r"\(publickey|signature|access ?key|access ?denied", TargetFault, "rejects the credentials"),
+    (r"unauthorized|forbidden|\b40[13]\b|token.*expired", TargetFault, "rejects the credentials"),
     (r"permission denied|not permitted", TargetFault, "is read-only, or denies access"),
     (r"x509", TargetFault, "has a certificate that is not trusted; give its --ca"),
     (r"timed out|timeout|connect|resolve|no such host|sftp session", TargetFault, "is unreachable"),
-    (r"unable to open config", NoRepository, "has no repository; check its path and its mount"),
+    (NO_CONFIG, NoRepository, "has no repository; check its path and its mount"),
+    (r"unable to open config", TargetFault, "cannot be opened"),
     (r"ssh_fx_failure", TargetFault, "refuses the write; it may be full or read-only"),
     (r"ciphertext|decrypt|nonce|hash|invalid data|loading blob|eof", Damaged, "has damaged data"),
     (r"not found|not exist|no such|contains errors", Damaged, "has damaged or missing data"),
+    (r"packs? .*missing|missing pack", Damaged, "has damaged or missing data"),
 )  # fmt: skip
+# The repository has opened, and one of its files cannot be read: a bad sector, not an outage.
+BAD_FILE = re.compile(r"<data/\w+>.*(input/output error|ssh_fx_failure)", re.IGNORECASE)
 
 
-def explain(url: str, errors: str) -> BobError:
+def explain(url: str, errors: str, *, reading: bool = False) -> BobError:
     """The cause, and restic's own line about it. Pure."""
-    lines = [line.replace(url, "…").strip()[-240:] for line in errors.splitlines() if line.strip()]
+    lines = [line.replace(url, "…").strip() for line in errors.splitlines() if line.strip()]
+    if reading and (bad := next(filter(BAD_FILE.search, lines), "")):
+        return Damaged(f"the backup target {url} has an unreadable file ({bad[-240:]})")
     for pattern, kind, words in FAULTS:
         for line in lines:
             if re.search(pattern, re.sub(r"\S*/\S*", "", line), re.IGNORECASE):
-                return kind(f"the backup target {url} {words} ({line})")
-    return TargetFault(f"restic failed on {url}: {' '.join(lines[:3])}")
+                return kind(f"the backup target {url} {words} ({line[-240:]})")
+    return TargetFault(f"restic failed on {url}: {' '.join(each[-240:] for each in lines[:3])}")
 
 
 class Repository:
@@ -82,13 +93,15 @@ class Repository:
         target, url = self.target, urlsplit(self.target.url)
         if url.scheme == "sftp":
             known = self._file("known_hosts", target.known_hosts)
+            # restic would split the user DOMAIN\NAME at its backslash.
+            user = self._file("ssh_config", f"User {target.user}\n".replace("\\", "\\\\"))
             self._options += ["-o", (
-                f'sftp.command=ssh -F none -i {self._file("key", target.ssh_key)} '
+                f'sftp.command=ssh -F {user} -i {self._file("key", target.ssh_key)} '
                 f"-oUserKnownHostsFile={known} -oIdentitiesOnly=yes -oBatchMode=yes "
                 f"-oStrictHostKeyChecking={'yes' if target.known_hosts else 'accept-new'} "
                 "-oConnectTimeout=20 -oServerAliveInterval=30 -oLogLevel=ERROR "
                 f"-E {self._ssh_log} "
-                f"-p {url.port or 22} -l {url.username} {url.hostname} -s sftp"
+                f"-p {url.port or 22} {url.hostname} -s sftp"
             )]  # fmt: skip
             return f"sftp:target:{url.path.removeprefix('/~/')}"
         if url.scheme:
@@ -105,12 +118,12 @@ class Repository:
 
     def _command(self, *words: str) -> Command:
         argv = "restic", *self._options, *words
-        return Command(argv, self._explain, self._environment)
+        return Command(argv, partial(self._explain, reading="dump" in words), self._environment)
 
-    def _explain(self, errors: str) -> BobError:
+    def _explain(self, errors: str, *, reading: bool) -> BobError:
         of_ssh = self._ssh_log.read_text(errors="replace")
         os.truncate(self._ssh_log, 0)
-        return explain(self.target.url, f"{of_ssh}\n{errors}")
+        return explain(self.target.url, f"{of_ssh}\n{errors}", reading=reading)
 
     def pinned(self) -> Target:
         """The target with the SSH host key of the first connection."""
@@ -151,9 +164,12 @@ class Repository:
         """A file's content, unless that goes to `sink`."""
         return self.runner.run(self.reader(snapshot, name), LONG_SECONDS, sink=sink)
 
-    def verify(self, snapshot: str, name: str, progress: Progress) -> int:
+    def verify(
+        self, snapshot: str, name: str, progress: Progress,
+        consume: Callable[[bytes], None] = lambda _: None,
+    ) -> int:  # fmt: skip
         """Read a file back from the target; its size."""
-        return self.runner.pipe(self.reader(snapshot, name), None, progress)[0]
+        return self.runner.read(self.reader(snapshot, name), consume, progress)
 
     def unlock(self) -> None:
         """Remove stale locks."""
@@ -162,6 +178,21 @@ class Repository:
     def check(self) -> None:
         """Raise `Damaged` unless every file that a snapshot needs is on the target."""
         self.runner.run(self._command("--no-lock", "check"), LONG_SECONDS)
+
+    def check_snapshots(self) -> None:
+        """Raise `Damaged` if a snapshot is unreadable: restic leaves it out of its list."""
+        files = self.runner.run(self._command("--no-lock", "list", "snapshots"), SECONDS).split()
+        listed = self.runner.run(self._command("--no-lock", "snapshots", "--json"), SECONDS)
+        if bad := {each.decode() for each in files} - {s["id"] for s in json.loads(listed) or ()}:
+            raise Damaged(
+                f"the backup target {self.target.url} cannot read its file snapshots/{min(bad)}",
+                cure="If that stays so, delete the file there, and run bob backups repair.",
+            )
+
+    def rebuild_index(self) -> None:
+        """Drop lost files from the index, so that later backups store their data again."""
+        # Newer restic still takes this name for `repair index`.
+        self.runner.run(self._command("rebuild-index", "--quiet"), LONG_SECONDS)
 
     def forget(self, snapshots: Sequence[str]) -> None:
         """Their data stays until `prune`."""

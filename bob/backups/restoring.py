@@ -5,9 +5,10 @@ Notes: `backup`, the VM's `description` in it, and the `vm` that gets the disks.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from http import HTTPStatus
 
-from bob.backups import decide, new_vm, records, steps, subjects
+from bob.backups import decide, new_vm, pruning, records, steps, subjects
 from bob.backups.catalog import Backup, Part
 from bob.backups.restic import Damaged
 from bob.backups.steps import StoreStep
@@ -82,7 +83,8 @@ def _reach(context: OperationContext, api: Api, status: str, deadline: Deadline)
 def check_fit(server: Json, description: Json) -> None:
     """Raise `Permanent` unless the backup can replace this VM's disks."""
     attached = {each["id"] for each in server[subjects.ATTACHED]}
-    if any(each["id"] not in attached for each in new_vm.volumes_of(description)):
+    needed = [v for v in new_vm.volumes_of(description) if v not in subjects.excluded(description)]
+    if any(each["id"] not in attached for each in needed):
         problem = "no longer has all the volumes of the backup"
     elif server["status"] not in (ACTIVE, STOPPED, "ERROR"):
         problem = f"has the status {server['status']}"
@@ -91,6 +93,19 @@ def check_fit(server: Json, description: Json) -> None:
     else:
         return
     raise Permanent(f"{server['name']} {problem}; restore a copy with --as NAME")
+
+
+def fetch_or_mark(context: OperationContext, backup: Backup, fetch: Callable[[], None]) -> None:
+    """Call `fetch`. A transfer that breaks off looks like damage, so it gets a second try."""
+    try:
+        fetch()
+    except Damaged as first:
+        context.say(f"trying again: {first}")
+        try:
+            fetch()
+        except Damaged:
+            steps.mark_damaged(context, [backup.id])
+            raise
 
 
 class Fetch(StoreStep):
@@ -104,12 +119,9 @@ class Fetch(StoreStep):
         return store.catalog.find(context.request.params["backup"])
 
     def use(self, context: OperationContext, store: Store) -> None:
+        pruning.await_end(context)
         backup = self.chosen(context, store)
-        try:
-            self._fetch(context, store, backup)
-        except Damaged:
-            records.update(context.records, store.name, damaged=tuple({*store.damaged, backup.id}))
-            raise
+        fetch_or_mark(context, backup, lambda: self._fetch(context, store, backup))
 
     def _fetch(self, context: OperationContext, store: Store, backup: Backup) -> None:
         note(context, "backup", backup.model_dump())

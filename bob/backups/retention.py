@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from bob.backups.catalog import Backup, Catalog, Part, Stream, time_of
 from bob.errors import UsageError
@@ -39,25 +39,45 @@ def extends(catalog: Catalog, base: Part, now: float) -> bool:
     return period("m", time_of(chain[0].name.rpartition(".")[2])) == period("m", now)
 
 
-def expired(catalog: Catalog, keep: Mapping[str, int], damaged: Collection[str]) -> list[Backup]:
+def expired(
+    catalog: Catalog, keep: Mapping[str, int], damaged: Collection[str],
+    deleted: Collection[str] = (),
+) -> list[Backup]:  # fmt: skip
     """The scheduled backups that are not the first of a kept period, and have a good successor.
 
-    Only periods with a backup count, so neither a long outage nor a wrong clock expires any.
+    Only periods with a backup count, so neither a long outage nor a wrong clock expires any. A
+    damaged backup stays as long as a good one would, and the next good one stays with it. Of the
+    subjects in `deleted`, all scheduled backups expire.
     """
-    times = [each.time for each in catalog.backups if each.scheduled]
+    times = {_due(each) for each in catalog.backups if each.scheduled}
     recent = {u: set(sorted({period(u, t) for t in times})[-n:]) for u, n in keep.items()}
+
+    def firsts(backups: Sequence[Backup]) -> set[str]:
+        periods = ((unit, period(unit, _due(b)), b) for b in reversed(backups) for unit in keep)
+        return {*{(u, p): b.id for u, p, b in periods if b.scheduled and p in recent[u]}.values()}
+
     found = []
-    for history in catalog.history.values() if keep else ():
+    for subject, history in catalog.history.items() if keep else ():
         good = [each for each in history if each.id not in damaged and catalog.is_complete(each)]
-        firsts = {
-            (unit, period(unit, each.time)): each.id
-            for each in reversed(good)
-            for unit in keep
-            if each.scheduled and period(unit, each.time) in recent[unit]
-        }
-        older = [each for each in history if good and each.id < good[-1].id]
-        found += [each for each in older if each.scheduled and each.id not in firsts.values()]
+        kept = firsts(history) | firsts(good)
+        older = [each for each in history if good and each.id < good[-1].id and each.id not in kept]
+        found += [each for each in (history if subject in deleted else older) if each.scheduled]
     return found
+
+
+def _due(backup: Backup) -> float:
+    """A run's backups share their period, also if it lasts past midnight."""
+    return backup.run or backup.time
+
+
+def absences(
+    known: Mapping[str, int], backed_up: Iterable[str], existing: Collection[str], seconds: int
+) -> dict[str, int]:
+    """For how long each deleted subject has been gone, after one more period of `seconds`.
+
+    Scheduled runs count it, and not the clock, which may jump.
+    """
+    return {each: known.get(each, -seconds) + seconds for each in backed_up if each not in existing}
 
 
 def unused(catalog: Catalog, removed: Collection[str]) -> list[Stream]:

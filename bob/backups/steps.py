@@ -5,12 +5,12 @@ from __future__ import annotations
 import shutil
 import time
 from abc import abstractmethod
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from bob.backups import records, restic, target
-from bob.backups.catalog import VM, Part, time_of
+from bob.backups import decide, records, restic, target
+from bob.backups.catalog import Part, time_of
 from bob.backups.processes import Runner
 from bob.backups.rbd import Rbd
 from bob.backups.records import Status
@@ -25,7 +25,7 @@ from bob.provision.agents import BOB_DATA_DIR, BOB_RUN_DIR, BOB_UNIT
 from bob.state.routines import DAY
 from bob.state.view import RECOVERY, ClusterView
 from bob.storage import record as storage
-from bob.waiting import Deadline
+from bob.waiting import Deadline, wait_for
 
 HOME = Path(BOB_DATA_DIR / "backups")
 CACHE = HOME / "cache"
@@ -38,6 +38,7 @@ SCOPE = (
 INSTALL_SECONDS = 1800.0
 SCRATCH = "bob-restore-"
 RESTORES = "restore/"
+MOST_MARKED = 5000  # the newest; a Consul value holds 512 kB
 
 
 class OnTarget(Kind):
@@ -115,9 +116,10 @@ def publish(context: OperationContext, store: Store) -> None:
         if known.get(subject) != history.get(subject):
             records.publish(context.records, store.name, subject, history.get(subject, ()))
     ids = {each.id for each in store.catalog.backups}
-    vms = len({each.subject for each in store.catalog.backups if each.kind == VM})
-    damaged = tuple(each for each in status_of(context).damaged if each in ids)
-    records.update(context.records, store.name, vms=vms, damaged=damaged)
+    vms, status = {each.subject for each in decide.drillable(store.catalog)}, status_of(context)
+    damaged = tuple(each for each in status.damaged if each in ids)
+    failed = {k: v for k, v in status.failed_drills.items() if k in vms and k not in status.absent}
+    records.update(context.records, store.name, vms=len(vms), damaged=damaged, failed_drills=failed)
 
 
 def scratch(context: OperationContext, pool: str, suffix: object) -> str:
@@ -132,8 +134,30 @@ def stage(context: OperationContext, store: Store, part: Part, image: str) -> No
 
 
 def _check_room(context: OperationContext) -> None:
-    if any("FULL" in name for name in storage.ceph(context).get("health")["checks"]):
+    if is_too_full(storage.ceph(context).get("health")["checks"]):
         raise PreflightRefused("Ceph is too full for this restore: see bob storage status")
+
+
+def is_too_full(checks: Iterable[str]) -> bool:
+    """Whether an OSD is at 90 %, or a pool at its quota. A warning at 85 % stops no restore."""
+    return any("FULL" in name and "NEAR" not in name for name in checks)
+
+
+def free_bytes(context: OperationContext) -> int:
+    """What Ceph can still store, with its replicas. A new manager reports it only after a while."""
+
+    def reported() -> int:
+        pools = storage.ceph(context).get("df")["pools"]
+        return int(min((each["stats"]["max_avail"] for each in pools), default=0))
+
+    limit = Deadline(120.0, context.clock)
+    return wait_for(reported, what="Ceph's report of free space", deadline=limit, interval=2.0)
+
+
+def mark_damaged(context: OperationContext, ids: Iterable[str], clean: Iterable[str] = ()) -> None:
+    """Mark the backups `ids`, and take the mark from the others of `clean`."""
+    damaged = {*status_of(context).damaged} - {*clean} | {*ids}
+    records.update(context.records, context.target, damaged=tuple(sorted(damaged)[-MOST_MARKED:]))
 
 
 def remove_scratch(context: OperationContext) -> None:

@@ -5,15 +5,18 @@ from __future__ import annotations
 import json
 import tempfile
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
 from typing import IO, Any
 
 from bob.backups import retention
-from bob.backups.catalog import BASE, Backup, Catalog, Part, Stream
+from bob.backups.catalog import BASE, CLOUD, Backup, Catalog, Part, Stream
+from bob.backups.diffs import Framing
 from bob.backups.processes import Progress, paced
 from bob.backups.rbd import LONG_SECONDS, Gone, Rbd, snapshot_name
 from bob.backups.restic import Damaged, Repository, snapshot_of
+from bob.errors import Temporary
 
 GLANCE_POOL, GLANCE_SNAPSHOT = "images/", "snap"
 EMPTY_DIFF = 32  # bytes of a diff without data, besides the names of its two snapshots
@@ -65,8 +68,10 @@ class Store:
         self._having(image, snapshot, since or snapshot)
         if base and not read:
             return base, 0
-        self._accept(Stream(part.stream, snapshot_of(output), base.stream if base else ""), read)
-        return part, read
+        stream = Stream(part.stream, snapshot_of(output), base.stream if base else "")
+        self._accept(stream, read, is_diff=True)
+        length = base.length and base.length + read if base else read
+        return part.model_copy(update={"length": length}), read
 
     def save_file(self, backup: Backup, name: str, file: IO[bytes]) -> Part:
         """A part for `commit`."""
@@ -91,12 +96,16 @@ class Store:
     def description(self, backup: Backup) -> dict[str, Any]:
         """What `commit` was given."""
         snapshot = self.catalog.streams[backup.manifest].snapshot
-        return dict(json.loads(self.repository.get(snapshot, backup.manifest)))
+        try:
+            return dict(json.loads(self.repository.get(snapshot, backup.manifest)))
+        except ValueError:
+            raise Damaged(f"{backup.manifest} has damaged data: it is not JSON") from None
 
     def fetch(self, part: Part, sink: IO[bytes]) -> None:
         """What `save_file` was given."""
         (stream,) = self.catalog.chain(part)
         self.repository.get(stream.snapshot, stream.name, sink)
+        _check_length(part, sink.seek(0, 2), part.size)
 
     def restore(self, part: Part, image: str, scratch: str, check: Callable[[], None]) -> None:
         """Create `image`, unless it exists. Until it is complete, its name is `scratch`.
@@ -113,44 +122,68 @@ class Store:
         chain = self.catalog.chain(part)
         self.rbd.remove(scratch)
         self.rbd.do("create", "--size=1M", scratch)
+        length = 0
         for stream in chain:
             report(0)
-            self.repository.runner.pipe(
-                self.repository.reader(stream.snapshot, stream.name),
-                self.rbd.command("import-diff", "--no-progress", "-", scratch),
-                paced(self.rbd.runner.clock, report),
-            )
+            try:
+                length += self.repository.runner.pipe(
+                    self.repository.reader(stream.snapshot, stream.name),
+                    self.rbd.command("import-diff", "--no-progress", "-", scratch),
+                    paced(self.rbd.runner.clock, report),
+                )[0]
+            except Temporary:  # rbd does not say whether Ceph or the stream is at fault
+                self._read_back(stream, is_diff=True)
+                raise
+        _check_length(part, length, part.length)
         if not image.startswith(GLANCE_POOL):
             self.rbd.do("snap", "purge", "--no-progress", scratch, seconds=LONG_SECONDS)
         self.rbd.do("rename", scratch, image)
 
     def verify(self, backups: Sequence[Backup]) -> dict[str, str]:
         """Read all that they need; the reason for each one that cannot be restored."""
-        faults, good = {}, set[Stream]()
+        faults, read = {}, dict[str, int | Damaged]()
+
+        def length(stream: Stream, *, is_diff: bool) -> int:
+            if stream.name not in read:
+                read[stream.name] = self._read_twice(stream, is_diff=is_diff)
+            if isinstance(found := read[stream.name], Damaged):
+                raise found
+            return found
+
         for backup in backups:
             try:
-                streams = [stream for part in backup.parts for stream in self.catalog.chain(part)]
-                for stream in {self.catalog.streams[backup.manifest], *streams} - good:
-                    self._read_back(stream)
-                    good.add(stream)
+                self._check_manifest(backup)
+                for part in backup.parts:
+                    is_diff = backup.kind != CLOUD
+                    found = sum(length(each, is_diff=is_diff) for each in self.catalog.chain(part))
+                    _check_length(part, found, part.length if is_diff else part.size)
             except Damaged as error:
                 faults[backup.id] = str(error)
         return faults
 
-    def remove(self, backups: Sequence[Backup]) -> None:
-        """And what interrupted backups have left. Manifests go first."""
+    def remove(self, backups: Sequence[Backup], *, checked: bool = True) -> None:
+        """And what interrupted backups have left. Manifests go first.
+
+        With `checked`, nothing goes while the target lacks a file: the later backups may be lost.
+        """
         unused = retention.unused(self.catalog, {each.id for each in backups})
         if not (backups or unused):
             return
         self.say(f"removing {len(backups)} backups")
-        # restic leaves an unreadable manifest out of its list, so its streams would seem unused.
-        self.repository.check()
-        self.repository.forget([self.catalog.streams[each.manifest].snapshot for each in backups])
-        del self.catalog
+        # Either finds an unreadable manifest, whose streams would seem unused.
+        (self.repository.check if checked else self.repository.check_snapshots)()
+        self._forget([self.catalog.streams[each.manifest] for each in backups])
         still = {each.name for each in retention.unused(self.catalog, ())}
-        self.repository.forget([each.snapshot for each in unused if each.name in still])
-        del self.catalog
+        self._forget([each for each in unused if each.name in still])
         self.repository.prune()
+
+    def repair(self, marked: Sequence[Backup]) -> list[Backup]:
+        """Remove those of `marked` that are still damaged, and return them."""
+        self.say("rebuilding the index")
+        self.repository.rebuild_index()
+        faults = self.verify(marked)
+        self.remove(lost := [each for each in marked if each.id in faults], checked=False)
+        return lost
 
     def sweep(self, bases: Collection[Part]) -> None:
         """Delete this target's RBD snapshots, except those of `bases`."""
@@ -168,15 +201,42 @@ class Store:
             raise Gone(f"{image} was deleted or replaced during its backup")
         return sizes
 
-    def _accept(self, stream: Stream, size: int) -> None:
-        if self._read_back(stream) != size:
+    def _forget(self, streams: Sequence[Stream]) -> None:
+        del self.catalog  # first: an interrupted call may have forgotten some
+        self.repository.forget([each for s in streams for each in (s.snapshot, *s.copies)])
+
+    def _accept(self, stream: Stream, size: int, *, is_diff: bool = False) -> None:
+        if self._read_back(stream, is_diff=is_diff) != size:
             raise Damaged(f"{stream.name} has the wrong size on the target")
         self.catalog.streams[stream.name] = stream
 
-    def _read_back(self, stream: Stream) -> int:
-        progress = self._progress(f"verifying {stream.name}")
-        return self.repository.verify(stream.snapshot, stream.name, progress)
+    def _check_manifest(self, backup: Backup) -> None:
+        try:
+            self.description(backup)
+        except Damaged:
+            self.description(backup)
+
+    def _read_twice(self, stream: Stream, *, is_diff: bool) -> int | Damaged:
+        """A transfer that breaks off looks like damage, so only a second failure counts."""
+        with suppress(Damaged):
+            return self._read_back(stream, is_diff=is_diff)
+        try:
+            return self._read_back(stream, is_diff=is_diff)
+        except Damaged as error:
+            return error
+
+    def _read_back(self, stream: Stream, *, is_diff: bool) -> int:
+        progress, framing = self._progress(f"verifying {stream.name}"), Framing()
+        size = self.repository.verify(stream.snapshot, stream.name, progress, framing.feed)
+        if is_diff and not framing.is_whole:
+            raise Damaged(f"{stream.name} has damaged data: pieces of it are missing")
+        return size
 
     def _progress(self, doing: str) -> Progress:
         clock = self.repository.runner.clock
         return paced(clock, lambda total: self.say(f"{doing}: {total / 1e6:,.0f} MB"), self.rate)
+
+
+def _check_length(part: Part, found: int, wanted: int) -> None:
+    if wanted and found != wanted:
+        raise Damaged(f"{part.stream} has damaged data: {found} of {wanted} bytes are left")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from http import HTTPStatus
 
 from bob.backups import catalog
@@ -11,7 +11,7 @@ from bob.errors import Permanent
 from bob.projects.api import COMPUTE, IMAGE, NETWORK, VOLUME, Api, Json
 from computeha.evacuation.nova import NO
 
-OPT_OUT = "backup"
+OPT_OUT, DRILL = "backup", "drill"
 MISSING = (HTTPStatus.NOT_FOUND,)
 WITH_HARDWARE = "2.98"  # Nova shows the image's properties, also when the image is deleted
 HARDWARE = ("hw_", "os_type", "os_secure_boot", "os_admin_user", "os_distro", "architecture")
@@ -44,31 +44,67 @@ def of_server(server: Json) -> Subject:
     return Subject(catalog.VM, server["id"], server["name"], server["tenant_id"])
 
 
-def opts_out(metadata: Json) -> bool:
-    """By the property backup=off."""
-    return str(metadata.get(OPT_OUT, "")).lower() in NO
+def opts_out(metadata: Json, key: str = OPT_OUT) -> bool:
+    """By the property backup=off, or another such `key`."""
+    return str(metadata.get(key, "")).lower() in NO
 
 
-def covered(api: Api) -> Iterator[Subject]:
-    """A shelved VM's root disk is an image, so that and its volumes stand for it."""
-    with_vms = set()
+@dataclass
+class Survey:
+    """`excluded` has backup=off. `existing` are the ids of all there is, in any state."""
+
+    covered: list[Subject] = field(default_factory=list)
+    excluded: list[Subject] = field(default_factory=list)
+    existing: set[str] = field(default_factory=set)
+
+    def add(self, subject: Subject, *, off: bool) -> None:
+        """To one of the lists."""
+        (self.excluded if off else self.covered).append(subject)
+
+
+def survey(api: Api) -> Survey:
+    """A volume's own property wins over its VM's.
+
+    A shelved VM's root disk is an image, so that and its volumes stand for it.
+    """
+    found, vm_is_off = Survey(), dict[str, bool]()
     for each in api.listed(COMPUTE, "/servers/detail", "servers", all_tenants=1):
         if each["status"] == "UNKNOWN":
             raise Permanent("Nova cannot read all its VMs: see bob doctor")
+        found.existing.add(each["id"])
         if each["OS-SRV-USG:launched_at"] and each["status"] != "SHELVED_OFFLOADED":
-            with_vms |= {volume["id"] for volume in each[ATTACHED]}
-            if not opts_out(each["metadata"]):
-                yield of_server(each)
-    if VOLUME in api.service_types():
-        for each in api.listed(VOLUME, "/volumes/detail", "volumes", all_tenants=1):
-            empty = each["status"] in ("creating", "downloading", "deleting", "error")
-            if not (empty or each["id"] in with_vms or opts_out(each["metadata"])):
-                project = each["os-vol-tenant-attr:tenant_id"]
-                yield Subject(catalog.VOLUME, each["id"], each["name"] or each["id"], project)
+            found.add(of_server(each), off=(off := opts_out(each["metadata"])))
+            for volume in each[ATTACHED]:
+                vm_is_off[volume["id"]] = off and vm_is_off.get(volume["id"], True)
+    for each in _volumes(api):
+        found.existing.add(ident := each["id"])
+        project = each["os-vol-tenant-attr:tenant_id"]
+        subject = Subject(catalog.VOLUME, ident, each["name"] or ident, project)
+        inherited = OPT_OUT not in each["metadata"] and vm_is_off.get(ident, False)
+        off = inherited or opts_out(each["metadata"])
+        empty = each["status"] in ("creating", "downloading", "deleting", "error")
+        if not empty and (off or vm_is_off.get(ident, True)):
+            found.add(subject, off=off)
     for hidden in ("false", "true"):
         for each in api.listed(IMAGE, "/images", "images", visibility="all", os_hidden=hidden):
-            if each["status"] in ("active", "deactivated") and each["size"] and not opts_out(each):
-                yield Subject(catalog.IMAGE, each["id"], each["name"] or "", each["owner"] or "")
+            found.existing.add(each["id"])
+            if each["status"] in ("active", "deactivated") and each["size"]:
+                subject = Subject(
+                    catalog.IMAGE, each["id"], each["name"] or "", each["owner"] or ""
+                )
+                found.add(subject, off=opts_out(each))
+    return found
+
+
+def covered(api: Api) -> Iterator[Subject]:
+    """What a run backs up."""
+    return iter(survey(api).covered)
+
+
+def _volumes(api: Api) -> list[Json]:
+    if VOLUME not in api.service_types():
+        return []
+    return api.listed(VOLUME, "/volumes/detail", "volumes", all_tenants=1)
 
 
 def fetch(api: Api, subject: Subject) -> Json:
@@ -118,4 +154,11 @@ def disks_of(description: Json, images: Collection[str]) -> list[str]:
     if description["server"]["image"] and root not in images:
         raise Permanent("its disk is not on Ceph")
     own = sorted(each for each in images if each.startswith(root))
-    return [*own, *map(volume_image, description["volumes"])]
+    kept = (each for each in description["volumes"] if each not in excluded(description))
+    return [*own, *map(volume_image, kept)]
+
+
+def excluded(description: Json) -> list[Json]:
+    """A VM's volumes with backup=off. The one that it boots from is never excluded."""
+    data = description["volumes"][0 if description["server"]["image"] else 1 :]
+    return [each for each in data if opts_out(each.get("metadata", {}))]

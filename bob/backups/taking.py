@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bob.backups import catalog, records, subjects
-from bob.backups.catalog import Backup
+from bob.backups.catalog import Backup, Part
 from bob.backups.rbd import snapshot_name
 from bob.backups.restic import Locked, TargetFault
 from bob.backups.store import Store
@@ -21,15 +21,16 @@ BUSY_SECONDS, SNAPSHOT_SECONDS = 120.0, 300.0
 
 
 def take(
-    context: OperationContext, store: Store, api: Api, subject: Subject, *, scheduled: bool
-) -> Backup | None:
+    context: OperationContext, store: Store, api: Api, subject: Subject,
+    *, scheduled: bool, run: float = 0.0,
+) -> Backup | None:  # fmt: skip
     """None if the subject has been deleted."""
     try:
         try:
-            return _take(context, store, api, subject, scheduled)
+            return _take(context, store, api, subject, scheduled, run)
         except Locked:
             store.repository.unlock()
-            return _take(context, store, api, subject, scheduled)
+            return _take(context, store, api, subject, scheduled, run)
     except (*INTERRUPTIONS, TargetFault):
         raise
     except BobError:
@@ -39,14 +40,19 @@ def take(
 
 
 def _take(
-    context: OperationContext, store: Store, api: Api, subject: Subject, scheduled: bool
+    context: OperationContext, store: Store, api: Api, subject: Subject, scheduled: bool, run: float
 ) -> Backup | None:
     if not (found := _at_rest(context, api, subject)):
         return None
-    ident, frozen = new_id(), False
+    ident, frozen, drill, excluded = new_id(), False, True, list[Part]()
     name = snapshot_name(store.name, ident)
     if subject.kind == catalog.VM:
         found = subjects.describe_vm(api, found)
+        drill = not subjects.opts_out(found["server"]["metadata"], subjects.DRILL)
+        excluded = [
+            Part(source=subjects.volume_image(each), version="", size=each["size"] * 2**30)
+            for each in subjects.excluded(found)
+        ]
         images = subjects.disks_of(found, store.rbd.images("vms"))
         frozen = _snapshot_vm(context, store, found["server"], [f"{i}@{name}" for i in images])
     elif subject.kind == catalog.VOLUME:
@@ -56,7 +62,8 @@ def _take(
         images = [f"images/{subject.id}"]
     backup = Backup(
         id=ident, kind=subject.kind, subject=subject.id, name=subject.name,
-        project=subject.project, scheduled=scheduled, frozen=frozen,
+        project=subject.project, scheduled=scheduled, frozen=frozen, run=run, drill=drill,
+        excluded=tuple(excluded),
     )  # fmt: skip
     backup = store.save(backup, images, found)
     records.publish(context.records, store.name, subject.id, store.catalog.history[subject.id])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 import re
 import secrets
-from urllib.parse import urlsplit
+from urllib.parse import unquote, urlsplit
 
 from pydantic import BaseModel, ConfigDict, Field
 
@@ -15,7 +15,8 @@ from bob.keys import BACKUP_TARGETS
 
 NAME = r"[a-z][a-z0-9-]{0,30}"  # part of RBD snapshot names, which Cinder has to recognize
 _HOST = r"([A-Za-z0-9][A-Za-z0-9.-]*|\[[0-9a-fA-F:]+\])(:[0-9]{1,5})?"
-_URL = re.compile(rf"(sftp://\w[\w.-]*@{_HOST}|s3(\+http)?://{_HOST})?/[^?#]+")
+_USER = r"\w([\w.@\\$+-]|%40|%5[Cc]|%24|%2[Bb])*"
+_URL = re.compile(rf"(sftp://{_USER}@{_HOST}|s3(\+http)?://{_HOST})?/[^?#]+")
 FORMS = "Write /DIRECTORY, sftp://USER@HOST/DIRECTORY or s3://HOST/BUCKET, without a password."
 
 
@@ -37,6 +38,11 @@ class Target(BaseModel):
     def scheme(self) -> str:
         """Empty for a directory."""
         return urlsplit(self.url).scheme
+
+    @property
+    def user(self) -> str:
+        """The SFTP login."""
+        return unquote(urlsplit(self.url).username or "")
 
 
 def checked_url(url: str) -> str:

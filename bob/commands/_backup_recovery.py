@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -12,6 +13,7 @@ from bob.commands import _backup_targets as targets
 from bob.commands._cloud import spinner, tell
 from bob.commands._operation import Options, follow
 from bob.commands._passphrase import ask_secret
+from bob.commands._tables import table
 from bob.console import YesOption
 from bob.durations import timestamp
 from bob.errors import Degraded, UsageError
@@ -35,6 +37,16 @@ def recover(
     key_file: targets.KeyFileOption = None,
     sftp_key: targets.SftpKeyOption = None,
     ca: targets.CaOption = None,
+    first: Annotated[
+        list[str] | None, typer.Option(metavar="NAME", help="Restore this VM's disks first.")
+    ] = None,
+    skip: Annotated[
+        list[str] | None, typer.Option(metavar="NAME", help="Leave out a VM, volume or image.")
+    ] = None,
+    accept: Annotated[
+        list[str] | None,
+        typer.Option(metavar="NAME", help="ceph-space: begin although Ceph may be too small."),
+    ] = None,
     yes: YesOption = False,
 ) -> None:
     """Rebuild a lost cloud on bare hosts with the old addresses. A rerun continues."""
@@ -54,12 +66,17 @@ def recover(
         target, state = recovery.download(target.model_copy(update={"key": key}), at)
     name, when = state.backup.name, timestamp(state.backup.time)
     try:
+        params: dict[str, Any] = {
+            "backup": state.backup.id, "until": state.until, "first": state.subjects(first or ()),
+            "skip": state.subjects(skip or ()), "tight": "ceph-space" in (accept or ()),
+        }  # fmt: skip
         former = state.former(key)
         if not file.exists():
             write(file, recovery.inventory_text(former, ssh_key))
         recovery.check_inventory(cluster := load(file).cluster, former, file)
         if not state.done:
             recovery.refuse_living(cluster)
+            _show_disks(state, params["skip"])
             console.confirm(f"Rebuild {name} as of {when} on the hosts in {file}?", yes=yes)
         state.once("workstation", lambda: know_again(state.directory / CLUSTER, key.encode()))
     finally:
@@ -67,14 +84,25 @@ def recover(
             state.close()
     with console.out.capture():  # its advice to deploy a cloud would mislead
         state.once("init", lambda: init(file=file, accept=["inventory-change"], yes=True))
-    _rebuild(context := Context.load(name), cluster, state, target)
+    _rebuild(context := Context.load(name), cluster, state, target, params)
     state.close()
     tell(f"{name} is back as of {when}. See: bob vm ls")
     if losses := records.read_all(context.consul())[state.target].errors.get(decide.RESTORE):
         raise Degraded(losses, cure="Delete what has no disk: bob vm rm, bob images rm.")
 
 
-def _rebuild(context: Context, cluster: Cluster, state: Recovery, target: Target) -> None:
+def _show_disks(state: Recovery, skipped: Collection[str]) -> None:
+    rows = (
+        (name, "skipped" if ident in skipped else timestamp(time) if time else "no backup")
+        for ident, (name, time) in state.disks.items()
+    )
+    if state.disks:
+        console.err.print(table(("NAME", "DISKS AS OF"), sorted(rows)))
+
+
+def _rebuild(
+    context: Context, cluster: Cluster, state: Recovery, target: Target, params: Mapping[str, Any]
+) -> None:
     """The disks come before the database, because Nova then starts the VMs."""
     from bob.backups import recovery
     from bob.backups.cloud_state import CLUSTER, DATABASE
@@ -108,7 +136,6 @@ def _rebuild(context: Context, cluster: Cluster, state: Recovery, target: Target
     state.once("cluster", restore_cluster)
     if context.consul().kv.get(RECORD):
         state.once("ceph", lambda: follow(context, Request("deploy-storage", "ceph")))
-        params = {"backup": state.backup.id, "until": state.until}
         state.once("disks", lambda: follow(context, Request("recover-disks", state.target, params)))
     state.once("services", restore_images)
     if (state.directory / DATABASE).exists():

@@ -169,7 +169,8 @@ def ls(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) -> Non
             "name": name, "url": each.url, "keep": each.keep, "errors": each.errors,
             "schedule": describe(each.period, each.offset) if each.period else None,
             "last_complete": timestamp(each.complete) if each.complete else None,
-            "drill": each.drill and each.drill.model_dump(),
+            "drill": each.drill and each.drill.model_dump(), "excluded": each.excluded,
+            "failed_drills": sorted(each.failed_drills.values()),
         }
         for name, each in records.read_all(load_context(cluster).consul()).items()
     ]  # fmt: skip
@@ -181,6 +182,10 @@ def ls(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) -> Non
             if drill := row["drill"]:
                 result = f"{drill['name']} booted after {drill['seconds']:.0f} s, {drill['proof']}"
                 tell(f"{row['name']}: drill of {timestamp(drill['time'])}: {result}")
+            for failed in row["failed_drills"]:
+                tell(f"{row['name']}: failed drill of {failed}")
+            if row["excluded"]:
+                tell(f"{row['name']}: not backed up: {', '.join(row['excluded'])}")
             for work, error in row["errors"].items():
                 tell(f"{row['name']}: the last {work} failed: {error}")
 

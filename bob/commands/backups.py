@@ -12,20 +12,20 @@ import typer
 from bob import console
 from bob.commands import _backup_recovery, _backup_targets
 from bob.commands._backup_targets import AtOption, TargetOption, chosen
-from bob.commands._cloud import tell
+from bob.commands._cloud import tell, warn
 from bob.commands._cluster import ClusterOption
 from bob.commands._operation import Options, operation
 from bob.commands._tables import table
 from bob.commands._vm_backups import find_backup
 from bob.console import Format, OutputOption
 from bob.durations import timestamp
-from bob.errors import UsageError
 
 if TYPE_CHECKING:
     from bob.backups.catalog import Backup
 
 NameArgument = Annotated[str, typer.Argument(help="A VM, volume or image, or a backup's id.")]
 SECONDS = {"off": 0, "hourly": 3600, "daily": 86400, "weekly": 7 * 86400}
+NOTES = {"damaged": "damaged", "frozen": "frozen", "manual": "manual", "excluded": "lacks a volume"}
 
 
 class Every(enum.StrEnum):
@@ -42,8 +42,9 @@ def register(app: typer.Typer) -> None:
     group = typer.Typer(
         no_args_is_help=True, help="Back up VMs and the cloud to an outside target."
     )
-    for command in (schedule, run, ls, verify, drill, restore, rm, _backup_recovery.recover):
+    for command in (schedule, run, ls, verify, repair, drill, restore, rm):
         group.command()(command)
+    group.command()(_backup_recovery.recover)
     group.add_typer(_backup_targets.app, name="target")
     app.add_typer(group, name="backups")
 
@@ -60,27 +61,29 @@ def schedule(
         int | None, typer.Option(min=0, max=10**6, help="In MB/s; 0 for none. At first: 100.")
     ] = None,
     drills: Annotated[Every | None, typer.Option(help="Test restores. At first: weekly.")] = None,
+    drill_vms: Annotated[
+        int | None, typer.Option(min=1, max=1000, help="VMs per drill. At first: 1.")
+    ] = None,
+    keep_deleted: Annotated[
+        str, typer.Option(metavar="TIME", help="For what is deleted, like 90d. At first: forever.")
+    ] = "",
     target: TargetOption = "",
     cluster: ClusterOption = None,
     output: OutputOption = Format.TEXT,
 ) -> None:
     """Have the robot back up everything regularly, starting now. Options not given stay."""
-    from bob.backups import records, retention
+    from bob.backups import records
+    from bob.backups.schedule import Change, changed
     from bob.state.cluster_records import ClusterRecords
-    from bob.state.routines import describe, parse_offset
+    from bob.state.routines import HOUR, describe
 
-    period = SECONDS[every]
-    kept, offset = retention.parse(keep or "7d,4w,12m"), parse_offset(at or "02:00", period or 1)
+    period, drill_period = SECONDS[every], SECONDS[drills] if drills else None
+    change = Change(period, keep, at, limit, drill_period, drill_vms, keep_deleted)
+    changed(records.Status(), change, 0.0)  # refuses bad input without a cluster
     context, name = chosen(cluster, target)
-    old = records.read_all(context.consul())[name]
-    fields: dict[str, Any] = {
-        "period": period,
-        "offset": offset if at or period != old.period else old.offset,
-        "keep": kept if keep else old.keep or kept,
-        "limit": old.limit if limit is None else limit,
-        "drill_period": SECONDS[drills or "weekly"] if drills or not old.keep else old.drill_period,
-        "since": old.since if old.period else time.time(),
-    }
+    fields = changed(records.read_all(context.consul())[name], change, time.time())
+    if period == HOUR and "h" not in fields["keep"]:
+        warn("--keep has no hours, so only the first and the newest backup of a day stay")
     records.update(ClusterRecords(context.management()), name, **fields)
     kept_words = ",".join(f"{count}{unit}" for unit, count in fields["keep"].items())
     when = (
@@ -91,9 +94,17 @@ def schedule(
 
 
 @operation()
-def run(target: TargetOption = "", *, options: Options) -> None:
-    """Back up everything now, as the schedule does."""
-    replace(options, yes=True).run("back-up", chosen(options.cluster, target)[1])
+def run(
+    target: TargetOption = "",
+    expiring: Annotated[
+        bool, typer.Option("--expiring", help="Let --keep expire it, like a scheduled run.")
+    ] = False,
+    *,
+    options: Options,
+) -> None:
+    """Back up everything now. These backups stay until bob backups rm."""
+    params = {} if expiring else {"manual": True}
+    replace(options, yes=True).run("back-up", chosen(options.cluster, target)[1], params=params)
 
 
 def ls(
@@ -115,7 +126,7 @@ def ls(
         (
             row["kind"], row["name"], row["time"], console.size(row["size"]),
             console.size(row["read"]),
-            ", ".join(word for word in ("damaged", "frozen", "manual") if row[word]), row["id"],
+            ", ".join(note for key, note in NOTES.items() if row[key]), row["id"],
         )
         for row in rows
     )  # fmt: skip
@@ -127,7 +138,8 @@ def ls(
 
 
 def _row(backup: Backup) -> dict[str, Any]:
-    return backup.model_dump(exclude={"format", "parts", "scheduled"}) | {
+    return backup.model_dump(exclude={"format", "parts", "scheduled", "run", "drill"}) | {
+        "excluded": [each.source for each in backup.excluded],
         "time": timestamp(backup.time),
         "size": sum(each.size for each in backup.parts),
         "manual": not backup.scheduled,
@@ -180,11 +192,36 @@ def restore(
 
 
 @operation()
-def rm(name: NameArgument, target: TargetOption = "", *, options: Options) -> None:
-    """Delete one backup, or all backups of a name."""
-    target, found = _ids(name, target, options)
-    if len(subjects := {each.subject for each in found}) != 1:
-        cure = f"Give one of these ids: {', '.join(sorted(subjects))}"
-        raise UsageError(f"the name {name!r} is ambiguous", cure=cure)
-    question = f"Delete {len(found)} backups of {found[-1].name!r}?"
+def rm(
+    names: Annotated[
+        list[str], typer.Argument(metavar="NAME...", help="VMs, volumes, images, or backups' ids.")
+    ],
+    target: TargetOption = "",
+    whole_run: Annotated[
+        bool, typer.Option("--run", help="With ids: also the other backups of the same runs.")
+    ] = False,
+    *,
+    options: Options,
+) -> None:
+    """Delete single backups, or all backups of a name."""
+    from bob.backups import decide, records
+
+    context, target = chosen(options.cluster, target)
+    known = records.index(context.consul(), target).backups
+    found = decide.to_remove(known, names, whole_runs=whole_run)
+    of = sorted({repr(each.name) for each in found})
+    more = f" and {len(of) - 5} more" * (len(of) > 5)
+    question = f"Delete {len(found)} backups of {', '.join(of[:5])}{more}?"
     options.run("remove-backups", target, params={"ids": [b.id for b in found]}, question=question)
+
+
+@operation()
+def repair(target: TargetOption = "", *, options: Options) -> None:
+    """Make a damaged target usable. This deletes the marked backups that are still damaged."""
+    from bob.backups import records
+
+    context, target = chosen(options.cluster, target)
+    ids = list(records.read_all(context.consul())[target].damaged)
+    question = f"Read {len(ids)} marked backups again, and delete those that are still damaged?"
+    options = options if ids else replace(options, yes=True)
+    options.run("repair-backups", target, params={"ids": ids}, question=question)

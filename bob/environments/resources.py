@@ -89,5 +89,5 @@ def _request(known: Environment, number: int) -> Json:
     image = known.images[(number - 1) % len(known.images)]
     return known.server | image | {
         "name": known.vm_name(number), "flavorRef": known.label, "key_name": known.label,
-        "metadata": image["metadata"] | {decide.NUMBER: str(number)},
+        "metadata": {"backup": "off"} | image["metadata"] | {decide.NUMBER: str(number)},
     }  # fmt: skip

@@ -1,7 +1,7 @@
 """Backs up the whole cloud, or the VM with the id `vm`.
 
 A run skips what has a backup from `due` on. So a new leader resumes it, and a retry does only what
-has failed.
+has failed. The backups of a `manual` run never expire.
 """
 
 from __future__ import annotations
@@ -12,7 +12,17 @@ from collections.abc import Callable, Collection
 from contextlib import suppress
 from functools import partial
 
-from bob.backups import catalog, cloud_state, decide, records, retention, steps, subjects, taking
+from bob.backups import (
+    catalog,
+    cloud_state,
+    decide,
+    pruning,
+    records,
+    retention,
+    steps,
+    subjects,
+    taking,
+)
 from bob.backups.restic import Locked, TargetFault
 from bob.backups.steps import OnTarget, StoreStep
 from bob.backups.store import Store
@@ -24,6 +34,7 @@ from bob.projects.api import COMPUTE, Api
 from bob.waiting import Deadline
 
 NOVA_PATCH = "sidecars.compute.backups"
+MOST_NAMED = 1000
 
 
 def _sweep(context: OperationContext, store: Store, only: Collection[str] | None = None) -> None:
@@ -32,6 +43,17 @@ def _sweep(context: OperationContext, store: Store, only: Collection[str] | None
         history = records.index(context.consul, store.name).history
         kept = [known[-1] for key, known in history.items() if only is None or key in only]
         store.sweep([part for backup in kept for part in backup.parts])
+
+
+def _note_survey(context: OperationContext, store: Store, survey: subjects.Survey) -> None:
+    status, due = steps.status_of(context), context.request.params.get("due", 0)
+    ours = {each.subject for each in store.catalog.backups if each.kind != catalog.CLOUD}
+    seconds = status.period if due and due != status.counted else 0
+    records.update(
+        context.records, store.name, counted=due or status.counted,
+        absent=retention.absences(status.absent, ours, survey.existing, seconds),
+        excluded=tuple(f"{e.kind} {e.name[:60]}" for e in survey.excluded[:MOST_NAMED]),
+    )  # fmt: skip
 
 
 class Saving(StoreStep):
@@ -90,14 +112,17 @@ class SaveAll(Saving):
         steps.publish(context, store)
         due, failures = recall(context, "due"), list[str]()
         api = Api(context) if "compute" in context.view().services else None
-        covered = list(subjects.covered(api)) if api else []
+        survey = subjects.survey(api) if api else subjects.Survey()
+        covered, scheduled = survey.covered, not context.request.params.get("manual")
+        if api:
+            _note_survey(context, store, survey)
 
         def attempt(subject: str, name: str, save: Callable[[], object]) -> None:
-            last = store.catalog.newest(subject)
-            good = last and last.id not in store.damaged and store.catalog.is_complete(last)
-            current = last and (last.kind == catalog.IMAGE or (last.scheduled and last.time >= due))
+            done = decide.done(store.catalog.history.get(subject, ()), due)
             try:
-                if not (good and current):
+                if not any(
+                    b.id not in store.damaged and store.catalog.is_complete(b) for b in done
+                ):
                     context.say(f"backing up {name}")
                     save()
             except (*INTERRUPTIONS, TargetFault):
@@ -105,13 +130,16 @@ class SaveAll(Saving):
             except BobError as error:
                 failures.append(f"{name}: {error}")
 
-        save_state = partial(cloud_state.save, context, store, covered)
+        save_state = partial(
+            cloud_state.save, context, store, covered, scheduled=scheduled, run=due
+        )
         attempt(cloud_state.cluster_id(), "the cluster's state", save_state)
         steps.publish(context, store)
         if api:
             self.check_nova(context)
             for each in covered:
-                take = partial(taking.take, context, store, api, each, scheduled=True)
+                expires = scheduled or each.kind == catalog.IMAGE  # all runs share an image's
+                take = partial(taking.take, context, store, api, each, scheduled=expires, run=due)
                 attempt(each.id, f"the {each.kind} {each.name}", take)
             _sweep(context, store, {each.id for each in covered})
             steps.remove_scratch(context)
@@ -129,9 +157,9 @@ class Expire(StoreStep):
 
     def use(self, context: OperationContext, store: Store) -> None:
         status = steps.status_of(context)
-        if not any(scope.startswith(steps.RESTORES) for scope in context.view().held):
-            with suppress(Locked):
-                store.remove(retention.expired(store.catalog, status.keep, status.damaged))
+        deleted = [each for each, gone in status.absent.items() if 0 < status.keep_deleted <= gone]
+        with suppress(Locked, pruning.RestoreRuns), pruning.removing(context, store):
+            store.remove(retention.expired(store.catalog, status.keep, status.damaged, deleted))
         steps.publish(context, store)
 
 

@@ -5,31 +5,39 @@ from __future__ import annotations
 import time
 
 from bob.backups import decide, records, steps
-from bob.backups.catalog import VM, Backup, time_of
+from bob.backups.catalog import Backup, time_of
 from bob.backups.restoring import TASK_SECONDS, Create, Fetch, Start, Stop, Swap, server_of
 from bob.backups.steps import OnTarget
 from bob.backups.store import Store
 from bob.backups.subjects import HOST
 from bob.backups.taking import GUEST
 from bob.errors import Permanent
-from bob.operations.once import Once, recall, run_task
-from bob.operations.record import Request
+from bob.operations.once import Once, note, recall, run_task
+from bob.operations.record import ROBOT, Request
 from bob.operations.step import OperationContext, Step
 from bob.projects.api import Api
 from bob.waiting import Deadline, wait_for
 from computeha.evacuation.nova import host_name
 
 BOOT_WRITES = 256 * 1024  # bytes; a boot loader writes far less
+MOST_NOTED = 200
 
 
 class Choose(Fetch):
-    """After a failure the same VM is tried again."""
+    """A failure is recorded for its VM, and the turn moves on."""
 
     work = decide.DRILL
     distrusts_cache = True
 
     def run(self, context: OperationContext, deadline: Deadline) -> None:
-        records.update(context.records, context.target, drill_attempted=time.time())
+        if not recall(context, "counted"):
+            left = (status := steps.status_of(context)).drills_left
+            if context.operation.requested_by == ROBOT:
+                left = max((left or min(status.drill_vms, status.vms)) - 1, 0)
+            records.update(
+                context.records, context.target, drill_attempted=time.time(), drills_left=left
+            )
+            note(context, "counted", True)
         super().run(context, deadline)
 
     def chosen(self, context: OperationContext, store: Store) -> Backup:
@@ -37,12 +45,24 @@ class Choose(Fetch):
             return super().chosen(context, store)
         if noted := recall(context, "backup"):
             return Backup.model_validate(noted)
-        status = steps.status_of(context)
-        newest = [known[-1] for known in store.catalog.history.values() if known[-1].kind == VM]
-        if not newest:
-            raise Permanent("no VM has a backup yet")
-        current = [each for each in newest if each.time >= status.complete] or newest
-        return min(current, key=lambda each: (each.subject <= status.drill_subject, each.subject))
+        if not (found := decide.next_drill(store.catalog, steps.status_of(context))):
+            raise Permanent("no VM has a backup yet, or all have drill=off")
+        records.update(context.records, context.target, drill_subject=found.subject)
+        return found
+
+    def undo(self, context: OperationContext, deadline: Deadline) -> None:
+        if cause := context.operation.cause:
+            _note_result(context, cause.partition("”: ")[2])
+        super().undo(context, deadline)
+
+
+def _note_result(context: OperationContext, error: str) -> None:
+    """An empty error clears that of the VM's last drill."""
+    if noted := recall(context, "backup"):
+        backup, failed = Backup.model_validate(noted), steps.status_of(context).failed_drills
+        kept = [each for each in failed.items() if each[0] != backup.subject][1 - MOST_NOTED :]
+        own = {backup.subject: f"{backup.name}: {error}"[:300]} if error else {}
+        records.update(context.records, context.target, failed_drills=dict(kept) | own)
 
 
 class AwaitBoot(Once):
@@ -68,7 +88,8 @@ class AwaitBoot(Once):
         found = wait_for(proof, what=f"the boot of {backup.name}", deadline=deadline, interval=5.0)
         seconds = round(time.time() - time_of(context.operation.id))
         drill = records.Drill(name=backup.name, time=time.time(), seconds=seconds, proof=found)
-        records.update(context.records, context.target, drill=drill, drill_subject=backup.subject)
+        records.update(context.records, context.target, drill=drill)
+        _note_result(context, "")
         context.say(f"{backup.name} has booted: {found}")
 
 

@@ -1,23 +1,28 @@
 """Disaster recovery: fills a new Ceph with the disks that the cloud's `backup` lists.
 
-Each gets its newest backup up to the time `until`, or an older one if that is damaged. No image
-that exists is replaced.
+Each gets its backup of that run, but none from after `until`; or another if that is damaged.
+The subjects in `first` come first, and those in `skip` are left out. No existing image is replaced.
+With `tight`, it begins even if Ceph may be too small.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from functools import partial
 
 from bob.backups import decide, records, steps
 from bob.backups.catalog import Backup
 from bob.backups.restic import Damaged
+from bob.backups.restoring import fetch_or_mark
 from bob.backups.steps import StoreStep
 from bob.backups.store import GLANCE_POOL, GLANCE_SNAPSHOT, Store
 from bob.durations import timestamp
+from bob.errors import PreflightRefused
 from bob.operations.kind import Kind
 from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
 from bob.state.view import ClusterView
+from bob.waiting import Deadline
 
 
 class RestoreDisks(StoreStep):
@@ -29,25 +34,35 @@ class RestoreDisks(StoreStep):
     def use(self, context: OperationContext, store: Store) -> None:
         steps.publish(context, store)
         cloud = store.catalog.find(context.request.params["backup"])
-        wanted, losses = store.description(cloud)["subjects"], list[str]()
-        for number, (subject, name) in enumerate(wanted.items(), start=1):
-            context.say(f"restoring {name} ({number} of {len(wanted)})")
-            losses += self._restore(context, store, subject, name)
+        params, names = context.request.params, store.description(cloud)["subjects"]
+        skipped, first = params.get("skip", []), params.get("first", [])
+        wanted = {
+            each: decide.for_recovery(store.catalog.history.get(each, ()), cloud, params["until"])
+            for each in (*first, *names)
+            if each not in skipped
+        }
+        if not params.get("tight"):
+            _check_space(context, store, [known[0] for known in wanted.values() if known])
+        losses = [f"{names[each]} was skipped" for each in skipped]
+        for number, (subject, backups) in enumerate(wanted.items(), start=1):
+            context.say(f"restoring {names[subject]} ({number} of {len(wanted)})")
+            losses += self._restore(context, store, backups, names[subject])
         records.report(context.records, store.name, decide.RESTORE, "; ".join(losses))
 
+    def undo(self, context: OperationContext, deadline: Deadline) -> None:
+        steps.remove_scratch(context)
+
     def _restore(
-        self, context: OperationContext, store: Store, subject: str, name: str
+        self, context: OperationContext, store: Store, backups: Sequence[Backup], name: str
     ) -> Iterator[str]:
-        until = context.request.params["until"] or float("inf")
-        for backup in reversed(store.catalog.history.get(subject, ())):
-            if backup.time <= until:
-                try:
-                    self._all_or_none(context, store, backup)
-                except Damaged:
-                    steps.remove_scratch(context)
-                    yield f"the backup of {name} from {timestamp(backup.time)} is damaged"
-                else:
-                    return
+        for backup in backups:
+            try:
+                fetch_or_mark(context, backup, partial(self._all_or_none, context, store, backup))
+            except Damaged:
+                steps.remove_scratch(context)
+                yield f"the backup of {name} from {timestamp(backup.time)} is damaged"
+            else:
+                return
         yield f"{name} has no usable backup"
 
     def _all_or_none(self, context: OperationContext, store: Store, backup: Backup) -> None:
@@ -61,6 +76,9 @@ class RestoreDisks(StoreStep):
             steps.stage(context, store, part, image)
         for part, image in missing.items():
             store.rbd.do("rename", image, part.source)
+        for part in backup.excluded:  # the VM would not start without it
+            if not store.rbd.exists(part.source):
+                store.rbd.do("create", f"--size={part.size}B", part.source)
         for part in backup.parts:
             snapshot = f"{part.source}@{GLANCE_SNAPSHOT}"
             is_glances = snapshot.startswith(GLANCE_POOL)
@@ -68,10 +86,23 @@ class RestoreDisks(StoreStep):
                 store.rbd.do("snap", "protect", snapshot)
 
 
+def _check_space(context: OperationContext, store: Store, backups: Sequence[Backup]) -> None:
+    """Clones come back as full copies, so the same hardware may be too small."""
+    there = {image for pool in ("vms", "volumes", "images") for image in store.rbd.images(pool)}
+    parts = (part for each in backups for part in each.parts if part.source not in there)
+    needed = sum(min(each.length, each.size) for each in parts)
+    if needed and needed > (free := steps.free_bytes(context)):
+        raise PreflightRefused(
+            f"the disks need up to {needed / 1e9:,.0f} GB, and Ceph has {free / 1e9:,.0f} GB; add "
+            "disks, leave VMs out with --skip, or try it with --accept ceph-space"
+        )
+
+
 class RecoverDisks(Kind):
-    """The target is a backup target."""
+    """The target is a backup target. A failure keeps the restored disks, and frees the target."""
 
     name = "recover-disks"
+    rolls_back = True
 
     def scopes(self, request: Request, view: ClusterView) -> tuple[str, ...]:
         return (records.scope(request.target),)

@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
-from bob.backups import steps
+from collections.abc import Sequence
+from contextlib import suppress
+
+from bob.backups import pruning, steps
+from bob.backups.catalog import Backup
 from bob.backups.steps import OnTarget, StoreStep
 from bob.backups.store import Store
+from bob.errors import Permanent
 from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
 from bob.state.view import ClusterView
@@ -18,8 +23,19 @@ class Remove(StoreStep):
 
     def use(self, context: OperationContext, store: Store) -> None:
         store.repository.unlock()
-        store.remove([b for b in store.catalog.backups if b.id in context.request.params["ids"]])
+        chosen = [b for b in store.catalog.backups if b.id in context.request.params["ids"]]
+        try:
+            with pruning.removing(context, store):
+                self.remove(context, store, chosen)
+        except Permanent:  # a failed prune has deleted the backups nevertheless
+            with suppress(Permanent):
+                steps.publish(context, store)
+            raise
         steps.publish(context, store)
+
+    def remove(self, context: OperationContext, store: Store, chosen: Sequence[Backup]) -> None:
+        """It also works on a damaged target."""
+        store.remove(chosen, checked=False)
 
 
 class RemoveBackups(OnTarget):

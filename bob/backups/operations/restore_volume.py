@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from bob.backups import decide, records, steps
-from bob.backups.restoring import label
+from bob.backups import decide, pruning, records, steps
+from bob.backups.restoring import fetch_or_mark, label
 from bob.backups.steps import OnTarget, StoreStep
 from bob.backups.store import Store
 from bob.backups.subjects import volume_image
@@ -28,12 +28,13 @@ class Restore(StoreStep):
     title = "Copy the backup into a new volume"
 
     def use(self, context: OperationContext, store: Store) -> None:
+        pruning.await_end(context)
         backup, admin = store.catalog.find(context.request.params["backup"]), Api(context)
         if store.description(backup).get("encrypted"):
             raise Permanent("an encrypted volume cannot be restored as a new one")
         (part,), image = backup.parts, steps.scratch(context, "volumes", 0)
         api = admin.in_project(backup.project) or admin
-        steps.stage(context, store, part, image)
+        fetch_or_mark(context, backup, lambda: steps.stage(context, store, part, image))
         if not _made(context, api):
             new = {"name": context.request.params["name"], "description": label(context)}
             api.ask(VOLUME, "POST", "/volumes", {"volume": new | {"size": -(-part.size // 2**30)}})

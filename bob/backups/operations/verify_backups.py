@@ -9,8 +9,6 @@ from bob.backups.store import Store
 from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
 
-MOST_NOTED = 5000  # the newest; a Consul value holds 512 kB
-
 
 class Verify(StoreStep):
     """A damaged backup is marked, so that it is no base and expires no older one."""
@@ -23,8 +21,7 @@ class Verify(StoreStep):
         ids = context.request.params.get("ids")
         chosen = [each for each in store.catalog.backups if not ids or each.id in ids]
         faults = store.verify(chosen)
-        damaged = {*store.damaged} - {each.id for each in chosen} | faults.keys()
-        records.update(context.records, store.name, damaged=tuple(sorted(damaged)[-MOST_NOTED:]))
+        steps.mark_damaged(context, faults, clean=[each.id for each in chosen])
         steps.publish(context, store)
         if faults:
             names = ", ".join(sorted({each.name for each in chosen if each.id in faults})[:5])

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import random
-import struct
 import tempfile
 import uuid
 from dataclasses import replace
@@ -14,12 +12,22 @@ import pytest
 from bob.backups import restic
 from bob.backups.catalog import Backup
 from bob.backups.processes import Runner
-from bob.backups.rbd import Gone, Rbd, snapshot_name
+from bob.backups.rbd import Gone, snapshot_name
 from bob.backups.restic import Damaged, TargetFault
 from bob.backups.store import Store
 from bob.backups.target import Target
 from bob.operations.record import new_id
-from tests.contract.computeha.small_ceph import SmallCeph
+from tests import FULL
+from tests.contract.backups import model
+from tests.contract.backups.disks import (
+    change,
+    cheapen_key,
+    digest,
+    rbd_of,
+    running_ceph,
+    trimmed,
+    written,
+)
 from tests.sftp import await_port
 
 pytestmark = pytest.mark.day_two
@@ -28,24 +36,20 @@ ADDRESS, MB = "127.44.0.1", 2**20
 
 @pytest.fixture(scope="module")
 def ceph(tmp_path_factory):
-    made = SmallCeph(tmp_path_factory.mktemp("ceph"), ADDRESS)
-    try:
-        made.start()
-        made.ask("osd pool create", pool="volumes", pg_num=4)
+    with running_ceph(tmp_path_factory.mktemp("ceph"), ADDRESS) as made:
         yield made
-    finally:
-        made.stop()
 
 
 @pytest.fixture
 def rbd(ceph):
-    return Rbd(Runner(), ceph.environment | {"CEPH_CONF": str(ceph.config)})
+    return rbd_of(ceph)
 
 
 @pytest.fixture
 def store(rbd, tmp_path):
     with restic.opened(Target(url=str(tmp_path), key="key"), Runner()) as repository:
         repository.ensure()
+        cheapen_key(repository)
         yield Store("nas", repository, rbd)
 
 
@@ -57,24 +61,6 @@ def disk(rbd):
     rbd.do("snap", "create", f"{parent}@snap")
     rbd.do("clone", "--rbd-default-clone-format=2", f"{parent}@snap", f"{parent}_disk")
     return f"{parent}_disk"
-
-
-def written(offset, size):
-    return struct.pack("<cQQ", b"w", offset, size) + random.Random(offset).randbytes(size)
-
-
-def trimmed(offset, size):
-    return struct.pack("<cQQ", b"z", offset, size)
-
-
-def change(rbd, image, *records):
-    with tempfile.NamedTemporaryFile(buffering=0) as file:
-        file.write(b"".join((b"rbd diff v1\n", *records, b"e")))
-        rbd.do("import-diff", file.name, image)
-
-
-def digest(rbd, image):
-    return hashlib.sha256(rbd.runner.run(rbd.command("export", image, "-"), 60)).hexdigest()
 
 
 def back_up(store, image):
@@ -144,6 +130,70 @@ def test_damage_is_found_in_all_backups_and_restores_nothing(store, disk, tmp_pa
     with pytest.raises(Damaged):
         store.remove(backups[:1])
     assert replace(store).catalog.backups == backups
+
+
+@pytest.mark.parametrize("has_length", [True, False], ids=["new", "of an older Bob"])
+def test_a_stream_with_a_hole_is_damaged(store, disk, has_length):
+    """As `restic repair snapshots` leaves it, which Debian 12's restic lacks."""
+    backup = back_up(store, disk)
+    part = backup.parts[0].model_copy(update={} if has_length else {"length": 0})
+    backup = backup.model_copy(update={"parts": (part,)})
+    assert store.verify([backup]) == {}
+    whole = store.catalog.streams[part.stream]
+    content = store.repository.get(whole.snapshot, whole.name)
+    with tempfile.TemporaryFile() as file:
+        file.write(content[: 2 * MB] + content[3 * MB :])
+        store.repository.put(whole.name, file)
+    store.repository.forget([whole.snapshot])
+    store = replace(store)
+
+    assert "pieces of it are missing" in store.verify([backup])[backup.id]
+    with pytest.raises(Damaged):
+        store.restore(part, "vms/never", "vms/part", int)
+
+
+@pytest.mark.parametrize("rot", [pytest.param(True, marks=pytest.mark.full), False])
+def test_a_repair_deletes_only_what_is_lost_and_backups_work_again(store, rbd, disk, tmp_path, rot):
+    intact, before = back_up(store, disk), digest(rbd, disk)
+    old = set(tmp_path.glob("data/*/*"))
+    change(rbd, disk, written(20 * MB, 2 * MB))
+    lost = back_up(store, disk)
+    pack = max(set(tmp_path.glob("data/*/*")) - old, key=lambda each: each.stat().st_size)
+    pack.write_bytes(bytes(pack.stat().st_size)) if rot else pack.unlink()
+
+    assert store.repair([intact, lost]) == [lost]
+
+    store.repository.check()
+    assert restored(store, intact) == before
+    assert restored(store, back_up(store, disk)) == digest(rbd, disk)
+
+
+def test_nothing_is_removed_while_a_manifest_is_unreadable(store, disk, tmp_path):
+    backup = back_up(store, disk)
+    (tmp_path / "snapshots" / replace(store).catalog.streams[backup.manifest].snapshot).write_text(
+        ""
+    )
+
+    with pytest.raises(Damaged):
+        replace(store).remove((), checked=False)
+
+    assert backup.parts[0].stream in replace(store).catalog.streams
+
+
+def test_one_broken_transfer_is_no_damage(store, disk, monkeypatch):
+    def once(*arguments):
+        monkeypatch.undo()
+        raise Damaged("unexpected EOF")
+
+    backup = back_up(store, disk)
+    monkeypatch.setattr(store.repository, "verify", once)
+
+    assert store.verify([backup]) == {}
+
+
+@pytest.mark.parametrize("seed", range(10 if FULL else 1))
+def test_every_good_backup_restores_its_bytes_after_each_step(ceph, seed):
+    assert model.check(seed, ceph).restores
 
 
 def test_a_replacement_can_be_repeated_and_keeps_the_size(rbd, disk):

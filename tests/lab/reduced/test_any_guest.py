@@ -1,7 +1,7 @@
 """Guests that are no cloud images: OVA, ISO, UEFI, Secure Boot and TPM."""
 
 from tests.contract.diskimages.simulator import PASSWORD, VM, vcsim
-from tests.disks import MAC, ova, sh
+from tests.disks import MAC, item, ova, ovf, sh
 from tests.lab import busybox_guest, tiny_guest
 from tests.lab.clouds import BUILD_SECONDS
 from tests.lab.everyday import MARKS, await_console, rbd_images, run, shown
@@ -27,6 +27,20 @@ def test_a_uefi_ova_with_two_disks_answers_with_its_old_mac(cloud, key, tmp_path
     cloud.bob("vm", "rm", vm["name"], "--yes")
     assert not any(cloud.openstack().network.ports(mac_address=MAC))
     assert "import of" not in cloud.bob("images", "ls", "--vm")
+
+
+def test_all_vms_of_an_ovf_are_imported(cloud, key, tmp_path):
+    (tmp_path / "disk.raw").symlink_to(busybox_guest.disk(tmp_path))
+    text = ovf("disk.raw", more=item(30, 21, ElementName="COM1"))
+    first = text[text.index("<VirtualSystem ") : text.index("</Envelope>")]
+    second = first.replace("Old Server", "Büro-Süd").replace(MAC.upper(), "")
+    (file := tmp_path / "two.ovf").write_text(text.replace(first, first + second))
+
+    ended = run(cloud, "vm", "import", str(file), "--key", key)
+
+    assert (ended.returncode, ended.stderr.count("the serial port 'COM1'")) == (0, 2), ended.stderr
+    assert "firmware=efi" in await_console(cloud, shown(cloud, "buro-sud"), "ready:")
+    cloud.bob("vm", "rm", "old-server", "buro-sud", "--yes")
 
 
 def test_an_iso_installs_onto_the_empty_disk_which_then_boots(cloud, key, tmp_path):

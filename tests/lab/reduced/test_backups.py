@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from tests.lab import day_two
+from bob.cloud import defaults
+from tests.lab import day_two, tiny_guest
 from tests.lab.everyday import MARKS, inside, rbd_images, run, shown, tiny
+from tests.lab.harness import LONG, await_true
 from tests.lab.upgrade_cloud.probes import killing_leaders
 
 pytestmark = [*MARKS[1:], pytest.mark.day_two]
@@ -135,6 +137,58 @@ def test_a_restore_survives_the_loss_of_its_leader_in_any_step(cloud, key):
     cloud.bob("vm", "rm", "first", "second", "--yes")
 
 
+def test_volumes_keep_their_settings_and_an_ephemeral_disk_is_not_rolled_back(cloud, key):
+    api = cloud.openstack()
+    flavor = api.compute.create_flavor(name="ephemeral", vcpus=1, ram=128, disk=1, ephemeral=1)
+    vm = api.create_server(
+        "own", image=tiny_guest.image(api).id, flavor=flavor.id, wait=True, auto_ip=False,
+        network=defaults.find_network(api).id,
+    )  # fmt: skip
+    for name, metadata in (("data", {"tier": "gold"}), ("scratch", {"backup": "off"})):
+        api.attach_volume(vm, api.create_volume(1, name=name, metadata=metadata))
+
+    assert "lacks its flavor's ephemeral disk" in run(cloud, "vm", "snapshot", "own", "a").stderr
+    assert "would erase" in run(cloud, "vm", "rollback", "own", "--yes").stderr
+    cloud.bob("vm", "backup", "own")
+    assert backups(cloud, "own")[0]["excluded"] == [
+        f"volumes/volume-{api.get_volume('scratch').id}"
+    ]
+    cloud.bob("vm", "restore", "own", "--as", "twin")
+    cloud.bob("vm", "rm", "own", "twin", "--yes")
+
+    left = [each for each in api.list_volumes() if each.name in ("data", "scratch")]
+    assert sorted((each.name, *each.metadata.values()) for each in left) == [
+        ("data", "gold"), ("data", "gold"), ("scratch", "off"), ("scratch", "off"),
+    ]  # fmt: skip
+    for each in left:
+        api.delete_volume(each.id)
+    api.compute.delete_flavor(flavor)
+    cloud.bob("backups", "rm", "own", "--yes")
+
+
+def test_a_prune_gives_way_to_a_restore(cloud, key):
+    tiny(cloud, key, "pruned")
+    for _ in range(2):
+        cloud.bob("vm", "backup", "pruned")
+    first, second = backups(cloud, "pruned")
+    leader, slow = day_two.leader(cloud.lab), "/usr/local/bin/restic"
+    wrapper = (
+        'case "$*" in *prune*) touch /run/pruning; exec sleep 900;; esac; exec /usr/bin/restic "$@"'
+    )
+    cloud.lab.on(leader, f"printf '#!/bin/sh\\n%s\\n' '{wrapper}' >{slow}; chmod +x {slow}")
+    try:
+        cloud.bob("backups", "rm", first["id"], "--yes", "--detach", code=8)
+        await_true(
+            lambda: "pruning" in cloud.lab.on(leader, "ls /run"), what="prune", deadline=LONG
+        )
+        cloud.bob("vm", "restore", "pruned", "--yes")
+    finally:
+        cloud.lab.on(leader, f"rm -f {slow} /run/pruning")
+    day_two.await_idle(cloud.lab)
+    assert backups(cloud, "pruned") == [second]
+    cloud.bob("vm", "rm", "pruned", "--yes")
+
+
 def test_a_lost_target_and_a_damaged_backup_are_reported_and_harm_no_vm(cloud, key, target):
     with_data(cloud, key, "small")
     old = set(target.glob("data/*/*"))
@@ -150,4 +204,7 @@ def test_a_lost_target_and_a_damaged_backup_are_reported_and_harm_no_vm(cloud, k
     assert (shown(cloud, "small")["state"], snapshots(cloud)) == ("runs", before)
     assert "1 backups of small are damaged" in run(cloud, "backups", "verify", "small").stderr
     assert backups(cloud, "small")[0]["damaged"]
+    cloud.bob("backups", "repair", "--yes")
+    cloud.bob("vm", "backup", "small")
+    assert [each["damaged"] for each in backups(cloud, "small")] == [False]
     cloud.bob("vm", "rm", "small", "--yes")

@@ -7,39 +7,18 @@ from datetime import UTC, datetime
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from ulid import ULID
 
 from bob.backups import decide, files, retention, target
-from bob.backups.catalog import Backup, Catalog, Part, Stream
+from bob.backups.catalog import Catalog
 from bob.backups.processes import paced
 from bob.backups.records import Drill, Status
 from bob.commands._backup_targets import recovery_key
 from bob.errors import Permanent, UsageError
 from bob.state.routines import DAY, HOUR, WEEK, describe, last_due, parse_offset
 from bob.waiting import Clock
+from tests.unit.backups.histories import START, add, expire
 
-START = datetime(2026, 1, 1, 2, tzinfo=UTC).timestamp()
-KEEP = retention.parse("7d,4w,12m")
 DAILY = Status(period=DAY, offset=2 * HOUR, since=START, drill_period=WEEK)
-
-
-def add(catalog, day, subject="web", **more):
-    ident, last = str(ULID.from_timestamp(START + day * DAY)), catalog.newest(subject)
-    part = Part(source=f"vms/{subject}", version=ident, size=1)
-    chained = last and retention.extends(catalog, last.parts[0], START + day * DAY)
-    catalog.streams[part.stream] = Stream(part.stream, "", last.parts[0].stream if chained else "")
-    fields = {"name": subject, "scheduled": True} | more
-    catalog.add(backup := Backup(id=ident, kind="vm", subject=subject, parts=(part,), **fields))
-    return backup
-
-
-def expire(catalog, keep=KEEP, damaged=()):
-    gone = retention.expired(catalog, keep, damaged)
-    for stream in retention.unused(catalog, {each.id for each in gone}):
-        del catalog.streams[stream.name]
-    for each in gone:
-        catalog.history[each.subject].remove(each)
-    return gone
 
 
 def test_a_year_of_daily_backups_keeps_few_streams():
