@@ -10,7 +10,6 @@ from bob import console
 from bob.commands._cluster import ClusterOption, load_context
 from bob.console import Format, OutputOption, YesOption
 from bob.durations import parse_seconds
-from bob.errors import PreflightRefused
 
 
 def shutdown(
@@ -27,13 +26,10 @@ def shutdown(
     """
     from bob.commands._operation import record
     from bob.commands._watch import watch
-    from bob.keys import PAUSE_KEY
     from bob.operations.record import Request
     from bob.operations.watch import failure
 
     params, context = {"grace": parse_seconds(grace, "--grace", "1h")}, load_context(cluster)
-    if context.consul().kv.get(PAUSE_KEY):
-        raise PreflightRefused("the robot is paused", cure="First: bob resume")
     question = f"Shut down all VMs and hosts of {context.cluster}?"
     made = record(context, Request("shutdown", context.cluster, params), yes=yes, question=question)
     assert not isinstance(made, str)  # noqa: S101 - there is always something to do

@@ -18,7 +18,7 @@ from bob.clients.http import Refused, Unreachable
 from bob.errors import BobError, DeadlinePassed, Permanent, UsageError
 from bob.keys import LEADER_KEY, OPERATIONS, PAUSE_KEY
 from bob.operations.record import FINISHED, Operation, State, StepRecord, StepState, find
-from bob.state.pause import Pause, parse_pause
+from bob.state.pause import RUNS_WHILE_PAUSED, Pause, parse_pause
 from bob.waiting import Deadline, sleep
 
 AT_REST = FINISHED | {State.FAILED}
@@ -112,7 +112,7 @@ def note(sight: Sight, now: float) -> str:
         return f"Consul is not responding: {sight.trouble}"
     if not sight.leader:
         return NOBODY
-    if sight.pause and sight.pause.in_force(now):
+    if sight.pause and sight.pause.in_force(now) and made.kind != RUNS_WHILE_PAUSED:
         return f"the robot is {sight.pause.sentence}. To resume: bob resume"
     if made.state is State.PAUSED:
         return f"paused. To continue: bob op resume {made.id}"

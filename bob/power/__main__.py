@@ -2,7 +2,7 @@
 
     /opt/bob/bin/bob-agent --part bob.power [SECONDS FOR THE GUESTS]
 
-If the robot does not take the request up, this host powers itself off.
+If the robot does not take the request up, this host shuts its guests down and powers off.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from bob.errors import BobError, Permanent, ScopeHeld
 from bob.machine.programs import attempt
 from bob.operations.kind import submit
 from bob.operations.record import ConsulStore, Request, State, StepState
-from bob.power.host import later
+from bob.power.host import COMPUTE_UNIT, HOLD, HOLD_FILE, later
 from bob.power.operations.shutdown import KIND, SCOPE, PowerOff
 from bob.provision.agent_config import CONFIG_FILE, AgentConfig
 from bob.provision.agents import LOOPBACK, consul_agent
@@ -24,8 +24,11 @@ from bob.state.cluster_records import ClusterRecords
 from bob.state.view import ClusterView
 from bob.waiting import wait_for
 from inventory import NetworkName
+from sidecars.compute import guests
+from sidecars.compute.units import HOME
 
 GRACE_SECONDS, TAKE_UP_SECONDS, REST_SECONDS = 120, 20.0, 180
+SKEW_SECONDS = 45  # between the hosts' calls of this, and for nova-compute to stop
 
 
 def request(grace: int) -> None:
@@ -48,17 +51,33 @@ def request(grace: int) -> None:
     wait_for(taken_up, what="the robot", deadline=TAKE_UP_SECONDS, interval=0.3)
 
 
+def stop_own_guests(grace: int) -> None:
+    """nova-compute stops first, so that Nova starts them again with the host."""
+    if Path(HOME).exists():
+        Path(HOLD_FILE).parent.mkdir(parents=True, exist_ok=True)
+        Path(HOLD_FILE).write_bytes(HOLD)
+        for words in (("daemon-reload",), ("stop", COMPUTE_UNIT)):
+            attempt("systemctl", *words, seconds=30.0)
+        guests.shut_down(grace)
+
+
 def main() -> None:
-    """The timer also covers a robot that fails later."""
+    """The timer also covers a robot that fails later.
+
+    Without the robot, the host stays on for the whole grace time: the guests of the other hosts
+    need its Ceph daemons.
+    """
     grace = int(sys.argv[1]) if sys.argv[1:] and sys.argv[1].isdecimal() else GRACE_SECONDS
-    delay = 1
+    alone = True
     try:
         request(grace)
-        delay = grace + REST_SECONDS
+        alone = False
     except BobError as error:
         sys.stderr.write(f"powering off only this host: {error}\n")
     finally:
-        attempt(*later("poweroff", delay), seconds=30.0)
+        attempt(*later("poweroff", grace + (SKEW_SECONDS if alone else REST_SECONDS)), seconds=30.0)
+    if alone:
+        stop_own_guests(grace)
 
 
 if __name__ == "__main__":

@@ -4,6 +4,10 @@ from __future__ import annotations
 
 BOOT_ID = "/proc/sys/kernel/random/boot_id"
 TIMER = "bob-power.timer"
+COMPUTE_UNIT = "nova-compute"
+HOLD_FILE = f"/run/systemd/system/{COMPUTE_UNIT}.service.d/bob-hold.conf"
+HOLD = f"[Unit]\nConditionPathExists=!{HOLD_FILE}\n".encode()
+"""The drop-in that keeps nova-compute from starting until the next boot."""
 
 
 def later(verb: str, seconds: int) -> tuple[str, ...]:

@@ -11,11 +11,11 @@ import enum
 import time
 from collections import Counter, deque
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from math import inf
 
 from bob.operations.record import ROBOT, Operation, State
-from bob.state.pause import Pause
+from bob.state.pause import RUNS_WHILE_PAUSED, Pause
 
 WORKERS = 16  # operations carried out at the same time
 RESTART_SECONDS = 1.0  # after a worker ended and nobody has changed the record since
@@ -79,7 +79,12 @@ class Plan:
 def decide(look: Look, now: float) -> Plan:
     """Judge all operations; `now` is on the clock of `ObservedOperation.since` and `Ended.at`."""
     if look.paused:
-        return Plan(interrupt=tuple(look.workers))
+        exempt = [seen for seen in look.operations if seen.operation.kind == RUNS_WHILE_PAUSED]
+        ids = {seen.operation.id for seen in exempt}
+        plan = decide(replace(look, operations=exempt, paused=False), now)
+        return replace(
+            plan, interrupt=(*plan.interrupt, *(w for w in look.workers if w not in ids))
+        )
     urgent: list[tuple[str, Mode]] = []
     others: list[tuple[str, Mode]] = []
     interrupt: list[str] = []

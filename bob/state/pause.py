@@ -16,6 +16,9 @@ DURATION = re.compile(r"(\d+)\s*([smhd])")
 UNITS = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days"}
 WAYS = "a duration (90s, 30m, 2h, 1d), a time of day (14:30) or a time (2026-01-31T14:30)"
 
+RUNS_WHILE_PAUSED = "shutdown"
+"""The one kind of operation that a pause does not stop: a UPS does not wait."""
+
 
 class Pause(BaseModel):
     """A pause as stored. `until` is UTC; None: until somebody ends it."""

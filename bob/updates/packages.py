@@ -20,6 +20,7 @@ class Pending(BaseModel):
     """`packages` has the new versions. `reboot` is why one is due already.
 
     `broken`: dpkg has unfinished work. `stuck` are the VMs that cannot be live-migrated.
+    `no_room` says why a new kernel does not fit.
     """
 
     model_config = ConfigDict(frozen=True, extra="ignore")
@@ -30,6 +31,7 @@ class Pending(BaseModel):
     error: str = ""
     stuck: tuple[str, ...] = ()
     checked: float = 0.0
+    no_room: str = ""
 
     @property
     def disruption(self) -> str:
@@ -57,12 +59,29 @@ def changes_release(simulation: str) -> bool:
 
 def newer_kernel(running: str, installed: Iterable[str]) -> str:
     """The newest of the running kernel's flavor, if that is not the running one."""
+    return "" if (newest := _kernels(running, installed)[-1]) == running else newest
 
-    def flavor(release: str) -> str:
-        return re.sub(r"^[\d.+~-]*(deb[\d+.]*-)?", "", release)
 
-    same = (each for each in installed if flavor(each) == flavor(running))
-    return "" if (newest := max((running, *same), key=_numbers)) == running else newest
+def old_kernels(running: str, installed: Iterable[str]) -> list[str]:
+    """Those of its flavor that are older than the running kernel and its predecessor."""
+    kernels = _kernels(running, installed)
+    return kernels[: max(kernels.index(running) - 1, 0)]
+
+
+def _kernels(running: str, installed: Iterable[str]) -> list[str]:
+    """Those of the running one's flavor, oldest first."""
+
+    def split(release: str) -> tuple[list[int], str]:
+        flavor = re.sub(r"^[\d.+~-]*((deb|bpo)[\du+.]*-)?", "", release)
+        return _numbers(release.removesuffix(flavor)), flavor
+
+    same = {each for each in installed if split(each)[1] == split(running)[1]} | {running}
+    return sorted(same, key=lambda each: (split(each)[0], each == running))
+
+
+def harmless(names: Iterable[str]) -> list[str]:
+    """The packages that need no drain."""
+    return [each for each in names if not DISRUPTIVE.fullmatch(each)]
 
 
 def _numbers(version: str) -> list[int]:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import os
+import re
 import shutil
 import subprocess
 import time
@@ -30,6 +32,14 @@ printf '%s\\n' 'MONITOR ups@127.0.0.1 1 monitor lab primary' 'FINALDELAY 0' \\
   'SHUTDOWNCMD "/opt/bob/bin/bob-agent --part bob.power"' >upsmon.conf
 systemctl restart nut-driver-enumerator nut-server nut-monitor
 systemctl mask nut-monitor
+"""
+KERNEL = """
+rm -rf k; mkdir -p k/DEBIAN k/boot; chmod 755 k/DEBIAN; touch k/boot/vmlinuz-{name}
+printf 'Package: linux-image-{name}\\nVersion: {version}\\nArchitecture: all\\n' >k/DEBIAN/control
+printf 'Maintainer: Bob\\nDescription: test\\n' >>k/DEBIAN/control
+deb=kernel-{name}_{version}.deb; dpkg-deb --build k $deb
+[ {version} = 1 ] || (echo; cat k/DEBIAN/control; echo Filename: ./$deb; stat -c 'Size: %s' $deb
+  echo SHA256: $(sha256sum <$deb | cut -c-64)) >>Packages
 """
 
 
@@ -99,7 +109,8 @@ def test_an_update_stops_at_a_broken_package_and_reboots_the_leader(lab, publish
 def test_the_window_finishes_an_upgrade_that_a_power_cut_has_interrupted(lab, publish):
     publish(2, "test ! -e /root/hang || { rm /root/hang; sync; sleep 600; }")
     lab.on("n2", "touch /root/hang")
-    lab.bob("update", "--window", time.strftime("%a %H:%M", time.gmtime()))
+    # The next minute: an update that began in this one would count for the window.
+    lab.bob("update", "--window", time.strftime("%a %H:%M", time.gmtime(time.time() + 60)))
     await_true(
         lambda: "hang" not in lab.on("n2", "ls /root"), what="dpkg", deadline=LONG, interval=1
     )
@@ -109,10 +120,34 @@ def test_the_window_finishes_an_upgrade_that_a_power_cut_has_interrupted(lab, pu
     assert (versions(lab), lab.on("n2", "dpkg --audit")) == (["2"] * 3, "")
 
 
-def test_shutdown_and_startup(lab):
+@pytest.mark.full
+def test_a_full_boot_skips_the_kernel_but_not_the_other_packages(lab, publish, share):
+    flavor = re.sub(r"^[\d.+~-]*((deb|bpo)[\du+.]*-)?", "", os.uname().release)
+    old = [f"0.{number}-{flavor}" for number in (1, 2, 3)]
+    publish(2, "true")
+    directory = lab.sandbox.layout.shared(str(share))
+    for name, version in (*((each, 1) for each in old), ("probe", 1), ("probe", 2)):
+        sh(directory, KERNEL.format(name=name, version=version))
+    lab.on("n3", f"dpkg -i {share}/kernel-*_1.deb; apt-mark auto linux-image-0.2-{flavor}")
+    lab.on("n3", "truncate -s 8T /boot/initrd.img-probe")
+    boots = day_two.boots(lab)
+    try:
+        assert "n3 was skipped: /boot has" in lab.bob("update", "n3", "--yes", code=1).stderr
+        assert (versions(lab)[2], day_two.boots(lab)) == ("2", boots)
+        assert lab.on("n3", "dpkg-query -Wf '${Version}' linux-image-probe") == "1"
+        left = lab.on("n3", "ls /boot")
+        assert [each for each in old if each in left] == [old[0], old[2]]
+    finally:
+        lab.on("n3", "rm /boot/initrd.img-probe; apt-get purge -qy '~i~n^linux-image-'")
+        lab.bob("update", "n3", "--yes")
+
+
+def test_shutdown_and_startup_while_the_robot_is_paused(lab):
+    lab.bob("pause")
     lab.bob("shutdown", "--yes")
     day_two.await_off(lab)
     lab.bob("startup")
+    lab.bob("resume")
     lab.sound()
     day_two.await_idle(lab)
 
@@ -161,7 +196,7 @@ def test_a_cluster_comes_back_from_a_directory(lab, share, tmp_path):
     )
     day_two.await_idle(lab)
     for _ in range(2):
-        lab.bob("backups", "run")
+        lab.bob("backups", "run", "--expiring")
     listed = lab.bob("backups", "ls", lab.sandbox.name, "-o", "json").stdout
     assert len(json.loads(listed)["backups"]) in (1, 2)  # the day's first, and the newest
     recover = "backups", "recover", str(directory), "--yes", f"--file={tmp_path}/new.yaml"

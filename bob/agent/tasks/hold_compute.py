@@ -14,13 +14,13 @@ from bob.agent import files
 from bob.agent.units import QUICK_SECONDS, Units
 from bob.agent.work import Work
 from bob.errors import DeadlinePassed, Temporary
+from bob.power.host import COMPUTE_UNIT, HOLD, HOLD_FILE
 from bob.provision.rendering import NodeFile
 from bob.provision.wiping import COMPUTE_HOME
 from bob.waiting import Deadline, wait_for
 
 NAME = "hold-compute"
-UNIT = "nova-compute"
-DROP_IN = f"/run/systemd/system/{UNIT}.service.d/bob-hold.conf"
+UNIT, DROP_IN = COMPUTE_UNIT, HOLD_FILE
 # Neutron's agents cache ports, and ignore what the database says with an older revision.
 AGENTS = ("bob-vm-switch", "bob-vm-router", "bob-vm-dhcp")
 SHUTDOWN_SECONDS = 60.0
@@ -42,11 +42,8 @@ def run(work: Work) -> dict[str, Any]:
 
 def hold(work: Work) -> None:
     """Stop nova-compute, and keep it from starting."""
-    units, condition = (
-        Units(work.machine, work.deadline),
-        f"[Unit]\nConditionPathExists=!{DROP_IN}\n",
-    )
-    files.replace(work.machine, NodeFile(DROP_IN, condition.encode()))
+    units = Units(work.machine, work.deadline)
+    files.replace(work.machine, NodeFile(DROP_IN, HOLD))
     units.reload()
     units.stop(UNIT)
 

@@ -52,15 +52,16 @@ class UpdateHost(Once):
             if not self._begin(context):
                 return
             note(context, f"begun-{host}", True)
-        if not recall(context, f"drained-{host}") and self._upgrade(context).disruption:
-            if obstacle := self._obstacle(context):
+        if not recall(context, f"drained-{host}") and (left := self._upgrade(context)).disruption:
+            if obstacle := left.no_room or self._obstacle(context):
+                self._upgrade(context, harmless=True)
                 self._skip(context, obstacle)
                 return
             note(context, f"drained-{host}", True)
         if recall(context, f"drained-{host}"):
             self._reboot(context)
             self._maintain(context, off=True)
-            found = run_task(context, host, sensing.TASK, APT_SECONDS)
+            found = run_task(context, host, sensing.TASK, APT_SECONDS, tidy=True)
             sensing.record(context, host, Pending.model_validate(found))
         await_health(context, Deadline(HEALTH_SECONDS, context.clock))
 
@@ -86,9 +87,11 @@ class UpdateHost(Once):
             return True
         return False
 
-    def _upgrade(self, context: OperationContext, *, drained: bool = False) -> Pending:
+    def _upgrade(
+        self, context: OperationContext, *, drained: bool = False, harmless: bool = False
+    ) -> Pending:
         context.say(f"upgrading the packages of {self._host}")
-        args = {"upgrade": True, "drained": drained}
+        args = {"upgrade": True, "tidy": True, "drained": drained, "harmless": harmless}
         found = run_task(context, self._host, sensing.TASK, APT_SECONDS, **args)
         return sensing.record(context, self._host, Pending.model_validate(found))
 

@@ -81,6 +81,13 @@ def test_a_pause_stops_everything_and_starts_nothing() -> None:
     assert decide(look, NOW) == Plan(interrupt=("b", "c"))
 
 
+def test_a_shutdown_runs_during_a_pause() -> None:
+    shutdown = ObservedOperation(seen("s").operation.model_copy(update={"kind": "shutdown"}), 7)
+    look = Look((seen("b", State.RUNNING), shutdown), workers={"b": RUN}, paused=True)
+    assert decide(look, NOW) == Plan(start=(("s", RUN),), interrupt=("b",))
+    assert decide(Look((shutdown,), workers={"s": RUN}, paused=True), NOW) == Plan()
+
+
 def test_what_was_begun_goes_first_then_the_oldest() -> None:
     look = Look(
         (seen("d"), seen("c"), seen("f", State.RUNNING), seen("e", State.ABORTING)),

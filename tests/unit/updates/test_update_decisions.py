@@ -47,10 +47,20 @@ def test_apts_plan():
         ("6.1.0-22-amd64", "6.1.0-9-amd64", False),
         ("6.1.0-9-amd64", "6.1.0-22-cloud-amd64", False),
         ("6.12.43+deb13-amd64", "6.12.74+deb13+1-amd64", True),
+        ("6.12.90+deb13-amd64", "6.12.90+deb13.1-amd64", True),
+        ("6.12.90+deb13.1-amd64", "6.12.90+deb13-amd64", False),
+        ("6.12.9+bpo-amd64", "6.12.32+deb12-amd64", True),
     ],
 )
 def test_kernels(running, other, newer):
     assert packages.newer_kernel(running, [other]) == (other if newer else "")
+
+
+def test_the_running_kernel_its_predecessor_and_newer_ones_stay():
+    installed = [f"6.1.0-{each}-amd64" for each in (10, 9, 8, 11, 12)] + ["6.1.0-1-rt-amd64"]
+
+    assert packages.old_kernels("6.1.0-11-amd64", installed) == ["6.1.0-8-amd64", "6.1.0-9-amd64"]
+    assert packages.old_kernels("6.1.0-8-amd64", installed) == []
 
 
 def test_vms_that_cannot_leave_are_named():
