@@ -123,12 +123,13 @@ def test_the_window_finishes_an_upgrade_that_a_power_cut_has_interrupted(lab, pu
 @pytest.mark.full
 def test_a_full_boot_skips_the_kernel_but_not_the_other_packages(lab, publish, share):
     flavor = re.sub(r"^[\d.+~-]*((deb|bpo)[\du+.]*-)?", "", os.uname().release)
-    old = [f"0.{number}-{flavor}" for number in (1, 2, 3)]
+    old = [f"0.{number}-{flavor}" for number in (1, 2, 3, 4)]
     publish(2, "true")
     directory = lab.sandbox.layout.shared(str(share))
     for name, version in (*((each, 1) for each in old), ("probe", 1), ("probe", 2)):
         sh(directory, KERNEL.format(name=name, version=version))
-    lab.on("n3", f"dpkg -i {share}/kernel-*_1.deb; apt-mark auto linux-image-0.2-{flavor}")
+    lab.on("n3", f"dpkg -i {share}/kernel-*_1.deb; apt-mark auto linux-image-{old[1]}")
+    lab.on("n3", f"for mark in auto hold; do apt-mark $mark linux-image-{old[2]}; done")
     lab.on("n3", "truncate -s 8T /boot/initrd.img-probe")
     boots = day_two.boots(lab)
     try:
@@ -136,8 +137,9 @@ def test_a_full_boot_skips_the_kernel_but_not_the_other_packages(lab, publish, s
         assert (versions(lab)[2], day_two.boots(lab)) == ("2", boots)
         assert lab.on("n3", "dpkg-query -Wf '${Version}' linux-image-probe") == "1"
         left = lab.on("n3", "ls /boot")
-        assert [each for each in old if each in left] == [old[0], old[2]]
+        assert [each for each in old if each in left] == [old[0], old[2], old[3]]
     finally:
+        lab.on("n3", f"apt-mark unhold linux-image-{old[2]}")
         lab.on("n3", "rm /boot/initrd.img-probe; apt-get purge -qy '~i~n^linux-image-'")
         lab.bob("update", "n3", "--yes")
 

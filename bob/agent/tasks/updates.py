@@ -73,9 +73,10 @@ def _kernels(work: Work) -> list[str]:
 
 
 def _remove_old_kernels(work: Work) -> None:
-    """One that was installed by hand stays, and dpkg refuses one that is held or needed."""
+    """One that is held or was installed by hand stays, and dpkg refuses one that is needed."""
     if old := packages.old_kernels(os.uname().release, _kernels(work)):
         names = {f"linux-image-{each}{tail}" for each in old for tail in ("", "-unsigned")}
+        names -= {*_run(work, "apt-mark", "showhold").split()}  # dpkg --purge ignores a hold
         for name in sorted(names.intersection(_run(work, "apt-mark", "showauto").split())):
             _run(work, "dpkg", "--purge", name, check=False)
 
