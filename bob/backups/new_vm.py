@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from http import HTTPStatus
 
-from bob.backups.subjects import MISSING, OPT_OUT, opts_out
+from bob.backups.subjects import MISSING, OPT_OUT, attachments, opts_out
 from bob.cloud import site_dhcp
 from bob.errors import Permanent
 from bob.projects.api import COMPUTE, IMAGE, NETWORK, VOLUME, Api, Json
@@ -170,19 +170,17 @@ def keep(api: Api, label: str, description: Json) -> None:
     """Make it an ordinary VM: until now no backup has included it."""
     if server := find(api, label):
         path = f"/servers/{server['id']}"
-        _keep_volumes(api, path, description)
+        _keep_volumes(api, server["id"], description)
         if not opts_out(description["server"]["metadata"]):
             api.delete(COMPUTE, f"{path}/metadata/{OPT_OUT}")
         _tidy(api, label)
         api.ask(COMPUTE, "PUT", f"{path}/tags", {"tags": description["server"]["tags"]})
 
 
-def _keep_volumes(api: Api, path: str, description: Json) -> None:
+def _keep_volumes(api: Api, server: str, description: Json) -> None:
     """Give them their old attributes. Until now, a failure had to delete them with the VM."""
-    path += "/os-volume_attachments"
-    attached = api.ask(COMPUTE, "GET", path)["volumeAttachments"]
-    attached.sort(key=lambda each: (len(each["device"]), each["device"]))
-    for old, new in zip(volumes_of(description), attached, strict=False):
+    path = f"/servers/{server}/os-volume_attachments"
+    for old, new in zip(volumes_of(description), attachments(api, server), strict=False):
         ident = new["volumeId"]
         metadata = {k: v for k, v in old.get("metadata", {}).items() if k not in CINDERS_OWN}
         fields = {key: old.get(key) for key in ("name", "description")} | {"metadata": metadata}

@@ -14,6 +14,7 @@ from bob.backups import records, steps
 from bob.backups.store import Store
 from bob.errors import Permanent
 from bob.keys import ACTIVE
+from bob.operations.record import ConsulStore
 from bob.operations.step import OperationContext
 from bob.waiting import Deadline, wait_for
 
@@ -54,8 +55,8 @@ def await_end(context: OperationContext) -> None:
 
     def is_over() -> bool:
         pruning = steps.status_of(context).pruning
-        holder = context.consul.kv.get(ACTIVE + records.scope(context.target)) if pruning else None
-        return not holder or holder.value.decode() != pruning or pruning == context.operation.id
+        scope = records.scope(context.target)
+        return not pruning or ConsulStore(context.consul).active(scope) != pruning
 
     limit = Deadline(GIVE_WAY_SECONDS, context.clock)
     wait_for(is_over, what="the end of the prune", deadline=limit, interval=1.0)

@@ -79,8 +79,13 @@ class StoreStep(Once):
             self.use(context, store)
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
-        if self.work and (cause := context.operation.cause):
-            records.report(context.records, context.target, self.work, cause.partition("”: ")[2])
+        if self.work and context.operation.cause:
+            records.report(context.records, context.target, self.work, error_of(context))
+
+
+def error_of(context: OperationContext) -> str:
+    """Why the operation has failed, without the title of its step."""
+    return context.operation.cause.partition("”: ")[2]
 
 
 def status_of(context: OperationContext) -> Status:

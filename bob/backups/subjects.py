@@ -115,6 +115,12 @@ def fetch(api: Api, subject: Subject) -> Json:
     return {} if "deleting" in (found.get(TASK), found.get("status")) else found
 
 
+def attachments(api: Api, server: str) -> list[Json]:
+    """List a VM's volume attachments in the order of their devices."""
+    found = api.ask(COMPUTE, "GET", f"/servers/{server}/os-volume_attachments")["volumeAttachments"]
+    return sorted(found, key=lambda each: (len(each["device"]), each["device"]))
+
+
 def describe_vm(api: Api, server: Json) -> Json:
     """All that it takes to create it again."""
     path = f"/servers/{server['id']}"
@@ -125,9 +131,8 @@ def describe_vm(api: Api, server: Json) -> Json:
         port["floating"] = api.listed(NETWORK, "/floatingips", "floatingips", port_id=port["id"])
     volumes = [
         each | api.ask(VOLUME, "GET", f"/volumes/{each['volumeId']}")["volume"]
-        for each in api.ask(COMPUTE, "GET", f"{path}/os-volume_attachments")["volumeAttachments"]
+        for each in attachments(api, server["id"])
     ]
-    volumes.sort(key=lambda each: (len(each["device"]), each["device"]))
     if server["image"]:
         old = (HTTPStatus.NOT_ACCEPTABLE,)
         shown = api.ask(COMPUTE, "GET", path, version=WITH_HARDWARE, accept=old)

@@ -218,7 +218,7 @@ class ConsulLeaderStore:
         """Compare and set one key below each prefix of `names`."""
         prefixes = {prefix + name: prefix for prefix, name in names.items()}
         for key, prefix in prefixes.items():
-            # The index is read anew after a refusal: a restore may have lowered it.
+            # The index is read again after a refusal: a restore may have lowered it.
             txn = txn.cas(key, dump(value), self._places[prefix].pop(key, 0))
         for entry in self._commit(txn).entries:
             if entry.key in prefixes:

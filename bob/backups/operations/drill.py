@@ -51,8 +51,8 @@ class Choose(Fetch):
         return found
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
-        if cause := context.operation.cause:
-            _note_result(context, cause.partition("”: ")[2])
+        if context.operation.cause:
+            _note_result(context, steps.error_of(context))
         super().undo(context, deadline)
 
 
