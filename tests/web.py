@@ -97,6 +97,11 @@ def walk(script, skipped=(), *, vm="x", project="x", task="x"):
             yield short, script.ask(method, target, json=body, params={"name": vm})
 
 
+def content(answer):
+    """The text without the session's random tokens, in which any short name turns up."""
+    return re.sub(r'data-(csrf|handover)="[^"]*"', "", answer.text)
+
+
 def assert_closed(script):
     found = list(walk(script))
     assert len(found) > 70
@@ -108,7 +113,7 @@ def assert_apart(member, name, **others):
     """The member learns nothing of another project's VM, and can do nothing to it."""
     for path, answer in walk(member, OWN_ACTIONS, **others):
         assert (answer.status_code in (403, 404)) != (path in OF_MEMBERS), (path, answer.text)
-        assert not [each for each in (name, *others.values()) if each in answer.text], path
+        assert not [each for each in (name, *others.values()) if each in content(answer)], path
 
 
 class Console(Browser):

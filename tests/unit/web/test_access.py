@@ -10,7 +10,7 @@ from bob.web import logins, sessions
 from bob.web.limits import Limiter, TooMany
 from bob.web.visit import API, COOKIE, CSRF
 from tests.fakes.fleet import TOKENS, link, serving
-from tests.web import Script, assert_apart, assert_closed, walk
+from tests.web import Script, assert_apart, assert_closed, content, walk
 
 
 def test_no_route_opens_without_a_login_or_with_a_link_as_the_session(place):
@@ -33,7 +33,7 @@ def test_no_route_shows_or_changes_another_project(place, alpha, vm):
 def test_the_wall_display_sees_only_itself(place):
     answers = dict(walk(Script(*place, code=link(Role.WALL)), ["/session"]))
     assert {path for path, each in answers.items() if each.status_code != 403} == {"/", "/wall"}
-    assert "vm0" not in answers["/wall"].text
+    assert "vm0" not in content(answers["/wall"])
 
 
 def test_a_link_works_once_and_a_logout_holds_on_every_server(fleet, place, tmp_path):
