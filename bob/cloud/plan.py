@@ -76,9 +76,10 @@ def has_ceph(consul: Consul) -> bool:
     return known is not None and known.ready
 
 
-def can_have_ceph(cluster: Cluster) -> bool:
-    """Whether enough hosts have disks for it."""
-    return sum(bool(node.disks) for node in cluster.nodes) >= COPIES
+def can_have_ceph(cluster: Cluster, *, new: bool = False) -> bool:
+    """Whether enough hosts have disks for it. For a `new` cloud, a single host is enough."""
+    fewest = 1 if new and len(cluster.nodes) == 1 else COPIES
+    return sum(bool(node.disks) for node in cluster.nodes) >= fewest
 
 
 def lacks_ha_login(management: Consul, cluster: Cluster) -> bool:

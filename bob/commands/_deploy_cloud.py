@@ -41,6 +41,7 @@ def wants_ceph(consul: Consul) -> bool:
     """
     from bob.cloud.defaults import site_of
     from bob.cloud.plan import can_have_ceph, has_ceph
+    from bob.keys import SERVICES
     from bob.state.cluster_records import ClusterRecords
     from bob.storage.placement import COPIES
 
@@ -48,12 +49,12 @@ def wants_ceph(consul: Consul) -> bool:
     site_of(cluster)
     if has_ceph(consul):
         return False
-    if not can_have_ceph(cluster):
+    if not (possible := can_have_ceph(cluster, new=not consul.kv.get(f"{SERVICES}compute"))):
         console.err.print(
             "[yellow]warning:[/] VM disks are local and are lost with their host: Ceph needs "
-            f"{COPIES} hosts with `disks` in the inventory"
+            f"`disks` in the inventory, on {COPIES} hosts or on a new cloud's only one"
         )
-    return can_have_ceph(cluster)
+    return possible
 
 
 def ceph_lines(wipe: Mapping[str, Sequence[str]]) -> list[str]:

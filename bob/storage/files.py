@@ -183,6 +183,8 @@ def config(storage: Storage, cluster: Cluster, node: Node) -> str:
         "auth_allow_insecure_global_id_reclaim": "false",
         "osd_pool_default_size": COPIES,
         "osd_pool_default_min_size": COPIES - 1,
+        # For the first CRUSH rule, which the managers' own pool takes.
+        **({"osd_crush_chooseleaf_type": 0} if storage.copies < COPIES else {}),
         "osd_pool_default_pg_autoscale_mode": "off",
         "mon_max_pg_per_osd": 500,
         "log_to_file": "false",

@@ -28,7 +28,8 @@ NOOUT = "noout"
 
 def rests(view: ClusterView, node: str) -> Iterator[SafetyCheck]:
     """Whether the others can do without the disks of a host for a while."""
-    if view.alive(node) and node in view.storage.get("report", {}).get("needed", ()):
+    vital = view.storage.get("report", {}).get("needed", ())
+    if view.alive(node) and node in vital and len(view.specs) > 1:
         yield SafetyCheck(
             STORAGE,
             f"without {node}, some Ceph data would be unavailable",
@@ -81,7 +82,8 @@ class Rest(Step[OperationContext]):
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         if not (numbers := _numbers(context)):
             return
-        ceph, accepted = record.ceph(context), STORAGE in context.operation.accepted
+        ceph = record.ceph(context)
+        accepted = STORAGE in context.operation.accepted or len(context.view().specs) == 1
         wait_for(
             lambda: accepted or osds.agrees(ceph, osds.OK_TO_STOP, numbers),
             what=f"the OSDs of {context.target} ok to stop",

@@ -17,7 +17,7 @@ TOLD = (
     "OSD_DOWN", "OSD_HOST_DOWN", "OSD_RACK_DOWN", "PG_DEGRADED", "PG_AVAILABILITY", "MON_DOWN",
     "OSD_NEARFULL", "OSD_FULL", "OSD_BACKFILLFULL", "POOL_NEARFULL", "POOL_FULL",
     "POOL_BACKFILLFULL", "OBJECT_MISPLACED", "PG_BACKFILL_FULL", "OSDMAP_FLAGS", "OSD_FLAGS",
-    "TOO_FEW_OSDS",
+    "TOO_FEW_OSDS", "POOL_NO_REDUNDANCY",
 )  # fmt: skip
 
 
@@ -45,7 +45,7 @@ def judge(report: Report, storage: Storage, now: float) -> Judged:
         )
         lost = Trouble(f"{up} ({report.silent})", cure, code="no-quorum", critical=True)
         return Judged((lost,), "nothing else may fail", "")
-    troubles = (*_troubles(report, now), *_unused(report, storage))
+    troubles = (*_troubles(report, now), *_replicas(report, storage), *_unused(report, storage))
     return Judged(troubles, _may_fail(report), _repairs(report))
 
 
@@ -76,12 +76,6 @@ def _troubles(report: Report, now: float) -> Iterator[Trouble]:
             members=tuple(osds),
         )
     hosts = {disk.node for disk in report.disks}
-    if len(hosts) < COPIES:
-        yield Trouble(
-            f"only {len(hosts)} hosts have disks, but {COPIES} replicas are needed",
-            "Add hosts with disks: bob add-node",
-            code="too-few-hosts",
-        )
     gone = hosts - {disk.node for disk in report.disks if disk.up}
     for name in report.mons:
         if name not in report.quorum and name not in gone:
@@ -95,6 +89,17 @@ def _troubles(report: Report, now: float) -> Iterator[Trouble]:
         if code not in TOLD:
             what = f"Ceph reports: {message} ({code})"
             yield Trouble(what, "bob storage explain", code=code, critical=code in report.errors)
+
+
+def _replicas(report: Report, storage: Storage) -> Iterator[Trouble]:
+    hosts = len({disk.node for disk in report.disks})
+    if hosts < storage.copies == COPIES:
+        what = f"only {hosts} hosts have disks, but {COPIES} replicas are needed"
+        yield Trouble(what, "Add hosts with disks: bob add-node", code="too-few-hosts")
+    elif storage.copies < COPIES <= hosts:
+        what = f"the data has {storage.copies} of {COPIES} replicas, which may share a host"
+        cure = "They rise when they fill at most 70 %: add disks, then: bob deploy ceph"
+        yield Trouble(what, cure, code="too-few-replicas")
 
 
 def _fullness(report: Report) -> Iterator[Trouble]:

@@ -11,7 +11,8 @@ from dataclasses import dataclass
 
 MANAGERS = 2  # one works, the other one waits
 COPIES = 3
-RACK, HOST = "rack", "host"  # Ceph's words for what may fail as a whole
+ON_FEW_HOSTS = 2  # replicas, on different disks, until there are three hosts
+RACK, HOST, OSD = "rack", "host", "osd"  # Ceph's words for what may fail as a whole
 RULE = "bob"
 HDD, SSD = "hdd", "ssd"
 POOLS = {"images": 1, "volumes": 3, "vms": 4}

@@ -58,8 +58,9 @@ class PlanDisks(Step[OperationContext]):
                 cure="List other disks in the inventory (bob apply). To erase a disk whose data is "
                 "not needed: bob deploy ceph --wipe HOST:DISK",
             )
+        is_single = known.copies < placement.COPIES or (len(view.specs) == 1 and not known.founded)
         if not known.ready:  # later on, a storage with few hosts needs its monitors moved, too
-            _refuse_few({osd.node for osd in osds.values()})
+            _refuse_few({osd.node for osd in osds.values()}, 1 if is_single else placement.COPIES)
         reports = {
             name: known.hosts.get(name, Host()).model_copy(
                 update={key: one[key] for key in ("memory", "emulated", "aes") if key in one}
@@ -73,6 +74,7 @@ class PlanDisks(Step[OperationContext]):
             mons=known.mons if known.founded else addresses(view, view.servers),
             hosts={**known.hosts, **reports},
             osds=osds,
+            **({"copies": 1, "min_copies": 1} if is_single and not known.founded else {}),
         )
 
 
@@ -119,11 +121,13 @@ def _renamed(key: str, osd: Osd, found: Sequence[Disk]) -> Osd:
     return osd_on(osd.node, disk, named).model_copy(update={"id": osd.id})
 
 
-def _refuse_few(names: set[str]) -> None:
-    if len(names) < placement.COPIES:
+def _refuse_few(names: set[str], fewest: int) -> None:
+    if len(names) < fewest:
         there = f"only {', '.join(sorted(names))} {'has' if len(names) == 1 else 'have'} one"
         raise Permanent(
-            f"{placement.COPIES} hosts need an empty disk, {there if names else 'none has one'}",
+            f"{fewest} hosts need an empty disk, {there if names else 'none has one'}"
+            if fewest > 1
+            else "the host has no empty disk",
             cure="List disks in the inventory (disks: [empty]), then: bob apply; bob deploy ceph",
         )
 

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import json
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -12,7 +13,7 @@ from bob.errors import Temporary
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.storage import capacity, files, placement, record
 from bob.storage.monitors import zones
-from bob.storage.placement import COPIES, HOST, POOLS, RACK
+from bob.storage.placement import COPIES, HOST, ON_FEW_HOSTS, OSD, POOLS, RACK
 from bob.waiting import Deadline
 
 LEAST_KEPT = 0.5  # of the capacity, for a switch from hosts to zones
@@ -36,6 +37,7 @@ class Layout:
     domain: str
     device_class: str
     groups: int
+    copies: int = COPIES
 
     @property
     def rule(self) -> str:
@@ -48,6 +50,18 @@ def hosts_by_class(devices: Iterable[Device]) -> Counter[str]:
     return Counter(kind for kind, _ in {(each.device_class, each.node) for each in devices})
 
 
+def replicas(now: int, devices: Sequence[Device], stored: int) -> int:
+    """Decide how many replicas a Ceph that began on one host gets, if they fit. Pure."""
+    by_host = Counter[str]()
+    for each in devices:
+        by_host[each.node] += each.size
+    if len(by_host) >= COPIES and stored <= MOST_FILLED * capacity.usable(by_host.values()):
+        return COPIES
+    sizes = [each.size for each in devices]
+    room = min(sum(sizes) / ON_FEW_HOSTS, sum(sizes) - max(sizes, default=0))
+    return max(now, ON_FEW_HOSTS) if room and stored <= MOST_FILLED * room else now
+
+
 def layout(
     pool: str,
     wanted: str,
@@ -56,6 +70,7 @@ def layout(
     stored: int,
     *,
     small: bool = False,
+    copies: int = COPIES,
 ) -> Layout:
     """Where a pool is to lie. Pure.
 
@@ -63,6 +78,8 @@ def layout(
     the bytes in all pools. A small third zone would cap the storage at its own size, so an existing
     pool switches to zones only when they are large enough.
     """
+    if copies < COPIES:
+        return Layout(OSD, "", placement.groups(len(devices), small=small)[pool], copies)
     device_class = wanted if hosts_by_class(devices)[wanted] >= COPIES else ""
     used = [each for each in devices if device_class in ("", each.device_class)]
     by_zone, by_host = Counter[str](), Counter[str]()
@@ -101,6 +118,8 @@ class Pools(Step[OperationContext]):
                 return needed(f"there is no pool {name}")
             if found["rule"] != wanted.rule or found["pg_num_target"] < wanted.groups:
                 return needed(f"{name} has an outdated CRUSH rule")
+            if record.read(context).copies != wanted.copies:
+                return needed(f"{name} needs {wanted.copies} replicas")
         tuned = record.ceph(context).get("config dump")
         return needed("its settings differ") if untuned(tuned) else DONE
 
@@ -116,16 +135,21 @@ class Pools(Step[OperationContext]):
         for name, wanted in layouts.items():
             if name not in there:
                 new = {"pool": name, "pg_num": wanted.groups, "rule": wanted.rule}
-                asked.append(Ask("osd pool create", new))
+                asked.append(Ask("osd pool create", new | {"size": wanted.copies}))
             else:
                 asked.append(_set(name, "crush_rule", wanted.rule))
                 if there[name]["pg_num_target"] < wanted.groups:
                     asked.append(_set(name, "pg_num", str(wanted.groups)))
             asked.append(Ask("osd pool application enable", {"pool": name, "app": "rbd"}))
+        known, first = record.read(context), next(iter(layouts.values()))
+        if known.copies < COPIES:
+            asked += _resized(there, first)
         try:
             record.ceph(context).ask(*asked)
         except CephRefused as error:
             raise Temporary(error.message) from error
+        if known.copies != first.copies:
+            record.update(context, copies=first.copies)
 
     def _layouts(
         self, context: OperationContext, pools: Mapping[str, Mapping[str, Any]]
@@ -145,13 +169,44 @@ class Pools(Step[OperationContext]):
         classes = {**known.classes, **new}
         stored = sum(pool["stats"]["stored"] for pool in df["pools"])
         small = view.cluster.size == "small"
+        copies = replicas(known.copies, devices, stored)
         layouts = {
             name: layout(
-                name, classes.get(name, ""), devices, _domain(pools.get(name)), stored, small=small
+                name, classes.get(name, ""), devices, _domain(pools.get(name)), stored,
+                small=small, copies=copies,
             )
             for name in POOLS
-        }
+        }  # fmt: skip
         return layouts, classes
+
+
+class RaiseMinSize(Step[OperationContext]):
+    """After growth to three hosts. Raised earlier, it would block I/O until the backfill ends."""
+
+    name = "min-size"
+    title = "Require two replicas for I/O, once all data has them"
+
+    def probe(self, context: OperationContext) -> Probe:
+        known = record.read(context)
+        if known.copies < COPIES or known.min_copies >= COPIES - 1:
+            return DONE
+        (answer,) = record.ceph(context).ask(Ask("pg ls", manager=True))
+        acting = [len(each["acting"]) for each in json.loads(answer).get("pg_stats", ())]
+        return needed("one is enough so far") if min(acting, default=0) >= COPIES - 1 else DONE
+
+    def apply(self, context: OperationContext, deadline: Deadline) -> None:
+        record.ceph(context).ask(*(_set(name, "min_size", str(COPIES - 1)) for name in POOLS))
+        record.update(context, min_copies=COPIES - 1)
+
+
+def _resized(there: Mapping[str, Mapping[str, Any]], wanted: Layout) -> Iterator[Ask]:
+    """Ceph raises min_size with the size, so that is lowered again. Its own pools follow ours."""
+    for name in POOLS:
+        if name in there and there[name]["size"] < wanted.copies:
+            yield _set(name, "size", str(wanted.copies))
+        yield _set(name, "min_size", "1")
+    for name in there.keys() - POOLS.keys() if wanted.copies == COPIES else ():
+        yield _set(name, "crush_rule", wanted.rule)
 
 
 def _zones_in_use(context: OperationContext, layouts: Mapping[str, Layout]) -> dict[str, str]:

@@ -23,6 +23,7 @@ from bob.keys import CEPH_KEYS, STORAGE
 from bob.operations.step import LeaderContext
 from bob.state.cluster_records import ClusterRecords
 from bob.state.view import ClusterView
+from bob.storage.placement import COPIES
 
 NAME = "ceph"
 RECORD = f"{STORAGE}{NAME}"
@@ -91,6 +92,12 @@ class Storage(BaseModel):
     """The device class of each pool; a pool without one uses all disks."""
     zones: Mapping[str, str] = Field(default_factory=dict)
     """The zone of each host, while pools are spread over zones."""
+    keyed: tuple[str, ...] | None = None
+    """The servers that were last given the admin key; None if an older Bob has done that."""
+    copies: int = COPIES
+    """The pools' replicas: fewer only if Ceph began on a single host. It never falls."""
+    min_copies: int = COPIES - 1
+    """The replicas that I/O needs. It rises once the new replicas are there."""
     version: int = 0
     """The `VERSION` that the hosts were last deployed with."""
 

@@ -21,7 +21,7 @@ from bob.storage.judging import judge
 from bob.storage.monitors import LOOK_SECONDS, Managers, Monitors, addresses, hosts
 from bob.storage.osds import StartOsds
 from bob.storage.planning import PlanDisks, WipeDisks
-from bob.storage.pools import Pools
+from bob.storage.pools import Pools, RaiseMinSize
 from bob.storage.sensing import look
 from bob.storage.trash import PurgeSchedule
 from bob.waiting import Deadline, sleep
@@ -84,7 +84,9 @@ class Configure(OnEveryHost):
         """See `Step.apply`. A node that an older Bob has made may not tell of these daemons yet."""
         for name in hosts(context.view()):
             context.consul.acl.ensure_policy(node_policy(name))
+        view = context.view()  # first: a host may be promoted while the tasks run
         super().apply(context, deadline)
+        record.update(context, keyed=tuple(sorted({*view.servers} & {*hosts(view)})))
         if set(record.read(context).hosts) <= set(hosts(context.view())):
             record.update(context, version=record.VERSION)
 
@@ -207,5 +209,5 @@ def choosing(*, wipe: bool) -> tuple[Step[OperationContext], ...]:
 
 DEPLOYING: tuple[Step[OperationContext], ...] = (
     Install(), Configure(), Monitors(), Managers(), StartOsds(), Pools(), Ready(),
-    Capabilities(), Clients(), PurgeSchedule(),
+    RaiseMinSize(), Capabilities(), Clients(), PurgeSchedule(),
 )  # fmt: skip

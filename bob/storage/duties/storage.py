@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from bob.operations.duty import Action, Memory, Submit
 from bob.operations.record import Request
 from bob.state.view import MEMBER, ClusterView
-from bob.storage import placement, record
+from bob.storage import placement, record, report
 from bob.storage.operations.deploy_storage import DeployStorage
 from bob.storage.record import Host, Storage
 
@@ -40,7 +40,8 @@ def lacking(view: ClusterView, known: Storage | None) -> str:
     members = [name for name, spec in view.specs.items() if spec.state == MEMBER]
     up = [name for name in members if view.alive(name)]
     if known is None:
-        wanted = view.cluster.storage is not None and len(up) >= placement.COPIES
+        is_new_single = len(view.specs) == 1 and "compute" not in view.services
+        wanted = view.cluster.storage is not None and (len(up) >= placement.COPIES or is_new_single)
         return "the inventory asks for Ceph" if wanted and up == members else ""
     if not known.founded:
         return ""  # who has begun it goes on, or is told why not
@@ -50,6 +51,10 @@ def lacking(view: ClusterView, known: Storage | None) -> str:
         return f"{change.node} is {'a server without' if more else 'a client with'} a monitor"
     if new := [name for name in up if not known.hosts.get(name, Host()).joined]:
         return f"{', '.join(new)} {'is' if len(new) == 1 else 'are'} new"
+    if known.keyed is not None and (bare := {*view.servers} & {*up} - {*known.keyed}):
+        return f"{min(bare)} is a server without Ceph's admin key"
+    if known.min_copies < known.copies - 1 and not report.of_view(view).missing_copies:
+        return "all data has its new replicas"
     if known.version < record.VERSION and set(known.hosts) <= set(up):
         return "an earlier version of Bob deployed it"
     return ""

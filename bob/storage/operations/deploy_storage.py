@@ -32,19 +32,22 @@ class DeployStorage(Kind):
             raise UsageError(f"unknown storage {request.target}", cure="bob deploy ceph")
         if strangers := sorted(set(request.params.get(WIPE, {})) - set(view.specs)):
             raise UsageError(f"there is no node {', '.join(strangers)}")
-        if len(view.specs) < COPIES:
+        known = record.of_view(view)
+        is_new_single = len(view.specs) == 1 and "compute" not in view.services
+        if len(view.specs) < COPIES and not (known.copies < COPIES if known else is_new_single):
             raise PreflightRefused(
                 f"Ceph keeps {COPIES} replicas on as many hosts, but there are {len(view.specs)}",
-                cure="Add nodes first: bob add-node",
+                cure="Add nodes first: bob add-node. One host gets Ceph only before its cloud.",
             )
-        known = record.of_view(view)
         if known and known.founded:
             return
         if away := [name for name in view.specs if not view.alive(name)]:
             raise NotYet(f"{', '.join(away)} down", cure="See: bob status")
 
     def warnings(self, request: Request, view: ClusterView) -> Iterable[str]:
-        if NetworkName.STORAGE not in view.cluster.networks:
+        if len(view.specs) == 1:
+            yield "on one host Ceph keeps two replicas, or one on a single disk: set up backups"
+        elif NetworkName.STORAGE not in view.cluster.networks:
             yield "there is no `storage` network: replication traffic shares mgmt"
         for name, disks in request.params.get(WIPE, {}).items():
             yield f"all data on {', '.join(disks)} of {name} is erased"
