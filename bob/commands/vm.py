@@ -9,7 +9,15 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from bob import console
-from bob.commands import _vm_access, _vm_backups, _vm_disks, _vm_import, _vm_snapshots, _vm_view
+from bob.commands import (
+    _vm_access,
+    _vm_backups,
+    _vm_disks,
+    _vm_export,
+    _vm_import,
+    _vm_snapshots,
+    _vm_view,
+)
 from bob.commands import _vm_options as options
 from bob.commands._cloud import CloudOption, connect, read_vms, tell
 from bob.commands._vm_options import NameArgument, NamesArgument
@@ -27,7 +35,7 @@ def register(app: typer.Typer) -> None:
     group = typer.Typer(no_args_is_help=True, help="Manage VMs: power, size, snapshots, backups.")
     own = ls, show, start, stop, restart, resize, move, rm
     more = *_vm_snapshots.COMMANDS, *_vm_backups.COMMANDS, *_vm_access.COMMANDS
-    for command in (*own, *more, _vm_import.import_):
+    for command in (*own, *more, _vm_import.import_, _vm_export.export):
         group.command(command.__name__.rstrip("_"))(command)
     group.add_typer(_vm_disks.app, name="disk")
     app.add_typer(group, name="vm")

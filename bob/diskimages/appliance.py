@@ -15,7 +15,8 @@ class Appliance:
     `disks` start with the boot disk; a number is an empty disk of so many GiB. `memory` is in MiB.
     `macs` has one item for each NIC. `system` describes the guest OS, and `controller` is the kind
     of the first disk's, `nic` the model of the first NIC. `boot` is what the boot disk shows.
-    `notes` are warnings about what the source has and the import lacks.
+    `notes` are warnings about what the source has and the import lacks. `bus` is the one that it
+    had in the cloud that has exported it.
     """
 
     name: str
@@ -31,6 +32,7 @@ class Appliance:
     boot: Boot = field(default_factory=Boot)
     nic: str = ""
     notes: tuple[str, ...] = ()
+    bus: str = ""
 
     @property
     def root(self) -> Disk:

@@ -50,6 +50,8 @@ def family(guest: Appliance) -> str:
 def disk_bus(guest: Appliance, *, installed: bool) -> str:
     """`installed`: it has run on other hardware, unlike a cloud image or an installer."""
     kind, disk_format = family(guest), guest.root.format
+    if guest.bus in ("virtio", "scsi", "sata", "ide"):
+        return guest.bus
     if "virtio" in guest.controller.lower():
         return "scsi" if "scsi" in guest.controller.lower() else "virtio"
     if re.search(BEFORE_AHCI, guest.system.lower()):
