@@ -24,6 +24,7 @@ from sidecars.compute import (
     ceph_queries,
     disk_bus,
     evacuations,
+    firmware,
     leftovers,
     remotefs,
     snapshots,
@@ -91,6 +92,7 @@ def main() -> None:
     ceph_queries.install()
     disk_bus.install()
     evacuations.install()
+    firmware.install()
     leftovers.install()
     remotefs.install()
     snapshots.install()
