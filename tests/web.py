@@ -22,7 +22,7 @@ from tests.browser import DEADLINE, Browser, spki
 CSS = By.CSS_SELECTOR
 PUBLIC = {("GET", "/login"), ("POST", f"{API}/session")}
 # What a member may open without naming a VM, a project or a task. All else must be refused.
-OF_MEMBERS = {"/", "/vms", "/usage", "/usage.csv", "/tasks", "/openapi.json"}
+OF_MEMBERS = {"/", "/vms", "/backups", "/usage", "/usage.csv", "/tasks", "/openapi.json"}
 OWN_ACTIONS = {"/actions/launch", "/actions/request-quota", "/session"}
 PAGES = (
     "overview", "wall", "vms", "hosts", "hosts/n2", "storage", "services", "backups", "alerts",
@@ -86,7 +86,7 @@ def routes():
 
 def walk(script, skipped=(), *, vm="x", project="x", task="x"):
     """Each route with its response, asked about this VM, project and task."""
-    names = {"vm": vm, "project": project, "task": task, "subject": vm, "host": "n1"}
+    names = {"vm": vm, "project": project, "task": task, "subject": vm, "backup": "x", "host": "n1"}
     for method, path in routes():
         short, body = path.removeprefix(API), None
         if action := ACTIONS.get(short.removeprefix("/actions/")):

@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from pydantic import Field
 
 from bob.actions.model import Action, Key, Plan, Scene, Text, command
-from bob.actions.users import NotFound
+from bob.actions.users import NotFound, Role
 from bob.actions.vms import handle
 from bob.backups import decide, records
-from bob.backups.catalog import IMAGE, VM, VOLUME
+from bob.backups.catalog import IMAGE, VM, VOLUME, Backup
+from bob.backups.steps import RESTORES
 from bob.durations import timestamp
+from bob.errors import ScopeHeld
 from bob.operations.record import Request
+
+MOST_RESTORES = 3  # beside which a member can start no other
 
 
 class OnTarget(Action):
@@ -50,29 +56,72 @@ class Drill(OnTarget):
         return Plan(f"Test a restore from {target}", line, Request("drill", target))
 
 
-class Restore(Action):
-    label, destructive = "Restore", True
+class OfBackup(Action):
+    """A member reaches the backups of the project, also those of deleted VMs."""
+
+    roles = Role.ADMIN, Role.MEMBER
 
     target: Key
     subject: Key = Field(description="The id of the VM, volume or image.")
     backup: Key
+
+    def find(self, scene: Scene, *kinds: str) -> Backup:
+        """Raises `NotFound`."""
+        for each in records.history_of(scene.consul, self.target, self.subject):
+            if each.id == self.backup and each.kind in kinds and scene.user.sees(each.project):
+                return each
+        raise NotFound("there is no such backup")
+
+    def limited(self, scene: Scene, request: Request) -> Request:
+        """Mark a member's request. Raises `ScopeHeld`: restores take workers and space in Ceph."""
+        if scene.user.admin:
+            return request
+        if sum(each.startswith(RESTORES) for each in scene.view().held) >= MOST_RESTORES:
+            raise ScopeHeld(
+                "too many restores are running", cure="Try again when one has finished."
+            )
+        return replace(request, params={**request.params, "member": True})
+
+
+class Restore(OfBackup):
+    label, destructive = "Restore", True
+
     name: Text = Field("", title="Under a new name", examples=["in place"])
+    disk: Text = Field(
+        "", title="Only one disk, like vdb", examples=["all disks"],
+        description="With a name, it becomes a new volume.",
+    )  # fmt: skip
 
     def plan(self, scene: Scene) -> Plan:
-        known = records.history_of(scene.consul, self.target, self.subject)
-        found = next((each for each in known if each.id == self.backup), None)
-        if found is None or found.kind not in (VM, VOLUME, IMAGE):
-            raise NotFound("there is no such backup of a VM, a volume or an image")
-        title = f"Restore {found.name}" + f" as {self.name}" * bool(self.name)
-        verb = "vm" if found.kind == VM else "backups"
-        line = command(
-            verb, "restore", found.subject, at=found.id, as_=self.name, target=self.target
+        found = self.find(scene, VM, VOLUME, IMAGE)
+        is_vm, disk = found.kind == VM, self.disk * (found.kind == VM)
+        title = f"Restore {f'{disk} of ' * bool(disk)}{found.name}" + f" as {self.name}" * bool(
+            self.name
         )
-        if found.kind != VM:
-            params = {"backup": found.id, "name": self.name or found.name}
-            return Plan(title, line, Request("restore-volume", self.target, params))
-        existing = {each.id: each.name for each in scene.vms().ordered}
-        params = decide.restoring(found, existing, found.subject, self.name)
-        lost = f"All that the VM has written since {timestamp(found.time)} is lost."
-        request = Request("restore-vm", self.target, params)
-        return Plan(title, line, request, warning=lost * ("in_place" in params), vm=found.subject)
+        line = command(
+            "vm" if is_vm else "backups", "restore", found.subject, at=found.id, as_=self.name,
+            disk=disk, target=self.target,
+        )  # fmt: skip
+        vms = scene.vms().ordered if is_vm else ()
+        existing = {each.id: each.name for each in vms if scene.user.sees(each.project)}
+        request = decide.restore_request(
+            self.target, found, existing, found.subject, self.name, disk
+        )
+        written = "All that the VM has written" + f" to {disk}" * bool(disk)
+        lost = f"{written} since {timestamp(found.time)} is lost." * ("in_place" in request.params)
+        return Plan(
+            title, line, self.limited(scene, request), warning=lost,
+            project=found.project, vm=found.subject * is_vm,
+        )  # fmt: skip
+
+
+class Open(OfBackup):
+    label = "Open"
+
+    def plan(self, scene: Scene) -> Plan:
+        found = self.find(scene, VM)
+        line = command("vm", "restore", found.subject, at=found.id, ls="/", target=self.target)
+        params = {"backup": found.id, "subject": found.subject, "files": scene.node}
+        request = self.limited(scene, Request("restore-vm", self.target, params))
+        title = f"Open the backup of {found.name}"
+        return Plan(title, line, request, project=found.project, vm=found.subject)

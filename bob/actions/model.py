@@ -30,6 +30,8 @@ class Scene:
     view: Callable[[], ClusterView]
     vms: Callable[[], Vms]
     projects: Callable[[], Mapping[str, Project]]
+    node: str = ""
+    """The server whose console asks."""
 
 
 @dataclass(frozen=True)

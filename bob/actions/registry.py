@@ -36,6 +36,7 @@ ACTIONS: Mapping[str, type[Action]] = {
     "verify-backups": backups.Verify,
     "drill": backups.Drill,
     "restore": backups.Restore,
+    "open-backup": backups.Open,
     "set-quota": people.SetQuota,
     "request-quota": people.RequestQuota,
     "grant-quota": people.GrantQuota,

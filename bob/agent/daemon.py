@@ -15,7 +15,17 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from bob import logs
-from bob.agent import connections, firewall, gossip, guests, images, names, neighbours, storage
+from bob.agent import (
+    connections,
+    firewall,
+    gossip,
+    guests,
+    images,
+    local_disks,
+    names,
+    neighbours,
+    storage,
+)
 from bob.agent.executor import EpochFile, Executor, Node
 from bob.agent.machine import Machine
 from bob.clients.consul import Consul
@@ -83,6 +93,7 @@ class Daemon:
                 **gossip.works(self._networks, Machine()),
                 **names.works(Machine()),
                 **guests.works(Machine()),
+                **local_disks.works(Machine()),
             }
         )
         self._await_consul()

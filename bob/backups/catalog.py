@@ -7,7 +7,7 @@ A backup's manifest is written last, once its streams have been read back.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Literal
 from urllib.parse import quote, unquote
@@ -27,6 +27,11 @@ def time_of(ident: str) -> float:
     return ULID.from_str(ident).timestamp
 
 
+def stream_name(source: str, version: str = "") -> str:
+    """Name a part's file. Without a version, return how those of the source begin."""
+    return f"{source.replace('/', '.')}.{version}"
+
+
 class Part(BaseModel):
     """A disk (POOL/IMAGE) or a file. `version` is the id of the backup that last stored it.
 
@@ -43,7 +48,7 @@ class Part(BaseModel):
     @property
     def stream(self) -> str:
         """Its file in the repository."""
-        return f"{self.source.replace('/', '.')}.{self.version}"
+        return stream_name(self.source, self.version)
 
 
 class Backup(BaseModel):
@@ -51,6 +56,8 @@ class Backup(BaseModel):
 
     `run` is when the run that took it was due; 0 for a single VM's, and from an older Bob.
     `excluded` are its volumes with backup=off. `drill` is false for a VM with drill=off.
+    `repository` is the number of the one that holds it. In the cluster's own backup, `repositories`
+    is how many the target had.
     """
 
     model_config = ConfigDict(frozen=True, extra="ignore")
@@ -68,6 +75,18 @@ class Backup(BaseModel):
     run: float = 0.0
     excluded: tuple[Part, ...] = ()
     drill: bool = True
+    repository: int = 1
+    repositories: int = 0
+
+    @property
+    def stored(self) -> int:
+        """An upper bound of the data in its disks, in bytes."""
+        return sum(min(each.length or each.size, each.size) for each in self.parts)
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """What the name of each of its files contains."""
+        return self.subject, *(stream_name(each.source) for each in self.parts)
 
     @property
     def time(self) -> float:
@@ -85,7 +104,7 @@ class Backup(BaseModel):
         return MANIFEST + quote(self.model_dump_json(), safe="{}[]:/")
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, slots=True)
 class Stream:
     """`snapshot` is restic's id. `copies` are those that `restic repair` has made of it."""
 
@@ -102,7 +121,10 @@ class Catalog:
         """Raises `Permanent` for a manifest that it cannot read: its streams would seem unused."""
         self.streams: dict[str, Stream] = {}
         self.history: dict[str, list[Backup]] = defaultdict(list)
-        for each in sorted(snapshots, key=lambda each: "original" in each):
+        self.rewritten = False
+        """Whether `restic repair` has changed a snapshot."""
+        for each in _originals_first(snapshots):
+            self.rewritten |= "original" in each
             name, tags = each["paths"][0].lstrip("/"), each.get("tags") or ()
             if known := self.streams.get(name):
                 self.streams[name] = replace(known, copies=(*known.copies, each["id"]))
@@ -153,6 +175,16 @@ class Catalog:
     def is_complete(self, backup: Backup) -> bool:
         """Whether all its streams are there."""
         return all(chain and not chain[0].base for chain in map(self.present, backup.parts))
+
+
+def _originals_first(snapshots: Iterable[Mapping[str, Any]]) -> Iterator[Mapping[str, Any]]:
+    later = []
+    for each in snapshots:
+        if "original" in each:
+            later.append(each)
+        else:
+            yield each
+    yield from later
 
 
 def _tagged(tags: Iterable[str], prefix: str) -> str:

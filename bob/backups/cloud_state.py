@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import BinaryIO
 
-from bob.backups import steps
+from bob.backups import claims, records, steps, tenancy, usage
 from bob.backups.catalog import CLOUD, Backup, Part
 from bob.backups.store import Store
 from bob.backups.subjects import Subject
@@ -16,11 +16,13 @@ from bob.database import carrying
 from bob.database.backups import name_of
 from bob.database.operations.db_backup import address, image_of
 from bob.database.state import SERVICE
+from bob.errors import Temporary, UsageError
 from bob.operations.kind import submit
 from bob.operations.record import ROBOT, ConsulStore, Request, new_id
 from bob.operations.step import OperationContext
 from bob.operations.watch import failure
 from bob.paths import private_folder
+from bob.projects.api import Api
 from bob.provision.host_report import CLAIM_FILE
 from bob.state import backups
 from bob.upkeep.backup import content, sealing
@@ -28,6 +30,7 @@ from bob.waiting import Deadline, wait_for
 
 CLUSTER, DATABASE = "cluster", "database"
 DATABASE_SECONDS = 3600.0
+USAGE_WORK = "backup of the usage records"
 
 
 def cluster_id() -> str:
@@ -37,22 +40,41 @@ def cluster_id() -> str:
 
 def save(
     context: OperationContext, store: Store, covered: Sequence[Subject],
-    *, scheduled: bool = True, run: float = 0.0,
-) -> None:  # fmt: skip
-    """Its description lists the subjects whose disks a recovery needs."""
+    *, scheduled: bool = True, run: float = 0.0, repositories: int = 1,
+) -> Backup:  # fmt: skip
+    """Back up the cluster. The description lists the subjects whose disks a recovery needs."""
     view = context.view()
     backup = Backup(
         id=new_id(), kind=CLOUD, subject=cluster_id(), name=view.cluster.name,
-        scheduled=scheduled, run=run,
+        scheduled=scheduled, run=run, repositories=repositories,
     )  # fmt: skip
     parts = [_save_database(context, store, backup)] if SERVICE in view.services else []
+    parts += _save_usage(context, store, backup)
     context.say("backing up Consul, Nomad and the secrets")
     with content.private_temporary() as sealed:
         _seal_cluster(context, backup, store.repository.target.key, sealed)
         parts.append(store.save_file(backup, CLUSTER, sealed))
     fields = {"parts": tuple(parts), "read": sum(each.size for each in parts)}
-    described = {"target": store.name, "subjects": {each.id: each.name for each in covered}}
-    store.commit(backup.model_copy(update=fields), described)
+    policies = steps.status_of(context).policies
+    described = {
+        "target": store.name, "zone": store.zone,
+        "subjects": {each.id: each.name for each in covered},
+        "keep": {key: dict(each.keep) for key, each in policies.items()},
+        "tenancy": tenancy.describe(Api(context), {e.project for e in covered}) if covered else {},
+    }  # fmt: skip
+    return store.commit(backup.model_copy(update=fields), described)
+
+
+def _save_usage(context: OperationContext, store: Store, backup: Backup) -> list[Part]:
+    """A fault of monitoring is reported, and does not stop the cluster's backup."""
+    with content.private_temporary() as file:
+        try:
+            is_there = usage.dump(context, file)
+        except (Temporary, UsageError) as error:
+            records.report(context.records, store.name, USAGE_WORK, str(error))
+            return []
+        records.report(context.records, store.name, USAGE_WORK, "")
+        return [store.save_file(backup, usage.PART, file)] if is_there else []
 
 
 def _new_database_backup(context: OperationContext) -> backups.Backup:
@@ -70,11 +92,12 @@ def _new_database_backup(context: OperationContext) -> backups.Backup:
 
 
 def _save_database(context: OperationContext, store: Store, backup: Backup) -> Part:
-    made = _new_database_backup(context)
     file = private_folder(steps.HOME / f"{DATABASE}-{store.name}") / DATABASE
     try:
-        where = address(context.records.cluster().nodes, made.node)
-        carrying.fetch(context.nomad, image_of(context.consul), made, where, file, context.say)
+        with claims.hold((DATABASE,), context.clock, "another run backs up the database"):
+            made, image = _new_database_backup(context), image_of(context.consul)
+            where = address(context.records.cluster().nodes, made.node)
+            carrying.fetch(context.nomad, image, made, where, file, context.say)
         with file.open("rb") as source:
             return store.save_file(backup, DATABASE, source)
     finally:

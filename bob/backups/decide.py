@@ -1,35 +1,87 @@
-"""When backups and drills are due, and what is wrong with them. Pure."""
+"""Which work is due on a target, what is wrong with it, and which backup a user means. Pure."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from bob.backups.catalog import IMAGE, VM, Backup, Catalog
-from bob.backups.records import Status
+from bob.backups.records import Schedule, Status, busy, scope
+from bob.backups.retention import Rules
 from bob.cloud.launch import free_names
 from bob.durations import parse_seconds, timestamp
 from bob.errors import UsageError
-from bob.state.routines import DAY, HOUR, last_due
+from bob.operations.record import Request
+from bob.state.routines import DAY, HOUR, last_due, time_zone
 from healthcheck.findings import Finding, Level
 
 ATTEMPTS, RETRY_SECONDS = 3, HOUR
-BACKUP, VM_BACKUP = "backup", "VM backup"
+RUNS = 3  # on one target at once: a run that a large VM prolongs must not hold up the next
+BACKUP, VM_BACKUP, COPY = "backup", "VM backup", "copy"
 DRILL, RESTORE, VERIFY = "drill", "restore", "verification"
+RUN = "run"
 RETRIES = {
     BACKUP: "bob backups run --expiring", VM_BACKUP: "bob vm backup NAME",
     DRILL: "bob backups drill", RESTORE: "bob vm restore NAME, or bob backups drill",
-    VERIFY: "bob backups verify",
+    VERIFY: "bob backups verify", COPY: "bob backups run --target NAME",
 }  # fmt: skip
 
 
-def backup_due(status: Status, now: float) -> int | None:
+def work_due(
+    name: str, targets: Mapping[str, Status], held: Collection[str], now: float
+) -> Iterator[Request]:
+    """Yield the work that should begin on a target now."""
+    status, runs = targets[name], busy(held, name, RUN)
+    if status.read_only or scope(name) in held:
+        return
+    for time, keys in sorted(runs_due(status, now).items()):
+        if scope(name, RUN, time) not in held and len(runs) < RUNS:
+            yield Request("back-up", name, {"due": time, "schedules": keys})
+            break
+    if (source := targets.get(status.copy_of)) and not busy(held, name, COPY):
+        retry = now - status.attempted >= RETRY_SECONDS
+        if source.changed > status.complete and (source.changed > status.attempted or retry):
+            yield Request("copy-backups", name)
+    if drill_due(status, now) and not busy(held, name, DRILL):
+        yield Request("drill", name)
+    if (number := verification_due(status, now)) and not busy(held, name, VERIFY):
+        yield Request("verify-backups", name, {"repository": number})
+
+
+def runs_due(status: Status, now: float) -> dict[int, list[str]]:
+    """Group the keys of the schedules that are due by their time: each group is one run."""
+    found: dict[int, list[str]] = {}
+    for key, schedule in status.schedules.items():
+        if time := backup_due(schedule, now, status.zone):
+            found.setdefault(time, []).append(key)
+    return found
+
+
+def backup_due(status: Schedule, now: float, zone: str = "") -> int | None:
     """The scheduled time that has no complete backup yet, if one should start now."""
-    if not status.period or status.complete >= (due := last_due(now, status.period, status.offset)):
+    if not status.period:
         return None
+    time = last_due(now, status.period, status.offset, zone)
     retry = status.attempts < ATTEMPTS and now - status.attempted >= RETRY_SECONDS
-    return due if status.attempted < due or retry else None
+    return time if status.complete < time and (status.attempted < time or retry) else None
+
+
+def verification_due(status: Status, now: float) -> int | None:
+    """Return the repository to verify now. They take turns, spread over the period."""
+    pause = status.verify_period / status.repositories
+    is_time = pause and now - max(status.verify_attempted, status.since) >= pause
+    return status.verified % status.repositories + 1 if is_time else None
+
+
+def rules(status: Status, source: Status | None = None) -> Rules:
+    """Collect what a target keeps. A copy follows its `source`, unless it has a --keep."""
+    ruling = source if source and not status.keep else status
+    absent, seconds = (source or status).absent, ruling.keep_deleted
+    return Rules(
+        ruling.keep, {key: each.keep for key, each in ruling.policies.items()},
+        {each for each, gone in absent.items() if 0 < seconds <= gone},
+    )  # fmt: skip
 
 
 def drill_due(status: Status, now: float) -> bool:
@@ -48,7 +100,8 @@ def drillable(catalog: Catalog) -> list[Backup]:
 def next_drill(catalog: Catalog, status: Status) -> Backup | None:
     """Take the VMs in turn, whether or not their drills succeed. Deleted ones get none."""
     newest = drillable(catalog)
-    current = [each for each in newest if each.time >= status.complete] or newest
+    schedules = {b.id: status.schedules[status.schedule_key(b.subject, b.project)] for b in newest}
+    current = [each for each in newest if each.time >= schedules[each.id].complete] or newest
     return min(current, key=lambda b: (b.subject <= status.drill_subject, b.subject), default=None)
 
 
@@ -99,12 +152,22 @@ def findings(name: str, status: Status, now: float) -> Iterator[Finding]:
             Level.WARNING, f"failed drills with {name}", "; ".join(failed[:5]),
             "Fix the cause, then: bob backups drill VM. Or give the VM the property drill=off.",
         )  # fmt: skip
+    if status.zone and time_zone(status.zone) is UTC:
+        what = f"the leader does not know the time zone {status.zone}, so they follow UTC"
+        yield Finding(Level.WARNING, subject, what, "Install tzdata on the servers.")
+    if status.read_only or status.copy_of:
+        return
+    for policy in status.policies.values():
+        own = f"backups of {policy.name} on {name}"
+        if policy.error:
+            cure = f"Fix the cause, then: {RETRIES[BACKUP]}"
+            yield Finding(Level.WARNING, own, f"failed: {policy.error}", cure)
+        else:
+            yield from _missed(own, policy, now)
     if not status.period:
         yield Finding(Level.NOTE, subject, "there is no schedule", "bob backups schedule daily")
         return
-    if now - (status.complete or status.since) > status.period + min(status.period, DAY):
-        last = f"is from {timestamp(status.complete)}" if status.complete else "does not exist"
-        yield Finding(Level.WARNING, subject, f"the last complete one {last}", "See: bob op ls")
+    yield from _missed(subject, status, now)
     drill, what = status.drill, ""
     if not drill and status.vms:
         what = "no backup was ever test-restored"
@@ -115,18 +178,38 @@ def findings(name: str, status: Status, now: float) -> Iterator[Finding]:
         yield Finding(level, f"drills with {name}", what, "Run one: bob backups drill")
 
 
-def parse_time(text: str, now: float) -> float:
-    """The end of a day, minute or second in UTC, or a time like "2d" ago. Raises `UsageError`."""
+def _missed(subject: str, schedule: Schedule, now: float) -> Iterator[Finding]:
+    period, complete = schedule.period, schedule.complete
+    if period and now - (complete or schedule.since) > period + min(period, DAY):
+        last = f"is from {timestamp(complete)}" if complete else "does not exist"
+        yield Finding(Level.WARNING, subject, f"the last complete one {last}", "See: bob op ls")
+
+
+def copy_findings(name: str, targets: Mapping[str, Status]) -> Iterator[Finding]:
+    """Report a copy that has no source, or is more than two days behind it."""
+    status, subject = targets[name], f"copies on {name}"
+    if not status.copy_of:
+        return
+    if not (source := targets.get(status.copy_of)):
+        cure = f"Add {status.copy_of} again, or: bob backups target rm {name}"
+        yield Finding(Level.WARNING, subject, f"there is no target {status.copy_of}", cure)
+    elif source.changed - (status.complete or status.since) > source.period + 2 * DAY:
+        yield Finding(Level.WARNING, subject, f"they lag behind {status.copy_of}", "See: bob op ls")
+
+
+def parse_time(text: str, now: float, zone: str = "") -> float:
+    """Parse a day, minute or second, to its end, or a time like "2d" ago. Raises `UsageError`."""
     if not text:
         return float("inf")
     if text[-1] in "smhd" and text[:-1].isdigit():
         return now - parse_seconds(text, "--at", "36500d")
     try:
+        local = UTC if text.endswith(" UTC") else time_zone(zone)
         moment = datetime.fromisoformat(text := text.removesuffix(" UTC"))
         span = DAY if len(text) <= len("2026-01-31") else 1 if text[16:17] == ":" else 60
-        end = moment.replace(tzinfo=moment.tzinfo or UTC) + timedelta(seconds=span - 0.0005)
+        end = moment.replace(tzinfo=moment.tzinfo or local) + timedelta(seconds=span - 0.0005)
     except (ValueError, OverflowError):
-        cure = "Write it like 2026-01-31, '2026-01-31 14:30' (UTC) or 2d, or give a backup's id."
+        cure = "Write it like 2026-01-31, '2026-01-31 14:30' or 2d, or give a backup's id."
         raise UsageError(f"--at {text!r} is not a time", cure=cure) from None
     return end.timestamp()
 
@@ -153,14 +236,14 @@ def to_remove(backups: Sequence[Backup], names: Sequence[str], *, whole_runs: bo
     return [*dict.fromkeys([*found, *(b for b in backups if b.run in runs and b.kind != IMAGE)])]
 
 
-def choose(backups: Sequence[Backup], name: str, at: str, now: float) -> Backup:
+def choose(backups: Sequence[Backup], name: str, at: str, now: float, zone: str = "") -> Backup:
     """The newest one up to a time, or the one with the id `at`. Raises `UsageError`."""
     found, cure = named(backups, name), f"See: bob backups ls {name}"
     if exact := [each for each in found if each.id == at]:
         return exact[0]
     if len({(each.kind, each.project) for each in found}) > 1:
         raise UsageError(f"the name {name} is ambiguous: give a backup's id", cure=cure)
-    until = parse_time(at, now)
+    until = parse_time(at, now, zone)
     if earlier := [each for each in found if each.time <= until]:
         return earlier[-1]
     raise UsageError(f"the oldest backup of {name} is from {timestamp(found[0].time)}", cure=cure)
@@ -177,3 +260,19 @@ def restoring(backup: Backup, existing: Mapping[str, str], name: str, new: str) 
         cure = "Restore it under a new name: --as NEW"
         raise UsageError(f"this backup is not of the VM that is named {was} now", cure=cure)
     return params | ({"in_place": True} if now else {"name": backup.name, "successor": True})
+
+
+def restore_request(
+    target: str, backup: Backup, existing: Mapping[str, str], name: str, new: str, disk: str = ""
+) -> Request:
+    """Ask for the restore of a backup, or of one `disk` of a VM's. See `restoring`."""
+    if backup.kind != VM or (disk and new):
+        params = {"backup": backup.id, "name": new or backup.name}
+        return Request(
+            "restore-volume", target, params | ({"disk": disk} if backup.kind == VM else {})
+        )
+    found = restoring(backup, existing, name, new)
+    if disk and "in_place" not in found:
+        cure = "Restore the disk as a volume: --as NAME"
+        raise UsageError(f"{backup.name} has been deleted", cure=cure)
+    return Request("restore-vm", target, found | ({"disk": disk} if disk else {}))

@@ -1,4 +1,4 @@
-"""Checks the framing of `rbd export-diff`'s output. Pure.
+"""Parses and writes the format of `rbd export-diff`. Pure.
 
 restic verifies each chunk, but `restic repair snapshots` cuts lost chunks out of a file and keeps
 its name. What follows a cut no longer parses.
@@ -7,6 +7,7 @@ its name. What follows a cut no longer parses.
 from __future__ import annotations
 
 import struct
+from typing import Protocol
 
 HEADER = b"rbd diff v1\n"
 # The fields after each tag. The last one of a name or a write is the length of its data.
@@ -14,10 +15,30 @@ FIELDS = {b"f": "<I", b"t": "<I", b"s": "<Q", b"w": "<QQ", b"z": "<QQ", b"e": ""
 WITH_DATA, END = (b"f", b"t", b"w"), b"e"
 
 
-class Framing:
-    """Feed it a stream in pieces of any size."""
+def record(tag: bytes, *fields: int) -> bytes:
+    """Encode a record, without its data."""
+    return tag + struct.pack(FIELDS[tag], *fields)
 
-    def __init__(self) -> None:
+
+class Disk(Protocol):
+    """What a diff is applied to."""
+
+    def resize(self, size: int) -> None:
+        """Cut it off, or extend it with zeros."""
+
+    def write(self, offset: int, data: bytes) -> None:
+        """Overwrite a range."""
+
+    def zero(self, offset: int, length: int) -> None:
+        """Clear a range."""
+
+
+class Framing:
+    """Checks a stream that is fed in pieces of any size, and applies it to a `disk`, if given."""
+
+    def __init__(self, disk: Disk | None = None) -> None:
+        self._disk = disk
+        self._offset: int | None = None
         self._head = b""
         self._skip = 0
         self._begun = self._ended = self._broken = False
@@ -27,13 +48,16 @@ class Framing:
         """Whether all records were valid, and the stream stopped at the end mark."""
         return self._ended and not self._broken
 
-    def feed(self, piece: bytes) -> None:
+    def feed(self, piece: bytes | memoryview) -> None:
         """Parse the next bytes."""
         at = 0
         while at < len(piece) and not self._broken:
             if self._skip:
                 step = min(self._skip, len(piece) - at)
                 self._skip -= step
+                if self._disk is not None and self._offset is not None:
+                    self._disk.write(self._offset, bytes(piece[at : at + step]))
+                    self._offset += step
             else:
                 step = self._wanted() - len(self._head)
                 self._head += piece[at : at + step]
@@ -48,6 +72,14 @@ class Framing:
         if len(head) < self._wanted():
             return
         self._broken = self._ended or (tag not in FIELDS if self._begun else head != HEADER)
-        if self._begun and tag in WITH_DATA:
-            self._skip = struct.unpack(FIELDS[tag], head[1:])[-1]
+        if self._begun and not self._broken:
+            self._apply(tag, struct.unpack(FIELDS[tag], head[1:]))
         self._head, self._begun, self._ended = b"", True, tag == END
+
+    def _apply(self, tag: bytes, fields: tuple[int, ...]) -> None:
+        self._skip = fields[-1] if tag in WITH_DATA else 0
+        self._offset = fields[0] if tag == b"w" else None
+        if self._disk is not None and tag == b"s":
+            self._disk.resize(*fields)
+        elif self._disk is not None and tag == b"z":
+            self._disk.zero(*fields)

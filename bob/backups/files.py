@@ -1,63 +1,22 @@
-"""Copies a file or directory out of restored disks, by libguestfs on a server.
-
-libguestfs mounts them in a small VM of its own, so no host's kernel parses a guest's data.
-"""
+"""Lists and downloads the files of an open backup, over SSH to the server that has it."""
 
 from __future__ import annotations
 
+import json
 import tempfile
 from pathlib import Path, PurePosixPath
+from typing import Any
 
+from bob.backups import browsing
+from bob.backups.catalog import Backup
 from bob.backups.processes import Command, Progress, Runner
-from bob.backups.steps import SCRATCH
 from bob.clients import openssh
 from bob.clients.ssh import logins
 from bob.errors import BobError, Permanent, UsageError
 from bob.machine.programs import attempt
+from bob.provision.agents import BIN_DIR, BOB_UNIT
 from bob.state.operator_context import Context
 
-# It prints "d" and a tar archive, or "f" and the file.
-EXTRACT = """
-import os, subprocess, sys, guestfs
-prefix, path, device = ARGS
-images = [
-    f"{pool}/{name}" for pool in ("vms", "volumes")
-    for name in sorted(subprocess.check_output(["rbd", "ls", pool], text=True).split())
-    if name.startswith(prefix)
-]
-guest = guestfs.GuestFS(python_return_dict=True)
-try:
-    guest.set_backend("direct")
-    for image in images:
-        guest.add_drive_opts(image, format="raw", protocol="rbd", username="admin")
-    guest.launch()
-    roots = [] if device else guest.inspect_os()
-    mounts = guest.inspect_get_mountpoints(roots[0]) if roots else {"/": device}
-    for place in sorted(mounts, key=len):
-        try:
-            guest.mount_ro(mounts[place], place)
-        except RuntimeError:
-            if place == "/" or f"{path}/".startswith(f"{place}/") or place.startswith(f"{path}/"):
-                raise
-    if roots and guest.inspect_get_type(roots[0]) == "windows":
-        path = guest.case_sensitive_path(path)
-    path = guest.realpath(path)
-    if guest.is_dir(path):
-        os.write(1, b"d\\n")
-        guest.tar_out(path, "/dev/stdout")
-    elif guest.is_file(path):
-        os.write(1, b"f\\n")
-        guest.download(path, "/dev/stdout")
-    else:
-        sys.exit("it is neither a file nor a directory")
-except RuntimeError as error:
-    known = guest.list_filesystems() if guest.is_ready() else ()
-    sys.exit(" ".join(str(error).split()) + f". File systems: {', '.join(known) or 'none'}")
-finally:
-    guest.close()
-    for image in images:
-        subprocess.run(["rbd", "rm", "--no-progress", image], stdout=sys.stderr)
-"""
 RECEIVE = """read -r kind
 if [ "$kind" = f ]; then exec cat >"$1"; fi
 mkdir "$1" && exec tar --extract --ignore-zeros --no-same-owner --no-same-permissions -C "$1"
@@ -68,7 +27,7 @@ def split(wanted: str) -> tuple[str, str]:
     """The file system and the path of "/dev/sdb1:/data" or "/etc". Raises `UsageError`."""
     device, _, path = wanted.partition(":") if wanted.startswith("/dev/") else ("", "", wanted)
     if not path.startswith("/") or PurePosixPath(path).name == "..":
-        raise UsageError(f"--file {wanted!r} is not an absolute path", cure="Like: /etc/hosts")
+        raise UsageError(f"{wanted!r} is not an absolute path", cure="Like: /etc/hosts")
     return device, str(PurePosixPath(path))
 
 
@@ -92,17 +51,43 @@ def server(context: Context) -> tuple[str, list[str]]:
     raise Permanent("no server accepts SSH without a prompt", cure="Load your key with ssh-add.")
 
 
+def ask(ssh: list[str], verb: str, backup: Backup, wanted: str = "/") -> dict[str, Any] | None:
+    """Send a request other than a download; return None if the backup is not open."""
+    output = Runner().run(
+        _command(ssh, verb, (backup.subject, backup.id), wanted), 2 * browsing.SECONDS
+    )
+    found: dict[str, Any] | None = json.loads(output)
+    return found
+
+
+def download(ssh: list[str], backup: Backup, wanted: str, place: Path, progress: Progress) -> None:
+    """Copy a file or directory to `place`, whole or not at all."""
+    _receive(_command(ssh, "get", (backup.subject, backup.id), wanted), place, progress)
+
+
 def extract(ssh: list[str], operation: str, wanted: str, place: Path, progress: Progress) -> None:
-    """From the disks that an operation has restored, which are then deleted."""
+    """Download from the backup that an operation has opened, and close it."""
+    try:
+        _receive(_command(ssh, "get", (operation, operation), wanted), place, progress)
+    finally:
+        Runner().run(_command(ssh, "close", (operation, operation), wanted), browsing.SECONDS)
 
-    def explain(errors: str) -> BobError:
-        cure = "For a file system outside the guest's fstab, write --file /dev/sdb1:/PATH."
-        return Permanent(f"cannot restore {wanted}: {errors.strip().splitlines()[-1]}", cure=cure)
 
-    device, path = split(wanted)
-    remote = openssh.python_as_root(EXTRACT, (f"{SCRATCH}{operation}-", path, device))
+def _receive(source: Command, place: Path, progress: Progress) -> None:
     with tempfile.TemporaryDirectory(dir=place.parent, prefix=".bob-") as partial:
         copy = Path(partial, "copy").absolute()
         receive = Command(("sh", "-c", f"umask 077; {RECEIVE}", "sh", str(copy)))
-        Runner().pipe(Command((*ssh, remote), explain), receive, progress)
+        Runner().pipe(source, receive, progress)
         copy.rename(place)
+
+
+def _command(ssh: list[str], verb: str, names: tuple[str, str], wanted: str) -> Command:
+    def explain(errors: str) -> BobError:
+        cure = "For a file system outside the guest's fstab, write /dev/sdb1:/PATH."
+        return Permanent(f"cannot read {wanted}: {errors.strip().splitlines()[-1]}", cure=cure)
+
+    program = str(BIN_DIR / BOB_UNIT), "--part", browsing.__name__
+    argv = *program, verb, *names, *split(wanted)
+    return Command(
+        (*ssh, openssh.python_as_root("import os; os.execv(ARGS[0], ARGS)", argv)), explain
+    )

@@ -55,6 +55,8 @@ def create(api: Api, request: Request, description: Json, deadline: Deadline) ->
 
 def _body(api: Api, request: Request, description: Json) -> Json:
     old, image = description["server"], _blank_image(api, request.label, description["hardware"])
+    if volumes_of(description) and VOLUME not in api.service_types():
+        raise Permanent("the VM has volumes, which need Ceph")
     types = _volume_types(api) if volumes_of(description) else set()
     disks = [
         {
@@ -151,12 +153,15 @@ def _float(api: Api, request: Request, port: str, old: Json) -> None:
     new = {key: old[key] for key in ("floating_network_id", "description")} | {"port_id": port}
     if request.successor:
         path = f"/floatingips/{old['id']}"
-        kept = api.ask(NETWORK, "GET", path, accept=MISSING)
+        kept = api.ask(NETWORK, "GET", path, accept=MISSING) if old["id"] else {}
         if kept and not kept["floatingip"]["port_id"]:
             api.ask(NETWORK, "PUT", path, {"floatingip": {"port_id": port}})
             return
         same = new | {"floating_ip_address": old["floating_ip_address"]}
-        if api.ask(NETWORK, "POST", "/floatingips", {"floatingip": same}, accept=TAKEN):
+        body = {"floatingip": same}
+        if same["floating_ip_address"] and api.ask(
+            NETWORK, "POST", "/floatingips", body, accept=TAKEN
+        ):
             return
     api.ask(NETWORK, "POST", "/floatingips", {"floatingip": new})
 

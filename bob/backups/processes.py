@@ -8,6 +8,7 @@ import select
 import signal
 import subprocess
 import tempfile
+import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
@@ -62,17 +63,19 @@ class Runner:
             output.seek(0)
             return output.read()
 
-    def read(self, source: Command, consume: Callable[[bytes], None], progress: Progress) -> int:
-        """Hand its output to `consume` piece by piece; the bytes read."""
+    def read(
+        self, source: Command, consume: Callable[[memoryview], None], progress: Progress
+    ) -> int:
+        """Hand its output to `consume` piece by piece, in one buffer; return the bytes read."""
         with self._started(source, subprocess.DEVNULL, subprocess.PIPE) as child:
-            inlet, total = _widened(child.process.stdout), 0
+            inlet, total, buffer = _widened(child.process.stdout), 0, memoryview(bytearray(CHUNK))
             while True:
                 self._ready(child, inlet, select.POLLIN, self.stall)
-                if not (piece := os.read(inlet.fileno(), CHUNK)):
+                if not (size := os.readv(inlet.fileno(), [buffer])):
                     self._finish(child, self.stall)
                     return total
-                consume(piece)
-                progress(total := total + len(piece))
+                consume(buffer[:size])
+                progress(total := total + size)
 
     def pipe(
         self, source: Command, sink: Command, progress: Progress, *, empty: int = 0
@@ -153,15 +156,31 @@ class Runner:
                 raise child.command.explain(f"timed out after {seconds:.0f} s")
 
 
-def paced(clock: Clock, report: Progress, rate: float = 0.0) -> Progress:
-    """Limits a stream to `rate` bytes a second, and lets the clock interrupt it."""
-    tick, quiet = Deadline(TICK_SECONDS, clock), Deadline(5.0, clock)
-    due, before = clock.now(), 0
+class Throttle:
+    """The time up to which the streams that share a limit have used it."""
+
+    def __init__(self) -> None:
+        self._lock, self._due = threading.Lock(), float("-inf")
+
+    def use(self, now: float, seconds: float) -> float:
+        """Take `seconds` of the limit; return how long the caller has to wait."""
+        with self._lock:
+            self._due = max(self._due, now - TICK_SECONDS) + seconds
+            return self._due - now
+
+
+def paced(
+    clock: Clock, report: Progress, rate: float = 0.0, throttle: Throttle | None = None
+) -> Progress:
+    """Limit the streams of a `throttle` to `rate` bytes a second. The clock may interrupt them."""
+    tick, quiet, before = Deadline(TICK_SECONDS, clock), Deadline(5.0, clock), 0
+    shared = throttle or Throttle()
+    shared.use(clock.now() + TICK_SECONDS, 0.0)
 
     def progress(total: int) -> None:
-        nonlocal due, before
-        due = max(due, clock.now() - TICK_SECONDS) + ((total - before) / rate if rate else 0.0)
-        before, ahead = total, due - clock.now()
+        nonlocal before
+        ahead = shared.use(clock.now(), (total - before) / rate) if rate else 0.0
+        before = total
         if ahead > 0.05 or tick.passed():
             clock.sleep(max(ahead, 0.0))
             tick.renew()

@@ -7,7 +7,7 @@ import shutil
 import tempfile
 import time
 from collections.abc import Callable, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 
 import yaml
@@ -15,10 +15,14 @@ from pydantic import BaseModel
 
 from bob import paths
 from bob.backups import decide, records, restic
+from bob.backups.append_only import refuses_deletes
 from bob.backups.catalog import CLOUD, Backup, Catalog
-from bob.backups.cloud_state import CLUSTER
+from bob.backups.cloud_state import CLUSTER, DATABASE
+from bob.backups.index import InMemory
 from bob.backups.processes import Runner
 from bob.backups.rbd import Rbd
+from bob.backups.repositories import Repositories
+from bob.backups.restic import Damaged
 from bob.backups.store import Store
 from bob.backups.target import Target
 from bob.clients.consul import Consul
@@ -27,6 +31,7 @@ from bob.durations import timestamp
 from bob.errors import GuardRefused, UsageError
 from bob.keys import (
     ACTIVE,
+    BACKUP_INDEX,
     BACKUP_TARGETS,
     BACKUPS,
     HA_ASKED,
@@ -44,6 +49,7 @@ from bob.state.cluster_records import ClusterRecords
 from bob.state.operator_context import Context
 from bob.state.view import RECOVERY
 from bob.storage import record as storage
+from bob.storage.placement import COPIES
 from bob.upkeep.backup import content, sealing
 from bob.waiting import wait_for
 from inventory import Cluster
@@ -106,15 +112,21 @@ def _directory(backup: Backup) -> Path:
 def download(target: Target, at: str) -> tuple[Target, Recovery]:
     """Fetch the cloud's state, or take up the recovery that has begun."""
     with restic.opened(target, Runner()) as repository:
-        found = _begin(Store("", repository, Rbd(repository.runner)), at)
-        return repository.pinned(), found
+        (whole := Repositories(Store("", repository, Rbd(repository.runner)), InMemory())).refresh()
+        catalog = Catalog()
+        catalog.history.update((each[0].subject, each) for each in whole.index.histories())
+        return repository.pinned(), _begin(whole.first, catalog, at)
 
 
-def _begin(store: Store, at: str) -> Recovery:
-    clouds = [each for each in store.catalog.backups if each.kind == CLOUD]
+def _begin(store: Store, catalog: Catalog, at: str) -> Recovery:
+    """`catalog` has the backups of all repositories, and `store` is the first one."""
+    clouds = [each for each in catalog.backups if each.kind == CLOUD]
     if not clouds:
         raise UsageError("the target has no backup of a whole cloud", cure="Check its URL.")
-    backup = decide.choose(clouds, clouds[0].subject, at, time.time())
+    zone = ""
+    with suppress(Damaged):
+        zone = store.description(clouds[-1]).get("zone", "")
+    backup = decide.choose(clouds, clouds[0].subject, at, time.time(), zone)
     if noted := paths.read_private(_directory(backup) / PROGRESS):
         begun = Recovery.model_validate_json(noted)
         if begun.backup.id != backup.id:
@@ -123,24 +135,24 @@ def _begin(store: Store, at: str) -> Recovery:
                 cure=f"Continue it with --at {begun.backup.id}, or reinstall the hosts and "
                 f"delete {begun.directory}.",
             )
-        return _with_disks(store, begun)
-    for part in backup.parts:
+        return _with_disks(store, catalog, begun)
+    for part in (each for each in backup.parts if each.source in (CLUSTER, DATABASE)):
         with (paths.private_folder(_directory(backup)) / part.source).open("wb") as sink:
             store.fetch(part, sink)
-    until = limit(store.catalog, backup, at, time.time())
-    return _with_disks(store, Recovery(backup=backup, target="", until=until))
+    until = limit(catalog, backup, at, time.time(), zone)
+    return _with_disks(store, catalog, Recovery(backup=backup, target="", until=until))
 
 
-def limit(catalog: Catalog, cloud: Backup, at: str, now: float) -> float:
+def limit(catalog: Catalog, cloud: Backup, at: str, now: float, zone: str = "") -> float:
     """The time that no disk may be newer than, 0 for none. An id stands for its run's end. Pure."""
     if at != cloud.id:
-        return decide.parse_time(at, now) if at else 0.0
+        return decide.parse_time(at, now, zone) if at else 0.0
     taken = (b for known in catalog.history.values() for b in decide.in_run(known, cloud))
     return max(each.time for each in (cloud, *taken))
 
 
-def _with_disks(store: Store, state: Recovery) -> Recovery:
-    described, history, disks = store.description(state.backup), store.catalog.history, {}
+def _with_disks(store: Store, catalog: Catalog, state: Recovery) -> Recovery:
+    described, history, disks = store.description(state.backup), catalog.history, {}
     for subject, name in described["subjects"].items():
         known = decide.for_recovery(history.get(subject, ()), state.backup, state.until)
         disks[subject] = name, known[0].time if known else 0.0
@@ -186,7 +198,8 @@ def check_inventory(new: Cluster, former: Cluster, file: Path) -> None:
     if identity(new) != identity(former):
         raise UsageError(
             f"{file} differs from the backup in the cluster's name, its hosts or their addresses",
-            cure="Give a new file name with -f, and Bob writes the backup's inventory there.",
+            cure="Give a new file name with -f, and Bob writes the backup's inventory there. For "
+            "other hosts, build a new cloud and use bob backups import.",
         )
 
 
@@ -199,12 +212,19 @@ def adapt(consul: Consul, name: str, target: Target) -> None:
     _run_only(consul)
     if entry := consul.kv.get(storage.RECORD):
         old = storage.Storage.model_validate_json(entry.value)
-        cluster.put(storage.RECORD, storage.Storage(fsid=old.fsid).model_dump_json())
+        few = {"copies": 1, "min_copies": 1} if old.copies < COPIES else {}
+        empty = storage.Storage(fsid=old.fsid).model_copy(update=few)
+        cluster.put(storage.RECORD, empty.model_dump_json())
     for prefix in (OPERATIONS, ACTIVE, TASKS, BACKUPS, HA_HOSTS, HA_EVACUATIONS, HA_ASKED):
         cluster.delete_tree(prefix)
     cluster.put(STORAGE_REPORT_KEY, None)
     cluster.put(BACKUP_TARGETS + name, target.model_dump_json())
-    records.update(cluster, name, url=target.url)
+    for other, status in records.read_all(consul).items():
+        if status.url == target.url and other != name:  # a copy takes the place of its source
+            cluster.delete_tree(f"{BACKUP_INDEX}{other}/")
+            cluster.put(BACKUP_TARGETS + other, None)
+            cluster.put(ROUTINES + records.scope(other), None)
+    records.update(cluster, name, url=target.url, append_only=refuses_deletes(target))
 
 
 def replace_hardware(consul: Consul, new: Cluster) -> None:

@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
+import io
 import json
 import os
 import re
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import IO, Any
-from urllib.parse import urlsplit
+from urllib.parse import quote, urlsplit
 
 from bob.backups.processes import Command, Progress, Runner
 from bob.backups.target import Target
@@ -21,6 +22,7 @@ from bob.paths import write_private
 OPEN_SECONDS, SECONDS, LONG_SECONDS = 120.0, 3600.0, 2 * 86400.0
 HOST = "bob"  # restic's host name, whichever server leads
 AT_ONCE = 1000
+PIECE = 2**16  # characters of a listing that are parsed at a time
 
 
 class TargetFault(Permanent):
@@ -58,7 +60,7 @@ FAULTS: Sequence[tuple[str, type[BobError], str]] = (
     (r"ssh_fx_failure", TargetFault, "refuses the write; it may be full or read-only"),
     (r"ciphertext|decrypt|nonce|hash|invalid data|loading blob|eof", Damaged, "has damaged data"),
     (r"not found|not exist|no such|contains errors", Damaged, "has damaged or missing data"),
-    (r"packs? .*missing|missing pack", Damaged, "has damaged or missing data"),
+    (r"packs? .*missing|missing pack|does not match", Damaged, "has damaged or missing data"),
 )  # fmt: skip
 # The repository has opened, and one of its files cannot be read: a bad sector, not an outage.
 BAD_FILE = re.compile(r"<data/\w+>.*(input/output error|ssh_fx_failure)", re.IGNORECASE)
@@ -80,7 +82,7 @@ class Repository:
     """Reading takes no lock, so a full or read-only target can still be restored from."""
 
     def __init__(self, target: Target, runner: Runner, private: Path, cache: Path | None) -> None:
-        self.target, self.runner, self._private = target, runner, private
+        self.target, self.runner, self._private, self._cache = target, runner, private, cache
         self._ssh_log = self._file("ssh.log", "")  # restic may exit before it relays ssh's stderr
         self._options = [f"--cache-dir={cache}" if cache else "--no-cache"]
         self._environment = {
@@ -104,11 +106,14 @@ class Repository:
                 f"-p {url.port or 22} {url.hostname} -s sftp"
             )]  # fmt: skip
             return f"sftp:target:{url.path.removeprefix('/~/')}"
+        self._options += [f"--cacert={self._file('ca', target.ca)}"] if target.ca else []
+        if url.scheme.startswith("rest"):
+            login = f"{quote(target.user, safe='')}:{quote(target.secret_key, safe='')}"
+            return "rest:" + target.http_url.replace("://", f"://{login}@", 1)
         if url.scheme:
             if not (target.access_key and target.secret_key):
                 cure = "Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY."
                 raise UsageError("S3 needs credentials", cure=cure)
-            self._options += [f"--cacert={self._file('ca', target.ca)}"] if target.ca else []
             return f"s3:{'https' if url.scheme == 's3' else 'http'}://{url.netloc}{url.path}"
         return f"local:{target.url}"
 
@@ -123,7 +128,13 @@ class Repository:
     def _explain(self, errors: str, *, reading: bool) -> BobError:
         of_ssh = self._ssh_log.read_text(errors="replace")
         os.truncate(self._ssh_log, 0)
+        errors = re.sub(r"://[^/\s]*@", "://", errors)  # a REST server's login
         return explain(self.target.url, f"{of_ssh}\n{errors}", reading=reading)
+
+    def sibling(self, number: int) -> Repository:
+        """Open a repository of the same target. Each thread needs its own."""
+        private = Path(tempfile.mkdtemp(dir=self._private))
+        return Repository(self.pinned().numbered(number), self.runner, private, self._cache)
 
     def pinned(self) -> Target:
         """The target with the SSH host key of the first connection."""
@@ -131,17 +142,31 @@ class Repository:
         pins = {"known_hosts": known.read_text()} if known.exists() else {}
         return self.target.model_copy(update=pins)
 
+    def probe(self) -> None:
+        """Raise `NoRepository` unless it exists."""
+        self.runner.run(self._command("--no-lock", "cat", "config"), OPEN_SECONDS)
+
     def ensure(self) -> None:
         """Create it, unless it exists."""
         try:
-            self.runner.run(self._command("--no-lock", "cat", "config"), OPEN_SECONDS)
+            self.probe()
         except NoRepository:
             self.runner.run(self._command("init"), SECONDS)
 
     def snapshots(self) -> list[dict[str, Any]]:
-        """Those of Bob."""
-        words = "--no-lock", "snapshots", "--json", f"--host={HOST}"
-        return json.loads(self.runner.run(self._command(*words), SECONDS)) or []
+        """List those of Bob."""
+        return list(self.each_snapshot())
+
+    def each_snapshot(self) -> Iterator[dict[str, Any]]:
+        """Yield those of Bob, without holding their list in memory."""
+        return self._listed(f"--host={HOST}")
+
+    def _listed(self, *filters: str) -> Iterator[dict[str, Any]]:
+        with tempfile.TemporaryFile() as listing:
+            command = self._command("--no-lock", "snapshots", "--json", *filters)
+            self.runner.run(command, SECONDS, sink=listing)
+            listing.seek(0)
+            yield from objects_in(io.TextIOWrapper(listing, encoding="utf-8"))
 
     def writer(self, name: str, *tags: str) -> Command:
         """Stores its input. `snapshot_of` reads its output."""
@@ -166,7 +191,7 @@ class Repository:
 
     def verify(
         self, snapshot: str, name: str, progress: Progress,
-        consume: Callable[[bytes], None] = lambda _: None,
+        consume: Callable[[memoryview], None] = lambda _: None,
     ) -> int:  # fmt: skip
         """Read a file back from the target; its size."""
         return self.runner.read(self.reader(snapshot, name), consume, progress)
@@ -179,11 +204,15 @@ class Repository:
         """Raise `Damaged` unless every file that a snapshot needs is on the target."""
         self.runner.run(self._command("--no-lock", "check"), LONG_SECONDS)
 
+    def check_data(self, rate: float) -> None:
+        """Do the same, and read every file once, at up to `rate` bytes a second."""
+        words = "--no-lock", f"--limit-download={int(rate / 1024)}", "check", "--read-data"
+        self.runner.run(self._command(*words), 7 * LONG_SECONDS)
+
     def check_snapshots(self) -> None:
         """Raise `Damaged` if a snapshot is unreadable: restic leaves it out of its list."""
         files = self.runner.run(self._command("--no-lock", "list", "snapshots"), SECONDS).split()
-        listed = self.runner.run(self._command("--no-lock", "snapshots", "--json"), SECONDS)
-        if bad := {each.decode() for each in files} - {s["id"] for s in json.loads(listed) or ()}:
+        if bad := {each.decode() for each in files} - {each["id"] for each in self._listed()}:
             raise Damaged(
                 f"the backup target {self.target.url} cannot read its file snapshots/{min(bad)}",
                 cure="If that stays so, delete the file there, and run bob backups repair.",
@@ -202,6 +231,20 @@ class Repository:
     def prune(self) -> None:
         """Free the space of data that no snapshot needs."""
         self.runner.run(self._command("prune", "--quiet"), LONG_SECONDS)
+
+
+def objects_in(text: IO[str]) -> Iterator[dict[str, Any]]:
+    """Parse a JSON array of objects piece by piece. Raises `TargetFault` if it is cut off."""
+    decoder, rest = json.JSONDecoder(), ""
+    while piece := text.read(PIECE):
+        rest, at = rest + piece, 0
+        with suppress(ValueError):  # the next object is not complete yet
+            while True:
+                found, at = decoder.raw_decode(rest, rest.index("{", at))
+                yield found
+        rest = rest[at:]
+    if rest.strip() not in ("]", "[]", "null"):
+        raise TargetFault("restic's list of snapshots is incomplete")
 
 
 def snapshot_of(output: bytes) -> str:

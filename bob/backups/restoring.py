@@ -1,21 +1,22 @@
 """The steps of a VM's restore. Its disks are replaced only once their copies are complete.
 
-Notes: `backup`, the VM's `description` in it, and the `vm` that gets the disks.
+Notes: `backup`, the VM's `description` in it, the `vm` that gets the disks, and the `host` that has
+the copies of local disks.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Mapping
 from http import HTTPStatus
 
-from bob.backups import decide, new_vm, pruning, records, steps, subjects
+from bob.backups import decide, local, new_vm, records, steps, subjects
 from bob.backups.catalog import Backup, Part
 from bob.backups.restic import Damaged
 from bob.backups.steps import StoreStep
 from bob.backups.store import Store
-from bob.backups.subjects import HOST, MISSING, TASK, volume_image
+from bob.backups.subjects import DOMAIN, HOST, MISSING, ROOT_DEVICE, TASK, volume_image
 from bob.backups.taking import GUEST
-from bob.errors import Permanent
+from bob.errors import Permanent, UsageError
 from bob.operations.once import Once, note, recall, run_task
 from bob.operations.step import OperationContext
 from bob.projects.api import COMPUTE, Api, Json
@@ -24,6 +25,7 @@ from computeha.evacuation.nova import host_name
 
 ACTIVE, STOPPED = "ACTIVE", "SHUTOFF"
 TASK_SECONDS = 120.0
+ORIGIN = "imported_from"  # metadata: its id in the cloud that has backed it up
 
 
 def label(context: OperationContext) -> str:
@@ -41,11 +43,55 @@ def data_disks(backup: Backup, description: Json) -> list[Part]:
     ]  # fmt: skip
 
 
+def choose_disk(backup: Backup, description: Json, word: str) -> Part:
+    """Find a disk by its device, like vdb, or by its volume's name or id. Raises `UsageError`."""
+    server, names = description["server"], dict[str, list[str]]()
+    for each in data_disks(backup, description):
+        own = each.source.removeprefix(subjects.root_image(server))
+        names[each.source] = [own[1:]] if own else [server.get(ROOT_DEVICE) or "root", "root"]
+    for each in description["volumes"]:
+        if volume_image(each) in names:
+            names[volume_image(each)] = [each["device"], each["name"], each["id"]]
+    found = [p for p in backup.parts if {word, f"/dev/{word}"} & {*names.get(p.source, ())}]
+    if len(found) != 1:
+        known = ", ".join(each[0].removeprefix("/dev/") for each in names.values())
+        raise UsageError(
+            f"--disk {word!r} does not name one disk of this backup, which has {known}"
+        )
+    return found[0]
+
+
 def staged(context: OperationContext) -> dict[Part, str]:
-    """The temporary image of each disk."""
-    backup = Backup.model_validate(recall(context, "backup"))
-    disks = enumerate(data_disks(backup, recall(context, "description")))
+    """The temporary image of each disk to restore."""
+    backup, old = Backup.model_validate(recall(context, "backup")), recall(context, "description")
+    word = context.request.params.get("disk")
+    disks = enumerate([choose_disk(backup, old, word)] if word else data_disks(backup, old))
     return {p: steps.scratch(context, p.source.partition("/")[0], f"{n:03}") for n, p in disks}
+
+
+def is_local(context: OperationContext, server: Json) -> bool:
+    """Whether a VM's own disks are files on its host."""
+    images = steps.rbd_of(context).images("vms") if steps.has_ceph(context) else []
+    return subjects.is_local(server, images)
+
+
+def stage_on(context: OperationContext, store: Store, host: str, disks: Mapping[Part, str]) -> None:
+    """Restore disks as files on a host."""
+    note(context, "host", host)
+    for part, image in disks.items():
+        local.stage(context, store, part, host, image.partition("/")[2])
+
+
+def _own(disks: Mapping[Part, str]) -> dict[Part, str]:
+    """Those that are no volumes."""
+    return {part: image for part, image in disks.items() if image.startswith("vms/")}
+
+
+def remove_copies(context: OperationContext) -> None:
+    """Delete this operation's temporary disks, in Ceph and on a host."""
+    steps.remove_scratch(context)
+    if host := recall(context, "host"):
+        local.discard(context, host, label(context))
 
 
 def server_of(context: OperationContext, api: Api) -> Json:
@@ -80,10 +126,11 @@ def _reach(context: OperationContext, api: Api, status: str, deadline: Deadline)
     wait_for(reached, what=f"the status {status}", deadline=deadline, interval=1.0)
 
 
-def check_fit(server: Json, description: Json) -> None:
-    """Raise `Permanent` unless the backup can replace this VM's disks."""
+def check_fit(server: Json, description: Json, only: Collection[Part] = ()) -> None:
+    """Raise `Permanent` unless the backup can replace this VM's disks, or `only` some of them."""
     attached = {each["id"] for each in server[subjects.ATTACHED]}
     needed = [v for v in new_vm.volumes_of(description) if v not in subjects.excluded(description)]
+    needed = [v for v in needed if not only or volume_image(v) in (p.source for p in only)]
     if any(each["id"] not in attached for each in needed):
         problem = "no longer has all the volumes of the backup"
     elif server["status"] not in (ACTIVE, STOPPED, "ERROR"):
@@ -109,35 +156,55 @@ def fetch_or_mark(context: OperationContext, backup: Backup, fetch: Callable[[],
 
 
 class Fetch(StoreStep):
-    """Parameter: `backup`. With `in_place`, its VM still exists and gets the disks."""
+    """Parameter: `backup`. With `in_place`, its VM still exists and gets the disks, or one `disk`.
+
+    Another cloud's VM gets the `project` and `ports` of the parameters. The local disks of a new VM
+    have to wait until it has a host.
+    """
 
     name, work = "fetch", decide.RESTORE
-    title = "Copy the disks from the backup into Ceph"
+    title = "Copy the disks from the backup"
 
     def chosen(self, context: OperationContext, store: Store) -> Backup:
         """The backup to restore."""
-        return store.catalog.find(context.request.params["backup"])
+        params = context.request.params
+        return steps.repositories(context, store).find(params["backup"], params.get("subject", ""))
 
     def use(self, context: OperationContext, store: Store) -> None:
-        pruning.await_end(context)
         backup = self.chosen(context, store)
-        fetch_or_mark(context, backup, lambda: self._fetch(context, store, backup))
+        with steps.repositories(context, store).reading(backup) as its:
+            fetch_or_mark(context, backup, lambda: self._fetch(context, its, backup))
 
     def _fetch(self, context: OperationContext, store: Store, backup: Backup) -> None:
+        params, description = context.request.params, store.description(backup)
+        if "project" in params:
+            description["ports"], server = params["ports"], description["server"]
+            server["tenant_id"], server["metadata"][ORIGIN] = params["project"], backup.subject
+            if server["status"] == STOPPED:
+                note(context, "ran", False)
         note(context, "backup", backup.model_dump())
-        note(context, "description", description := store.description(backup))
-        if context.request.params.get("in_place"):
+        note(context, "description", description)
+        disks, files, host = staged(context), dict[Part, str](), params.get("files", "")
+        if params.get("in_place"):
             note(context, "vm", backup.subject)
             if server := server_of(context, Api(context)):
-                check_fit(server, description)
+                check_fit(server, description, disks)
+                files, host = (
+                    _own(disks) if is_local(context, server) else {},
+                    host_name(server[HOST]),
+                )
         elif any(each["encrypted"] for each in description["volumes"]):
             raise Permanent(f"{backup.name} has an encrypted volume: it restores only in place")
-        for part, image in staged(context).items():
-            steps.stage(context, store, part, image)
+        if not steps.has_ceph(context):
+            files = disks
+        for part in (each for each in disks if each not in files):
+            steps.stage(context, store, part, disks[part])
+        if files and host:
+            stage_on(context, store, host, files)
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
         super().undo(context, deadline)
-        steps.remove_scratch(context)
+        remove_copies(context)
 
 
 class Create(Once):
@@ -173,7 +240,7 @@ class Stop(Once):
         if not (server := server_of(context, api := Api(context))):
             raise Permanent("the VM has been deleted; run the restore again")
         if context.request.params.get("in_place"):
-            check_fit(server, recall(context, "description"))
+            check_fit(server, recall(context, "description"), staged(context))
         if recall(context, "ran") is None:
             note(context, "ran", server["status"] != STOPPED)
         _act(api, server, "lock", {"locked_reason": label(context)})
@@ -184,25 +251,56 @@ class Stop(Once):
             Start().run(context, deadline)
 
 
-class Swap(Once):
+class Swap(StoreStep):
     """For a new VM, which a failure deletes."""
 
     name = "swap"
     title = "Replace its disks"
 
-    def run(self, context: OperationContext, deadline: Deadline) -> None:
-        _reach(context, api := Api(context), STOPPED, deadline)
+    def use(self, context: OperationContext, store: Store) -> None:
+        _reach(context, api := Api(context), STOPPED, Deadline(self.timeout, context.clock))
         if not (server := server_of(context, api)):
             return
-        old, rbd = recall(context, "description"), steps.rbd_of(context)
-        now, volumes = subjects.describe_vm(api, server), {}
-        if not context.request.params.get("in_place"):
-            subjects.disks_of(now, rbd.images("vms"))
+        params, old, disks = context.request.params, recall(context, "description"), staged(context)
+        files, volumes = _own(disks) if is_local(context, server) else {}, {}
+        if not params.get("in_place"):
+            now = subjects.describe_vm(api, server)
             pairs = zip(new_vm.volumes_of(old), now["volumes"], strict=True)
             volumes = {volume_image(before): volume_image(after) for before, after in pairs}
-        for part, image in staged(context).items():
+        if files:
+            self._swap_files(context, store, server, files)
+        for part in (each for each in disks if each not in files):
             own = part.source.replace(old["server"]["id"], server["id"])
-            rbd.replace(volumes.get(part.source, own), image)
+            store.rbd.replace(volumes.get(part.source, own), disks[part])
+        if not params.get("disk"):
+            restore_firmware(context, server, old)
+
+    def _swap_files(
+        self, context: OperationContext, store: Store, server: Json, files: Mapping[Part, str]
+    ) -> None:
+        """A copy that is on the VM's host already is not made again."""
+        backup, host = Backup.model_validate(recall(context, "backup")), host_name(server[HOST])
+        if (before := recall(context, "host")) and before != host:
+            local.discard(context, before, label(context))
+        with steps.repositories(context, store).reading(backup) as its:
+            fetch_or_mark(context, backup, lambda: stage_on(context, its, host, files))
+        for part, image in files.items():
+            local.swap(context, part, host, server["id"], image.partition("/")[2])
+
+
+def restore_firmware(context: OperationContext, server: Json, description: Json) -> None:
+    """Give a stopped VM its UEFI variables. A TPM's state opens only with the same VM's key."""
+    saved = description.get("firmware", {})
+    if server["id"] != description["server"]["id"]:
+        saved = {kind: data for kind, data in saved.items() if not kind.startswith("tpm")}
+    if saved:
+        args = {
+            "action": "restore",
+            "vm": server["id"],
+            "domain": server[DOMAIN],
+            "firmware": saved,
+        }
+        steps.on_host(context, host_name(server[HOST]), GUEST, TASK_SECONDS, **args)
 
 
 class SwapInPlace(Swap):
@@ -221,7 +319,10 @@ class Start(Once):
     def run(self, context: OperationContext, deadline: Deadline) -> None:
         if server := server_of(context, api := Api(context)):
             _act(api, server, "unlock")
-            if recall(context, "ran"):
+            has_tpm = subjects.has_tpm(recall(context, "description"))
+            if has_tpm and server["user_id"] != api.user_id():
+                context.say("it has a TPM, so only its creator can start it")
+            elif recall(context, "ran"):
                 _reach(context, api, ACTIVE, deadline)
 
 
@@ -233,6 +334,6 @@ class Finish(Once):
     final = True
 
     def run(self, context: OperationContext, deadline: Deadline) -> None:
-        steps.remove_scratch(context)
+        remove_copies(context)
         new_vm.keep(Api(context), label(context), recall(context, "description"))
         records.report(context.records, context.target, decide.RESTORE, "")

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import re
-import time
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
 
 from bob.backups.catalog import Backup, Catalog, Part, Stream, time_of
 from bob.errors import UsageError
+from bob.state.routines import DAY, time_zone
 
 PERIODS = {"h": "%Y%m%d%H", "d": "%Y%m%d", "w": "%G%V", "m": "%Y%m", "y": "%Y"}
 LONGEST_CHAIN = 60
@@ -26,43 +28,102 @@ def parse(text: str) -> dict[str, int]:
     return keep
 
 
-def period(unit: str, moment: float) -> str:
-    """These names sort by time."""
-    return time.strftime(PERIODS[unit], time.gmtime(moment))
+def period(unit: str, moment: float, zone: str = "") -> str:
+    """Name the hour, day, week, month or year of a moment. These names sort by time."""
+    in_zone = UTC if unit == "h" else time_zone(zone)  # an hour is repeated in autumn
+    return datetime.fromtimestamp(moment, in_zone).strftime(PERIODS[unit])
 
 
-def extends(catalog: Catalog, base: Part, now: float) -> bool:
-    """A chain begins with each month, so that a monthly backup needs no daily ones."""
+def is_new_month(then: float, now: float, day: int, zone: str = "") -> bool:
+    """Whether the `day` of a month has begun between two moments."""
+    shift = (day - 1) * DAY
+    return period("m", then - shift, zone) != period("m", now - shift, zone)
+
+
+def extends(catalog: Catalog, base: Part, now: float, day: int = 1, zone: str = "") -> bool:
+    """Whether a backup may be incremental. A chain begins on the `day` of each month, unless 0."""
     chain = catalog.present(base)
     if not chain or chain[0].base or len(chain) >= LONGEST_CHAIN:
         return False
-    return period("m", time_of(chain[0].name.rpartition(".")[2])) == period("m", now)
+    return not (day and is_new_month(began(chain[0]), now, day, zone))
+
+
+def began(stream: Stream) -> float:
+    """Return the time of the backup that wrote a stream."""
+    return time_of(stream.name.rpartition(".")[2])
+
+
+class Calendar:
+    """The periods in which a target got scheduled backups.
+
+    Only these count, so neither a long outage nor a wrong clock expires any backup.
+    """
+
+    def __init__(self, backups: Iterable[Backup], zone: str = "") -> None:
+        self._zone = zone
+        self._times = {_due(each) for each in backups if each.scheduled}
+        self._periods: dict[str, list[str]] = {}
+
+    def firsts(self, backups: Sequence[Backup], keep: Mapping[str, int]) -> set[str]:
+        """Return the ids of the first scheduled backups in the periods that `keep` names."""
+        found: set[str] = set()
+        for unit, count in keep.items():
+            scheduled = (each for each in reversed(backups) if each.scheduled)
+            first = {period(unit, _due(each), self._zone): each.id for each in scheduled}
+            found |= {first[each] for each in self._recent(unit)[-count:] if each in first}
+        return found
+
+    def expired(
+        self, history: Sequence[Backup], keep: Mapping[str, int], bad: Collection[str]
+    ) -> list[Backup]:
+        """Return a subject's scheduled backups that are not kept, and have a good successor.
+
+        A `bad` backup stays as long as a good one would, and the next good one stays with it.
+        """
+        good = [each for each in history if each.id not in bad]
+        if not (keep and good):
+            return []
+        kept = self.firsts(history, keep) | self.firsts(good, keep)
+        return [b for b in history if b.scheduled and b.id < good[-1].id and b.id not in kept]
+
+    def _recent(self, unit: str) -> list[str]:
+        if unit not in self._periods:
+            self._periods[unit] = sorted({period(unit, each, self._zone) for each in self._times})
+        return self._periods[unit]
+
+
+@dataclass(frozen=True)
+class Rules:
+    """What a target keeps. `own` has the `keep` of single subjects and projects, by their ids.
+
+    All scheduled backups of the subjects in `deleted` expire. Nothing from after `until` does.
+    """
+
+    keep: Mapping[str, int]
+    own: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
+    deleted: Collection[str] = ()
+    until: float = float("inf")
+
+    def expired(
+        self, calendar: Calendar, history: Sequence[Backup], bad: Collection[str]
+    ) -> list[Backup]:
+        """Apply the rules to the backups of one subject."""
+        last = history[-1]
+        keep = self.own.get(last.subject) or self.own.get(last.project) or self.keep
+        is_gone = keep and last.subject in self.deleted
+        found = history if is_gone else calendar.expired(history, keep, bad)
+        return [each for each in found if each.scheduled and each.time <= self.until]
 
 
 def expired(
     catalog: Catalog, keep: Mapping[str, int], damaged: Collection[str],
     deleted: Collection[str] = (),
 ) -> list[Backup]:  # fmt: skip
-    """The scheduled backups that are not the first of a kept period, and have a good successor.
-
-    Only periods with a backup count, so neither a long outage nor a wrong clock expires any. A
-    damaged backup stays as long as a good one would, and the next good one stays with it. Of the
-    subjects in `deleted`, all scheduled backups expire.
-    """
-    times = {_due(each) for each in catalog.backups if each.scheduled}
-    recent = {u: set(sorted({period(u, t) for t in times})[-n:]) for u, n in keep.items()}
-
-    def firsts(backups: Sequence[Backup]) -> set[str]:
-        periods = ((unit, period(unit, _due(b)), b) for b in reversed(backups) for unit in keep)
-        return {*{(u, p): b.id for u, p, b in periods if b.scheduled and p in recent[u]}.values()}
-
-    found = []
-    for subject, history in catalog.history.items() if keep else ():
-        good = [each for each in history if each.id not in damaged and catalog.is_complete(each)]
-        kept = firsts(history) | firsts(good)
-        older = [each for each in history if good and each.id < good[-1].id and each.id not in kept]
-        found += [each for each in (history if subject in deleted else older) if each.scheduled]
-    return found
+    """Apply one rule to all backups of a catalog."""
+    calendar, rules = Calendar(catalog.backups), Rules(keep, deleted=deleted)
+    bad = {*damaged, *(each.id for each in catalog.backups if not catalog.is_complete(each))}
+    histories = filter(None, catalog.history.values())
+    return [each for history in histories for each in rules.expired(calendar, history, bad)]
 
 
 def _due(backup: Backup) -> float:

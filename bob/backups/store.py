@@ -5,26 +5,35 @@ from __future__ import annotations
 import json
 import tempfile
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from contextlib import suppress
-from dataclasses import dataclass
+from contextlib import AbstractContextManager, suppress
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import IO, Any
 
 from bob.backups import retention
-from bob.backups.catalog import BASE, CLOUD, Backup, Catalog, Part, Stream
+from bob.backups.catalog import BASE, CLOUD, Backup, Catalog, Part, Stream, stream_name
 from bob.backups.diffs import Framing
-from bob.backups.processes import Progress, paced
+from bob.backups.processes import Command, Progress, Throttle, paced
 from bob.backups.rbd import LONG_SECONDS, Gone, Rbd, snapshot_name
-from bob.backups.restic import Damaged, Repository, snapshot_of
+from bob.backups.restic import Damaged, Repository, TargetFault, snapshot_of
 from bob.errors import Temporary
 
 GLANCE_POOL, GLANCE_SNAPSHOT = "images/", "snap"
 EMPTY_DIFF = 32  # bytes of a diff without data, besides the names of its two snapshots
 
 
+Export = Callable[[], AbstractContextManager[tuple[Command, int]]]
+"""Yields a command that prints a local disk as a full diff, and the disk's size."""
+
+
 @dataclass
 class Store:
-    """The target `name`. `rate` limits backups and verification, in bytes a second."""
+    """A repository of the target `name`.
+
+    `rate` limits writing, and reading for verification, in bytes a second. Chains begin on the
+    `full_day` of a month. With `only`, the catalog holds just the files whose names contain one of
+    these strings.
+    """
 
     name: str
     repository: Repository
@@ -32,30 +41,59 @@ class Store:
     say: Callable[[str], None] = lambda _: None
     rate: float = 0.0
     damaged: Collection[str] = ()
+    number: int = 1
+    zone: str = ""
+    full_day: int = 1
+    only: Collection[str] = ()
+    throttles: tuple[Throttle, Throttle] = field(default_factory=lambda: (Throttle(), Throttle()))
 
     @cached_property
     def catalog(self) -> Catalog:
         """Read once, and kept up to date."""
-        return Catalog(self.repository.snapshots())
+        found, only = self.repository.each_snapshot(), self.only
+        return Catalog(s for s in found if not only or any(n in s["paths"][0] for n in only))
 
-    def save(self, backup: Backup, images: Sequence[str], description: Mapping[str, Any]) -> Backup:
-        """Store the snapshots named after `backup`. One stays on each disk, as the next base."""
+    def save(
+        self, backup: Backup, images: Sequence[str], description: Mapping[str, Any],
+        local: Mapping[str, Export] | None = None,
+    ) -> Backup:  # fmt: skip
+        """Store the `local` disks, and the snapshots of `images` that are named after `backup`.
+
+        One snapshot stays on each image, as the next base.
+        """
         last = self.catalog.newest(backup.subject)
         bases = {p.source: p for p in last.parts} if last and last.id not in self.damaged else {}
-        saved = [self._save_disk(backup, image, bases.get(image)) for image in images]
+        saved = [self._save_local(backup, *each) for each in (local or {}).items()]
+        found: list[tuple[str, str]] = []
+        for image in images:
+            part, read, snapshots = self._save_disk(backup, image, bases.get(image))
+            saved.append((part, read))
+            found += [(image, name) for name in snapshots]
         fields = {"parts": tuple(part for part, _ in saved), "read": sum(n for _, n in saved)}
         backup = self.commit(backup.model_copy(update=fields), description)
-        found = [(image, name) for image in images for name in self.rbd.snapshots(image)]
         self._remove_snapshots(found, backup.parts)
         return backup
 
-    def _save_disk(self, backup: Backup, image: str, base: Part | None) -> tuple[Part, int]:
+    def _save_local(self, backup: Backup, source: str, export: Export) -> tuple[Part, int]:
+        name = stream_name(source, backup.id)
+        with export() as (command, size):
+            read, output = self.repository.runner.pipe(
+                command, self.repository.writer(name), self._progress(f"backing up {backup.name}")
+            )
+        self._accept(Stream(name, snapshot_of(output)), read, is_diff=True)
+        return Part(source=source, version=backup.id, size=size, length=read), read
+
+    def _save_disk(
+        self, backup: Backup, image: str, base: Part | None
+    ) -> tuple[Part, int, Collection[str]]:
+        """Return the part, the bytes read, and the names of the image's snapshots."""
         is_glances = image.startswith(GLANCE_POOL)
         snapshot = GLANCE_SNAPSHOT if is_glances else snapshot_name(self.name, backup.id)
         sizes = self._having(image, snapshot)
         part = Part(source=image, version=backup.id, size=sizes[snapshot])
         since = snapshot_name(self.name, base.version) if base else ""
-        if not (base and since in sizes and retention.extends(self.catalog, base, backup.time)):
+        month = backup.time, self.full_day, self.zone
+        if not (base and since in sizes and retention.extends(self.catalog, base, *month)):
             base, since = None, ""
         start = [f"--from-snap={since}"] if base else []
         read, output = self.repository.runner.pipe(
@@ -67,11 +105,11 @@ class Store:
         # rbd reads zeros, without an error, from a snapshot that is deleted meanwhile.
         self._having(image, snapshot, since or snapshot)
         if base and not read:
-            return base, 0
+            return base, 0, sizes
         stream = Stream(part.stream, snapshot_of(output), base.stream if base else "")
         self._accept(stream, read, is_diff=True)
         length = base.length and base.length + read if base else read
-        return part.model_copy(update={"length": length}), read
+        return part.model_copy(update={"length": length}), read, sizes
 
     def save_file(self, backup: Backup, name: str, file: IO[bytes]) -> Part:
         """A part for `commit`."""
@@ -81,23 +119,45 @@ class Store:
 
     def commit(self, backup: Backup, description: Mapping[str, Any]) -> Backup:
         """From here on the backup exists."""
-        catalog = self.catalog
+        catalog, backup = self.catalog, backup.model_copy(update={"repository": self.number})
         with tempfile.TemporaryFile() as file:
             size = file.write(json.dumps(description).encode())
             snapshot = self.repository.put(backup.manifest, file, backup.tag)
         try:
             self._accept(Stream(backup.manifest, snapshot), size)
         except Damaged:
-            self.repository.forget([snapshot])
+            with suppress(TargetFault):  # it may be append-only
+                self.repository.forget([snapshot])
             raise
         catalog.add(backup)
         return backup
 
+    def copy(self, source: Store, backup: Backup) -> Backup:
+        """Store a backup of another target, with those of its streams that are not here yet."""
+        good = (each for each in self.catalog.backups if each.id not in self.damaged)
+        verified = {s.name for each in good for p in each.parts for s in self.catalog.present(p)}
+        for stream in (each for part in backup.parts for each in source.catalog.chain(part)):
+            if stream.name not in self.catalog.streams:
+                self._copy(source, stream, is_diff=backup.kind != CLOUD)
+            elif stream.name not in verified:  # an interrupted copy has left it
+                self._read_back(self.catalog.streams[stream.name], is_diff=backup.kind != CLOUD)
+        return self.commit(backup, source.description(backup))
+
+    def _copy(self, source: Store, stream: Stream, *, is_diff: bool) -> None:
+        writer = self.repository.writer(stream.name, *([BASE + stream.base] if stream.base else []))
+        size, output = self.repository.runner.pipe(
+            source.repository.reader(stream.snapshot, stream.name),
+            writer,
+            self._progress(f"copying {stream.name}"),
+        )
+        self._accept(Stream(stream.name, snapshot_of(output), stream.base), size, is_diff=is_diff)
+
     def description(self, backup: Backup) -> dict[str, Any]:
         """What `commit` was given."""
-        snapshot = self.catalog.streams[backup.manifest].snapshot
+        if not (stream := self.catalog.streams.get(backup.manifest)):
+            raise Damaged(f"{backup.manifest} is missing on the target")
         try:
-            return dict(json.loads(self.repository.get(snapshot, backup.manifest)))
+            return dict(json.loads(self.repository.get(stream.snapshot, backup.manifest)))
         except ValueError:
             raise Damaged(f"{backup.manifest} has damaged data: it is not JSON") from None
 
@@ -112,32 +172,35 @@ class Store:
 
         `check` is called every few seconds, and may raise.
         """
+        if image in (there := self.rbd.images(image.partition("/")[0])):
+            return
+        self.catalog.chain(part)
+        if scratch in there:
+            self.rbd.remove(scratch)
+        self.rbd.do("create", "--size=1M", scratch)
+        command = self.rbd.command("import-diff", "--no-progress", "-", scratch)
+        self.replay(part, command, check)
+        if not image.startswith(GLANCE_POOL):
+            self.rbd.do("snap", "purge", "--no-progress", scratch, seconds=LONG_SECONDS)
+        self.rbd.do("rename", scratch, image)
+
+    def replay(self, part: Part, command: Command, check: Callable[[], None]) -> None:
+        """Pipe each diff of a disk's chain into `command`."""
 
         def report(total: int) -> None:
             check()
             self.say(f"restoring {part.source}: {total / 1e6:,.0f} MB")
 
-        if self.rbd.exists(image):
-            return
-        chain = self.catalog.chain(part)
-        self.rbd.remove(scratch)
-        self.rbd.do("create", "--size=1M", scratch)
-        length = 0
-        for stream in chain:
+        length, runner = 0, self.repository.runner
+        for stream in self.catalog.chain(part):
             report(0)
+            reader = self.repository.reader(stream.snapshot, stream.name)
             try:
-                length += self.repository.runner.pipe(
-                    self.repository.reader(stream.snapshot, stream.name),
-                    self.rbd.command("import-diff", "--no-progress", "-", scratch),
-                    paced(self.rbd.runner.clock, report),
-                )[0]
-            except Temporary:  # rbd does not say whether Ceph or the stream is at fault
+                length += runner.pipe(reader, command, paced(runner.clock, report))[0]
+            except Temporary:  # the command does not say whether it or the stream is at fault
                 self._read_back(stream, is_diff=True)
                 raise
         _check_length(part, length, part.length)
-        if not image.startswith(GLANCE_POOL):
-            self.rbd.do("snap", "purge", "--no-progress", scratch, seconds=LONG_SECONDS)
-        self.rbd.do("rename", scratch, image)
 
     def verify(self, backups: Sequence[Backup]) -> dict[str, str]:
         """Read all that they need; the reason for each one that cannot be restored."""
@@ -161,12 +224,18 @@ class Store:
                 faults[backup.id] = str(error)
         return faults
 
-    def remove(self, backups: Sequence[Backup], *, checked: bool = True) -> None:
-        """And what interrupted backups have left. Manifests go first.
+    def remove(
+        self, backups: Sequence[Backup], *, checked: bool = True, until: float = float("inf")
+    ) -> None:
+        """Delete backups, and what interrupted ones have left up to `until`. Manifests go first.
 
         With `checked`, nothing goes while the target lacks a file: the later backups may be lost.
         """
+        if self.only:
+            raise ValueError("a partial catalog cannot tell which streams are unused")
+        backups = [each for each in backups if each.manifest in self.catalog.streams]
         unused = retention.unused(self.catalog, {each.id for each in backups})
+        unused = [each for each in unused if retention.began(each) <= until]
         if not (backups or unused):
             return
         self.say(f"removing {len(backups)} backups")
@@ -185,10 +254,13 @@ class Store:
         self.remove(lost := [each for each in marked if each.id in faults], checked=False)
         return lost
 
-    def sweep(self, bases: Collection[Part]) -> None:
-        """Delete this target's RBD snapshots, except those of `bases`."""
+    def sweep(
+        self, bases: Collection[Part], spare: Callable[[str], bool] = lambda _: False
+    ) -> None:
+        """Delete this target's RBD snapshots, except those of `bases` and of ids to `spare`."""
         for pool in ("vms", "volumes"):
-            self._remove_snapshots(self.rbd.all_snapshots(pool), bases)
+            found = (e for e in self.rbd.all_snapshots(pool) if not spare(e[1].rpartition(".")[2]))
+            self._remove_snapshots(found, bases)
 
     def _remove_snapshots(self, found: Iterable[tuple[str, str]], bases: Collection[Part]) -> None:
         kept = {(part.source, snapshot_name(self.name, part.version)) for part in bases}
@@ -226,15 +298,17 @@ class Store:
             return error
 
     def _read_back(self, stream: Stream, *, is_diff: bool) -> int:
-        progress, framing = self._progress(f"verifying {stream.name}"), Framing()
+        progress, framing = self._progress(f"verifying {stream.name}", reading=True), Framing()
         size = self.repository.verify(stream.snapshot, stream.name, progress, framing.feed)
         if is_diff and not framing.is_whole:
             raise Damaged(f"{stream.name} has damaged data: pieces of it are missing")
         return size
 
-    def _progress(self, doing: str) -> Progress:
-        clock = self.repository.runner.clock
-        return paced(clock, lambda total: self.say(f"{doing}: {total / 1e6:,.0f} MB"), self.rate)
+    def _progress(self, doing: str, *, reading: bool = False) -> Progress:
+        def report(total: int) -> None:
+            self.say(f"{doing}: {total / 1e6:,.0f} MB")
+
+        return paced(self.repository.runner.clock, report, self.rate, self.throttles[reading])
 
 
 def _check_length(part: Part, found: int, wanted: int) -> None:

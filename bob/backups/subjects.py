@@ -16,6 +16,7 @@ MISSING = (HTTPStatus.NOT_FOUND,)
 WITH_HARDWARE = "2.98"  # Nova shows the image's properties, also when the image is deleted
 HARDWARE = ("hw_", "os_type", "os_secure_boot", "os_admin_user", "os_distro", "architecture")
 HOST, TASK = "OS-EXT-SRV-ATTR:host", "OS-EXT-STS:task_state"
+DOMAIN, ROOT_DEVICE = "OS-EXT-SRV-ATTR:instance_name", "OS-EXT-SRV-ATTR:root_device_name"
 ATTACHED = "os-extended-volumes:volumes_attached"
 
 
@@ -153,12 +154,36 @@ def volume_image(volume: Json) -> str:
     return f"volumes/volume-{volume.get('os-vol-mig-status-attr:name_id') or volume['id']}"
 
 
+def root_image(server: Json) -> str:
+    """Name the RBD image of a VM's root disk. Those of its flavor's other disks begin so."""
+    return f"vms/{server['id']}_disk"
+
+
+def is_local(server: Json, images: Collection[str]) -> bool:
+    """Whether a VM's root disk is a file on its host, given the images of the pool vms."""
+    return bool(server["image"]) and root_image(server) not in images
+
+
+def has_tpm(description: Json) -> bool:
+    """Whether a VM's image or flavor gives it a TPM."""
+    specs = description["server"]["flavor"]["extra_specs"]
+    return "hw_tpm_version" in description["hardware"] or "hw:tpm_version" in specs
+
+
+def has_firmware(description: Json) -> bool:
+    """Whether a VM has UEFI variables or a TPM."""
+    return description["hardware"].get("hw_firmware_type") == "uefi" or has_tpm(description)
+
+
+def provisioned(description: Json) -> int:
+    """Sum the sizes of a VM's disks, in bytes."""
+    flavor, volumes = description["server"]["flavor"], description["volumes"]
+    return int(flavor["disk"] + flavor["ephemeral"] + sum(v["size"] for v in volumes)) * 2**30
+
+
 def disks_of(description: Json, images: Collection[str]) -> list[str]:
-    """A VM's RBD images, given those of the pool vms. Raises `Permanent` for a local disk."""
-    root = f"vms/{description['server']['id']}_disk"
-    if description["server"]["image"] and root not in images:
-        raise Permanent("its disk is not on Ceph")
-    own = sorted(each for each in images if each.startswith(root))
+    """A VM's RBD images, given those of the pool vms."""
+    own = sorted(each for each in images if each.startswith(root_image(description["server"])))
     kept = (each for each in description["volumes"] if each not in excluded(description))
     return [*own, *map(volume_image, kept)]
 

@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
-from bob.backups import catalog, records, subjects
-from bob.backups.catalog import Backup, Part
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from functools import partial
+
+from bob.backups import catalog, claims, local, steps, subjects
+from bob.backups.catalog import Backup, Part, stream_name
 from bob.backups.rbd import snapshot_name
+from bob.backups.repositories import Repositories
 from bob.backups.restic import Locked, TargetFault
-from bob.backups.store import Store
-from bob.backups.subjects import HOST, TASK, Subject
-from bob.errors import BobError
-from bob.operations.once import INTERRUPTIONS, run_task
+from bob.backups.store import Export, Store
+from bob.backups.subjects import DOMAIN, HOST, TASK, Subject
+from bob.errors import BobError, Permanent
+from bob.operations.once import INTERRUPTIONS
 from bob.operations.record import new_id
 from bob.operations.step import OperationContext
 from bob.projects.api import Api, Json
@@ -18,19 +23,36 @@ from computeha.evacuation.nova import host_name
 
 GUEST = "guest"  # task of agents
 BUSY_SECONDS, SNAPSHOT_SECONDS = 120.0, 300.0
+RUNNING = ("ACTIVE", "VERIFY_RESIZE", "RESCUE")
+
+
+def alone(context: OperationContext, subject: str, seconds: float) -> AbstractContextManager[None]:
+    """Wait until no other backup of a subject goes to this target, and keep it so for the block."""
+    busy = "its previous backup is still running"
+    return claims.hold((context.target, "subject", subject), context.clock, busy, seconds)
+
+
+def begun(target: str) -> Callable[[str], bool]:
+    """Return a test for the ids of backups that are running now, or begin later."""
+    since, running = new_id(), claims.held(target, "backup")
+    return lambda ident: ident in running or ident >= since
 
 
 def take(
-    context: OperationContext, store: Store, api: Api, subject: Subject,
+    context: OperationContext, store: Store | Repositories, api: Api, subject: Subject,
     *, scheduled: bool, run: float = 0.0,
 ) -> Backup | None:  # fmt: skip
-    """None if the subject has been deleted."""
+    """Back up a subject; return None if it has been deleted."""
+    target = steps.repositories(context, store) if isinstance(store, Store) else store
     try:
-        try:
-            return _take(context, store, api, subject, scheduled, run)
-        except Locked:
-            store.repository.unlock()
-            return _take(context, store, api, subject, scheduled, run)
+        if not (found := _at_rest(context, api, subject)):
+            return None
+        backup = Backup(
+            id=new_id(), kind=subject.kind, subject=subject.id, name=subject.name,
+            project=subject.project, scheduled=scheduled, run=run,
+        )  # fmt: skip
+        found = subjects.describe_vm(api, found) if subject.kind == catalog.VM else found
+        return _take(context, target, backup, found)
     except (*INTERRUPTIONS, TargetFault):
         raise
     except BobError:
@@ -39,35 +61,60 @@ def take(
         return None
 
 
-def _take(
-    context: OperationContext, store: Store, api: Api, subject: Subject, scheduled: bool, run: float
-) -> Backup | None:
-    if not (found := _at_rest(context, api, subject)):
-        return None
-    ident, frozen, drill, excluded = new_id(), False, True, list[Part]()
-    name = snapshot_name(store.name, ident)
-    if subject.kind == catalog.VM:
-        found = subjects.describe_vm(api, found)
-        drill = not subjects.opts_out(found["server"]["metadata"], subjects.DRILL)
-        excluded = [
-            Part(source=subjects.volume_image(each), version="", size=each["size"] * 2**30)
-            for each in subjects.excluded(found)
-        ]
-        images = subjects.disks_of(found, store.rbd.images("vms"))
-        frozen = _snapshot_vm(context, store, found["server"], [f"{i}@{name}" for i in images])
-    elif subject.kind == catalog.VOLUME:
-        images = [subjects.volume_image(found)]
-        store.rbd.do("snap", "create", f"{images[0]}@{name}")
+def _take(context: OperationContext, target: Repositories, backup: Backup, found: Json) -> Backup:
+    is_local = False
+    if backup.kind == catalog.VM:
+        known = target.first.rbd.images("vms") if steps.has_ceph(context) else []
+        images, size = subjects.disks_of(found, known), subjects.provisioned(found)
+        is_local = subjects.is_local(found["server"], known)
+    elif backup.kind == catalog.VOLUME:
+        images, size = [subjects.volume_image(found)], found["size"] * 2**30
     else:
-        images = [f"images/{subject.id}"]
-    backup = Backup(
-        id=ident, kind=subject.kind, subject=subject.id, name=subject.name,
-        project=subject.project, scheduled=scheduled, frozen=frozen, run=run, drill=drill,
-        excluded=tuple(excluded),
-    )  # fmt: skip
-    backup = store.save(backup, images, found)
-    records.publish(context.records, store.name, subject.id, store.catalog.history[subject.id])
+        images, size = [f"images/{backup.subject}"], found["size"]
+    with target.writing(backup, size, (backup.subject, *map(stream_name, images))) as store:
+        save = partial(_save, context, target, store, backup, found, images, is_local=is_local)
+        try:
+            return save()
+        except Locked:
+            store.repository.unlock()
+            return save()
+
+
+def _save(
+    context: OperationContext, target: Repositories, store: Store, backup: Backup, found: Json,
+    images: list[str], *, is_local: bool,
+) -> Backup:  # fmt: skip
+    backup = backup.model_copy(update={"id": new_id()})
+    snapshots = [f"{each}@{snapshot_name(store.name, backup.id)}" for each in images]
+    with ExitStack() as stack:
+        stack.enter_context(claims.hold((store.name, "backup", backup.id), context.clock, ""))
+        exports: Mapping[str, Export] = {}
+        if backup.kind == catalog.VM:
+            held = _snapshot_vm(context, store, found["server"], snapshots, is_local=is_local)
+            frozen, exports = stack.enter_context(held)
+            backup = backup.model_copy(update={"frozen": frozen, **_settings(found)})
+            found = found | _firmware(context, found)
+        elif backup.kind == catalog.VOLUME:
+            store.rbd.do("snap", "create", snapshots[0])
+        target.add(backup := store.save(backup, images, found, exports))
     return backup
+
+
+def _settings(description: Json) -> Json:
+    excluded = (
+        Part(source=subjects.volume_image(each), version="", size=each["size"] * 2**30)
+        for each in subjects.excluded(description)
+    )
+    drill = not subjects.opts_out(description["server"]["metadata"], subjects.DRILL)
+    return {"drill": drill, "excluded": tuple(excluded)}
+
+
+def _firmware(context: OperationContext, description: Json) -> Json:
+    server, host = description["server"], host_name(description["server"][HOST])
+    if not (subjects.has_firmware(description) and context.view().alive(host)):
+        return {}
+    args = {"action": "firmware", "vm": server["id"], "domain": server[DOMAIN]}
+    return steps.on_host(context, host, GUEST, SNAPSHOT_SECONDS, **args)
 
 
 def _at_rest(context: OperationContext, api: Api, subject: Subject) -> Json:
@@ -80,14 +127,28 @@ def _at_rest(context: OperationContext, api: Api, subject: Subject) -> Json:
     return wait_for(idle, what="the end of its task in Nova", deadline=limit, interval=3.0)[0]
 
 
+@contextmanager
 def _snapshot_vm(
-    context: OperationContext, store: Store, server: Json, snapshots: list[str]
-) -> bool:
-    """Whether its file systems were frozen."""
-    host = host_name(server[HOST])
-    if server["status"] in ("ACTIVE", "VERIFY_RESIZE", "RESCUE") and context.view().alive(host):
-        args = {"action": "snapshot", "vm": server["id"], "snapshots": snapshots}
-        return bool(run_task(context, host, GUEST, SNAPSHOT_SECONDS, **args)["frozen"])
-    for each in snapshots:
-        store.rbd.do("snap", "create", each)
-    return False
+    context: OperationContext, store: Store, server: Json, snapshots: list[str], *, is_local: bool
+) -> Iterator[tuple[bool, Mapping[str, Export]]]:
+    """Yield whether its file systems were frozen, and its local disks."""
+    host, vm = host_name(server[HOST]), server["id"]
+    is_up, args = context.view().alive(host), {"snapshots": snapshots, "local": is_local}
+    if is_local and not is_up:
+        raise Permanent(f"its disk is on {host}, which is down")
+    if not (is_local or (is_up and server["status"] in RUNNING)):
+        for each in snapshots:
+            store.rbd.do("snap", "create", each)
+        yield False, {}
+        return
+    with ExitStack() as stack:
+        if is_local:  # a VM has one job, whichever target it is for
+            stack.enter_context(claims.hold(("job", vm), context.clock, "another backup reads it"))
+            stack.callback(local.release, context, host, vm)
+        told = steps.on_host(
+            context, host, GUEST, SNAPSHOT_SECONDS, action="snapshot", vm=vm, **args
+        )
+        if is_local and not told.get("local"):
+            raise Permanent(f"{host} has an older Bob, which cannot read local disks: bob upgrade")
+        export = partial(local.exported, context, host, vm, running=told.get("running", True))
+        yield told["frozen"], {f"vms/{vm}_{e}": partial(export, e) for e in told.get("local", ())}

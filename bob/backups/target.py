@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 import re
 import secrets
-from urllib.parse import unquote, urlsplit
+from urllib.parse import quote, unquote, urlsplit
 
 from pydantic import BaseModel, ConfigDict, Field
 
@@ -16,12 +16,15 @@ from bob.keys import BACKUP_TARGETS
 NAME = r"[a-z][a-z0-9-]{0,30}"  # part of RBD snapshot names, which Cinder has to recognize
 _HOST = r"([A-Za-z0-9][A-Za-z0-9.-]*|\[[0-9a-fA-F:]+\])(:[0-9]{1,5})?"
 _USER = r"\w([\w.@\\$+-]|%40|%5[Cc]|%24|%2[Bb])*"
-_URL = re.compile(rf"(sftp://{_USER}@{_HOST}|s3(\+http)?://{_HOST})?/[^?#]+")
-FORMS = "Write /DIRECTORY, sftp://USER@HOST/DIRECTORY or s3://HOST/BUCKET, without a password."
+_URL = re.compile(rf"((sftp|rest(\+http)?)://{_USER}@{_HOST}|s3(\+http)?://{_HOST})?/[^?#]+")
+FORMS = (
+    "Write /DIRECTORY, sftp://USER@HOST/DIRECTORY, rest://USER@HOST/PATH or s3://HOST/BUCKET, "
+    "without a password."
+)
 
 
 class Target(BaseModel):
-    """`key` is the recovery key, which is restic's password."""
+    """`key` is the recovery key, which is restic's password. `secret_key` is S3's or REST's."""
 
     model_config = ConfigDict(frozen=True, extra="ignore", hide_input_in_errors=True)
 
@@ -41,8 +44,19 @@ class Target(BaseModel):
 
     @property
     def user(self) -> str:
-        """The SFTP login."""
+        """The SFTP or REST login."""
         return unquote(urlsplit(self.url).username or "")
+
+    @property
+    def http_url(self) -> str:
+        """The address of a REST server, without the login."""
+        url = urlsplit(self.url)
+        scheme = "http" if url.scheme.endswith("+http") else "https"
+        return f"{scheme}://{url.netloc.rpartition('@')[2]}{quote(url.path)}/"
+
+    def numbered(self, number: int) -> Target:
+        """Return the address of one of its repositories. The first is at the target's own URL."""
+        return self if number == 1 else self.model_copy(update={"url": f"{self.url}/repo{number}"})
 
 
 def checked_url(url: str) -> str:

@@ -12,11 +12,10 @@ from bob import console
 from bob.commands import _backup_targets as targets
 from bob.commands._cloud import spinner, tell
 from bob.commands._operation import Options, follow
-from bob.commands._passphrase import ask_secret
 from bob.commands._tables import table
 from bob.console import YesOption
 from bob.durations import timestamp
-from bob.errors import Degraded, UsageError
+from bob.errors import Degraded
 
 if TYPE_CHECKING:
     from bob.backups.recovery import Recovery
@@ -55,15 +54,14 @@ def recover(
     from bob.commands.init import init
     from bob.discovery.writing import write
     from bob.state.operator_context import Context
+    from bob.storage.record import RECORD
     from bob.upkeep.backup.run import know_again
     from inventory import load
 
-    target = targets.login(url, sftp_key, ca)
-    key = targets.text_of(key_file) if key_file else ask_secret("Recovery key", twice=False).strip()
-    if not key:
-        raise UsageError("the recovery key is empty", cure="Type it, or give --key-file FILE.")
+    target = targets.keyed(targets.login(url, sftp_key, ca), key_file)
+    key = target.key
     with console.err.status("reading the target"):
-        target, state = recovery.download(target.model_copy(update={"key": key}), at)
+        target, state = recovery.download(target, at)
     name, when = state.backup.name, timestamp(state.backup.time)
     try:
         params: dict[str, Any] = {
@@ -87,6 +85,9 @@ def recover(
     _rebuild(context := Context.load(name), cluster, state, target, params)
     state.close()
     tell(f"{name} is back as of {when}. See: bob vm ls")
+    if state.disks and not context.consul().kv.get(RECORD):
+        cure = "Restore each VM: bob vm restore NAME --as NEW, then delete the old one."
+        raise Degraded("the VMs' local disks are not restored", cure=cure)
     if losses := records.read_all(context.consul())[state.target].errors.get(decide.RESTORE):
         raise Degraded(losses, cure="Delete what has no disk: bob vm rm, bob images rm.")
 
@@ -140,4 +141,4 @@ def _rebuild(
     state.once("services", restore_images)
     if (state.directory / DATABASE).exists():
         state.once("database", restore_database)
-    follow(context, Request("finish-recovery", state.target))
+    follow(context, Request("finish-recovery", state.target, {"backup": state.backup.id}))

@@ -14,6 +14,7 @@ from bob import console, paths
 from bob.commands._cloud import tell
 from bob.commands._cluster import ClusterOption, load_context
 from bob.commands._operation import Options, operation
+from bob.commands._passphrase import ask_secret
 from bob.commands._tables import table
 from bob.console import Format, OutputOption
 from bob.durations import timestamp
@@ -25,15 +26,20 @@ if TYPE_CHECKING:
     from bob.state.operator_context import Context
 
 MOST_BYTES, SHORTEST_KEY = 65536, 20
+APPEND_ONLY = "The server is append-only. Remove expired backups there with bob backups prune."
+REST_PASSWORD = "RESTIC_REST_PASSWORD"  # noqa: S105 - a variable's name
 TargetOption = Annotated[
     str, typer.Option("--target", metavar="NAME", help="The backup target, if there are several.")
 ]
 AtOption = Annotated[
     str,
-    typer.Option(metavar="TIME", help="Like '2026-01-31 14:30' (UTC), 2d, or a backup's id."),
+    typer.Option(metavar="TIME", help="Like '2026-01-31 14:30', 2d, or a backup's id."),
 ]
 UrlArgument = Annotated[
-    str, typer.Argument(help="/DIRECTORY, sftp://USER@HOST/DIRECTORY or s3://HOST/BUCKET.")
+    str,
+    typer.Argument(
+        help="/DIRECTORY, sftp://USER@HOST/DIRECTORY, rest://USER@HOST/PATH or s3://HOST/BUCKET."
+    ),
 ]
 KeyFileOption = Annotated[
     Path | None,
@@ -42,7 +48,9 @@ KeyFileOption = Annotated[
 SftpKeyOption = Annotated[
     Path | None, typer.Option(metavar="FILE", help="An SSH key for SFTP, without a passphrase.")
 ]
-CaOption = Annotated[Path | None, typer.Option(metavar="FILE", help="The CA of an S3 server.")]
+CaOption = Annotated[
+    Path | None, typer.Option(metavar="FILE", help="The CA of an S3 or REST server.")
+]
 
 app = typer.Typer(no_args_is_help=True, help="Where backups go.")
 
@@ -83,12 +91,24 @@ def login(url: str, sftp_key: Path | None, ca: Path | None) -> Target:
         return Target(url=url, ssh_key=text_of(sftp_key) + "\n")
     if url.startswith("/"):
         return Target(url=url)
+    trust = text_of(ca) if ca else ""
+    if url.startswith("rest"):
+        if not (password := os.environ.get(REST_PASSWORD)):
+            raise UsageError("a REST server needs a password", cure=f"Set {REST_PASSWORD}.")
+        return Target(url=url, secret_key=password, ca=trust)
     names = "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_DEFAULT_REGION"
     user, secret, region = (os.environ.get(each, "") for each in names)
     if not (user and secret):
         raise UsageError("S3 needs credentials", cure=f"Set {names[0]} and {names[1]}.")
-    trust = text_of(ca) if ca else ""
     return Target(url=url, access_key=user, secret_key=secret, region=region, ca=trust)
+
+
+def keyed(target: Target, file: Path | None) -> Target:
+    """Add the recovery key of an existing target, from `file` or the terminal."""
+    key = text_of(file) if file else ask_secret("Recovery key", twice=False).strip()
+    if not key:
+        raise UsageError("the recovery key is empty", cure="Type it, or give --key-file FILE.")
+    return target.model_copy(update={"key": key})
 
 
 def recovery_key(file: Path | None, url: str) -> str:
@@ -138,24 +158,52 @@ def add(
     key_file: KeyFileOption = None,
     sftp_key: SftpKeyOption = None,
     ca: CaOption = None,
+    copy_of: Annotated[
+        str, typer.Option(metavar="NAME", help="It gets copies of that target, with the same key.")
+    ] = "",
+    read_only: Annotated[
+        bool, typer.Option("--read-only", help="Only restore from it, like another cloud's target.")
+    ] = False,
     *,
     options: Options,
 ) -> None:
     """Add a target. A --key-file that does not exist gets a new recovery key."""
-    from bob.backups.target import check_name
+    from bob.backups import records
+    from bob.backups.target import check_name, read
     from bob.keys import BACKUP_TARGETS
 
     check_name(name)
+    if copy_of and (read_only or key_file):
+        raise UsageError("--copy-of cannot be combined with --read-only or --key-file")
     target, context = login(url, sftp_key, ca), load_context(options.cluster)
 
     def store() -> None:
-        keyed = target.model_copy(update={"key": recovery_key(key_file, target.url)})
-        context.management().kv.put(BACKUP_TARGETS + name, keyed.model_dump_json())
+        if read_only:
+            key = keyed(target, key_file).key
+        else:
+            key = (
+                read(context.management(), copy_of).key
+                if copy_of
+                else recovery_key(key_file, target.url)
+            )
+        whole = target.model_copy(update={"key": key})
+        context.management().kv.put(BACKUP_TARGETS + name, whole.model_dump_json())
 
-    replace(options, yes=True).run(
-        "add-backup-target", name, params={"url": target.url}, prepare=store
-    )
-    console.err.print(f"Next: bob backups schedule daily --target {name}")
+    params = {"url": target.url, "copy_of": copy_of, "read_only": read_only}
+    replace(options, yes=True).run("add-backup-target", name, params=params, prepare=store)
+    if target.scheme.startswith("rest") and not read_only:
+        is_safe = records.read_all(context.consul())[name].append_only
+        console.err.print(APPEND_ONLY if is_safe else "The server is not append-only.")
+    if not copy_of:
+        step = f"import {name}" if read_only else f"schedule daily --target {name}"
+        console.err.print(f"Next: bob backups {step}")
+
+
+@app.command()
+@operation()
+def refresh(name: Annotated[str, typer.Argument(help="The target.")], *, options: Options) -> None:
+    """List a target's backups again, after another cloud or bob backups prune has changed them."""
+    replace(options, yes=True).run("refresh-backups", chosen(options.cluster, name)[1])
 
 
 @app.command()
@@ -167,10 +215,12 @@ def ls(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) -> Non
     rows: list[dict[str, Any]] = [
         {
             "name": name, "url": each.url, "keep": each.keep, "errors": each.errors,
-            "schedule": describe(each.period, each.offset) if each.period else None,
+            "schedule": describe(each.period, each.offset, each.zone) if each.period else None,
             "last_complete": timestamp(each.complete) if each.complete else None,
             "drill": each.drill and each.drill.model_dump(), "excluded": each.excluded,
             "failed_drills": sorted(each.failed_drills.values()),
+            "policies": [f"{p.name}: {p.described(each.zone)}" for p in each.policies.values()],
+            **each.model_dump(include={"copy_of", "read_only", "append_only", "repositories"}),
         }
         for name, each in records.read_all(load_context(cluster).consul()).items()
     ]  # fmt: skip
@@ -179,6 +229,12 @@ def ls(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) -> Non
         cells = ([row[key] for key in ("name", "url", "schedule", "last_complete")] for row in rows)
         console.out.print(table(("NAME", "URL", "SCHEDULE", "LAST COMPLETE"), cells))
         for row in rows:
+            modes = f"a copy of {row['copy_of']}", "read-only", "append-only"
+            for key, mode in zip(("copy_of", "read_only", "append_only"), modes, strict=True):
+                if row[key]:
+                    tell(f"{row['name']}: {mode}")
+            for policy in row["policies"]:
+                tell(f"{row['name']}: {policy}")
             if drill := row["drill"]:
                 result = f"{drill['name']} booted after {drill['seconds']:.0f} s, {drill['proof']}"
                 tell(f"{row['name']}: drill of {timestamp(drill['time'])}: {result}")

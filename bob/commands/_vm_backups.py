@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -13,9 +13,11 @@ from bob import console
 from bob.commands._backup_targets import AtOption, TargetOption, chosen
 from bob.commands._cloud import connect, spinner, tell, vm_of
 from bob.commands._operation import Options, follow, operation
+from bob.commands._tables import table
 from bob.commands._vm_options import NameArgument
+from bob.console import Format
 from bob.durations import timestamp
-from bob.errors import UsageError
+from bob.errors import Temporary, UsageError
 
 if TYPE_CHECKING:
     from bob.backups.catalog import Backup
@@ -30,7 +32,8 @@ def find_backup(context: Context, target: str, name: str, at: str, *kinds: str) 
     if not (fitting := [each for each in known if each.kind in kinds]):
         cure = "Use bob vm restore for VMs, and bob backups restore for volumes and images."
         raise UsageError(f"{name!r} is of the kind {known[-1].kind}", cure=cure)
-    return decide.choose(fitting, name, at, time.time())
+    zone = records.read_all(context.consul())[target].zone
+    return decide.choose(fitting, name, at, time.time(), zone)
 
 
 @operation()
@@ -63,6 +66,12 @@ def restore(
     name: NameArgument,
     at: AtOption = "",
     new: Annotated[str, typer.Option("--as", metavar="NEW", help="Restore as a new VM.")] = "",
+    disk: Annotated[
+        str, typer.Option(metavar="NAME", help="Only this disk, like vdb. --as makes it a volume.")
+    ] = "",
+    listed: Annotated[
+        str, typer.Option("--ls", metavar="PATH", help="Only list this directory.")
+    ] = "",
     file: Annotated[
         str, typer.Option(metavar="PATH", help="Only download this file or directory.")
     ] = "",
@@ -71,40 +80,79 @@ def restore(
     *,
     options: Options,
 ) -> None:
-    """Restore a VM from a backup: over its disks, as a new VM, or single files."""
+    """Restore a VM from a backup: over its disks, as a new VM, one disk, or single files."""
     from bob.backups import decide
     from bob.cloud.machines import servers
 
-    if file and (new or options.detach):
-        raise UsageError("--file cannot be combined with --as or --detach")
+    if (file or listed) and (new or disk or options.detach or (file and listed)):
+        raise UsageError(
+            "--file and --ls cannot be combined with each other, --as, --disk or --detach"
+        )
     context, target = chosen(options.cluster, target)
     found = find_backup(context, target, name, at, "vm")
-    params: dict[str, Any] = {"backup": found.id, "subject": found.subject}
     when = timestamp(found.time)
+    if listed:
+        _list(context, target, found, listed, options.output)
+        return
     if file:
-        place = _download(context, target, params, file, to)
+        place = _download(context, target, found, file, to)
         view = {"schema": "bob/vm-restore/1", "backup": found.id, "file": str(place)}
         console.emit(view, options.output, lambda: tell(f"{place} is {file} as of {when}."))
         return
     with connect(context, writes=True) as session:
         existing = {each.id: each.name for each in servers(session.cloud, details=False)}
-    params = decide.restoring(found, existing, name, new)
+    request = decide.restore_request(target, found, existing, name, new, disk)
+    what = f"the disk {disk}" if disk else "the disks"
     now = existing.get(found.subject)
-    question = f"Replace the disks of {now!r}, discarding all that it wrote since {when}?"
-    options = options if "in_place" in params else replace(options, yes=True)
-    options.run("restore-vm", target, params=params, question=question)
+    question = f"Replace {what} of {now!r}, discarding all that it wrote there since {when}?"
+    options = options if "in_place" in request.params else replace(options, yes=True)
+    options.run(request.kind, target, params=request.params, question=question)
 
 
-def _download(context: Context, target: str, params: dict[str, Any], file: str, to: Path) -> Path:
+def _open(context: Context, target: str, backup: Backup) -> tuple[list[str], bool]:
+    """The SSH command to the server that has the backup open, and whether it had to open it."""
     from bob.backups import files
     from bob.operations.record import Request
 
-    place = files.destination(file, to)
     server, ssh = files.server(context)
-    made = follow(context, Request("restore-vm", target, params | {"files": server}))
-    with spinner() as say:
-        say("mounting the disks")
-        files.extract(ssh, str(made), file, place, lambda n: say(console.progress(file, n, 0)))
+    if is_closed := files.ask(ssh, "devices", backup) is None:
+        params = {"backup": backup.id, "subject": backup.subject, "files": server}
+        follow(context, Request("restore-vm", target, params))
+    return ssh, is_closed
+
+
+def _list(context: Context, target: str, backup: Backup, path: str, output: Format) -> None:
+    from bob.backups import files
+
+    files.split(path)
+    if not (found := files.ask(_open(context, target, backup)[0], "list", backup, path)):
+        raise Temporary("the backup has just been closed", cure="Try again.")
+    rows = (
+        (each["kind"], console.size(each["size"]), repr(each["name"])[1:-1])
+        for each in found["entries"]
+    )
+
+    def draw() -> None:
+        console.out.print(table(("KIND", "SIZE", "NAME"), rows))
+        tell(
+            f"{found['more']} more are not shown. " * bool(found["more"])
+            + f"File systems: {', '.join(found['devices'])}"
+        )
+
+    console.emit({"schema": "bob/backup-files/1", "backup": backup.id, **found}, output, draw)
+
+
+def _download(context: Context, target: str, backup: Backup, file: str, to: Path) -> Path:
+    from bob.backups import files
+
+    place = files.destination(file, to)
+    ssh, was_closed = _open(context, target, backup)
+    try:
+        with spinner() as say:
+            files.download(ssh, backup, file, place, lambda n: say(console.progress(file, n, 0)))
+    finally:
+        if was_closed:
+            files.ask(ssh, "close", backup)
     return place
 
 

@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import enum
-import time
 from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
 from bob import console
-from bob.commands import _backup_recovery, _backup_targets
+from bob.commands import _backup_offsite, _backup_recovery, _backup_targets
+from bob.commands._backup_schedule import Every as Every
+from bob.commands._backup_schedule import schedule
 from bob.commands._backup_targets import AtOption, TargetOption, chosen
-from bob.commands._cloud import tell, warn
 from bob.commands._cluster import ClusterOption
 from bob.commands._operation import Options, operation
 from bob.commands._tables import table
@@ -24,17 +23,7 @@ if TYPE_CHECKING:
     from bob.backups.catalog import Backup
 
 NameArgument = Annotated[str, typer.Argument(help="A VM, volume or image, or a backup's id.")]
-SECONDS = {"off": 0, "hourly": 3600, "daily": 86400, "weekly": 7 * 86400}
 NOTES = {"damaged": "damaged", "frozen": "frozen", "manual": "manual", "excluded": "lacks a volume"}
-
-
-class Every(enum.StrEnum):
-    """How often."""
-
-    HOURLY = "hourly"
-    DAILY = "daily"
-    WEEKLY = "weekly"
-    OFF = "off"
 
 
 def register(app: typer.Typer) -> None:
@@ -42,55 +31,11 @@ def register(app: typer.Typer) -> None:
     group = typer.Typer(
         no_args_is_help=True, help="Back up VMs and the cloud to an outside target."
     )
-    for command in (schedule, run, ls, verify, repair, drill, restore, rm):
-        group.command()(command)
-    group.command()(_backup_recovery.recover)
+    own = schedule, run, ls, verify, repair, drill, restore, rm
+    for command in (*own, _backup_offsite.prune, _backup_recovery.recover, _backup_offsite.import_):
+        group.command(command.__name__.rstrip("_"))(command)
     group.add_typer(_backup_targets.app, name="target")
     app.add_typer(group, name="backups")
-
-
-def schedule(
-    every: Annotated[Every, typer.Argument(help="How often.")],
-    keep: Annotated[
-        str, typer.Option(help="Hours, days, weeks, months and years. At first: 7d,4w,12m.")
-    ] = "",
-    at: Annotated[
-        str, typer.Option(metavar="TIME", help="In UTC, like 'sun 23:30'. At first: 02:00.")
-    ] = "",
-    limit: Annotated[
-        int | None, typer.Option(min=0, max=10**6, help="In MB/s; 0 for none. At first: 100.")
-    ] = None,
-    drills: Annotated[Every | None, typer.Option(help="Test restores. At first: weekly.")] = None,
-    drill_vms: Annotated[
-        int | None, typer.Option(min=1, max=1000, help="VMs per drill. At first: 1.")
-    ] = None,
-    keep_deleted: Annotated[
-        str, typer.Option(metavar="TIME", help="For what is deleted, like 90d. At first: forever.")
-    ] = "",
-    target: TargetOption = "",
-    cluster: ClusterOption = None,
-    output: OutputOption = Format.TEXT,
-) -> None:
-    """Have the robot back up everything regularly, starting now. Options not given stay."""
-    from bob.backups import records
-    from bob.backups.schedule import Change, changed
-    from bob.state.cluster_records import ClusterRecords
-    from bob.state.routines import HOUR, describe
-
-    period, drill_period = SECONDS[every], SECONDS[drills] if drills else None
-    change = Change(period, keep, at, limit, drill_period, drill_vms, keep_deleted)
-    changed(records.Status(), change, 0.0)  # refuses bad input without a cluster
-    context, name = chosen(cluster, target)
-    fields = changed(records.read_all(context.consul())[name], change, time.time())
-    if period == HOUR and "h" not in fields["keep"]:
-        warn("--keep has no hours, so only the first and the newest backup of a day stay")
-    records.update(ClusterRecords(context.management()), name, **fields)
-    kept_words = ",".join(f"{count}{unit}" for unit, count in fields["keep"].items())
-    when = (
-        f"run {describe(period, fields['offset'])}, keeping {kept_words}" if period else "are off"
-    )
-    view = {"schema": "bob/backup-schedule/1", "target": name, **fields}
-    console.emit(view, output, lambda: tell(f"Backups to {name} {when}."))
 
 
 @operation()
@@ -102,9 +47,16 @@ def run(
     *,
     options: Options,
 ) -> None:
-    """Back up everything now. These backups stay until bob backups rm."""
-    params = {} if expiring else {"manual": True}
-    replace(options, yes=True).run("back-up", chosen(options.cluster, target)[1], params=params)
+    """Back up everything now; these backups stay until bob backups rm. A copy catches up."""
+    from bob.backups import records
+
+    context, target = chosen(options.cluster, target)
+    if records.read_all(context.consul())[target].copy_of:
+        replace(options, yes=True).run("copy-backups", target)
+    else:
+        replace(options, yes=True).run(
+            "back-up", target, params={} if expiring else {"manual": True}
+        )
 
 
 def ls(
@@ -115,20 +67,21 @@ def ls(
 ) -> None:
     """List the newest backup of everything, or all backups of one name."""
     from bob.backups import decide, records
+    from bob.state.routines import in_zone
 
     context, target = chosen(cluster, target)
     index = records.index(context.consul(), target)
-    damaged = records.read_all(context.consul())[target].damaged
+    status = records.read_all(context.consul())[target]
     newest = sorted((each[-1] for each in index.history.values()), key=lambda b: (b.kind, b.name))
     found = decide.named(index.backups, name) if name else newest
-    rows = [_row(each) | {"damaged": each.id in damaged} for each in found]
+    rows = [_row(each) | {"damaged": each.id in status.damaged} for each in found]
     cells = (
         (
-            row["kind"], row["name"], row["time"], console.size(row["size"]),
+            row["kind"], row["name"], in_zone(backup.time, status.zone), console.size(row["size"]),
             console.size(row["read"]),
             ", ".join(note for key, note in NOTES.items() if row[key]), row["id"],
         )
-        for row in rows
+        for backup, row in zip(found, rows, strict=True)
     )  # fmt: skip
     drawn = table(("KIND", "NAME", "TIME", "SIZE", "READ", "NOTES", "ID"), cells)
     view = {"schema": "bob/backups/1", "target": target, "backups": rows}
@@ -138,7 +91,8 @@ def ls(
 
 
 def _row(backup: Backup) -> dict[str, Any]:
-    return backup.model_dump(exclude={"format", "parts", "scheduled", "run", "drill"}) | {
+    hidden = {"format", "parts", "scheduled", "run", "drill", "repositories"}
+    return backup.model_dump(exclude=hidden) | {
         "excluded": [each.source for each in backup.excluded],
         "time": timestamp(backup.time),
         "size": sum(each.size for each in backup.parts),

@@ -1,14 +1,17 @@
-"""The settings and last results of work that the robot does on a schedule. Times are UTC."""
+"""The settings and last results of work that the robot does on a schedule."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
+from datetime import UTC, datetime, tzinfo
 from typing import Any, Self
+from zoneinfo import ZoneInfo
 
 from pydantic import BaseModel, ConfigDict
 
 from bob.clients.consul import Consul, KvEntry
+from bob.durations import timestamp
 from bob.errors import UsageError
 from bob.keys import ROUTINES
 from bob.state.cluster_records import ClusterRecords
@@ -51,18 +54,42 @@ def parse_offset(text: str, period: int) -> int:
     days = [n for n, day in enumerate(WEEKDAYS) if found and day.startswith(found[1] or "sun")]
     if not found or not days or (found[1] and period != WEEK):
         example = "'sun 02:00'" if period == WEEK else "02:00"
-        raise UsageError(f"{text!r} is not a valid time", cure=f"Write it like {example}, in UTC.")
+        raise UsageError(f"{text!r} is not a valid time", cure=f"Write it like {example}.")
     return (days[0] * DAY + int(found[2]) * HOUR + int(found[3]) * 60) % period
 
 
-def describe(period: int, offset: int) -> str:
+def time_zone(name: str) -> tzinfo:
+    """Look up a zone like Europe/Berlin. An empty or unknown name gives UTC."""
+    try:
+        return ZoneInfo(name) if name else UTC
+    except (KeyError, ValueError, OSError):
+        return UTC
+
+
+def in_zone(unix: float, zone: str) -> str:
+    """Write a Unix time like 2026-01-31 14:30:00+01:00, or for UTC as `timestamp` does."""
+    local = datetime.fromtimestamp(int(unix), time_zone(zone))
+    return local.isoformat(" ") if zone else timestamp(unix)
+
+
+def describe(period: int, offset: int, zone: str = "") -> str:
     """Like "every day at 02:00 UTC"."""
     if period == HOUR:
         return f"every hour at minute {offset // 60}"
     day = WEEKDAYS[offset // DAY].title() if period == WEEK else "day"
-    return f"every {day} at {offset % DAY // HOUR:02}:{offset % HOUR // 60:02} UTC"
+    return f"every {day} at {offset % DAY // HOUR:02}:{offset % HOUR // 60:02} {zone or 'UTC'}"
 
 
-def last_due(now: float, period: int, offset: int) -> int:
-    """The latest scheduled time up to `now`."""
-    return int(now) - (int(now) - offset) % period
+def last_due(now: float, period: int, offset: int, zone: str = "") -> int:
+    """Return the latest scheduled time up to `now`, by the clocks of a time zone.
+
+    A time that a change of the clocks skips is due an hour later; one that it repeats, once.
+    """
+    local = datetime.fromtimestamp(int(now), time_zone(zone))
+    wall = int(local.replace(tzinfo=UTC).timestamp())
+    since = (wall - offset) % period
+    if period <= HOUR:
+        return int(now) - since
+    walls = (datetime.fromtimestamp(wall - since - n * period, UTC) for n in (-1, 0, 1))
+    times = (int(each.replace(tzinfo=local.tzinfo).timestamp()) for each in walls)
+    return next(each for each in times if each <= now)

@@ -15,6 +15,7 @@ access: {}
 port_ranges:
   - {ports: 4789, protocol: udp, title: VXLAN}
   - {ports: 5900-6299, title: VNC consoles}
+  - {ports: 10809, title: "NBD with TLS, while a local disk is backed up or restored"}
   - {ports: 16514, title: libvirt}
   - {ports: 49152-49215, title: live migration}
 certificates:

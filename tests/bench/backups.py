@@ -1,33 +1,53 @@
-"""Backups of random data from a Ceph in memory to a directory. Arguments: sizes in GB."""
+"""Backups of random data from a Ceph in memory to a directory. Arguments: disk, vms, history."""
 
 from __future__ import annotations
 
+import hashlib
+import json
+import multiprocessing
 import os
 import random
+import re
 import resource
 import struct
 import subprocess
 import sys
 import time
+import uuid
+import zlib
+from base64 import b64decode
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from bob.backups import restic
-from bob.backups.catalog import Backup
+from pydantic import TypeAdapter
+from ulid import ULID
+
+from bob.backups import pool, removal, restic
+from bob.backups.catalog import Backup, Part
+from bob.backups.index import Index, InMemory
 from bob.backups.processes import Runner
 from bob.backups.rbd import Rbd, snapshot_name
+from bob.backups.records import Status
+from bob.backups.repositories import Repositories
+from bob.backups.retention import Rules
 from bob.backups.store import Store
 from bob.backups.target import Target
 from bob.operations.record import new_id
-from tests.contract.computeha.small_ceph import SmallCeph
+from tests.contract.backups.disks import master_key, rbd_of, running_ceph, sealed
 
 IMAGE, BLOCK = "vms/disk", 64 * 1024
+HISTORY = TypeAdapter(list[Backup])
+LAYOUTS = {
+    "empty": [], "3,000 snapshots": [20], "30,000 snapshots": [25] * 8,
+    "30,000 in one repository, from an older Bob": [200],
+}  # fmt: skip
 
 
-def write(rbd, offsets, size):
-    argv = "rbd", "import-diff", "--no-progress", "-", IMAGE
+def write(rbd, offsets, size, image=IMAGE):
+    argv = "rbd", "import-diff", "--no-progress", "-", image
     with subprocess.Popen(argv, stdin=subprocess.PIPE, env=rbd.environment) as process:
         process.stdin.write(b"rbd diff v1\n")
         for offset in offsets:
@@ -69,16 +89,22 @@ def stored(target):
     return sum(each.stat().st_size for each in Path(target.url).glob("data/*/*"))
 
 
-def measure(rbd, gigabytes):
+def plainly(rbd, images):
+    """Seconds for `rbd export` into restic, one image after another."""
+    with new_target() as target:
+        login = {"RESTIC_REPOSITORY": target.url, "RESTIC_PASSWORD": target.key}
+        began = time.monotonic()
+        for image in images:
+            plain = f"rbd export --no-progress {image} - | restic -q --no-cache backup --stdin"
+            subprocess.run(["sh", "-c", plain], env=rbd.environment | login, check=True)
+        return time.monotonic() - began
+
+
+def one_disk(rbd, gigabytes):
     size = gigabytes * 2**30
     rbd.do("create", f"--size={gigabytes}G", IMAGE)
     write(rbd, range(0, size, 2**22), 2**22)
-    with new_target() as target:
-        plain = f"rbd export --no-progress {IMAGE} - | restic -q --no-cache backup --stdin"
-        login = {"RESTIC_REPOSITORY": target.url, "RESTIC_PASSWORD": target.key}
-        began = time.monotonic()
-        subprocess.run(["sh", "-c", plain], env=rbd.environment | login, check=True)
-        reference = time.monotonic() - began
+    reference = plainly(rbd, [IMAGE])
     with new_target() as target, ProcessPoolExecutor(1) as fresh:
         full, check, _, memory = fresh.submit(back_up, rbd.environment, target).result()
         before = stored(target)
@@ -95,17 +121,123 @@ def measure(rbd, gigabytes):
     rbd.remove(IMAGE)
 
 
+@contextmanager
+def whole(rbd, target, index):
+    """As the robot opens a target, with a cache that outlasts it."""
+    with restic.opened(target, Runner(), Path(target.url, "cache")) as repository:
+        yield Repositories(Store("bench", repository, rbd), index)
+
+
+def save(target, image):
+    backup = Backup(id=new_id(), kind="vm", subject=image.partition("/")[2], name="bench")
+    with target.writing(backup, 0, (backup.subject,)) as store:
+        store.rbd.do("snap", "create", f"{image}@{snapshot_name('bench', backup.id)}")
+        target.add(store.save(backup, [image], {}))
+
+
+def four_vms(rbd, gigabytes=1):
+    images = [f"vms/vm{number}" for number in range(4)]
+    for each in images:
+        rbd.do("create", f"--size={gigabytes}G", each)
+        write(rbd, range(0, gigabytes * 2**30, 2**22), 2**22, each)
+    reference, cpu = plainly(rbd, images), os.times()
+    with new_target() as place, whole(rbd, place, InMemory()) as target:
+        began = time.monotonic()
+        assert pool.each(partial(save, target), images, Status().parallel) == []
+        took, after = time.monotonic() - began, os.times()
+    print(
+        f"4 VMs of {gigabytes} GB: rbd export into restic {reference:.1f} s, Bob with read-back "
+        f"{took:.1f} s, speed {reference / took:.2f} (goal 0.8); CPU seconds: Bob "
+        f"{sum(after[:2]) - sum(cpu[:2]):.1f}, rbd and restic "
+        f"{sum(after[2:4]) - sum(cpu[2:4]):.1f}",
+        flush=True,
+    )
+    for each in images:
+        rbd.remove(each)
+
+
+class Packed(Index):
+    """Compressed like the index in Consul, which also sends all of it for a listing."""
+
+    def __init__(self):
+        self.values = {}
+
+    def history(self, subject):
+        packed = self.values.get(subject)
+        return HISTORY.validate_json(zlib.decompress(packed)) if packed else []
+
+    def histories(self):
+        return filter(None, map(self.history, list(self.values)))
+
+    def put(self, subject, history):
+        self.values[subject] = zlib.compress(HISTORY.dump_json(list(history)))
+
+
+def fill(repository, number, vms):
+    """Write the snapshots of `vms` VMs, each with 50 daily backups of two disks, without data."""
+    master = json.loads(master_key(repository))
+    key = b"".join(map(b64decode, (master["encrypt"], master["mac"]["k"], master["mac"]["r"])))
+    for subject in (str(uuid.uuid4()) for _ in range(vms)):
+        for day in range(50):
+            ident = str(ULID.from_timestamp(time.time() - day * 86400.0))
+            parts = [Part(source=f"vms/{subject}_{n}", version=ident, size=1) for n in range(2)]
+            backup = Backup(
+                id=ident, kind="vm", subject=subject, name="vm", parts=parts, repository=number
+            )
+            for name, tags in ((backup.manifest, [backup.tag]), *((p.stream, []) for p in parts)):
+                fields = {"paths": [f"/{name}"], "tags": tags, "hostname": restic.HOST}
+                snapshot = {"time": "2026-01-01T00:00:00Z", "tree": "0" * 64, **fields}
+                file = sealed(key, json.dumps(snapshot).encode())
+                place = Path(repository.target.url, "snapshots", hashlib.sha256(file).hexdigest())
+                place.write_bytes(file)
+
+
+def night(environment, place, index):
+    """The best of three unchanged backups, and the peak MB of a run that also lists everything."""
+    with whole(Rbd(Runner(), environment), place, index) as target:
+        seconds = []
+        for _ in range(3):
+            began = time.monotonic()
+            save(Repositories(target.first, index), IMAGE)
+            seconds.append(time.monotonic() - began)
+        list(removal.expired(target, Rules({"d": 7}), target.refresh()))
+    status = Path("/proc/self/status").read_text()
+    return min(seconds), int(re.search(r"VmHWM:\s*(\d+)", status)[1]) / 1024
+
+
+def history(rbd):
+    rbd.do("create", "--size=64M", IMAGE)
+    write(rbd, [0], 2**22)
+    found = {}
+    for title, layout in LAYOUTS.items():
+        index, spawn = Packed(), multiprocessing.get_context("spawn")
+        with new_target() as place, whole(rbd, place, index) as target:
+            save(target, IMAGE)
+            for number, vms in enumerate(layout, start=1):
+                target.ensure(number)
+                fill(target.store(number).repository, number, vms)
+            target.refresh()
+            with ProcessPoolExecutor(1, spawn) as fresh:
+                found[title] = fresh.submit(night, rbd.environment, place, index).result()
+        seconds, memory = found[title]
+        print(
+            f"an unchanged VM, {title}: {seconds:.1f} s, {seconds / found['empty'][0]:.2f} of the "
+            f"empty target's time (goal 2); {memory:.0f} MB of memory",
+            flush=True,
+        )
+    rbd.remove(IMAGE)
+
+
+def disk(rbd):
+    for gigabytes in (1, 10):
+        one_disk(rbd, gigabytes)
+
+
 def main():
-    with TemporaryDirectory() as home:
-        ceph = SmallCeph(Path(home), "127.44.0.3")
-        try:
-            ceph.start()
-            for gigabytes in map(int, sys.argv[1:] or (1, 10)):
-                measure(
-                    Rbd(Runner(), ceph.environment | {"CEPH_CONF": str(ceph.config)}), gigabytes
-                )
-        finally:
-            ceph.stop()
+    with TemporaryDirectory() as home, running_ceph(Path(home), "127.44.0.3") as ceph:
+        known = {"disk": disk, "vms": four_vms, "history": history}
+        for name in sys.argv[1:] or known:
+            known[name](rbd_of(ceph))
 
 
 if __name__ == "__main__":

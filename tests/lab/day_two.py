@@ -5,22 +5,30 @@ from __future__ import annotations
 import shutil
 from contextlib import contextmanager
 
+import yaml
+
 import bob.sandbox
 from bob.clients.consul.kv import leader_of
 from bob.keys import LEADER_KEY
 from bob.operations.record import ConsulStore
 from tests import sftp
 from tests.bastion import make_key
+from tests.lab.clouds import BUILD_SECONDS
 from tests.lab.end_state import consul
 from tests.lab.harness import LONG, await_true
 
+CLOUD_IMAGES = (
+    "cinder", "compute", "glance", "keystone", "mariadb", "neutron", "nova", "placement",
+    "rabbitmq",
+)  # fmt: skip
+
 
 @contextmanager
-def outside(lab, directory):
+def outside(lab, directory, *flags):
     """The URL and options of an SFTP target that outlives the sandbox."""
     login = directory / "login"
     with sftp.serving(
-        lab.sandbox.layout.machine_address, login if login.exists() else make_key(login)
+        lab.sandbox.layout.machine_address, login if login.exists() else make_key(login), *flags
     ) as url:
         yield f"{url}{directory}/repository", f"--sftp-key={login}", f"--key-file={directory}/key"
 
@@ -42,6 +50,33 @@ def lose_everything(lab):
     bob.sandbox.down(old.name)
     shutil.rmtree(lab.folder, ignore_errors=True)
     assert bob.sandbox.up(old.name, len(old.nodes), equipment=old.equipment).layout == old.layout
+
+
+def init_one_host(cloud, file, *, ceph=True):
+    """A cluster of the sandbox's first host, as `bob init` proposes it."""
+    sandbox = cloud.lab.sandbox
+    first = f"root@{sandbox.node('n1').addresses['mgmt']}"
+    login = ("--key", str(sandbox.layout.ssh_key), "--file", str(file))
+    cloud.lab.bob("init", first, *login, "--cluster", sandbox.name, "--yes")
+    if not ceph:
+        inventory = yaml.safe_load(file.read_text())
+        inventory["nodes"][0]["disks"] = []
+        file.write_text(yaml.safe_dump(inventory))
+        cloud.lab.patiently("apply", "-f", str(file), "--yes")
+
+
+def one_host_cloud(cloud, file, *, ceph=True):
+    cloud.lab.bob("images", "build", *CLOUD_IMAGES, seconds=BUILD_SECONDS)
+    cloud.lab.bob("images", "push", *CLOUD_IMAGES, "--sandbox", cloud.lab.sandbox.name)
+    init_one_host(cloud, file, ceph=ceph)
+    cloud.bob("deploy", "cloud", "--reduced", "--yes", seconds=2 * BUILD_SECONDS)
+    return cloud
+
+
+def install_kernel(lab, host):
+    """libguestfs boots the host's kernel, and emulated hosts have none."""
+    kernel = "INITRD=No apt-get install -qy --no-install-recommends linux-image-cloud-amd64"
+    lab.on(host, f"apt-get update -q && {kernel}")
 
 
 def hosts(lab):

@@ -73,11 +73,11 @@ def run(cloud: Cloud, *words: str, text: str = "") -> subprocess.CompletedProces
     )  # fmt: skip
 
 
-def inside(cloud: Cloud, name: str, command: str) -> list[str]:
+def inside(cloud: Cloud, name: str, command: str, *options: str) -> list[str]:
     """The words that it prints, once the guest has booted."""
 
     def printed():
-        done = run(cloud, "vm", "ssh", name, "--", command)
+        done = run(cloud, "vm", "ssh", name, *options, "--", command)
         assert done.returncode in (0, 255), done.stderr
         return done if done.returncode == 0 else None
 

@@ -22,7 +22,8 @@ for each in $(cat /modules); do
 done
 mount /dev/vda1 /root
 until mount -r /dev/sr0 /cd; do sleep 0.2; done
-grep -o 'ssh-ed25519 [A-Za-z0-9+/=]*' /cd/openstack/latest/meta_data.json >/etc/ssh/keys
+grep -o 'ssh-ed25519 [A-Za-z0-9+/=]*' /cd/openstack/latest/meta_data.json >>/root/.keys
+cp /root/.keys /etc/ssh/keys
 umount /cd
 printf '#!/bin/sh\nsync; poweroff -f' >/etc/acpi/PWRF/00000080
 printf '#!/bin/sh\n[ $1 = bound ] || exit 0

@@ -6,6 +6,7 @@ import pytest
 import yaml
 
 from bob.cloud import room
+from tests.lab import day_two
 from tests.lab.clouds import BUILD_SECONDS, Cloud, new_key, said
 from tests.lab.harness import LONG, Lab, await_true
 
@@ -19,14 +20,11 @@ BOOTED = "cat /proc/sys/kernel/random/boot_id"
 
 
 def start_with_one_host(cloud, file):
-    sandbox = cloud.lab.sandbox
-    first = f"root@{sandbox.node('n1').addresses['mgmt']}"
-    login = ("--key", str(sandbox.layout.ssh_key), "--file", str(file))
-    cloud.lab.bob("init", first, *login, "--cluster", sandbox.name, "--yes")
+    day_two.init_one_host(cloud, file, ceph=False)
     cloud.bob("deploy", "cloud", "--yes", seconds=2 * BUILD_SECONDS)
 
 
-def grow(cloud, file):
+def add_hosts(cloud, file):
     inventory = yaml.safe_load(file.read_text())
     for node in yaml.safe_load(cloud.lab.inventory.read_text())["nodes"][1:]:
         addresses = {name: node["addresses"][name] for name in inventory["networks"]}
@@ -34,7 +32,13 @@ def grow(cloud, file):
         inventory["nodes"].append({**inventory["nodes"][0], **own, "addresses": addresses})
     file.write_text(yaml.safe_dump(inventory))
     cloud.bob("add-node", "n2", "n3", "-f", str(file), "--yes")
+    return inventory
+
+
+def grow(cloud, file):
+    inventory = add_hosts(cloud, file)
     del inventory["single_server"]
+    inventory["nodes"][0]["disks"] = ["empty"]
     file.write_text(yaml.safe_dump(inventory | {"compute_ha": {}}))
     cloud.lab.patiently("apply", "-f", str(file), "--yes")
     cloud.bob("deploy", "cloud", "--yes", seconds=2 * BUILD_SECONDS)

@@ -1,6 +1,9 @@
 """Act on the VM with the id `vm` on this host. `action` is one of:
 
-snapshot  take the RBD `snapshots` at one instant; result {"frozen": bool}
+snapshot  take the RBD `snapshots` at one instant, and with `local` hold that state of its local
+          disks; result {"frozen": bool}, then also {"running": bool, "local": their names}
+firmware  result {"firmware": its UEFI variables and TPM state}; `domain` is libvirt's name for it
+restore   put such a `firmware` back
 look      result {"agent": whether the guest agent answers, "written": bytes since its start}
 off       cut its power
 """
@@ -13,6 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from typing import Any
 
+from bob.agent import firmware, local_disks
 from bob.agent.guests import Guest
 from bob.agent.machine import Ran
 from bob.agent.work import Work
@@ -29,7 +33,12 @@ def run(work: Work) -> dict[str, Any]:
     guest = Guest(work.machine, work.args["vm"])
     match work.args["action"]:
         case "snapshot":
-            return {"frozen": _snapshot(work, guest)}
+            return _snapshot(work, guest)
+        case "firmware":
+            return {"firmware": firmware.read(guest, work.args["domain"])}
+        case "restore":
+            firmware.write(guest, work.args["domain"], work.args["firmware"])
+            return {}
         case "off":
             guest.virsh("destroy")
             return {}
@@ -52,30 +61,34 @@ def _frozen(guest: Guest) -> Iterator[bool]:
         raise Temporary("another snapshot of the VM is in progress") from None
 
 
-def _snapshot(work: Work, guest: Guest) -> bool:
-    """Take the snapshots; return whether the file systems were frozen.
+def _snapshot(work: Work, guest: Guest) -> dict[str, Any]:
+    """Take the snapshots.
 
     A freeze does not cover raw devices, so a guest with several disks is paused too. After a crash
     of this daemon the task runs again, and so resumes the guest.
     """
     snapshots = work.names("snapshots")
-    several = sum(".config@" not in each for each in snapshots) > 1
     if (state := guest.virsh("domstate")).code:
         raise Temporary(f"the VM is not on this host: {state.output}")
     if state.output == "paused":
         guest.virsh("resume")
     running = state.output != "shut off"
+    local = local_disks.of(guest) if work.args.get("local") else []
+    several = sum(".config@" not in each for each in snapshots) + bool(local) > 1
     with ExitStack() as undo:
         frozen = running and guest.ask_agent("ping", 5) and undo.enter_context(_frozen(guest))
         if several and running:
             undo.callback(guest.virsh, "resume")
             if (paused := guest.virsh("suspend")).code:
                 raise Temporary(f"cannot pause the VM: {paused.output}")
-        with ThreadPoolExecutor(len(snapshots)) as pool:
+        if local and running:
+            local_disks.hold_state(guest, local)
+        with ThreadPoolExecutor(len(snapshots) or 1) as pool:
             results = list(pool.map(lambda each: _create(work, each), snapshots))
     if failed := [each.output for each in results if each.code]:
         raise Temporary(failed[0].splitlines()[-1])
-    return frozen
+    held = {"running": running, "local": [each.name for each in local]} if local else {}
+    return {"frozen": frozen, **held}
 
 
 def _create(work: Work, snapshot: str) -> Ran:

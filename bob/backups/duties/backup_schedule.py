@@ -1,4 +1,4 @@
-"""Requests the backups and drills that are due, and reports on them."""
+"""Requests the backups, copies, drills and verifications that are due, and reports on them."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from bob.backups import decide, records
 from bob.monitoring import documents
 from bob.operations.duty import Action, Do, Memory, Submit
-from bob.operations.record import Request
 from bob.operations.step import LeaderContext
 from bob.state.view import RECOVERY, ClusterView
 from healthcheck.findings import Finding, Level
@@ -28,7 +27,9 @@ class BackupSchedule:
         actions: list[Action] = []
         targets = records.statuses(view.routines)
         found = [f for name, s in targets.items() for f in decide.findings(name, s, view.now)]
-        found += [NO_TARGET] if "compute" in view.services and not targets else []
+        found += [each for name in targets for each in decide.copy_findings(name, targets)]
+        is_backed_up = any(not each.read_only for each in targets.values())
+        found += [NO_TARGET] if "compute" in view.services and not is_backed_up else []
 
         def report(context: LeaderContext) -> None:
             documents.report(context.consul, "backups", *found)
@@ -38,14 +39,10 @@ class BackupSchedule:
             actions.append(Do("report on the backups", report))
         if RECOVERY in view.routines or WAITS_FOR & view.held.keys():
             return actions
-        if any(records.scope(name) in view.held for name in targets):
-            return actions  # one at a time, so that the limit holds
-        for name, status in targets.items():
-            if due := decide.backup_due(status, view.now):
-                return [*actions, Submit(Request("back-up", name, {"due": due}), "it is due")]
-            if decide.drill_due(status, view.now):
-                return [*actions, Submit(Request("drill", name), "a test restore is due")]
-        return actions
+        due = (
+            each for name in targets for each in decide.work_due(name, targets, view.held, view.now)
+        )
+        return [*actions, *(Submit(each, "it is due") for each in due)]
 
 
 DUTY = BackupSchedule()

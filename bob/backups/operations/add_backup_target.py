@@ -5,7 +5,8 @@ from __future__ import annotations
 import shutil
 import time
 
-from bob.backups import cloud_state, records, steps
+from bob.backups import cloud_state, records, schedule, steps
+from bob.backups.append_only import refuses_deletes
 from bob.backups.catalog import CLOUD
 from bob.backups.steps import OnTarget, StoreStep
 from bob.backups.store import Store
@@ -29,26 +30,35 @@ def forget(context: OperationContext) -> None:
 
 
 class Open(StoreStep):
-    """Only this step creates a repository, so no backup ever goes to an empty mount point."""
+    """Only this step creates a first repository, so no backup goes to an empty mount point."""
 
     name = "open"
     title = "Open the repository, or create it"
     request_left_traces = True
 
     def use(self, context: OperationContext, store: Store) -> None:
-        target = store.repository.target
+        target, params = store.repository.target, context.request.params
+        read_only = bool(params.get("read_only"))
         if not target.scheme:
             self._on_all_servers(context, target.url)
-        store.repository.ensure()
+        store.repository.probe() if read_only else store.repository.ensure()
         if not target.scheme:
             self._on_all_servers(context, f"{target.url}/config")
-        for each in store.catalog.backups:
+        (whole := steps.repositories(context, store)).refresh()
+        for each in () if read_only else records.newest(context.consul, store.name):
             if each.kind == CLOUD and each.subject != cloud_state.cluster_id():
-                raise Permanent(f"it has the backups of another cluster, {each.name}")
+                other = f"it has the backups of another cluster, {each.name}"
+                raise Permanent(f"{other}; to restore them here, add --read-only")
         pinned = store.repository.pinned()
         context.records.put(BACKUP_TARGETS + store.name, pinned.model_dump_json())
-        records.update(context.records, store.name, url=target.url, since=time.time())
-        steps.publish(context, store)
+        is_safe = not read_only and refuses_deletes(target)
+        fields: dict[str, object] = {"read_only": read_only, "append_only": is_safe}
+        if name := params.get("copy_of"):
+            source, period = steps.status_of(context.about(name)), schedule.verification(target.url)
+            fields |= {"copy_of": name, "zone": source.zone, "verify_period": period}
+            records.update(context.records, name, changed=time.time())  # the first copy is due
+        records.update(context.records, store.name, url=target.url, since=time.time(), **fields)
+        steps.summarize(context, whole)
 
     def _on_all_servers(self, context: OperationContext, path: str) -> None:
         view = context.view()
@@ -61,12 +71,16 @@ class Open(StoreStep):
 
 
 class AddTarget(OnTarget):
-    """Parameter: its `url`."""
+    """Parameters: its `url`, whether it is `read_only`, and the target that it is a `copy_of`."""
 
     name = "add-backup-target"
 
     def check(self, request: Request, view: ClusterView) -> None:
-        for name, known in records.statuses(view.routines).items():
+        targets = records.statuses(view.routines)
+        own = [name for name, each in targets.items() if not (each.read_only or each.copy_of)]
+        if (source := request.params.get("copy_of")) and source not in own:
+            raise UsageError(f"there is no target {source} that takes this cloud's backups")
+        for name, known in targets.items():
             if name == request.target or known.url == request.params["url"]:
                 raise UsageError(
                     f"the backup target {name} already exists, at {known.url}",

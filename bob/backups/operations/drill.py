@@ -6,8 +6,17 @@ import time
 
 from bob.backups import decide, records, steps
 from bob.backups.catalog import Backup, time_of
-from bob.backups.restoring import TASK_SECONDS, Create, Fetch, Start, Stop, Swap, server_of
-from bob.backups.steps import OnTarget
+from bob.backups.restoring import (
+    TASK_SECONDS,
+    Create,
+    Fetch,
+    Start,
+    Stop,
+    Swap,
+    remove_copies,
+    server_of,
+)
+from bob.backups.steps import Shared
 from bob.backups.store import Store
 from bob.backups.subjects import HOST
 from bob.backups.taking import GUEST
@@ -16,6 +25,7 @@ from bob.operations.once import Once, note, recall, run_task
 from bob.operations.record import ROBOT, Request
 from bob.operations.step import OperationContext, Step
 from bob.projects.api import Api
+from bob.state.view import ClusterView
 from bob.waiting import Deadline, wait_for
 from computeha.evacuation.nova import host_name
 
@@ -45,7 +55,8 @@ class Choose(Fetch):
             return super().chosen(context, store)
         if noted := recall(context, "backup"):
             return Backup.model_validate(noted)
-        if not (found := decide.next_drill(store.catalog, steps.status_of(context))):
+        newest = records.latest(context.consul, context.target)
+        if not (found := decide.next_drill(newest, steps.status_of(context))):
             raise Permanent("no VM has a backup yet, or all have drill=off")
         records.update(context.records, context.target, drill_subject=found.subject)
         return found
@@ -100,16 +111,19 @@ class Delete(Once):
     title = "Delete the VM"
 
     def run(self, context: OperationContext, deadline: Deadline) -> None:
-        steps.remove_scratch(context)
+        remove_copies(context)
         Create().undo(context, deadline)
         for work in (decide.DRILL, decide.RESTORE):
             records.report(context.records, context.target, work, "")
 
 
-class Drill(OnTarget):
+class Drill(Shared):
     """See the module."""
 
     name = "drill"
+
+    def scopes(self, request: Request, view: ClusterView) -> tuple[str, ...]:
+        return (records.scope(request.target, decide.DRILL),)
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
         return (Choose(), Create(), Stop(), Swap(), Start(), AwaitBoot(), Delete())

@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
-from bob.backups import records, steps
+import tempfile
+
+from bob.backups import records, steps, usage
+from bob.backups.restic import Damaged
+from bob.backups.steps import StoreStep
+from bob.backups.store import Store
 from bob.keys import ROUTINES
 from bob.operations.kind import Kind
 from bob.operations.once import Once
@@ -23,6 +28,25 @@ class AwaitCloud(Once):
     def run(self, context: OperationContext, deadline: Deadline) -> None:
         context.records.put(ROUTINES + RECOVERY, "{}")
         await_health(context, deadline)
+
+
+class RestoreUsage(StoreStep):
+    """From the cluster's `backup`. Damage there is reported, and does not stop the recovery."""
+
+    name = "usage"
+    title = "Restore the usage records"
+
+    def use(self, context: OperationContext, store: Store) -> None:
+        (target := steps.repositories(context, store)).refresh()
+        backup = target.find(context.request.params["backup"])
+        for part in (each for each in backup.parts if each.source == usage.PART):
+            with target.reading(backup) as its, tempfile.TemporaryFile() as file:
+                try:
+                    its.fetch(part, file)
+                except Damaged:
+                    steps.mark_damaged(context, [backup.id])
+                else:
+                    usage.load(context, file)
 
 
 class Finish(Once):
@@ -50,7 +74,7 @@ class FinishRecovery(Kind):
         return (records.scope(request.target),)
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
-        return (AwaitCloud(), Finish())
+        return (AwaitCloud(), *[RestoreUsage()] * ("backup" in request.params), Finish())
 
 
 KIND = FinishRecovery()

@@ -10,19 +10,23 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from functools import partial
 
-from bob.backups import decide, records, steps
-from bob.backups.catalog import Backup
+from bob.backups import decide, pool, records, steps
+from bob.backups.catalog import VM, Backup
+from bob.backups.repositories import Repositories
 from bob.backups.restic import Damaged
-from bob.backups.restoring import fetch_or_mark
+from bob.backups.restoring import fetch_or_mark, restore_firmware
 from bob.backups.steps import StoreStep
 from bob.backups.store import GLANCE_POOL, GLANCE_SNAPSHOT, Store
+from bob.backups.subjects import HOST
 from bob.durations import timestamp
 from bob.errors import PreflightRefused
 from bob.operations.kind import Kind
 from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
 from bob.state.view import ClusterView
+from bob.storage.placement import POOLS
 from bob.waiting import Deadline
+from computeha.evacuation.nova import host_name
 
 
 class RestoreDisks(StoreStep):
@@ -32,34 +36,47 @@ class RestoreDisks(StoreStep):
     title = "Restore the disks of VMs, the volumes and the images"
 
     def use(self, context: OperationContext, store: Store) -> None:
-        steps.publish(context, store)
-        cloud = store.catalog.find(context.request.params["backup"])
-        params, names = context.request.params, store.description(cloud)["subjects"]
+        target, params = steps.repositories(context, store), context.request.params
+        target.refresh()
+        cloud = target.find(params["backup"])
+        with target.reading(cloud) as its:
+            names = its.description(cloud)["subjects"]
         skipped, first = params.get("skip", []), params.get("first", [])
         wanted = {
-            each: decide.for_recovery(store.catalog.history.get(each, ()), cloud, params["until"])
+            each: decide.for_recovery(target.index.history(each), cloud, params["until"])
             for each in (*first, *names)
             if each not in skipped
         }
         if not params.get("tight"):
             _check_space(context, store, [known[0] for known in wanted.values() if known])
-        losses = [f"{names[each]} was skipped" for each in skipped]
-        for number, (subject, backups) in enumerate(wanted.items(), start=1):
-            context.say(f"restoring {names[subject]} ({number} of {len(wanted)})")
-            losses += self._restore(context, store, backups, names[subject])
+        losses, order = [f"{names[each]} was skipped" for each in skipped], list(wanted)
+
+        def restore(subject: str) -> None:
+            context.say(f"restoring {names[subject]} ({order.index(subject) + 1} of {len(order)})")
+            losses.extend(list(self._restore(context, target, wanted[subject], names[subject])))
+
+        for _, error in pool.each(restore, order, steps.status_of(context).parallel):
+            raise error
+        steps.summarize(context, target)
         records.report(context.records, store.name, decide.RESTORE, "; ".join(losses))
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
         steps.remove_scratch(context)
 
     def _restore(
-        self, context: OperationContext, store: Store, backups: Sequence[Backup], name: str
+        self, context: OperationContext, target: Repositories, backups: Sequence[Backup], name: str
     ) -> Iterator[str]:
         for backup in backups:
             try:
-                fetch_or_mark(context, backup, partial(self._all_or_none, context, store, backup))
+                with target.reading(backup) as store:
+                    fetch_or_mark(
+                        context, backup, partial(self._all_or_none, context, store, backup)
+                    )
             except Damaged:
-                steps.remove_scratch(context)
+                for pool_name in POOLS:
+                    for image in target.first.rbd.images(pool_name):
+                        if image.startswith(steps.scratch(context, pool_name, backup.id)):
+                            target.first.rbd.remove(image)
                 yield f"the backup of {name} from {timestamp(backup.time)} is damaged"
             else:
                 return
@@ -74,6 +91,10 @@ class RestoreDisks(StoreStep):
         }
         for part, image in missing.items():
             steps.stage(context, store, part, image)
+        if backup.kind == VM:
+            server = (description := store.description(backup))["server"]
+            if host_name(server[HOST]) in context.view().specs:  # it may have been removed since
+                restore_firmware(context, server, description)
         for part, image in missing.items():
             store.rbd.do("rename", image, part.source)
         for part in backup.excluded:  # the VM would not start without it
@@ -88,7 +109,7 @@ class RestoreDisks(StoreStep):
 
 def _check_space(context: OperationContext, store: Store, backups: Sequence[Backup]) -> None:
     """Clones come back as full copies, so the same hardware may be too small."""
-    there = {image for pool in ("vms", "volumes", "images") for image in store.rbd.images(pool)}
+    there = {image for name in POOLS for image in store.rbd.images(name)}
     parts = (part for each in backups for part in each.parts if part.source not in there)
     needed = sum(min(each.length, each.size) for each in parts)
     if needed and needed > (free := steps.free_bytes(context)):

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from bob.backups import steps
 from bob.backups.operations.add_backup_target import forget
-from bob.backups.steps import OnTarget
+from bob.backups.steps import Alone
 from bob.keys import BACKUP_TARGETS
 from bob.operations.once import Once
 from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
-from bob.state.view import ClusterView
 from bob.waiting import Deadline
 
 
@@ -26,14 +25,10 @@ class Forget(Once):
         forget(context)
 
 
-class RemoveTarget(OnTarget):
+class RemoveTarget(Alone):
     """See the module."""
 
     name = "remove-backup-target"
-
-    def check(self, request: Request, view: ClusterView) -> None:
-        super().check(request, view)
-        steps.refuse_during_restore(view)
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
         return (Forget(),)

@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from contextlib import suppress
-
-from bob.backups import pruning, steps
-from bob.backups.catalog import Backup
-from bob.backups.steps import OnTarget, StoreStep
+from bob.backups import records, removal, steps
+from bob.backups.steps import Alone, StoreStep
 from bob.backups.store import Store
-from bob.errors import Permanent
+from bob.errors import UsageError
 from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
 from bob.state.view import ClusterView
@@ -22,30 +18,26 @@ class Remove(StoreStep):
     title = "Delete the backups, and free their space"
 
     def use(self, context: OperationContext, store: Store) -> None:
-        store.repository.unlock()
-        chosen = [b for b in store.catalog.backups if b.id in context.request.params["ids"]]
+        target = steps.repositories(context, store)
         try:
-            with pruning.removing(context, store):
-                self.remove(context, store, chosen)
-        except Permanent:  # a failed prune has deleted the backups nevertheless
-            with suppress(Permanent):
-                steps.publish(context, store)
-            raise
-        steps.publish(context, store)
-
-    def remove(self, context: OperationContext, store: Store, chosen: Sequence[Backup]) -> None:
-        """It also works on a damaged target."""
-        store.remove(chosen, checked=False)
+            removal.remove(target, {*context.request.params["ids"]})
+        finally:
+            steps.summarize(context, target)
 
 
-class RemoveBackups(OnTarget):
+class RemoveBackups(Alone):
     """See the module."""
 
     name = "remove-backups"
+    writes = True
 
     def check(self, request: Request, view: ClusterView) -> None:
         super().check(request, view)
-        steps.refuse_during_restore(view)
+        if records.statuses(view.routines)[request.target].append_only:
+            raise UsageError(
+                f"the backup target {request.target} is append-only",
+                cure="Run bob backups prune on a machine that may delete there.",
+            )
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
         return (Remove(),)

@@ -2,33 +2,36 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import shutil
+from functools import partial
 
-from bob.backups import decide, records, steps
-from bob.backups.catalog import Backup
-from bob.backups.operations.remove_backups import Remove, RemoveBackups
+from bob.backups import decide, records, removal, steps
+from bob.backups.operations.remove_backups import RemoveBackups
 from bob.backups.restic import Damaged
+from bob.backups.steps import StoreStep
 from bob.backups.store import Store
 from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
 
 
-class Repair(Remove):
+class Repair(StoreStep):
     """Later backups would share the lost data otherwise, and nothing would expire."""
 
     name, work = "repair", decide.VERIFY
-    distrusts_cache = True
     title = "Rebuild the index, and delete the backups that are still damaged"
 
-    def remove(self, context: OperationContext, store: Store, chosen: Sequence[Backup]) -> None:
+    def use(self, context: OperationContext, store: Store) -> None:
+        target, marked = steps.repositories(context, store), {*context.request.params["ids"]}
+        shutil.rmtree(steps.CACHE / store.name, ignore_errors=True)  # it would hide damage
         try:
-            lost = store.repair(chosen)
-            steps.mark_damaged(context, (), clean=[each.id for each in chosen])
-            context.say(f"deleted {len(lost)} backups; {len(chosen) - len(lost)} are intact")
-            store.repository.check()
+            lost = removal.repair(target, marked, partial(steps.mark_damaged, context))
+            steps.mark_damaged(context, (), clean=marked)
+            context.say(f"deleted {len(lost)} backups; {len(marked) - len(lost)} are intact")
         except Damaged as error:
-            cure = error.cure or "Run bob backups verify, then repair again."
+            cure = error.cure or "See bob backups ls, then repair again."
             raise Damaged(f"more is damaged: {error}", cure=cure) from error
+        finally:
+            steps.summarize(context, target)
         records.report(context.records, store.name, self.work, "")
 
 

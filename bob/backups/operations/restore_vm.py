@@ -3,24 +3,44 @@
 from __future__ import annotations
 
 from bob.backups import steps
-from bob.backups.restoring import Create, Fetch, Finish, Start, Stop, Swap, SwapInPlace
+from bob.backups.nbd_diffs import STAGING
+from bob.backups.restoring import Create, Fetch, Finish, Start, Stop, Swap, SwapInPlace, staged
 from bob.backups.steps import OnTarget
-from bob.operations.once import Once, run_task
+from bob.operations.once import Once, recall, run_task
 from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
 from bob.state.view import ClusterView
 from bob.waiting import Deadline
 
+FILES, OPEN_SECONDS = "backup-files", 1200.0  # the task; libguestfs builds its appliance at first
+
 
 class InstallGuestfs(Once):
-    """On the server that `files` names. The command reads the disks there, and deletes them."""
+    """On the server that `files` names."""
 
     name = "guestfs"
     title = "Install libguestfs on one server"
 
     def run(self, context: OperationContext, deadline: Deadline) -> None:
+        server, subject = (context.request.params[key] for key in ("files", "subject"))
+        run_task(context, server, FILES, OPEN_SECONDS, action="prepare", subject=subject)
         names = ["python3-guestfs", "libguestfs-xfs"]
-        run_task(context, context.request.params["files"], "packages", self.timeout, names=names)
+        run_task(context, server, "packages", self.timeout, names=names)
+
+
+class Serve(Once):
+    """The server deletes the disks when it closes the backup."""
+
+    name = "serve"
+    title = "Mount the disks"
+
+    def run(self, context: OperationContext, deadline: Deadline) -> None:
+        params, disks = context.request.params, list(staged(context).values())
+        if recall(context, "host"):
+            disks = [str(STAGING / each.partition("/")[2]) for each in disks]
+        args = {"subject": params["subject"], "backup": params["backup"], "disks": disks}
+        args |= {"action": "open", "operation": context.operation.id}
+        run_task(context, params["files"], FILES, OPEN_SECONDS, **args)
 
 
 class RestoreVm(OnTarget):
@@ -33,7 +53,7 @@ class RestoreVm(OnTarget):
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
         if "files" in request.params:
-            return (InstallGuestfs(), Fetch())
+            return (InstallGuestfs(), Fetch(), Serve())
         if request.params.get("in_place"):
             return (Fetch(), Stop(), SwapInPlace(), Start(), Finish())
         return (Fetch(), Create(), Stop(), Swap(), Start(), Finish())

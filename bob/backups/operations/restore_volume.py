@@ -1,13 +1,13 @@
-"""Restores the `backup` of a volume or an image as a new volume `name`."""
+"""Restores the `backup` of a volume or an image, or one `disk` of a VM, as a new volume `name`."""
 
 from __future__ import annotations
 
-from bob.backups import decide, pruning, records, steps
-from bob.backups.restoring import fetch_or_mark, label
+from bob.backups import decide, records, steps
+from bob.backups.restoring import ORIGIN, choose_disk, fetch_or_mark, label
 from bob.backups.steps import OnTarget, StoreStep
 from bob.backups.store import Store
 from bob.backups.subjects import volume_image
-from bob.errors import Permanent
+from bob.errors import Permanent, UsageError
 from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
 from bob.projects.api import VOLUME, Api, Json
@@ -22,22 +22,33 @@ def _made(context: OperationContext, api: Api) -> list[Json]:
 
 
 class Restore(StoreStep):
-    """In its old project, or else in admin."""
+    """In the `project` of the parameters, in its old one, or else in admin."""
 
     name, work = "restore", decide.RESTORE
     title = "Copy the backup into a new volume"
 
     def use(self, context: OperationContext, store: Store) -> None:
-        pruning.await_end(context)
-        backup, admin = store.catalog.find(context.request.params["backup"]), Api(context)
-        if store.description(backup).get("encrypted"):
-            raise Permanent("an encrypted volume cannot be restored as a new one")
-        (part,), image = backup.parts, steps.scratch(context, "volumes", 0)
-        api = admin.in_project(backup.project) or admin
-        fetch_or_mark(context, backup, lambda: steps.stage(context, store, part, image))
+        params, target = context.request.params, steps.repositories(context, store)
+        backup, image = target.find(params["backup"]), steps.scratch(context, "volumes", 0)
+        with target.reading(backup) as its:
+            described = its.description(backup)
+            part = (
+                choose_disk(backup, described, params["disk"])
+                if "disk" in params
+                else backup.parts[0]
+            )
+            volumes = described["volumes"] if "disk" in params else [described]
+            if any(v.get("encrypted") and volume_image(v) == part.source for v in volumes):
+                raise Permanent("an encrypted volume cannot be restored as a new one")
+            fetch_or_mark(context, backup, lambda: steps.stage(context, its, part, image))
+        api = (admin := Api(context)).in_project(params.get("project", backup.project)) or admin
         if not _made(context, api):
-            new = {"name": context.request.params["name"], "description": label(context)}
-            api.ask(VOLUME, "POST", "/volumes", {"volume": new | {"size": -(-part.size // 2**30)}})
+            new = {
+                "name": params["name"], "description": label(context),
+                "size": -(-part.size // 2**30),
+                "metadata": {ORIGIN: backup.subject} if "project" in params else {},
+            }  # fmt: skip
+            api.ask(VOLUME, "POST", "/volumes", {"volume": new})
         volume = wait_for(
             lambda: [each for each in _made(context, api) if each["status"] != "creating"],
             what="the new volume", deadline=Deadline(600.0, context.clock), interval=1.0,
@@ -62,7 +73,12 @@ class RestoreVolume(OnTarget):
     name = "restore-volume"
 
     def scopes(self, request: Request, view: ClusterView) -> tuple[str, ...]:
-        return (steps.RESTORES + request.params["backup"],)
+        return (steps.RESTORES + request.params.get("subject", request.params["backup"]),)
+
+    def check(self, request: Request, view: ClusterView) -> None:
+        super().check(request, view)
+        if "cinder" not in view.services:
+            raise UsageError("this cloud has no volumes", cure="They need Ceph: bob deploy ceph")
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
         return (Restore(),)

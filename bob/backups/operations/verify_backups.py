@@ -1,13 +1,17 @@
-"""Reads all backups from the target, or those with these `ids`."""
+"""Reads a target's backups: those with these `ids`, those of one `repository`, or all."""
 
 from __future__ import annotations
 
-from bob.backups import decide, records, steps
+import time
+
+from bob.backups import decide, records, steps, verifying
 from bob.backups.restic import Damaged
-from bob.backups.steps import OnTarget, StoreStep
+from bob.backups.steps import Shared, StoreStep
 from bob.backups.store import Store
 from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
+from bob.state.view import ClusterView
+from bob.waiting import Deadline
 
 
 class Verify(StoreStep):
@@ -17,23 +21,40 @@ class Verify(StoreStep):
     distrusts_cache = True
     title = "Read the backups, and compare their checksums"
 
+    def run(self, context: OperationContext, deadline: Deadline) -> None:
+        if context.request.params.get("repository"):
+            records.update(context.records, context.target, verify_attempted=time.time())
+        super().run(context, deadline)
+
     def use(self, context: OperationContext, store: Store) -> None:
-        ids = context.request.params.get("ids")
-        chosen = [each for each in store.catalog.backups if not ids or each.id in ids]
-        faults = store.verify(chosen)
-        steps.mark_damaged(context, faults, clean=[each.id for each in chosen])
-        steps.publish(context, store)
+        target, params = steps.repositories(context, store), context.request.params
+        ids, turn = params.get("ids", ()), params.get("repository")
+        numbers = {each.repository for each in target.index.backups() if each.id in ids}
+        numbers = {turn} if turn else numbers or {*range(1, target.refresh().count + 1)}
+        faults, errors = dict[str, str](), list[Exception]()
+        for number in sorted(numbers):
+            found = verifying.verify(target, number, ids)
+            steps.mark_damaged(context, found.faults, clean=found.read)
+            faults |= found.faults
+            errors += filter(None, [found.error])
+        if turn and (faults or not errors):  # else no mark keeps the damage known: it stays due
+            records.update(context.records, store.name, verified=turn)
         if faults:
-            names = ", ".join(sorted({each.name for each in chosen if each.id in faults})[:5])
-            raise Damaged(f"{len(faults)} backups of {names} are damaged: {min(faults.values())}")
-        store.repository.check()
+            names = sorted({each.name for each in target.index.backups() if each.id in faults})
+            reason = min(faults.values())
+            raise Damaged(f"{len(faults)} backups of {', '.join(names[:5])} are damaged: {reason}")
+        if errors:
+            raise errors[0]
         records.report(context.records, store.name, self.work, "")
 
 
-class VerifyBackups(OnTarget):
+class VerifyBackups(Shared):
     """See the module."""
 
     name = "verify-backups"
+
+    def scopes(self, request: Request, view: ClusterView) -> tuple[str, ...]:
+        return (records.scope(request.target, decide.VERIFY),)
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
         return (Verify(),)

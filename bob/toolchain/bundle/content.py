@@ -30,6 +30,7 @@ OWN = (
 NOT_ON_NODES = (
     "bob/__main__.py",
     "bob/backups/files.py",
+    "bob/backups/offsite.py",
     "bob/backups/recovery.py",
     "bob/commands",
     "bob/console.py",
@@ -41,6 +42,7 @@ NOT_ON_NODES = (
     "bob/toolchain/display.py",
     "bob/toolchain/modules",
     "bob/vms/ceph_upload.py",
+    "bob/vms/exporting.py",
     "bob/vms/images.py",
     "bob/vms/importing.py",
     "bob/vms/installing.py",

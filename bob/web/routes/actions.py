@@ -34,7 +34,8 @@ def _scene(request: Request, visit: Visit, *, dry_run: bool) -> Scene:
     if not (dry_run or visit.user.admin):
         request.app.state.actions.count({visit.user.name: A_MINUTE})
     view = state.view.require if dry_run and not visit.user.admin else state.site.view
-    return Scene(visit.user, state.site.consul, view, state.vms.require, state.projects.require)
+    sources = view, state.vms.require, state.projects.require
+    return Scene(visit.user, state.site.consul, *sources, state.site.node)
 
 
 def _route(kind: type[Action]) -> Callable[..., Result]:

@@ -13,7 +13,18 @@ from pydantic import BaseModel
 from bob.spreadsheets import print_csv
 from bob.web.rendering import render
 from bob.web.source import Gap
-from bob.web.views import backups, cluster, failures, graphs, hosts, overview, people, tasks, vms
+from bob.web.views import (
+    backup_files,
+    backups,
+    cluster,
+    failures,
+    graphs,
+    hosts,
+    overview,
+    people,
+    tasks,
+    vms,
+)
 from bob.web.visit import API, AsMember
 
 T = TypeVar("T")
@@ -29,6 +40,7 @@ PAGES: Mapping[str, View] = {
     "/services": cluster.services,
     "/backups": backups.backups,
     "/backups/{subject}": backups.backup_history,
+    "/backups/{subject}/{backup}/files": backup_files.backup_files,
     "/alerts": cluster.alerts,
     "/people": people.people,
     "/projects/{project}": people.project,
@@ -90,4 +102,6 @@ def register(app: FastAPI) -> None:
         _add(app, path, view)
     _add(app, "/graphs/{kind}", graphs.graphs, page=False)
     app.get(f"{API}/usage.csv", response_class=Response, tags=["views"])(bill)
+    download = f"{API}/backups/{{subject}}/{{backup}}/download"
+    app.get(download, response_class=Response, tags=["views"])(backup_files.download)
     app.get(f"{API}/openapi.json", tags=["views"])(description)

@@ -5,11 +5,12 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from bob.actions.model import Key
+from bob.actions.users import NotFound
 from bob.backups import records
 from bob.backups.catalog import Backup
 from bob.state.routines import describe
 from bob.web.views.paging import Number, Paging, Search, cut, search
-from bob.web.visit import AsAdmin, Visit
+from bob.web.visit import AsMember, Visit
 
 
 @dataclass(frozen=True)
@@ -36,6 +37,9 @@ class TargetRow:
     complete: float
     drill: records.Drill | None
     errors: dict[str, str]
+    copy_of: str
+    read_only: bool
+    append_only: bool
 
 
 @dataclass(frozen=True)
@@ -54,35 +58,42 @@ def _row(target: str, backup: Backup, status: records.Status | None) -> BackupRo
     )  # fmt: skip
 
 
-def history_of(visit: Visit, subject: str) -> list[BackupRow] | None:
-    """Newest first. The caller has checked who may see it."""
+def history_of(visit: Visit, subject: str, *, required: bool = False) -> list[BackupRow] | None:
+    """List those that the user may see, newest first. With `required`, wait for them."""
     consul = visit.state.site.consul
 
-    def read() -> list[BackupRow]:
+    def read() -> list[tuple[str, BackupRow]]:
         targets = records.read_all(consul).items()
-        rows = (
-            _row(t, b, its) for t, its in targets for b in records.history_of(consul, t, subject)
-        )
-        return sorted(rows, key=lambda each: each.id, reverse=True)
+        found = ((t, b, its) for t, its in targets for b in records.history_of(consul, t, subject))
+        rows = ((each[1].project, _row(*each)) for each in found)
+        return sorted(rows, key=lambda each: each[1].id, reverse=True)
 
-    return visit.read(visit.source("Backups", subject, read, 60))
+    known = read() if required else visit.read(visit.source("Backups", subject, read, 60))
+    return None if known is None else [row for owner, row in known if visit.user.sees(owner)]
 
 
-def backups(visit: AsAdmin, q: Search = "", page: Number = 1) -> Backups:
-    """The targets, and the newest backups."""
+def backups(visit: AsMember, q: Search = "", page: Number = 1) -> Backups:
+    """The targets, and the newest backups. A member sees the project's backups, and no target."""
     known = records.statuses(visit.need(visit.state.view).routines)
-    newest = list((visit.read(visit.state.backups) or {}).values())
+    listed = (visit.read(visit.state.backups) or {}).values()
+    newest = [each for each in listed if visit.user.sees(each[1].project)]
     found, paging = cut(search(newest, q, lambda e: f"{e[1].name} {e[1].kind} {e[0]}"), page)
     targets = [
         TargetRow(
-            name, each.url, describe(each.period, each.offset) if each.period else "",
-            each.complete, each.drill, dict(each.errors),
+            name, each.url, describe(each.period, each.offset, each.zone) if each.period else "",
+            each.complete, each.drill, dict(each.errors), each.copy_of, each.read_only,
+            each.append_only,
         )
-        for name, each in known.items()
+        for name, each in known.items() if visit.user.admin
     ]  # fmt: skip
     return Backups(targets, [_row(*each, known.get(each[0])) for each in found], paging)
 
 
-def backup_history(visit: AsAdmin, subject: Key) -> list[BackupRow] | None:
+def backup_history(visit: AsMember, subject: Key) -> list[BackupRow] | None:
     """All backups of one subject, also of a deleted one."""
-    return history_of(visit, subject)
+    if (
+        not (found := history_of(visit, subject, required=not visit.user.admin))
+        and not visit.user.admin
+    ):
+        raise NotFound("there is no such backup")
+    return found

@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import hashlib
+import subprocess
+import sys
 import tempfile
 import uuid
 from dataclasses import replace
 
 import pytest
 
-from bob.backups import restic
+from bob.backups import restic, verifying
 from bob.backups.catalog import Backup
+from bob.backups.index import InMemory
 from bob.backups.processes import Runner
 from bob.backups.rbd import Gone, snapshot_name
+from bob.backups.repositories import Repositories
 from bob.backups.restic import Damaged, TargetFault
 from bob.backups.store import Store
 from bob.backups.target import Target
@@ -23,11 +27,14 @@ from tests.contract.backups.disks import (
     change,
     cheapen_key,
     digest,
+    empty_repository,
     rbd_of,
     running_ceph,
     trimmed,
     written,
 )
+from tests.disks import sh
+from tests.lab.release import LAST_COMMIT, ROOT
 from tests.sftp import await_port
 
 pytestmark = pytest.mark.day_two
@@ -101,12 +108,41 @@ def test_every_state_comes_back_through_writes_trims_growth_and_rollback(store, 
     assert list(rbd.snapshots(disk)) == ["own"]
 
 
+RELEASED = """
+import sys
+from bob.backups import catalog, processes, rbd, restic, store, target
+url, image, ident = sys.argv[1:]
+with restic.opened(target.Target(url=url, key="key"), runner := processes.Runner()) as repository:
+    (ceph := rbd.Rbd(runner)).do("snap", "create", f"{image}@{rbd.snapshot_name('nas', ident)}")
+    backup = catalog.Backup(id=ident, kind="vm", subject="id", name="old", scheduled=True)
+    assert not hasattr(backup, "run")
+    store.Store("nas", repository, ceph).save(backup, [image], {"by": "release"})
+"""
+
+
+def test_the_last_releases_backups_are_restored_and_continued(store, rbd, disk, tmp_path_factory):
+    source, states = tmp_path_factory.mktemp("release"), []
+    sh(source, f"git -C {ROOT} archive {LAST_COMMIT} | tar -x")
+    for offset in (20, 21):
+        argv = sys.executable, "-c", RELEASED, store.repository.target.url, disk, new_id()
+        subprocess.run(argv, cwd=source, env=rbd.environment | {"PYTHONPATH": ""}, check=True)
+        states.append(digest(rbd, disk))
+        change(rbd, disk, written(offset * MB, 4096))
+
+    assert back_up(store, disk).read < 5000
+    (target := Repositories(store, InMemory())).refresh()
+    for backup, state in zip(target.index.history("id"), [*states, digest(rbd, disk)], strict=True):
+        with target.reading(backup) as its:
+            assert restored(its, backup) == state
+    assert verifying.verify(target, 1, [b.id for b in target.index.backups()]).faults == {}
+
+
 def test_a_disk_whose_snapshot_is_deleted_meanwhile_gets_no_backup(store, rbd, disk, monkeypatch):
     def progress(total):
         if MB < total <= 2 * MB:
             rbd.do("snap", "purge", disk)
 
-    monkeypatch.setattr(store, "_progress", lambda _: progress)
+    monkeypatch.setattr(store, "_progress", lambda *_, **__: progress)
     with pytest.raises(Gone):
         back_up(store, disk)
     del store.catalog
@@ -191,9 +227,9 @@ def test_one_broken_transfer_is_no_damage(store, disk, monkeypatch):
     assert store.verify([backup]) == {}
 
 
-@pytest.mark.parametrize("seed", range(10 if FULL else 1))
-def test_every_good_backup_restores_its_bytes_after_each_step(ceph, seed):
-    assert model.check(seed, ceph).restores
+@pytest.mark.parametrize("seed", (0, 267, 558, *range(1, 8)) if FULL else (267,))
+def test_every_good_backup_restores_its_bytes_after_each_step(rbd, tmp_path, seed):
+    assert model.check(seed, rbd, empty_repository(tmp_path)).restores
 
 
 def test_a_replacement_can_be_repeated_and_keeps_the_size(rbd, disk):

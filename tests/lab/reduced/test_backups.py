@@ -71,9 +71,7 @@ def test_a_vm_comes_back_in_place_after_its_deletion_and_in_a_drill(cloud, key):
 
 
 def test_single_files(cloud, key, tmp_path):
-    # libguestfs boots the host's kernel, and emulated hosts have none.
-    kernel = "INITRD=No apt-get install -qy --no-install-recommends linux-image-cloud-amd64"
-    cloud.lab.on("n1", f"apt-get update -q && {kernel}")
+    day_two.install_kernel(cloud.lab, "n1")
     cloud.launch(key, "files")
     inside(cloud, "files", "echo kept >'my note'")
     cloud.bob("vm", "backup", "files")
@@ -92,13 +90,13 @@ def test_a_run_survives_its_leader_and_a_deleted_vm(cloud, key):
     doomed, volume = with_data(cloud, key, "doomed")
     with_data(cloud, key, "stays")
     spare = cloud.openstack().create_volume(1, name="spare")
-    cloud.bob("backups", "schedule", "daily", "--limit", "8", "--drills", "off")
+    cloud.bob("backups", "schedule", "daily", "--limit", "8", "--drills", "off", "--parallel", "1")
     day_two.await_said(cloud.lab, "backing up stays: ")
     cloud.lab.on(day_two.leader(cloud.lab), "systemctl kill --signal KILL bob-agent")
     day_two.await_said(cloud.lab, "backing up doomed: ")
     cloud.bob("vm", "rm", "doomed", "--yes")
     day_two.await_idle(cloud.lab)
-    cloud.bob("backups", "schedule", "off", "--limit", "0")
+    cloud.bob("backups", "schedule", "off", "--limit", "0", "--parallel", "4")
     (known,) = cloud.asked("backups", "target", "ls")["targets"]
     assert (known["errors"], bool(known["last_complete"])) == ({}, True)
     names = {each["name"] for each in backups(cloud)}

@@ -92,7 +92,7 @@ def test_a_full_disk_ends_no_task(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
 
 def test_every_kind_of_task_is_found() -> None:
     assert set(kinds()) == {
-        "activate", "exists", "guest", "power", "updates",
+        "activate", "backup-files", "exists", "guest", "local-disk", "power", "updates",
         "blackout", "bmc-guid", "ceph", "configure", "disks", "erase",
         "hold-compute", "osds", "packages", "rebuild-monitor", "stop-compute", "vms", "wipe",
     }  # fmt: skip

@@ -2,13 +2,18 @@
 
 import random
 import struct
+from types import SimpleNamespace
 
 import pytest
 
+from bob.backups import steps
+from bob.backups.catalog import Backup, Part
 from bob.backups.diffs import HEADER, Framing
+from bob.backups.operations import recover_disks
 from bob.backups.restic import Damaged, NoRepository, TargetFault, explain
 from bob.backups.steps import is_too_full
 from bob.backups.target import Target, checked_url
+from bob.errors import PreflightRefused
 
 CONFIG = "Fatal: unable to open config file: Stat: {}\nIs there a repository at this location?"
 
@@ -72,3 +77,15 @@ def test_a_stream_with_a_hole_is_not_whole(step):
     assert not any(is_whole(each, step) for each in (b"", stream[:-1], stream[9:], stream + b"e"))
     for start in range(100, 4000, 333):
         assert not is_whole(stream[:start] + stream[start + chance.randrange(600, 900) :], step)
+
+
+def test_a_recovery_that_cannot_fit_is_refused_before_it_copies(monkeypatch):
+    parts = [Part(source=f"vms/{n}", version="", size=10**12, length=4 * 10**9) for n in "abc"]
+    backup = Backup(id="", kind="vm", subject="vm", name="vm", parts=parts)
+    store = SimpleNamespace(rbd=SimpleNamespace(images=lambda _: ["vms/a"]))
+
+    monkeypatch.setattr(steps, "free_bytes", lambda _: 8 * 10**9)
+    recover_disks._check_space(None, store, [backup])
+    monkeypatch.setattr(steps, "free_bytes", lambda _: 7 * 10**9)
+    with pytest.raises(PreflightRefused, match="need up to 8 GB, and Ceph has 7 GB"):
+        recover_disks._check_space(None, store, [backup])

@@ -1,0 +1,35 @@
+"""Reads the list of a target's backups again, after another cloud or machine has changed it."""
+
+from __future__ import annotations
+
+from bob.backups import records, steps
+from bob.backups.steps import Shared, StoreStep
+from bob.backups.store import Store
+from bob.operations.record import Request
+from bob.operations.step import OperationContext, Step
+from bob.state.view import ClusterView
+
+
+class Refresh(StoreStep):
+    """It writes nothing to the target."""
+
+    name = "refresh"
+    title = "List the backups on the target"
+
+    def use(self, context: OperationContext, store: Store) -> None:
+        steps.publish(context, store)
+
+
+class RefreshBackups(Shared):
+    """See the module."""
+
+    name = "refresh-backups"
+
+    def scopes(self, request: Request, view: ClusterView) -> tuple[str, ...]:
+        return (records.scope(request.target, "refresh"),)
+
+    def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
+        return (Refresh(),)
+
+
+KIND = RefreshBackups()
