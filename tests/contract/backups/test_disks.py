@@ -129,7 +129,7 @@ def test_the_last_releases_backups_are_restored_and_continued(store, rbd, disk, 
         states.append(digest(rbd, disk))
         change(rbd, disk, written(offset * MB, 4096))
 
-    assert back_up(store, disk).read < 5000
+    assert len(store.catalog.chain(back_up(store, disk).parts[0])) == 3
     (target := Repositories(store, InMemory())).refresh()
     for backup, state in zip(target.index.history("id"), [*states, digest(rbd, disk)], strict=True):
         with target.reading(backup) as its:
@@ -227,7 +227,7 @@ def test_one_broken_transfer_is_no_damage(store, disk, monkeypatch):
     assert store.verify([backup]) == {}
 
 
-@pytest.mark.parametrize("seed", (0, 267, 558, *range(1, 8)) if FULL else (267,))
+@pytest.mark.parametrize("seed", (0, 267, 558, *range(1, 8)) if FULL else (0,))
 def test_every_good_backup_restores_its_bytes_after_each_step(rbd, tmp_path, seed):
     assert model.check(seed, rbd, empty_repository(tmp_path)).restores
 
