@@ -262,7 +262,9 @@ class Swap(StoreStep):
         if not (server := server_of(context, api)):
             return
         params, old, disks = context.request.params, recall(context, "description"), staged(context)
-        files, volumes = _own(disks) if is_local(context, server) else {}, {}
+        if recall(context, "local") is None:  # only now: a swap on Ceph renames the root disk
+            note(context, "local", is_local(context, server))
+        files, volumes = _own(disks) if recall(context, "local") else {}, {}
         if not params.get("in_place"):
             now = subjects.describe_vm(api, server)
             pairs = zip(new_vm.volumes_of(old), now["volumes"], strict=True)
