@@ -46,6 +46,11 @@ class Part(BaseModel):
     length: int = 0
 
     @property
+    def stored(self) -> int:
+        """An upper bound of its data, in bytes."""
+        return min(self.length or self.size, self.size)
+
+    @property
     def stream(self) -> str:
         """Its file in the repository."""
         return stream_name(self.source, self.version)
@@ -81,7 +86,7 @@ class Backup(BaseModel):
     @property
     def stored(self) -> int:
         """An upper bound of the data in its disks, in bytes."""
-        return sum(min(each.length or each.size, each.size) for each in self.parts)
+        return sum(each.stored for each in self.parts)
 
     @property
     def names(self) -> tuple[str, ...]:

@@ -155,7 +155,7 @@ def findings(name: str, status: Status, now: float) -> Iterator[Finding]:
     if status.zone and time_zone(status.zone) is UTC:
         what = f"the leader does not know the time zone {status.zone}, so they follow UTC"
         yield Finding(Level.WARNING, subject, what, "Install tzdata on the servers.")
-    if status.read_only or status.copy_of:
+    if not status.takes_backups:
         return
     for policy in status.policies.values():
         own = f"backups of {policy.name} on {name}"

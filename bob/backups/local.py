@@ -47,7 +47,7 @@ def release(context: OperationContext, host: str, vm: str) -> None:
 
 def stage(context: OperationContext, store: Store, part: Part, host: str, staged: str) -> None:
     """Restore a disk as the file `staged` on a host, unless that is there."""
-    sizes = {"size": part.size, "stored": min(part.length or part.size, part.size)}
+    sizes = {"size": part.size, "stored": part.stored}
     with _transfer(context, host, "receive", staged=staged, **sizes) as (command, told):
         if not told["complete"]:
             store.replay(part, command, lambda: None)

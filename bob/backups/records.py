@@ -106,6 +106,11 @@ class Status(Routine, Schedule):
     append_only: bool = False
 
     @property
+    def takes_backups(self) -> bool:
+        """Whether it is neither a copy nor read-only."""
+        return not (self.copy_of or self.read_only)
+
+    @property
     def schedules(self) -> dict[str, Schedule]:
         """The policies, and the target's own schedule under the key `DEFAULT`."""
         return {DEFAULT: self, **self.policies}
@@ -139,7 +144,7 @@ def read_all(consul: Consul) -> dict[str, Status]:
 def chosen(consul: Consul, name: str) -> str:
     """The target of that name, or the only one that takes backups. Raises `UsageError`."""
     known = read_all(consul)
-    own = [key for key, each in known.items() if not (each.copy_of or each.read_only)] or [*known]
+    own = [key for key, each in known.items() if each.takes_backups] or [*known]
     if name in known or (not name and len(own) == 1):
         return name or own[0]
     if not known:

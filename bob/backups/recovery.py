@@ -14,14 +14,10 @@ import yaml
 from pydantic import BaseModel
 
 from bob import paths
-from bob.backups import decide, records, restic
+from bob.backups import decide, offsite, records
 from bob.backups.append_only import refuses_deletes
 from bob.backups.catalog import CLOUD, Backup, Catalog
 from bob.backups.cloud_state import CLUSTER, DATABASE
-from bob.backups.index import InMemory
-from bob.backups.processes import Runner
-from bob.backups.rbd import Rbd
-from bob.backups.repositories import Repositories
 from bob.backups.restic import Damaged
 from bob.backups.store import Store
 from bob.backups.target import Target
@@ -111,11 +107,11 @@ def _directory(backup: Backup) -> Path:
 
 def download(target: Target, at: str) -> tuple[Target, Recovery]:
     """Fetch the cloud's state, or take up the recovery that has begun."""
-    with restic.opened(target, Runner()) as repository:
-        (whole := Repositories(Store("", repository, Rbd(repository.runner)), InMemory())).refresh()
+    with offsite.opened(target) as whole:
         catalog = Catalog()
         catalog.history.update((each[0].subject, each) for each in whole.index.histories())
-        return repository.pinned(), _begin(whole.first, catalog, at)
+        found = _begin(whole.first, catalog, at)
+        return whole.first.repository.pinned(), found
 
 
 def _begin(store: Store, catalog: Catalog, at: str) -> Recovery:

@@ -74,7 +74,7 @@ def with_policy(
     others = {key: each for key, each in status.policies.items() if key != ident}
     if change is None:
         return others
-    if status.read_only or status.copy_of:
+    if not status.takes_backups:
         raise UsageError("this target takes no backups of its own")
     if change != Change(change.period, change.keep, change.at):
         raise UsageError("--vm and --project go only with --keep and --at")

@@ -77,7 +77,7 @@ class AddTarget(OnTarget):
 
     def check(self, request: Request, view: ClusterView) -> None:
         targets = records.statuses(view.routines)
-        own = [name for name, each in targets.items() if not (each.read_only or each.copy_of)]
+        own = [name for name, each in targets.items() if each.takes_backups]
         if (source := request.params.get("copy_of")) and source not in own:
             raise UsageError(f"there is no target {source} that takes this cloud's backups")
         for name, known in targets.items():

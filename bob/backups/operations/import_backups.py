@@ -6,7 +6,6 @@ those in `first` come first. `networks` maps old names to this cloud's. A rerun 
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from functools import cache
 
@@ -125,10 +124,9 @@ class _Recreation:
         return found | {"successor": True, "ports": ports}
 
     def _create_groups(self, project: str) -> dict[str, str]:
-        by_owner: dict[str, dict[str, Json]] = defaultdict(dict)
-        for ident, each in self._old.get("groups", {}).items():
-            by_owner[each["project_id"]][ident] = each
-        return recreating.groups(self._api, by_owner[project], self._project(project))
+        known = self._old.get("groups", {}).items()
+        own = {ident: each for ident, each in known if each["project_id"] == project}
+        return recreating.groups(self._api, own, self._project(project))
 
 
 class RestoreAll(Once):
