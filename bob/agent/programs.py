@@ -12,7 +12,6 @@ from bob.errors import Permanent
 from bob.paths import private_folder
 from bob.provision.agents import BIN_DIR
 from bob.provision.install import STORE, Binary
-from bob.toolchain.cache import pack_file
 
 CHUNK = 1024 * 1024
 STAMP = 16  # as many digits of the sum are in the name of a program's folder
@@ -48,6 +47,8 @@ class Programs:
             return found
 
     def _binary(self, link: Path, place: str) -> Binary:
+        from bob.toolchain.cache import pack_file  # an idle agent does without the toolchain
+
         stamp = Path(place).parent.name.rpartition("-")[2]
         for packed in self._folder.glob(f"{link.name}-{stamp}*.deb"):
             return Binary(link.name, packed.stem.rpartition("-")[2], packed)

@@ -9,7 +9,7 @@ from typing import Any
 from bob.backups.catalog import IMAGE, VM, Backup, Catalog
 from bob.backups.records import Schedule, Status, busy, scope
 from bob.backups.retention import Rules
-from bob.cloud.launch import free_names
+from bob.cloud.naming import free_names
 from bob.durations import parse_seconds, timestamp
 from bob.errors import UsageError
 from bob.operations.record import Request

@@ -35,6 +35,7 @@ from bob.keys import (
     HA_HOSTS,
     OPERATIONS,
     ROUTINES,
+    STORAGE,
     STORAGE_REPORT_KEY,
     TASKS,
 )
@@ -45,13 +46,14 @@ from bob.state.cluster_records import ClusterRecords
 from bob.state.operator_context import Context
 from bob.state.view import RECOVERY
 from bob.storage import record as storage
+from bob.storage import shards
 from bob.storage.placement import COPIES
 from bob.upkeep.backup import content, sealing
 from bob.waiting import wait_for
 from inventory import Cluster
 
 PROGRESS = "progress.json"
-HARDWARE = ("disks", "vm_nic", "bmc")
+HARDWARE = ("disks", "vm_nic", "vm_nic_vlan", "bmc")
 
 
 class Recovery(BaseModel):
@@ -207,10 +209,11 @@ def adapt(consul: Consul, name: str, target: Target) -> None:
     cluster = ClusterRecords(consul)
     _run_only(consul)
     if entry := consul.kv.get(storage.RECORD):
-        old = storage.Storage.model_validate_json(entry.value)
+        old = storage.Storage.model_validate(entry.json() | {"osds": {}})
         few = {"copies": 1, "min_copies": 1} if old.copies < COPIES else {}
         empty = storage.Storage(fsid=old.fsid).model_copy(update=few)
         cluster.put(storage.RECORD, empty.model_dump_json())
+        cluster.delete_tree(STORAGE + shards.DIRECTORY)
     for prefix in (OPERATIONS, ACTIVE, TASKS, BACKUPS, HA_HOSTS, HA_EVACUATIONS, HA_ASKED):
         cluster.delete_tree(prefix)
     cluster.put(STORAGE_REPORT_KEY, None)

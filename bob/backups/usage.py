@@ -23,7 +23,7 @@ def dump(context: LeaderContext, sink: IO[bytes]) -> bool:
     if not settings.is_deployed(context.consul):
         return False
     store = _database(context)
-    sink.writelines(each.line().encode() for each in ledger.entries(store))
+    sink.writelines(each.line().encode() for page in ledger.pages(store) for each in page)
     sink.writelines(ledger.project_line(*each).encode() for each in ledger.projects(store).items())
     return sink.tell() > 0
 

@@ -176,7 +176,7 @@ def set_password(session: Session, server: Any, password: str) -> None:
         raise Permanent(
             f"cannot set the password of {server.name}: {error.details}",
             cure="The VM has to run qemu-guest-agent. Without it, boot a rescue system and mount "
-            f"the disk: openstack server rescue --image 'Debian 12' {server.id}",
+            f"the disk: openstack server rescue --image IMAGE {server.id}",
         ) from error
 
 

@@ -48,9 +48,12 @@ class Visit:
             raise Temporary("this data is not available yet")
         return value
 
-    def source(self, what: str, key: Hashable, read: Callable[[], T], seconds: float) -> Source[T]:
-        """One for a VM or a project. It is also read again when a task has finished."""
-        new = Source(what, read, seconds, self.state.on("finished"))
+    def source(
+        self, what: str, key: Hashable, read: Callable[[], T], seconds: float,
+        *, after_tasks: bool = True,
+    ) -> Source[T]:  # fmt: skip
+        """One for a VM or a project. `after_tasks`: also read it again when one has finished."""
+        new = Source(what, read, seconds, self.state.on("finished") if after_tasks else lambda: 0)
         return self.state.keyed((what, key), "" if self.user.admin else self.user.project, new)
 
     def vm(self, ident: str) -> Vm:

@@ -104,7 +104,7 @@ def statement(visit: Visit, month: str) -> Source[list[dict[str, Any]]]:
         with _READING:  # each reads the whole ledger
             return statements.vms(state.database(), sums.month(month, time.time()), None, prices)
 
-    return visit.source("Usage", (start, prices), read, 300)
+    return visit.source("Usage", (start, prices), read, 300, after_tasks=False)
 
 
 def usage(visit: AsMember, month: Month = "", page: Number = 1) -> Usage:

@@ -1,0 +1,33 @@
+"""Names of new VMs."""
+
+from __future__ import annotations
+
+import re
+
+from bob.errors import UsageError
+
+NAME = re.compile(r"[a-z]([a-z0-9-]{0,61}[a-z0-9])?")
+
+
+def free_names(name: str, count: int, taken: set[str]) -> tuple[str, ...]:
+    """vm1, vm2 … without a name; else that name, with numbers when there are to be several.
+
+    Raises `UsageError`.
+    """
+    if name and not NAME.fullmatch(name):
+        raise UsageError(
+            f"{name!r} is not a valid VM name",
+            cure="Use lowercase letters, digits and hyphens, like web-1.",
+        )
+    if name and count == 1:
+        if name in taken:
+            raise UsageError(f"the VM {name} already exists", cure=f"See: bob vm show {name}")
+        return (name,)
+    found: list[str] = []
+    number = 1
+    while len(found) < count:
+        candidate = f"{name or 'vm'}{number}"
+        if candidate not in taken:
+            found.append(candidate)
+        number += 1
+    return tuple(found)
