@@ -8,7 +8,7 @@ BIN := .venv/bin
 PYTHON ?= /usr/bin/python3
 APT_RUN := ca-certificates curl gcc libc6-dev qemu-utils util-linux
 APT_TEST := busybox-static bzip2 chromium chromium-driver fonts-inter gdisk haproxy influxdb iputils-ping keepalived libvirt-clients mtools \
-  openssh-server openvswitch-switch python3-libnbd qemu-system-x86 rclone redis-tools restic sshfs systemd-boot-efi xorriso xz-utils zstd
+  openssh-server openvswitch-switch pebble python3-libnbd qemu-system-x86 rclone redis-tools restic sshfs systemd-boot-efi xorriso xz-utils zstd
 
 # Minutes that all tests may take on two busy cores.
 BUDGET := $(if $(BOB_TESTS),480,35)

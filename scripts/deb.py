@@ -55,7 +55,7 @@ find /{HOME} -name __pycache__ -type d -prune -exec rm -r {{}} +
 
 def libraries(site: Path, work: Path) -> None:
     """Put all libraries into `site`. Programs for several Pythons have different names."""
-    pins = content.pins(content.libraries(unused=frozenset()))
+    pins = content.pins(content.locked(unused=frozenset()))
 
     def fetch(python: str) -> Path:
         part = work / python

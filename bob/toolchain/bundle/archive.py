@@ -23,6 +23,7 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
+from importlib.metadata import Distribution
 from pathlib import Path, PurePosixPath
 
 import bob
@@ -35,7 +36,7 @@ NAME = "bob"
 PACKED = "bob.deb"
 SUM = "sum"
 ORIGIN = "bundle.json"  # at the top of the folder: what it was made for
-RECIPE = "1"  # rises when the same files are to be packed in another way
+RECIPE = "2"  # rises when the same files are to be packed in another way
 KEPT_SECONDS = 7 * 86400.0
 END = bytes(1024)  # of a tar archive
 UNCHECKED = (1).to_bytes(4, "little")  # PEP 552: the source is not looked at, so times do not count
@@ -122,15 +123,15 @@ def _find(target: Target) -> Bundle:
     home = Path(bob.__file__).parents[1]
     if (home / ORIGIN).exists():
         return _from_folder(home, target)
-    own, libraries = list(content.own_files()), content.libraries()
-    labels = dict(each for library in libraries.values() for each in content.labels(library))
+    own, names, installed = list(content.own_files()), content.locked(), content.libraries()
     native = target == here()
-    if native:
-        files = [e for library in libraries.values() for e in content.library_files(library)]
-        pins = [str(entry) for entry in files]
+    at_hand = native and installed.keys() == names.keys()
+    if at_hand:
+        files = [e for library in installed.values() for e in content.library_files(library)]
+        pins = [*map(str, files), *_labels(installed.values())]
     else:
-        pins = content.pins(libraries)
-    of_libraries = content.digest_of([RECIPE, repr(target), *pins, *labels])
+        pins = content.pins(names)
+    of_libraries = content.digest_of([RECIPE, repr(target), *pins])
     starters = [str(text) for text in STARTERS.values()]
     digest = content.digest_of([of_libraries, *starters, *map(str, own)])
 
@@ -138,8 +139,9 @@ def _find(target: Target) -> Bundle:
         part = cache.home(NAME) / f"libraries-{of_libraries}.tar"
         if not part.exists():
             entries = (
-                files if native else content.download(work, pins, target.python, target.machine)
+                files if at_hand else content.download(work, pins, target.python, target.machine)
             )
+            labels = _labels(installed.values() if at_hand else content.downloaded(work))
             (work / part.name).write_bytes(members(entries, labels, compiled=native))
             (work / part.name).rename(part)
         origin = {"digest": digest, "python": target.python, "machine": target.machine}
@@ -147,6 +149,10 @@ def _find(target: Target) -> Bundle:
         return part.read_bytes() + members(own, texts, compiled=native) + END
 
     return _packed(digest, make)
+
+
+def _labels(libraries: Iterable[Distribution]) -> dict[str, bytes]:
+    return dict(each for library in libraries for each in content.labels(library))
 
 
 def _from_folder(home: Path, target: Target) -> Bundle:

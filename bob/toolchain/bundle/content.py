@@ -1,10 +1,9 @@
 """Which files go into the folder, and the digest that names it.
 
-Libraries are those that Bob's own distribution asks for, and what these ask for in turn, as they
-are installed beside this program. Their files are known by the sums in their records, so they are
-read only when a folder is made. For another Python or processor than this program's own they are
-fetched with pip, in the versions of the lock file that belongs to this version of Bob: it names the
-sums of all builds of a version, so one serves every Python and processor.
+Libraries are those that Bob's own distribution asks for, and what these need according to the lock
+file, in its versions. If exactly these are installed beside this program, their files are known by
+the sums in their records, and read only when a folder is made. Otherwise, and for another Python or
+processor, pip fetches them: the lock has the sums of all builds of a version.
 """
 
 from __future__ import annotations
@@ -14,9 +13,10 @@ import hashlib
 import re
 import sys
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from importlib import import_module
-from importlib.metadata import Distribution, PackageNotFoundError, distribution
+from importlib.metadata import Distribution, PackageNotFoundError, distribution, distributions
 from pathlib import Path, PurePosixPath
 
 from bob.errors import Permanent
@@ -34,6 +34,12 @@ NOT_ON_NODES = (
     "bob/backups/recovery.py",
     "bob/commands",
     "bob/console.py",
+    "bob/discovery/cabling.py",
+    "bob/discovery/cluster.yaml.j2",
+    "bob/discovery/decide.py",
+    "bob/discovery/targets.py",
+    "bob/discovery/writing.py",
+    "bob/discovery/zones.py",
     "bob/diskimages",
     "bob/environments/workstation.py",
     "bob/sandbox",
@@ -41,6 +47,8 @@ NOT_ON_NODES = (
     "bob/toolchain/bundle/requirements.lock",
     "bob/toolchain/display.py",
     "bob/toolchain/modules",
+    "bob/verify/guest.py",
+    "bob/verify/run.py",
     "bob/vms/ceph_upload.py",
     "bob/vms/exporting.py",
     "bob/vms/images.py",
@@ -50,15 +58,20 @@ NOT_ON_NODES = (
 )
 # `rich` and `typer` draw the command line; `charset-normalizer` guesses what the web means and
 # takes 3 MB of memory; `pycparser` is for those who compile with cffi; `pip` fetches programs and
-# libraries for hosts; `pyvmomi` imports VMs; `pbr` needs `setuptools` only to build packages.
+# libraries for hosts; `pyvmomi` imports VMs; `pbr` needs `setuptools` only to build packages; the
+# tests alone ask urllib3 for `pysocks`.
 UNUSED_LIBRARIES = frozenset({
     "rich", "typer", "charset-normalizer", "pip", "pycparser", "pyvmomi", "setuptools", "tzdata",
+    "pysocks",
 })  # fmt: skip
 UNUSED_FILES = re.compile(
-    r"(^|/)(tests?|__pycache__)/|\.(pyi|pyx|pxd|c|h|js|typed|completion|dist-info/.*)$"
+    r"(^|/)(tests?|testing|__pycache__)/|\.(pyi|pyx|pxd|c|h|js|typed|completion|dist-info/.*)$"
     r"|^zstandard/(_cffi|backend_cffi)"  # the backend in C is the one that is used
     r"|^pydantic/(v1/|mypy\.py)"  # the model of ten years ago, and a plugin for developers
-    r"|^pyghmi/(cmd|redfish|util|ipmi/oem)/"  # what vendors add to IPMI, and another protocol
+    # Of IPMI only the session is used; Redfish imports one of the vendors' modules.
+    r"|^pyghmi/(cmd/|ipmi/(?!private/|(oem/(lenovo/)?)?__init__|oem/lenovo/config))"
+    r"|^(apprise/cli|acme/standalone)\.py|^(pbr/(cmd|hooks)|openstack/(fixture|test))/"
+    r"|^anyio/(_backends/_trio|pytest_plugin)|^dateutil/zoneinfo/.*gz$|^pbr/(git|packaging|util)\.py"
     r"|^apprise/(assets|i18n)/"  # icons and translations
     r"|^cffi/|^\.\."  # programs, and all of cffi but its extension
 )
@@ -68,7 +81,12 @@ LOCK = Path(__file__).with_name("requirements.lock")
 GLIBC = [f"manylinux_2_{minor}" for minor in range(36, 16, -1)] + ["manylinux2014", "linux"]
 SECONDS = 600.0
 REQUIREMENT = re.compile(r"^(?P<name>[a-z0-9-]+)==\S+(?: \\\n +--hash=\S+)+", re.MULTILINE)
-CURE = "Run this command on a machine with the same Python version and architecture as the hosts."
+LOCKED = re.compile(r"^([a-z0-9-]+)==(\S+).*\n((?: .*\n)*)", re.MULTILINE)
+VIA = re.compile(r"# (?:via)? +([a-z0-9-]+)$", re.MULTILINE)
+CURE = (
+    "Give pip access to a package index (https_proxy, PIP_INDEX_URL), or install Bob's Debian "
+    "package on a machine with the hosts' Python version and architecture."
+)
 
 
 @dataclass(frozen=True)
@@ -99,26 +117,29 @@ def _wanted_of_own(place: str) -> bool:
     )
 
 
+def locked(root: str = "bob", unused: frozenset[str] = UNUSED_LIBRARIES) -> dict[str, str]:
+    """The lock's versions of all that `root` needs, but for those `unused` on a node."""
+    entries = {name: (version, rest) for name, version, rest in LOCKED.findall(LOCK.read_text())}
+    needed_by = {name: set(VIA.findall(rest)) for name, (_, rest) in entries.items()}
+    found: set[str] = set()
+    pending = set(_requirements(distribution(root))) - unused
+    while pending:
+        found |= pending
+        pending = {name for name, users in needed_by.items() if users & pending} - found - unused
+    pins(found)
+    return {name: entries[name][0] for name in sorted(found)}
+
+
 def libraries(
     root: str = "bob", unused: frozenset[str] = UNUSED_LIBRARIES
 ) -> dict[str, Distribution]:
-    """The distributions that `root` needs but for those `unused` on a node, by normalised name.
-
-    What a library asks for under a condition counts when it is installed here: whoever installed
-    it has judged the condition for this Python.
-    """
-    found: dict[str, Distribution] = {}
-    pending = list(_requirements(distribution(root)))
-    while pending:
-        name = pending.pop()
-        if name in found or name in unused:
-            continue
-        try:
-            found[name] = distribution(name)
-        except PackageNotFoundError:
-            continue
-        pending += _requirements(found[name])
-    return dict(sorted(found.items()))
+    """Those of `locked` that are installed here in the lock's version."""
+    found = {}
+    for name, version in locked(root, unused).items():
+        with suppress(PackageNotFoundError):
+            if (library := distribution(name)).version == version:
+                found[name] = library
+    return found
 
 
 def _requirements(library: Distribution) -> Iterator[str]:
@@ -174,6 +195,11 @@ def pins(names: Iterable[str]) -> list[str]:
     if missing := [name for name in names if name not in found]:
         raise Permanent(f"{LOCK} does not list {', '.join(missing)}", cure=CURE)
     return [found[name] for name in names]
+
+
+def downloaded(work: Path) -> Iterable[Distribution]:
+    """The libraries that `download` has put below `work`."""
+    return distributions(path=[str(work / "site")])
 
 
 def download(work: Path, pinned: Iterable[str], python: str, machine: str) -> list[Entry]:

@@ -221,3 +221,19 @@ def test_an_extension_without_debug_information_is_loaded(folder: Path) -> None:
 def test_only_elf_files_are_shortened() -> None:
     assert archive.loaded(b"#!/bin/sh\n") == b"#!/bin/sh\n"
     assert archive.loaded(b"") == b""
+
+
+def test_the_libraries_follow_the_lock_and_not_what_is_installed(tmp_path, monkeypatch) -> None:
+    assert content.libraries().keys() == content.locked().keys()
+    assert {"pytest", "flask", "rich"}.isdisjoint(content.locked())
+    more = "newcomer==1.0 \\\n    --hash=sha256:00\n    # via\n    #   pytest\n    #   requests\n"
+    (tmp_path / "lock").write_text(
+        content.LOCK.read_text().replace("\nidna==", "\nidna==0.") + more
+    )
+    monkeypatch.setattr(content, "LOCK", tmp_path / "lock")
+    assert content.locked().keys() - content.libraries().keys() == {"idna", "newcomer"}
+
+
+def test_it_speaks_redfish_and_acme(folder: Path) -> None:
+    code = "import computeha.bmc.redfish, bob.acme.client"
+    subprocess.run([sys.executable, "-S", "-c", code], cwd=folder, check=True)
