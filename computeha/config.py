@@ -110,12 +110,16 @@ class Patience:
 class Limits:
     """How many hosts may be lost at once, and which part of all (percent); more is a storm.
 
-    A fenced host counts for `window` seconds.
+    A fenced host counts for `window` seconds. With 0 `hosts`, the limit follows the cluster's size.
     """
 
     hosts: int = 1
     percent: int = 50
     window: float = 180.0
+
+    def of(self, total: int) -> int:
+        """The limit on hosts in a cluster of `total`."""
+        return self.hosts or 1 + total // 10
 
 
 @dataclass(frozen=True)

@@ -7,7 +7,7 @@
 
 cluster: c1                    # a DNS label; Consul datacenters are named c1-mgmt, c1-storage, ...
 
-networks:                      # each has its own NIC on every node
+networks:                      # each has its own NIC or VLAN on every node
   mgmt: {cidr: 10.101.0.0/24}      # required: API, catalog, DNS
   storage: {cidr: 10.102.0.0/24}   # optional
   tenant: {cidr: 10.103.0.0/24}    # optional
@@ -60,7 +60,7 @@ ssh:                           # how the workstation logs in to hosts
 #   hold: 10                       # seconds for which a node must be healthy to return to service
 #   migrate: 600                   # seconds allowed for live migration
 #   fences: 3                      # this often within an hour, then it waits for an operator
-#   max_hosts: 1                   # if more hosts fail at once, or more than
+#   max_hosts: 1                   # or auto; if more hosts fail at once, or more than
 #   max_percent: 50                # this percentage, fencing is suspended
 #   window: 180                    # seconds for which a fenced node counts towards these limits
 #   shared_disks: false            # true: all VM disks are on shared storage
@@ -87,8 +87,12 @@ nodes:                         # at least as many as servers
     roles: [compute]
     disks: [/dev/disk/by-id/nvme-eui.0025385b71b0c1a1]   # for Ceph
     vm_nic: eno2                   # a NIC without an address, dedicated to VMs
-    bmc:                           # IPMI over LAN; optional, but the fastest way to fence
+    # vm_nic_vlan: 10              # if the switch tags mgmt on that NIC
+    bmc:                           # optional, but the fastest way to fence
       address: 10.101.0.111
+      # protocol: redfish          # default: ipmi
+      # fingerprint: 0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef   # of its certificate
+      # system: System.Embedded.1  # if it manages several hosts
       user: admin
       # port: 623
       # password_file: bmc.pass    # a file of mode 600, or

@@ -19,6 +19,8 @@ from inventory.model import (
     BMC_PORT,
     DEFAULT_ZONE,
     FIVE_SERVERS_FROM,
+    REDFISH,
+    REDFISH_PORT,
     SINGLE_SERVER,
     ComputeHa,
     VmNetwork,
@@ -49,6 +51,7 @@ class BmcFact:
     address: IPv4Address | None
     passwords: tuple[str, ...]
     port: int = BMC_PORT
+    system: str = ""
 
 
 @dataclass(frozen=True)
@@ -156,8 +159,9 @@ def _bmc(place: Place, bmc: Any) -> BmcFact | None:
     if not isinstance(bmc, dict):
         return None
     given = tuple(kind for kind in PASSWORD_KINDS if bmc.get(kind) is not None)
-    port = _sound(Port, bmc.get("port")) or BMC_PORT
-    return BmcFact(place, _sound(Address, bmc.get("address")), given, port)
+    usual = REDFISH_PORT if bmc.get("protocol") == REDFISH else BMC_PORT
+    port, system = _sound(Port, bmc.get("port")) or usual, _sound(str, bmc.get("system")) or ""
+    return BmcFact(place, _sound(Address, bmc.get("address")), given, port, system)
 
 
 def _files(top: dict[str, Any], folder: Path) -> list[FileFact]:

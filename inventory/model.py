@@ -34,8 +34,10 @@ from inventory.values import (
     Cidr,
     ClusterLabel,
     Count,
+    CountOrAuto,
     Disk,
     FilePath,
+    Fingerprint,
     FrozenMap,
     HostFile,
     Label,
@@ -57,7 +59,8 @@ from inventory.values import (
 )
 
 DEFAULT_ZONE = "default"
-BMC_PORT = 623
+BMC_PORT, REDFISH_PORT = 623, 443
+IPMI, REDFISH, AUTO = "ipmi", "redfish", "auto"
 SINGLE_SERVER = "accept-no-redundancy"
 # A host reboots in one to two minutes. Sooner, each reboot would move a server; while it is away
 # one more loss stops a cluster of three servers, so not much later either.
@@ -99,8 +102,8 @@ class ComputeHa(Part):
     """Seconds allowed for live migration before the node is fenced."""
     fences: Count = 3
     """A node that was fenced this often within an hour waits for an operator."""
-    max_hosts: Count = 1
-    """If more nodes fail at once, fencing is suspended."""
+    max_hosts: CountOrAuto = 1
+    """If more nodes fail at once, fencing is suspended. `auto` is 1, and 1 more per 10 nodes."""
     max_percent: Percent = 50
     """The same limit, in percent of all compute nodes."""
     window: Seconds = 180.0
@@ -117,6 +120,11 @@ class ComputeHa(Part):
     """The key for blocklisting failed nodes, on servers. `none` turns that off."""
     matrix: FrozenMap[str, Action] = Field(default_factory=dict, validate_default=True)
     """Actions by the state of mgmt, storage and tenant, like `up down up: fence`."""
+
+    @property
+    def host_limit(self) -> int:
+        """`max_hosts` as the daemon takes it, with 0 for `auto`."""
+        return 0 if isinstance(self.max_hosts, str) else self.max_hosts
 
     @model_serializer(mode="wrap")
     def _without_what_is_left_out(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
@@ -214,12 +222,18 @@ class Ssh(Part):
 
 
 class Bmc(Part):
-    """A node's BMC (IPMI over LAN). Set exactly one of the password keys."""
+    """A node's BMC. Set exactly one of the password keys."""
 
     address: Address
     """Several BMCs may share an address, each with its own port."""
+    protocol: Literal["ipmi", "redfish"] = "ipmi"
+    """IPMI over LAN, or Redfish over HTTPS."""
     port: Port = BMC_PORT
-    """Its UDP port."""
+    """Its UDP port for IPMI. For Redfish, its TCP port, by default 443."""
+    fingerprint: Fingerprint | None = None
+    """Redfish: the SHA-256 of its certificate. Default: a CA that the hosts trust has signed it."""
+    system: Annotated[str, Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$")] | None = None
+    """Redfish: the host's id below /redfish/v1/Systems, if the BMC manages several."""
     user: Annotated[str, Field(min_length=1)]
     """A user that may switch the power."""
     password_file: FilePath | None = None
@@ -228,6 +242,34 @@ class Bmc(Part):
     """An environment variable with the password."""
     password: SecretStr | None = None
     """The password itself; accepted with a warning."""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _port_of_protocol(cls, given: Any) -> Any:
+        redfish = isinstance(given, dict) and given.get("protocol") == REDFISH
+        return {"port": REDFISH_PORT} | given if redfish else given
+
+    @model_validator(mode="after")
+    def _keys_of_protocol(self) -> Bmc:
+        if self.protocol != REDFISH and (self.fingerprint or self.system):
+            raise ValueError("fingerprint and system need protocol: redfish")
+        return self
+
+    @model_serializer(mode="wrap")
+    def _without_what_is_not_there(
+        self, serialize: SerializerFunctionWrapHandler
+    ) -> dict[str, Any]:
+        found = _without(serialize(self), "fingerprint", "system")
+        return {key: one for key, one in found.items() if (key, one) != ("protocol", IPMI)}
+
+    def endpoint(self) -> dict[str, Any]:
+        """Where it is and how it is spoken to, as JSON values."""
+        keys = {"address", "port", "protocol", "fingerprint", "system"}
+        return self.model_dump(mode="json", include=keys)
+
+    def login(self) -> dict[str, Any]:
+        """The fields of an account, without the password."""
+        return self.endpoint() | {"user": self.user}
 
     def read_password(self) -> str:
         """The password, read now. Raises `PasswordUnavailable` with the reason."""
@@ -272,13 +314,21 @@ class Node(Part):
     disks: tuple[Disk, ...] = ()
     """Disks for Ceph: paths, `empty`, `empty>=1TB`, or `file:20GB` for trials."""
     vm_nic: Nic | None = None
-    """A NIC without an address, dedicated to VMs."""
+    """A NIC without an address, dedicated to VMs. Default: they share that of mgmt."""
+    vm_nic_vlan: Vlan | None = None
+    """The VLAN id of mgmt on `vm_nic`, if the switch tags it there."""
+
+    @model_validator(mode="after")
+    def _vlan_has_a_nic(self) -> Node:
+        if self.vm_nic_vlan and not self.vm_nic:
+            raise ValueError("vm_nic_vlan needs vm_nic")
+        return self
 
     @model_serializer(mode="wrap")
     def _without_what_is_not_there(
         self, serialize: SerializerFunctionWrapHandler
     ) -> dict[str, Any]:
-        return _without(serialize(self), "disks", "vm_nic")
+        return _without(serialize(self), "disks", "vm_nic", "vm_nic_vlan")
 
 
 def _ordered(node: Node, known: Node | None) -> Node:
@@ -407,7 +457,7 @@ class Cluster(Part):
         How the cluster is reached or fed (SSH, credentials of BMCs, source of programs and images)
         is left out: mending a wrong key between two runs does not make it another cluster.
         """
-        credentials = {"user", "password", "password_file", "password_env"}
+        credentials = {"user", "password", "password_file", "password_env", "fingerprint"}
         content = self.model_dump(
             mode="json",
             exclude={

@@ -20,6 +20,8 @@ from inventory.names import NetworkName
 from inventory.values import AddressRange
 
 FEWEST_FREE = 2
+SUPPORTED_NODES = 50
+SHARED_POWER_FROM = 20  # compute nodes, from which some probably share a chassis or a PDU
 SECTION = "compute_ha"
 RENEWAL_SECONDS = 1.0  # between two renewals, and until one is given up on a network
 ALONE_SECONDS = 6.0  # an agent of Consul that restarts is back by then (3 s on a busy host)
@@ -66,9 +68,9 @@ def names_are_unique(facts: Facts) -> Iterator[Finding]:
 
 
 def addresses_are_unique(facts: Facts) -> Iterator[Finding]:
-    """An address means one interface, over all networks, or BMCs that differ by their port: a relay
-    stands for several."""
-    relayed = {node.bmc.place: node.bmc.port for node in facts.nodes if node.bmc}
+    """An address means one interface, over all networks, or BMCs that differ by their port or
+    system: a relay or a chassis stands for several."""
+    relayed = {n.bmc.place: (n.bmc.port, n.bmc.system) for n in facts.nodes if n.bmc}
     first: dict[IPv4Address, list[Place]] = {}
     for place, address in _all_addresses(facts):
         for other in first.setdefault(address, []):
@@ -233,6 +235,26 @@ def compute_ha_has_somebody_to_help(facts: Facts) -> Iterator[Finding]:
         )
 
 
+def fencing_scales(facts: Facts) -> Iterator[Finding]:
+    """In a large cluster, two hosts that fail together are no sign of a common cause."""
+    count = sum(node.computes for node in facts.nodes)
+    if facts.compute_ha and facts.compute_ha.max_hosts == 1 and count >= SHARED_POWER_FROM:
+        yield Finding(
+            (SECTION, "max_hosts"),
+            f"if two of the {count} compute nodes fail together, neither is fenced; use auto",
+        )
+
+
+def size_is_supported(facts: Facts) -> Iterator[Finding]:
+    """See the README's limits."""
+    if len(facts.nodes) > SUPPORTED_NODES:
+        yield Finding(
+            ("nodes",),
+            f"{len(facts.nodes)} nodes are more than the supported {SUPPORTED_NODES}; consider "
+            "several clusters",
+        )
+
+
 def death_can_be_proved(facts: Facts) -> Iterator[Finding]:
     """A host that is silent is helped only when something shows that its VMs are dead."""
     if facts.compute_ha is None:
@@ -383,6 +405,8 @@ WARNINGS: tuple[Rule, ...] = (
     files_are_there,
     secrets_are_private,
     compute_ha_has_somebody_to_help,
+    fencing_scales,
+    size_is_supported,
     death_can_be_proved,
 )
 

@@ -187,6 +187,20 @@ def _address_range(value: object) -> AddressRange:
     return AddressRange.parse(value)
 
 
+def _fingerprint(value: object) -> object:
+    """Also as OpenSSL and browsers show it: in capitals, with colons or spaces."""
+    digits = re.sub(r"[:\s]", "", value).lower() if isinstance(value, str) else ""
+    if not re.fullmatch(SHA256, digits):
+        raise ValueError(f"{value!r} is not a SHA-256 fingerprint: 64 hex digits, as text")
+    return digits
+
+
+def _count_or_auto(value: object) -> object:
+    if value != "auto" and (type(value) is not int or value < 1):
+        raise ValueError(f"{value!r} is neither auto nor a number of at least 1")
+    return value
+
+
 def not_empty(value: object) -> object:
     """Unlike a minimal length it does not count the items that are wrong as absent."""
     if value in ([], ()):
@@ -260,6 +274,8 @@ Nic = Annotated[str, _check_nic, _nic_schema]
 FilePath = Annotated[Path, BeforeValidator(_path)]
 Port = Annotated[int, Field(strict=True, ge=1, le=65535)]
 Count = Annotated[int, Field(strict=True, ge=1)]
+CountOrAuto = Annotated[Count | Literal["auto"], BeforeValidator(_count_or_auto)]
+Fingerprint = Annotated[str, BeforeValidator(_fingerprint)]
 Percent = Annotated[int, Field(strict=True, ge=1, le=100)]
 Seconds = Annotated[float, Field(strict=True, gt=0, allow_inf_nan=False)]
 Servers = Annotated[Literal[1, 3, 5], BeforeValidator(_number)]

@@ -21,7 +21,7 @@ from bob.commands._ha_status import COLOURS, HaState, below, host_view
 from bob.errors import BobError
 from bob.keys import HA_LEASES, HA_ORDERS, HA_SIGHTINGS
 from bob.waiting import SYSTEM_CLOCK, Clock, Deadline, sleep
-from computeha.config import MGMT, Action, Patience
+from computeha.config import MGMT, Action, Limits, Patience
 from computeha.fencing import NO_BMC, NOT_ASKED, OWN
 from computeha.model import (
     Isolation,
@@ -149,7 +149,7 @@ def chain(host: str, state: HaState, voices: Voices) -> dict[str, Any]:
             "why": state.said.get(host, {}).get("why", "all its networks are up"),
             "by": state.leader or None,
             "confirm": _confirm(host, state),
-            "max_hosts": settings.max_hosts,
+            "max_hosts": Limits(settings.host_limit).of(len(state.hosts)),
             "max_percent": settings.max_percent,
         },
         "order": _order(record, voices),

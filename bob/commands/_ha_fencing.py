@@ -94,7 +94,7 @@ def _nowhere(host: str, state: HaState) -> str:
     others = set(state.hosts) - {host} - state.away
     if not any(state.record(other).stage is Stage.IN_SERVICE for other in others):
         return "no other host is in service"
-    limits = Limits(state.settings.max_hosts, state.settings.max_percent, state.settings.window)
+    limits = Limits(state.settings.host_limit, state.settings.max_percent, state.settings.window)
     lost = {other for other in others if state.said.get(other, {}).get("lost")}
     return storm(host, lost, len(state.hosts), limits)
 

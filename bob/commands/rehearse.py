@@ -128,10 +128,7 @@ def _login(context: Context, host: str, *, needed: bool) -> Mapping[str, Any] | 
         except PasswordUnavailable as error:
             why = str(error)
         else:
-            return {
-                "address": str(bmc.address), "port": bmc.port, "user": bmc.user,
-                "password": password,
-            }  # fmt: skip
+            return bmc.login() | {"password": password}
     if found := bmc_accounts.known(context.management()).get(host):
         return found
     if needed:

@@ -28,8 +28,7 @@ def _one(node: Node) -> str:
         return "the inventory has no BMC for it"
     try:
         with closing(Session(program())) as session:
-            login = {"user": bmc.user, "password": bmc.read_password()}
-            session.login(Account(address=str(bmc.address), port=bmc.port, **login))
+            session.login(Account(password=bmc.read_password(), **bmc.login()))
             wait_for(
                 is_on, what="its power", deadline=SECONDS, interval=2.0,
                 meanwhile=lambda: session.ask("on"),

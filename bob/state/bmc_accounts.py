@@ -1,6 +1,6 @@
 """How the leader of compute HA logs in to BMCs: a secret in Consul's KV.
 
-bob/secret/parts/computeha/bmc    {node: {address, port, user, password}}
+bob/secret/parts/computeha/bmc    {node: the fields of `Bmc.login`, and password}
 
 Passwords are read on the operator's machine, which alone has their files and variables, and written
 with its management token. So they are in no argument, no request and no record of an operation.
@@ -45,8 +45,8 @@ def wanted(nodes: Iterable[Node], before: Mapping[str, Account]) -> Accounts:
     found, reasons = _read(nodes)
     for node in nodes:
         old = before.get(node.name)
-        if node.name in reasons and old and _login(node).items() <= old.items():
-            found[node.name] = old
+        if node.name in reasons and node.bmc and old and _same_login(node.bmc.login(), old):
+            found[node.name] = node.bmc.login() | {"password": old["password"]}
             del reasons[node.name]
     if reasons:
         lines = "\n  ".join(f"{name}: {reason}" for name, reason in reasons.items())
@@ -105,14 +105,11 @@ def _read(nodes: Iterable[Node]) -> tuple[Accounts, dict[str, str]]:
         if node.bmc is None or COMPUTE not in node.roles:
             continue
         try:
-            found[node.name] = _login(node) | {"password": node.bmc.read_password()}
+            found[node.name] = node.bmc.login() | {"password": node.bmc.read_password()}
         except PasswordUnavailable as error:
             reasons[node.name] = str(error)
     return found, reasons
 
 
-def _login(node: Node) -> dict[str, Any]:
-    """The account without its password."""
-    if node.bmc is None:
-        return {}
-    return {"address": str(node.bmc.address), "port": node.bmc.port, "user": node.bmc.user}
+def _same_login(one: Account, other: Account) -> bool:
+    return all(one[key] == other.get(key) for key in ("address", "port", "user"))

@@ -24,7 +24,7 @@ def rules_of(wanted: ComputeHa, networks: list[str]) -> config.Rules:
         config.matrix(networks, wanted.matrix),
         Times(**wanted.times.model_dump()),
         config.Patience(wanted.confirm, hold=wanted.hold, migrate=wanted.migrate),
-        config.Limits(wanted.max_hosts, wanted.max_percent, wanted.window),
+        config.Limits(wanted.host_limit, wanted.max_percent, wanted.window),
     )
 
 

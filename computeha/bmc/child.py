@@ -1,8 +1,8 @@
 """One login at one BMC, in a process of its own: the library behind it may hang for ever.
 
-Lines come in and go out in turn. The first is JSON: address, port, user, password. Then come
-questions, as in `QUESTIONS`. Each answer is "ok" and what was asked for, "refused" and the reason,
-or "silent" when the BMC does not answer.
+Lines come in and go out in turn. The first is JSON: address, port, user, password, and for Redfish
+also fingerprint and system. Then come questions, as in `QUESTIONS`. Each answer is "ok" and what
+was asked for, "refused" and the reason, or "silent" when the BMC does not answer.
 
 It may be started before it is needed, and waits for its first line as long as its parent lives.
 """
@@ -25,6 +25,8 @@ from pyghmi.ipmi.private.session import Session
 
 IDLE_SECONDS = 30.0  # a BMC has few sessions, and ends them by itself only after a minute
 LAST_SECONDS = 60  # whoever is to end us when we hang has died
+IPMI_WORDS = 4  # of a login
+LONGEST = 400  # characters of an answer
 TIMEOUT = 0xFFFF  # the library's own code, where a BMC's is a byte
 
 # The BMC lets us in later: packets of the login were lost, or others have its few sessions. A child
@@ -51,18 +53,37 @@ def main() -> None:
     if not login:
         return
     signal.alarm(LAST_SECONDS)
-    address, port, user, password = json.loads(login)
+    words = json.loads(login)
+    for line in (_ipmi if len(words) == IPMI_WORDS else _redfish)(*words):
+        answers.write(" ".join(line.split())[:LONGEST] + "\n")
+
+
+def _ipmi(address: str, port: int, user: str, password: str) -> Iterator[str]:
     try:
         # Bytes: with text, a second login to the same BMC waits for ever.
         session = Session(address, user.encode(), password.encode(), port)
     except (IpmiException, OSError) as error:
-        answers.write(f"{failure(str(error))}\n")
+        yield failure(str(error))
         return
-    answers.write("ok\n")
-    for question in questions():
-        signal.alarm(LAST_SECONDS)
-        answers.write(answer(session, question) + "\n")
+    yield "ok"
+    yield from (answer(session, question) for question in questions())
     session.logout()
+
+
+def _redfish(*login: Any) -> Iterator[str]:
+    from computeha.bmc.redfish import Failure, Redfish
+
+    try:
+        system = Redfish(*login)
+    except Failure as error:
+        yield str(error)
+        return
+    yield "ok"
+    for question in questions():
+        try:
+            yield system.answer(question)
+        except Failure as error:
+            yield str(error)
 
 
 def failure(reason: str) -> str:
@@ -77,6 +98,7 @@ def questions() -> Iterator[str]:
         line = sys.stdin.readline()
         if not line:
             return
+        signal.alarm(LAST_SECONDS)
         yield line.strip()
 
 

@@ -285,12 +285,13 @@ def faults(
 ) -> dict[str, str]:
     """What keeps each BMC from being of use, in one sentence, and what to do about it; `NOT_ASKED`
     where nothing is known."""
-    sharing: dict[tuple[str, int], list[str]] = {}
+    sharing: dict[tuple[str, int, str], list[str]] = {}
     for host, account in accounts.items():
-        sharing.setdefault((account.address, account.port), []).append(host)
+        sharing.setdefault((account.address, account.port, account.system), []).append(host)
     sentences = {}
     for host, account in accounts.items():
-        others = [name for name in sharing[account.address, account.port] if name != host]
+        same = sharing[account.address, account.port, account.system]
+        others = [name for name in same if name != host]
         if others:
             sentences[host] = (
                 f"its BMC has the same address as that of {', '.join(others)} ({account.address}): "

@@ -18,6 +18,7 @@ from bob.waiting import Deadline
 
 LOGIN_SECONDS = 8.0  # a BMC may take two; and the child may have to be started first
 ANSWER_SECONDS = 4.0  # time for a lost packet to be sent again, twice
+REDFISH_SLOWER = 3  # times: TLS and the password are checked for each request
 LOGOUT_SECONDS = 1.0
 CHILD = "computeha.bmc.child"
 
@@ -30,6 +31,21 @@ class Account:
     user: str
     password: str = field(repr=False)
     port: int = 623
+    protocol: str = "ipmi"
+    fingerprint: str = ""
+    system: str = ""
+
+    @property
+    def redfish(self) -> bool:
+        """Whether the BMC is spoken to over Redfish."""
+        return self.protocol == "redfish"
+
+    @property
+    def requirement(self) -> str:
+        """What a silent BMC may lack."""
+        if self.redfish:
+            return f"Redfish must be enabled, and TCP port {self.port} reachable"
+        return f"IPMI over LAN must be enabled, and UDP port {self.port} reachable"
 
 
 def program(home: Path = Path(bob.__file__).parents[1]) -> tuple[str, ...]:
@@ -42,6 +58,7 @@ class Session:
 
     def __init__(self, argv: Sequence[str]) -> None:
         self._where = "a BMC"
+        self._account: Account | None = None
         try:
             self._child = subprocess.Popen(
                 argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True,
@@ -58,7 +75,9 @@ class Session:
     def login(self, account: Account) -> None:
         """Raises `Temporary` when the BMC does not answer, `Permanent` when it lets nobody in."""
         self._where = f"the BMC at {account.address}"
-        words = (account.address, account.port, account.user, account.password)
+        self._account = account
+        words = [account.address, account.port, account.user, account.password]
+        words += [account.fingerprint, account.system] if account.redfish else []
         self._exchange(json.dumps(words), LOGIN_SECONDS)
 
     def ask(self, question: str) -> str:
@@ -76,6 +95,8 @@ class Session:
             self._kill()
 
     def _exchange(self, line: str, seconds: float) -> str:
+        account = self._account
+        seconds *= REDFISH_SLOWER if account and account.redfish else 1
         word, _, text = self._reply(line.encode() + b"\n", seconds).partition(" ")
         if word == "ok":
             return text
@@ -85,7 +106,11 @@ class Session:
                 cure="Compare the user, password and privileges of Bob's BMC account with the "
                 "inventory.",
             )
-        raise Temporary(f"{self._where} is not responding", cure="Check its cable and address.")
+        hint = f": {account.requirement}" if account else ""
+        raise Temporary(
+            f"{self._where} is not responding{hint}",
+            cure="Check its settings, cable and address. Many BMCs ship with IPMI over LAN off.",
+        )
 
     def _reply(self, line: bytes, seconds: float) -> str:
         """The child's line; "" when it has none in time, and then it is gone."""

@@ -226,9 +226,12 @@ def links_of(
     heard = snapshot.heard.get(host)
     if heard is not None and (why := _gone(host, heard, snapshot, network_states)):
         return (LinkState(Link.DOWN, why, certain=True),) * len(network_states)
-    return tuple(
+    links = tuple(
         link_state(host, name, found, heard, snapshot.now) for name, found in network_states.items()
     )
+    # A lease that reports no link at all can only have arrived after one came back.
+    outdated = all(each.certain for each in links)
+    return tuple(replace(each, certain=False) for each in links) if outdated else links
 
 
 def _gone(host: str, heard: Heard, snapshot: Snapshot, networks: Mapping[str, NetworkState]) -> str:

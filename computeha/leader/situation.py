@@ -257,7 +257,7 @@ class Situation:
 def storm(host: str, lost: Collection[str], total: int, limits: Limits) -> str:
     """Why nothing may be done about `host`, "" when it may. `lost` are all that are lost now."""
     count = len(lost) + (host not in lost)
-    if count <= limits.hosts and 100 * count <= limits.percent * total:
+    if count <= limits.of(total) and 100 * count <= limits.percent * total:
         return ""
     named = list(islice((other for other in lost if other != host), NAMED))
     more = [f"{count - 1 - len(named)} more"] if count - 1 > len(named) else []

@@ -17,6 +17,8 @@ from pathlib import Path
 from bob.errors import BobError, Permanent, Temporary
 
 DEVICE, SOCKET = Path("/dev/ipmi0"), Path("/run/bmc/ipmi.sock")
+SMBIOS_UUID, PLATFORM = Path("/sys/class/dmi/id/product_uuid"), Path("/sys/bus/platform/devices")
+CONTAINER = Path("/run/systemd/container")
 ANSWER_SECONDS = 2.0
 APPLICATION = 0x06
 RESET_WATCHDOG, SET_WATCHDOG, GET_WATCHDOG, GET_GUID = 0x22, 0x24, 0x25, 0x37
@@ -131,7 +133,22 @@ def _receive(device: int) -> tuple[int, bytes]:
 
 def guid(ask: Ask = ask) -> str:
     """What the BMC calls this host: 32 hex digits, as they are sent. Raises `BobError`."""
-    return _data(ask(APPLICATION, GET_GUID, b""), GUID_BYTES).hex()
+    try:
+        return _data(ask(APPLICATION, GET_GUID, b""), GUID_BYTES).hex()
+    except Permanent:
+        if found := _smbios_uuid():
+            return found
+        raise
+
+
+def _smbios_uuid() -> str:
+    """Read the UUID that Redfish reports, on a host whose firmware declares no IPMI interface."""
+    if CONTAINER.exists() or any([*PLATFORM.glob("*ipmi*"), *PLATFORM.glob("IPI0001*")]):
+        return ""
+    try:
+        return SMBIOS_UUID.read_text().strip().replace("-", "").lower()
+    except OSError:
+        return ""
 
 
 class BmcTimer:
