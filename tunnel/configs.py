@@ -76,6 +76,7 @@ def haproxy(folder: Path, settings: Settings, known: Clusters) -> str:
     return f"""\
 # Written by `bob tunnel`: changes are lost.
 global
+  nbthread 2
   hard-stop-after 6h
   log stdout format raw local0
 

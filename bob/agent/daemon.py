@@ -16,11 +16,13 @@ from typing import TYPE_CHECKING
 
 from bob import logs
 from bob.agent import (
+    clock,
     connections,
     firewall,
     gossip,
     guests,
     images,
+    kernel,
     local_disks,
     names,
     neighbours,
@@ -89,6 +91,8 @@ class Daemon:
             {
                 **self._firewall,
                 **neighbours.works(Machine()),
+                **kernel.works(Machine()),
+                **clock.works(Machine()),
                 **connections.works(self._networks, Machine()),
                 **gossip.works(self._networks, Machine()),
                 **names.works(Machine()),

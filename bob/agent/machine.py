@@ -35,6 +35,10 @@ class Machine:
         found = self._root.glob(pattern.lstrip("/"))
         return [f"/{place.relative_to(self._root)}" for place in found]
 
+    def is_container(self) -> bool:
+        """Whether it shares its kernel and its clock with other hosts."""
+        return self.path("/run/systemd/container").exists()
+
     def run(self, *argv: str, timeout: float) -> Ran:
         """Run a program to its end, whatever its exit code. Raises `DeadlinePassed`."""
         try:

@@ -8,7 +8,6 @@ was asked for and done is written to its own KV.
 from __future__ import annotations
 
 import datetime
-import json
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -27,7 +26,7 @@ from bob.provision import access, agents, install
 from bob.provision.host import setup
 from bob.provision.resolver import Resolver
 from bob.state import bmc_accounts as accounts
-from bob.state.cluster_records import ClusterRecords, public_inventory
+from bob.state.cluster_records import ClusterRecords, cluster_record
 from bob.state.node_material import remember_certificates, remember_host
 from bob.state.operator_context import CONTEXT_FILE
 from bob.state.status.decide import decide
@@ -245,7 +244,7 @@ class Record(Step[InitContext]):
         if context.cluster.compute_ha:
             known = accounts.known(consul)
             accounts.remember(records, accounts.wanted(context.cluster.nodes, known))
-        kv.put(CLUSTER_KEY, json.dumps(public_inventory(context.cluster), indent=2))
+        kv.put(CLUSTER_KEY, cluster_record(context.cluster))
         kv.put(SCHEMA_KEY, SCHEMA)
         operation, _ = context.store.read(context.operation_id)
         document = self._finished(operation).model_dump_json(indent=2)

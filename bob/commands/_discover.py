@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from inventory.values import AddressRange
 
 FREE = "Unused IP addresses for the VIP and VMs"
-NONE = "none"
+NONE, NO_KVM = "none", "no-kvm"
 
 
 @dataclass(frozen=True)
@@ -36,6 +36,8 @@ class InitOptions:
     name: str | None = None
     key: Path | None = None
     network: VmNetwork | None = None
+    zones: tuple[str, ...] = ()
+    accepted: tuple[str, ...] = ()
 
 
 def cluster_of(
@@ -63,7 +65,7 @@ def cluster_of(
         )
     if not file.absolute().parent.is_dir():
         raise UsageError(f"the directory {file.absolute().parent} for {file.name} does not exist")
-    return _discover(name, found, ssh, file, options.network, yes=yes)
+    return _discover(name, found, ssh, file, options, yes=yes)
 
 
 def _known(file: Path, found: Sequence[Target], options: InitOptions) -> Cluster:
@@ -76,6 +78,8 @@ def _known(file: Path, found: Sequence[Target], options: InitOptions) -> Cluster
             f"{file} has a different vm_network; it was not changed",
             cure="Edit it there, and leave out the --vm- options.",
         )
+    if options.zones:
+        console.err.print("[yellow]warning:[/] --zone is ignored: the inventory has the zones")
     nodes = {address: name for name, address in cluster.addresses(NetworkName.MGMT).items()}
     named = {target.address: target.given for target in found}
     more = [node for address, node in nodes.items() if address not in named]
@@ -99,7 +103,7 @@ def _known(file: Path, found: Sequence[Target], options: InitOptions) -> Cluster
 
 
 def _discover(
-    name: str, found: Sequence[Target], ssh: Ssh, file: Path, vms: VmNetwork | None, *, yes: bool
+    name: str, found: Sequence[Target], ssh: Ssh, file: Path, options: InitOptions, *, yes: bool
 ) -> tuple[Cluster, Look]:
     from bob.bootstrap.run import look
     from bob.clients.ssh import Fleet, Host, Login, prepare
@@ -108,7 +112,7 @@ def _discover(
     from bob.toolchain import sandbox_versions
     from inventory import vm_networks
 
-    proxy = prepare(ssh, str(found[0].address))
+    proxy, vms = prepare(ssh, str(found[0].address)), options.network
     pins = private_folder(paths.cluster_dir(name)) / "known_hosts"
     fleet = Fleet(
         Host(Login(t.where, str(t.address), t.user, t.port, t.key, pins=pins, proxy=proxy))
@@ -119,13 +123,15 @@ def _discover(
     )
     try:
         with console.err.status("reading their hardware and networks"):
-            proposal = _propose(fleet, found)
+            proposal = _propose(fleet, found, vms)
         _draw(proposal)
+        _refuse_without_kvm(proposal, options.accepted)
+        proposal = _in_zones(proposal, options.zones, yes=yes)
         subnets = {f"the network {net}": cidr for net, cidr in proposal.networks.items()}
         for field, reason in vm_networks.faults(vms, subnets, {}) if vms else ():
             raise UsageError(f"--vm-{field}: {reason}", cure="Nothing was changed.")
         with console.err.status("running preflight checks and looking for free addresses"):
-            seen = look(writing.read(writing.render(name, proposal, ssh, None)))
+            seen = look(writing.read(writing.render(name, proposal, ssh, None, None, vms)))
             free = addresses.find(fleet, proposal.mgmt, proposal.taken)
         for line in seen.lines:
             console.err.print(escape(line))
@@ -143,7 +149,8 @@ def _discover(
     return cluster, seen
 
 
-def _propose(fleet: Fleet, found: Sequence[Target]) -> Proposal:
+def _propose(fleet: Fleet, found: Sequence[Target], vms: VmNetwork | None) -> Proposal:
+    from bob.discovery.cabling import probe
     from bob.discovery.decide import Proposal, decide
     from bob.discovery.hardware import look
     from bob.provision.host.fitness import refuse_unfit, unreachable
@@ -151,11 +158,40 @@ def _propose(fleet: Fleet, found: Sequence[Target]) -> Proposal:
     reports, errors = fleet.attempt(look)
     refuse_unfit(unreachable(name, error) for name, error in errors.items())
     _refuse_own({target.given: reports[target.where].claim for target in found})
+    mgmt = {target.where: target.address for target in found}
+    reports = fleet.each(lambda host: probe(host, reports[host.name], mgmt[host.name], vms))
     decided = decide([(target, reports[target.where]) for target in found])
     if not isinstance(decided, Proposal):
         refuse_unfit(decided)
         raise AssertionError("a finding that speaks against nothing")
     return decided
+
+
+def _refuse_without_kvm(proposal: Proposal, accepted: Sequence[str]) -> None:
+    from bob.operations.kind import SafetyCheck, refuse_guarded
+    from bob.provision.host.fitness import KVM_CURE
+
+    slow = [each.name for each in proposal.places if not each.hardware.kvm]
+    if slow and not proposal.sandbox:
+        reason = f"{', '.join(slow)}: no KVM, so VMs would be emulated, ten times slower or more"
+        refuse_guarded([SafetyCheck(NO_KVM, reason, f"To fix it, {KVM_CURE}.")], accepted)
+
+
+def _in_zones(proposal: Proposal, words: Sequence[str], *, yes: bool) -> Proposal:
+    """Assign the zones of `--zone`; for many hosts, ask for them."""
+    from bob.discovery.zones import ASKED_FROM, EXAMPLE, assign
+
+    if words or len(proposal.places) < ASKED_FROM:
+        return assign(proposal, words)
+    if yes:
+        console.err.print("Each host is its own zone. If some share a rack, use --zone.")
+        return proposal
+    while True:
+        answer = typer.prompt(f"Racks, like {EXAMPLE}", default=NONE, err=True).strip()
+        try:
+            return assign(proposal, () if answer.lower() == NONE else answer.split())
+        except UsageError as error:
+            console.err.print(escape(f"{error.message}. {error.cure}".strip()))
 
 
 def _refuse_own(claims: Mapping[str, str]) -> None:
@@ -212,7 +248,7 @@ def _draw(proposal: Proposal) -> None:
     from rich.table import Table
 
     table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0))
-    for title in ("HOST", "CORES", "MEMORY", "EMPTY DISKS", "NIC FOR VMS", "FENCING"):
+    for title in ("HOST", "CORES", "MEMORY", "KVM", "EMPTY DISKS", "NIC FOR VMS", "FENCING"):
         table.add_column(title, no_wrap=True)
     for place in proposal.places:
         table.add_row(*map(escape, _row(place)))
@@ -232,8 +268,9 @@ def _row(place: Place) -> tuple[str, ...]:
         place.name,
         str(hardware.cores),
         memory(hardware.memory),
+        "yes" if hardware.kvm else "no",
         disks or "-",
-        place.vm_nic or "-",
+        place.vm_nic or "shared",
         "watchdog" if hardware.watchdog else "-",
     )
 

@@ -61,6 +61,10 @@ def init(
     accept: AcceptOption = None,
     yes: YesOption = False,
     output: OutputOption = Format.TEXT,
+    zone: Annotated[
+        list[str] | None,
+        typer.Option(metavar="NAME=HOSTS", help="With HOST: a rack, like a=n1,n2 or 'b=node-2*'."),
+    ] = None,
 ) -> None:
     """Build a cluster from bare hosts, or resume an interrupted build.
 
@@ -79,13 +83,16 @@ def init(
     if vm_vlan is not None or vm_subnet or vm_range or vm_dhcp:
         network = parse_network("vms", vm_vlan, vm_subnet, vm_range, dhcp=vm_dhcp, prefix="--vm-")
     if hosts:
-        cluster, seen = cluster_of(hosts, file, InitOptions(cluster_name, key, network), yes=yes)
+        options = InitOptions(cluster_name, key, network, tuple(zone or ()), tuple(accept or ()))
+        cluster, seen = cluster_of(hosts, file, options, yes=yes)
         alone = " on one host, without redundancy" if len(cluster.nodes) == 1 else ""
         console.confirm(f'Build cluster "{cluster.name}"{alone}?', yes=yes or begun(cluster))
     elif key or cluster_name:
         raise UsageError(
             "--key and --cluster apply only with HOST arguments; the inventory sets both"
         )
+    elif zone:
+        raise UsageError("--zone applies only with HOST arguments; the inventory has the zones")
     elif network:
         raise UsageError("--vm-vlan applies only with HOST arguments; the inventory has vm_network")
     else:

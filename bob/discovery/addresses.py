@@ -12,7 +12,7 @@ from ipaddress import IPv4Address, IPv4Network
 from bob.clients.ssh import Fleet, Host
 from inventory.values import AddressRange
 
-USUAL = 50  # addresses, in a network that has room for them
+USUAL, PER_HOST, LARGEST = 50, 10, 1000  # addresses, in a network that has room for them
 FEWEST = 2
 AT_ONCE = 250  # the kernel forgets neighbours when it knows more than a thousand
 LISTEN_SECONDS = 1.5  # the second question is sent after one
@@ -21,12 +21,14 @@ ROUNDS = 4
 MOST = 4096  # more would take minutes to try
 
 
-def propose(mgmt: IPv4Network, taken: Collection[IPv4Address]) -> AddressRange | None:
+def propose(
+    mgmt: IPv4Network, taken: Collection[IPv4Address], hosts: int = 1
+) -> AddressRange | None:
     """The highest range of a usual size in which no address is known to be used. Pure.
 
     It begins with a round number when the network has room: people remember .200 to .249.
     """
-    size = max(FEWEST, min(USUAL, (mgmt.num_addresses - 2) // 5))
+    size = max(FEWEST, min(max(USUAL, PER_HOST * hosts), LARGEST, (mgmt.num_addresses - 2) // 5))
     used = {int(address) for address in taken}
     first, last = int(mgmt.network_address) + 1, int(mgmt.broadcast_address) - 1
     lowest = max(first, last - BLOCKS * 256)
@@ -44,7 +46,7 @@ def find(fleet: Fleet, mgmt: IPv4Network, taken: Collection[IPv4Address]) -> Add
     """A range that `propose` names and where nobody answers; None when there is none."""
     known = set(taken)
     for _ in range(ROUNDS):
-        found = propose(mgmt, known)
+        found = propose(mgmt, known, len(list(fleet)))
         if found is None:
             return None
         used = answering(fleet, found)

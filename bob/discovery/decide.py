@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 
+from bob.discovery import cabling
 from bob.discovery.hardware import Hardware, Nic
 from bob.discovery.targets import Target
 from bob.provision.host.fitness import Finding
@@ -19,7 +20,6 @@ from inventory.values import LABEL, AddressRange
 SMALLEST_DISK = 10_000_000_000  # bytes; what is smaller holds firmware, or a boot medium
 NO_NAMES = frozenset({"localhost", "debian", "ubuntu", "host", "server", "template", "unassigned"})
 OWN_NICS = re.compile(r"^(docker|br-|virbr|vnet|veth|cni|flannel|cali|tap|tun|wg|podman|lxc)")
-MAY_SERVE_VMS = re.compile(r"^(en|eth|bond)")
 
 
 @dataclass(frozen=True)
@@ -32,6 +32,27 @@ class Place:
     disks: tuple[Disk, ...]
     vm_nic: str
     addresses: Mapping[NetworkName, IPv4Address]
+    zone: str = ""
+
+    @property
+    def vm_nic_vlan(self) -> int:
+        """The VLAN id of mgmt on `vm_nic`; 0 if it is untagged there."""
+        main = self.hardware.nic_of(self.target.address)
+        tagged = any(
+            n.name == self.vm_nic and n.reaches == cabling.TAGGED for n in self.hardware.nics
+        )
+        return main.vlan if main and tagged else 0
+
+    @property
+    def one_link(self) -> bool:
+        """Whether all its networks depend on the same NIC or bond."""
+        lower = {nic.name: nic.lower for nic in self.hardware.nics}
+
+        def ports(name: str) -> frozenset[str]:
+            return frozenset[str]().union(*map(ports, lower.get(name, ()))) or frozenset({name})
+
+        nics = map(self.hardware.nic_of, self.addresses.values())
+        return len({ports(nic.name) for nic in nics if nic}) == 1
 
 
 @dataclass(frozen=True)
@@ -88,7 +109,7 @@ def decide(found: Sequence[tuple[Target, Hardware]]) -> Proposal | tuple[Finding
             target=target,
             hardware=hardware,
             disks=tuple(disk for disk in disks[name] if is_empty(disk)),
-            vm_nic=_vm_nic(hardware),
+            vm_nic=_vm_nic(hardware, target.address),
             addresses={
                 network: next(a for _, a in _addresses(hardware, cidr))
                 if network is not NetworkName.MGMT
@@ -224,16 +245,11 @@ def _addresses(hardware: Hardware, cidr: IPv4Network) -> list[tuple[Nic, IPv4Add
     ]
 
 
-def _vm_nic(hardware: Hardware) -> str:
-    """A NIC that has a link and serves nobody."""
-    free = [
-        nic
-        for nic in hardware.nics
-        if nic.link and not nic.busy and not nic.addresses and not nic.inet6
-        and (nic.kind in ("real", "bond") or MAY_SERVE_VMS.match(nic.name))
-        and nic.kind not in ("bridge", "vlan", "tun", "wlan", "wwan")
-    ]  # fmt: skip
-    return max(free, key=lambda nic: nic.speed).name if free else ""
+def _vm_nic(hardware: Hardware, address: IPv4Address) -> str:
+    """The fastest spare NIC that reaches the VMs' network, unless that of mgmt is faster."""
+    least = main.speed if (main := hardware.nic_of(address)) else 0
+    fit = [nic for nic in cabling.spare(hardware) if nic.reaches and not 0 < nic.speed < least]
+    return max(fit, key=lambda nic: nic.speed).name if fit else ""
 
 
 def _remarks(
@@ -265,6 +281,17 @@ def _remarks(
             "static, or reserve it on the DHCP server, whose pool must not include the addresses "
             "for VMs."
         )
+    unproven = [
+        f"{place.name} {nic.name}"
+        for place in places
+        for nic in cabling.spare(place.hardware)
+        if nic.link and not nic.reaches and not place.vm_nic
+    ]
+    if unproven:
+        yield (
+            f"{', '.join(unproven)}: has a link, but did not reach the VMs' network. VMs share the "
+            "NIC of mgmt, unless you set vm_nic in the inventory."
+        )
     if unlocked := [place.name for place in places if place.hardware.has_bmc]:
         yield (
             f"{', '.join(unlocked)}: has a BMC. With its credentials in the inventory, a dead host "
@@ -274,5 +301,5 @@ def _remarks(
         yield (
             f"{', '.join(unwatched)}: no watchdog. Such a host can be fenced only through its BMC; "
             "without one, its VMs wait for an operator. Most hosts have a watchdog: modprobe "
-            "ipmi_watchdog, or softdog."
+            "ipmi_watchdog, or softdog. Bob then loads it at each boot."
         )

@@ -14,7 +14,7 @@ from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from bob.clients.ssh import Host
 from bob.errors import Permanent
 from bob.machine.blockdev import EDGE, HEAD, IDENTITY_FILES, VIRTUAL
-from bob.provision.host_report import CLAIM_FILE, SANDBOX_MARK
+from bob.provision.host_report import CLAIM_FILE, SANDBOX_MARK, STACK
 from bob.storage.disks import EMPTY, EMULATED, EMULATED_BYTES, Disk, one_per_wwid, stable_name
 
 SECONDS = 45.0  # a BMC may take ten for its address
@@ -32,6 +32,7 @@ say claim "$(one {CLAIM_FILE})"
 say cores "$(getconf _NPROCESSORS_ONLN)"
 say memory "$(awk '/^MemTotal:/ {{ print $2 }}' /proc/meminfo)"
 [ -e /dev/watchdog ] && say watchdog /dev/watchdog
+[ -c /dev/kvm ] && say kvm yes
 [ -e {SANDBOX_MARK} ] && say sandbox yes
 systemd-detect-virt --container >/dev/null 2>&1 && say container yes
 
@@ -74,11 +75,13 @@ for nic in /sys/class/net/*; do
   kind=$(sed -n 's/^DEVTYPE=//p' "$nic/uevent")
   [ -e "$nic/tun_flags" ] && kind=tun
   [ -e "$nic/device" ] && kind=real
+  case $(readlink -f "$nic") in */usb*) kind=usb ;; esac
   busy=-
   for other in "$nic/master" "$nic"/upper_*; do [ -e "$other" ] && busy=busy; done
   link=$(one "$nic/carrier"); speed=$(one "$nic/speed")
   say nic "$name ${{kind:--}} $busy ${{link:--}} ${{speed:--}}"
 done
+{STACK}
 awk '$4 == "00" {{ print "inet6\t" $6 }}' /proc/net/if_inet6 2>/dev/null
 awk 'NR > 1 {{ print "route\t" $1, $2, $3, $8 }}' /proc/net/route
 if command -v ip >/dev/null; then
@@ -98,7 +101,11 @@ echo end
 
 @dataclass(frozen=True)
 class Nic:
-    """A network interface. `link`: None while it is switched off. `speed` in Mbit/s, 0 unknown."""
+    """A network interface. `link`: None while it is switched off. `speed` in Mbit/s, 0 unknown.
+
+    `vlan` is the id of a VLAN interface, and `lower` are the NICs below a VLAN, bond or bridge.
+    `reaches` is what `cabling` has found for a spare NIC.
+    """
 
     name: str
     kind: str
@@ -108,6 +115,9 @@ class Nic:
     addresses: tuple[IPv4Interface, ...] = ()
     dynamic: bool = False
     inet6: bool = False
+    vlan: int = 0
+    lower: tuple[str, ...] = ()
+    reaches: str = ""
 
 
 @dataclass(frozen=True)
@@ -126,6 +136,7 @@ class Hardware:
     has_bmc: bool = False
     bmc: IPv4Address | None = None
     sandbox: bool = False
+    kvm: bool = True
 
     def nic_of(self, address: IPv4Address) -> Nic | None:
         """The NIC that has this address."""
@@ -179,6 +190,7 @@ def _report(found: dict[str, list[list[str]]]) -> Hardware:
         has_bmc=bool(found["bmc"]),
         bmc=bmc[0] if bmc else None,
         sandbox=bool(found["sandbox"]),
+        kvm=bool(found["kvm"]),
     )
 
 
@@ -214,6 +226,7 @@ def _nics(found: dict[str, list[list[str]]]) -> Iterable[Nic]:
                     addresses[name].append(IPv4Interface((int(own), network.prefixlen)))
                     break
     inet6 = {row[0] for row in found["inet6"]}
+    vlans = {name: int(ident) for name, ident in found["vlan"]}
     for name, kind, busy, link, speed in found["nic"]:
         yield Nic(
             name=name,
@@ -224,6 +237,8 @@ def _nics(found: dict[str, list[list[str]]]) -> Iterable[Nic]:
             addresses=tuple(addresses[name]),
             dynamic=name in dynamic,
             inet6=name in inet6,
+            vlan=vlans.get(name, 0),
+            lower=tuple(below for upper, below in found["lower"] if upper == name),
         )
 
 

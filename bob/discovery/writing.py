@@ -15,6 +15,7 @@ from inventory.model import VmNetwork
 from inventory.values import AddressRange
 
 TEMPLATE = Path(__file__).with_name("cluster.yaml.j2")
+ONE_LINK_SECONDS = 35  # spanning tree blocks a port that is no edge port for 30
 
 
 def render(
@@ -39,6 +40,7 @@ def render(
     )
     environment.filters["yaml"] = _scalar
     environment.filters["size"] = console.size
+    one_link = any(place.one_link for place in proposal.places)
     return environment.from_string(TEMPLATE.read_text(encoding="utf-8")).render(
         name=name,
         proposal=proposal,
@@ -49,6 +51,7 @@ def render(
         storage=sum(bool(place.disks) for place in proposal.places) >= COPIES,
         watched=len(proposal.places) > 1
         and all(place.hardware.watchdog for place in proposal.places),
+        one_link=0 if proposal.sandbox or not one_link else ONE_LINK_SECONDS,
         free=free,
         vm_network=vm_network,
         versions=versions or {},

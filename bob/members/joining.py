@@ -148,7 +148,8 @@ def _whose(finding: Finding, nodes: tuple[Node, ...]) -> str:
 
 def _fact(position: int, node: Node) -> NodeFact:
     place = ("nodes", position)
-    bmc = BmcFact((*place, "bmc"), node.bmc.address, (), node.bmc.port) if node.bmc else None
+    own = node.bmc
+    bmc = BmcFact((*place, "bmc"), own.address, (), own.port, own.system or "") if own else None
     return NodeFact(
         place=place,
         name=node.name,

@@ -132,7 +132,7 @@ def ha_config(
             "fences": wanted.fences,
         },
         "limits": {
-            "hosts": wanted.max_hosts,
+            "hosts": wanted.host_limit,
             "percent": wanted.max_percent,
             "window": wanted.window,
         },

@@ -29,6 +29,11 @@ WIPING = "/run/bob-wiping.pid"  # who makes it bare, also by order of `bob reset
 # Debian's python3-minimal has no ssl: it counts as no Python.
 PYTHON_VERSION = 'import ssl, sys; print("%d.%d" % sys.version_info[:2])'
 DISKS = ("/opt", "/var/lib", "/etc")
+# Prints `lower<TAB>NIC BELOW` for each VLAN, bond and bridge, and `vlan<TAB>NIC ID`.
+STACK = r"""for n in /sys/class/net/*/lower_*; do
+  [ -e "$n" ] && say lower "$(basename "${n%/*}") ${n##*/lower_}"
+done
+awk -F ' *[|] *' 'NR > 2 { print "vlan\t" $1, $2 }' /proc/net/vlan/config 2>/dev/null"""
 
 
 def stop_listener(pid_file: str, grace: int = 0) -> str:
@@ -88,9 +93,10 @@ esac
 [ -e $resolvers ] && sed 's/^/resolver\t/' $resolvers
 ip -o -4 address show 2>/dev/null |
   awk '{{ split($4, a, "/"); print "address\t" $2 " " a[1] }}'
-for n in /sys/class/net/*/lower_*; do
-  [ -e "$n" ] && say lower "$(basename "${{n%/*}}") ${{n##*/lower_}}"
-done
+{STACK}
+[ -c /dev/kvm ] || [ -e {SANDBOX_MARK} ] || say emulates yes
+systemd-detect-virt --container >/dev/null 2>&1 ||
+  say synchronized "$(timeout 5 timedatectl show -P NTPSynchronized 2>/dev/null)"
 command -v ip >/dev/null || for a in $(hostname -I); do say address "- $a"; done
 {stop_listener(KNOCKING, grace=12)}
 ss -Hltunp 2>/dev/null |
@@ -128,6 +134,8 @@ class HostReport:
     `docker_off`: docker is installed, and does not run.
     `noexec`: a folder where no program may be started, and the mount point that says so.
     `lower`: pairs of a VLAN, bond or bridge and a NIC that carries it.
+    `vlans`: the id of each VLAN interface. `emulates`: a real host without KVM.
+    `unsynchronized`: no time service has set its clock.
     `own_address`: services may get the inventory's address alone. Not where an older Bob let them
     have any of the same NIC: while one runs at such an address, Nomad would start no other."""
 
@@ -155,6 +163,9 @@ class HostReport:
     noexec: tuple[tuple[str, str], ...] = ()
     lower: frozenset[tuple[str, str]] = frozenset()
     own_address: bool = True
+    vlans: Mapping[str, int] = field(default_factory=dict)
+    emulates: bool = False
+    unsynchronized: bool = False
 
 
 def is_ours_to_ask(report: HostReport, claim: str) -> bool:
@@ -210,6 +221,9 @@ def parse(name: str, answer: str, sent: float, received: float) -> HostReport:
         noexec=tuple((folder, where) for folder, where in map(str.split, found["noexec"])),
         lower=frozenset((nic, below) for nic, below in (row.split() for row in found["lower"])),
         own_address=not found["any_address"],
+        vlans={nic: int(ident) for nic, ident in map(str.split, found["vlan"])},
+        emulates=bool(found["emulates"]),
+        unsynchronized=one("synchronized") == "no",
     )
 
 

@@ -99,6 +99,14 @@ class Clock:
 
 
 @dataclass(frozen=True, slots=True)
+class Connections:
+    """The entries in the kernel's connection table, and its limit."""
+
+    count: int
+    limit: int
+
+
+@dataclass(frozen=True, slots=True)
 class Unit:
     """A unit of systemd. `restarts`: how often systemd has started it again since the boot."""
 
@@ -143,5 +151,6 @@ class NodeFacts:
     """The version that Bob needs and this host has no more; "" when it has it."""
     freezes: Mapping[str, float] | None = None
     """By VM id, the seconds since a freeze that the guest has not confirmed as thawed."""
+    connections: Connections | None = None
     recent: Mapping[tuple[str, str], int] = field(default_factory=dict)
     missing: Missing = field(default_factory=dict)

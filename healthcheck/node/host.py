@@ -10,10 +10,11 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from healthcheck.node.children import Children
-from healthcheck.node.facts import Clock, Memory, Unit
+from healthcheck.node.facts import Clock, Connections, Memory, Unit
 
 MEMORY, COUNTERS = Path("/proc/meminfo"), Path("/proc/vmstat")
 PRESSURE = Path("/proc/pressure/cpu")
+NETFILTER = Path("/proc/sys/net/netfilter")
 SATURATED, RELAXED = 80.0, 60.0  # percent
 KIB = 1024
 MICROSECOND = 1e-6
@@ -35,6 +36,17 @@ def memory() -> Memory:
         raise ValueError(f"{MEMORY} reports no memory")
     killed = _numbers(COUNTERS.read_text()).get("oom_kill", 0)
     return Memory(found["MemTotal"] * KIB, found["MemAvailable"] * KIB, killed)
+
+
+def connections() -> Connections:
+    """Read the size of the connection table; zeros while the kernel tracks none."""
+    try:
+        count, limit = (
+            int((NETFILTER / f"nf_conntrack_{name}").read_text()) for name in ("count", "max")
+        )
+    except FileNotFoundError:
+        return Connections(0, 0)
+    return Connections(count, limit)
 
 
 class CpuPressure:

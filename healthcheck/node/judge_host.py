@@ -6,12 +6,14 @@ from collections.abc import Collection, Iterator
 
 from bob.keys import SATURATED_CPU
 from healthcheck.findings import Finding, Level, ok
-from healthcheck.node.facts import Clock, Memory, NodeFacts, Unit
+from healthcheck.node.facts import Clock, Connections, Memory, NodeFacts, Unit
+from sidecars.compute import conntrack
 
 LOW_MEMORY, LAST_MEMORY = 0.10, 0.04
 # Tokens and leases bear seconds; Ceph's monitors and logs of several hosts do not.
 AHEAD_SECONDS, FAR_SECONDS = 0.5, 5.0
 NEAR_SECONDS = 0.2  # an echo that took longer measures the network, not a clock
+NEARLY_FULL = 0.9  # of the connection table, or of one VM network's part of it
 RESTARTS = 3  # in ten minutes: more than an upgrade needs
 FROZEN_SECONDS = 60.0  # a snapshot takes a few
 ROBOT = "bob-agent"  # the unit that needs more than Python's own library
@@ -30,6 +32,8 @@ def judge(facts: NodeFacts) -> Iterator[Finding]:
         )  # fmt: skip
     yield from _clock(facts, facts.clock)
     yield from _names(facts)
+    if facts.connections and facts.connections.limit:
+        yield from _connections(facts.connections)
     for vm, seconds in sorted((facts.freezes or {}).items()):
         if seconds >= FROZEN_SECONDS:
             yield Finding(
@@ -65,6 +69,17 @@ def _memory(memory: Memory, killed: int) -> Iterator[Finding]:
         yield Finding(level, "memory", f"less than {LOW_MEMORY:.0%} is free", cure)
     elif not killed:
         yield ok("memory", "enough is free")
+
+
+def _connections(table: Connections) -> Iterator[Finding]:
+    cure = "Find the busiest source (conntrack -L), or raise net.netfilter.nf_conntrack_max."
+    part = table.count / table.limit
+    if part >= NEARLY_FULL:
+        what = "is nearly full: new connections of the host and its VMs are dropped"
+        yield Finding(Level.CRITICAL, "connection table", what, cure)
+    elif table.limit >= conntrack.FEWEST and part >= NEARLY_FULL / conntrack.ZONES:
+        what = "holds as much as one VM network may use: that network may drop new connections"
+        yield Finding(Level.WARNING, "connection table", what, cure)
 
 
 def _clock(facts: NodeFacts, clock: Clock | None) -> Iterator[Finding]:

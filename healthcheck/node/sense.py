@@ -25,6 +25,7 @@ PATIENT_SECONDS = 20.0  # a neighbour is asked every five
 LINKS, SWITCHES, POOLS, ECHOES = "links", "switches", "neighbours", "echo"
 SPACES, DISKS, MEMORY, CLOCK, UNITS = "file systems", "disks", "memory", "clock", "units"
 NAMES, PYTHON, PRESSURE, FREEZES = "names", "python", "cpu pressure", "frozen guests"
+CONNECTIONS = "connections"
 
 
 class NodeSensor:
@@ -73,6 +74,7 @@ class NodeSensor:
             Probe(NAMES, lambda: host.names(children), 30, 15),
             Probe(PYTHON, host.lost_python, 60, 5),
             Probe(FREEZES, freezes.ages, 15, 20),
+            Probe(CONNECTIONS, host.connections, 30, 20),
         )
 
     def _switches(self) -> Mapping[str, frozenset[str]]:
@@ -123,6 +125,7 @@ def facts_of(
         names=value(NAMES),
         lost_python=value(PYTHON),
         freezes=value(FREEZES),
+        connections=value(CONNECTIONS),
         recent=recent,
         missing=missing(outcomes),
     )

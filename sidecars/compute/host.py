@@ -31,6 +31,8 @@ from sidecars.compute.units import (
     CONFIG,
     EMULATED,
     HOME,
+    RESOLVER,
+    RESOLVER_TEXT,
     ROUTER,
     START,
     STARTED,
@@ -85,6 +87,10 @@ class Records:
         """What the inventory says of a node."""
         nodes = self._read("bob/cluster?raw")["inventory"]["nodes"]
         return next((dict(node) for node in nodes if node["name"] == name), {})
+
+    def inventory_index(self) -> int:
+        """Changes with the inventory, and costs far less than reading that."""
+        return self._consul.block("kv/bob/cluster?keys&stale", 0, int(consul.CALL_SECONDS))[1]
 
     def is_server(self, name: str) -> bool:
         """Whether a node is one of those that keep the cluster together."""
@@ -266,11 +272,13 @@ class ComputeHost(Daemon):
         node = self._records.node(name)
         self._host = Host(
             name, address.rpartition(":")[0], node.get("vm_nic") or "", kvm=can_kvm(),
+            lan_vlan=node.get("vm_nic_vlan") or 0,
             datapath=datapath(), gateway=gateway(), resolvers=resolvers(),
             tenant=node.get("addresses", {}).get("tenant", ""),
             mtu=int((self._task / "mtu").read_text()), tpm=can_tpm(root),
         )  # fmt: skip
         self._addresses = list(node.get("addresses", {}).values())
+        self._inventory_index = 0
         self._capacity = json.loads((self._task / "capacity.json").read_text())
         self._routes = (UNITS / f"{ROUTER}.service").exists()
         self._is_server = rarely(lambda: self._records.is_server(name))
@@ -287,6 +295,7 @@ class ComputeHost(Daemon):
         for place, mode in ((CONFIG, 0o700), (VMS, 0o711), (PORTS, 0o711), (STARTED, 0o755)):
             place.mkdir(mode=mode, parents=True, exist_ok=True)
         TPM_STATE.mkdir(mode=0o711, parents=True, exist_ok=True)
+        write_if_changed(CONFIG / RESOLVER, RESOLVER_TEXT, 0o644)
         programs = (self._task / name for name in (START, SWITCH_START, TRANSFER))
         for file in (*self._secrets.glob("*.conf"), self._secrets / CA, *programs):
             self._install(CONFIG / file.name, file.read_text())
@@ -337,7 +346,17 @@ class ComputeHost(Daemon):
             self._cpus_due = now + CPU_SECONDS
         return cpus.settings(self._cpu_model, [own, *self._other_cpus])
 
+    def _follow_inventory(self) -> None:
+        """Take up another `vm_nic`. Without Consul, the wiring stays as it is."""
+        with suppress(consul.Unreachable):
+            if (index := self._records.inventory_index()) != self._inventory_index:
+                if node := self._records.node(self._host.name):
+                    nic, vlan = node.get("vm_nic") or "", node.get("vm_nic_vlan") or 0
+                    self._host = replace(self._host, nic=nic, lan_vlan=vlan)
+                self._inventory_index = index
+
     def _reconcile(self) -> None:
+        self._follow_inventory()
         host = with_storage(self._host, self._ceph, self._records.any_on_ceph)
         if host.kvm and host.cpu is None:
             host = replace(host, cpu=cpus.parse(run("virsh", "domcapabilities", "--virttype=kvm")))

@@ -24,6 +24,8 @@ MACS = "fa:b0:b0"  # how the addresses of VMs on the wire begin; Neutron's `base
 TUNNELS = IPv4Network("198.18.0.0/15")  # kept free for measurements (RFC 2544): no site uses it
 CA = "ca.pem"  # of the APIs, the database and the queue
 CEPH = "ceph.conf"  # of the service, with its key; empty without storage
+# A bind mount of the host's own file would keep whatever a DHCP client last wrote into that inode.
+RESOLVER, RESOLVER_TEXT = "resolv.conf", "nameserver 127.0.0.1\noptions timeout:2 attempts:3\n"
 
 ONESHOT = """\
 [Unit]
@@ -62,7 +64,7 @@ INSIDE = """\
 RootDirectory={root}
 MountAPIVFS=yes
 BindPaths=/dev /run /var/lib/nova /var/lib/neutron
-BindReadOnlyPaths=/etc/hosts /etc/resolv.conf {config}:/etc/bob
+BindReadOnlyPaths=/etc/hosts {config}/resolv.conf:/etc/resolv.conf {config}:/etc/bob
 """
 EMULATED, START, TRANSFER = "emulated.py", "start.py", "transfer.py"
 SWITCH_START = "switch.py"
@@ -101,7 +103,9 @@ class Host:
     vlans: tuple[int, ...] = ()
     """The VLANs that the host itself uses on the guests' NIC."""
     trunk: bool = True
-    """The guests' NIC can carry VLANs: it is not a VLAN interface itself."""
+    """The guests' NIC, or the one below it, can carry their VLANs."""
+    lan_vlan: int = 0
+    """The VLAN id of mgmt on `nic`; 0 if it is untagged there."""
     cpu: Cpu | None = None
     """None without KVM."""
     tpm: bool = False
@@ -111,6 +115,8 @@ class Host:
     def wire(self) -> str:
         """Words for wire.py."""
         place = f"--nic {self.nic} --mtu {self.mtu}" if self.nic else f"--address {self.address}"
+        if self.nic and self.lan_vlan:
+            place += f" --lan-vlan {self.lan_vlan}"
         if self.tenant and self.datapath == "netdev":
             place += f" --overlay {self.tenant}"
         return f"{place} --vms {MACS} --tunnel {self.tunnel} --datapath {self.datapath}"
@@ -127,7 +133,11 @@ class Host:
         return self.tenant if self.tenant and self.datapath == "system" else str(self.tunnel.ip)
 
     def settings(self, cpu: str = "cpu_mode = host-model\n") -> dict[str, str]:
-        """Configuration files beside those that all hosts have; `cpu` is from `cpus.settings`."""
+        """Configuration files beside those that all hosts have; `cpu` is from `cpus.settings`.
+
+        Nova's own CPU check refuses migrations between equal hosts (its bug 2039803). libvirt
+        checks anyway.
+        """
         cpu = cpu if self.kvm else "cpu_mode = none\n"
         nova = f"""\
 [DEFAULT]
@@ -146,6 +156,7 @@ server_listen = {self.address}
 server_proxyclient_address = {self.address}
 [workarounds]
 disable_compute_service_check_for_ffu = true
+skip_cpu_compare_on_dest = true
 """
         if self.tpm:  # libvirt gives the state to its own user when the VM starts
             nova += "[libvirt]\nswtpm_enabled = true\nswtpm_user = root\nswtpm_group = root\n"

@@ -10,6 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from sidecars.compute import trunk
 from sidecars.compute.units import HOME, WIRE, Host
 from sidecars.runtime.log import LOG
 from sidecars.runtime.process import run
@@ -25,11 +26,11 @@ def with_vlans(host: Host, links: Sequence[Mapping[str, Any]]) -> Host:
             return bool(link["ifname"] == host.nic)
         return any(each.get("local") == host.address for each in link.get("addr_info", ()))
 
-    uplinks = {link["ifname"] for link in links if carries_guests(link)}
-    tagged = [link for link in links if link.get("linkinfo", {}).get("info_kind") == "vlan"]
-    ids = (link["linkinfo"]["info_data"]["id"] for link in tagged if link.get("link") in uplinks)
-    trunk = uplinks.isdisjoint(link["ifname"] for link in tagged)
-    return replace(host, vlans=tuple(sorted(ids)), trunk=trunk)
+    own = next((link for link in links if carries_guests(link)), {"ifname": ""})
+    shares = not host.nic and host.datapath == "system"
+    carrier = (shares and trunk.parent_of(links, own["ifname"])) or own
+    ids = {*trunk.vlans_on(links, carrier["ifname"]), host.lan_vlan} - {0}
+    return replace(host, vlans=tuple(sorted(ids)), trunk=not trunk.is_vlan(carrier))
 
 
 def links() -> list[dict[str, Any]]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
-CURE = "remove vm_nic from the inventory, or name a NIC or bond that the host does not use"
+CURE = "remove vm_nic from the inventory: VMs then share that NIC and its VLANs with the host"
 
 
 def conflict(nic: str, addresses: Mapping[str, str], stacked: Collection[tuple[str, str]]) -> str:

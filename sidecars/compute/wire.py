@@ -14,6 +14,7 @@ The switches of all hosts reach each other by an address of their own. It lies o
 that of a VM would: a switch that is a program sends tunnels by nothing else. With `--overlay` it
 lies on another bridge, which shares the NIC of the tenant network in the same way.
 
+VLANs: see trunk.py. A set-up that cuts the host off is undone: see rollback.py.
 `--check` changes nothing and exits with 1 when a NIC has lost what this program set up.
 """
 
@@ -26,10 +27,15 @@ import json
 import socket
 import struct
 import sys
+from dataclasses import dataclass
+from functools import partial
 from ipaddress import IPv4Interface
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from sidecars.compute import conntrack, rollback, tc, trunk
+from sidecars.compute.tc import ANY, EVERYBODY, FROM, TO, match, mirred
+from sidecars.compute.tc import words as words
 from sidecars.runtime.process import run
 
 INNER, OUTER = "br-int", "br-ex"
@@ -39,6 +45,12 @@ NEVER, OWN = "8", "1"  # for which addresses the kernel answers ARP: none, or th
 ETHTOOL = 0x8946  # SIOCETHTOOL, and its orders for checksums, parts of packets, and large ones
 OFFLOADS = (0x17, 0x19, 0x1F, 0x24)
 UPLINK = Path("/run/bob/compute/uplink")  # the name of the guests' NIC, for compute HA
+# udev applies sysctl.d to each new NIC, before or after this program sets its own values.
+SYSCTLS = Path("/run/sysctl.d/90-bob-vms.conf")
+# The host has no route over the wire. With the userspace switch, it also hears the plug.
+ON_WIRE, ON_PLUG = {"rp_filter": "0"}, {"arp_ignore": NEVER}
+# Broadcasts arrive on the bridge too, but have been answered already.
+ON_BRIDGE = {"arp_ignore": OWN, "arp_announce": "2", "rp_filter": "1"}
 
 
 class Veth(NamedTuple):
@@ -50,26 +62,6 @@ class Veth(NamedTuple):
 
 
 GUESTS, OVERLAY = Veth(WIRE, PLUG, OUTER), Veth("bob-ovl-wire", "bob-ovl", "br-overlay")
-
-
-def words(address: str) -> list[tuple[str, int]]:
-    """An address on the wire, or its first half, as 16-bit words and their places in it."""
-    plain = address.replace(":", "")
-    return [(plain[at : at + 4], at // 2) for at in range(0, len(plain), 4)]
-
-
-def match(place: int, address: str) -> list[str]:
-    """Words for tc: the address (or how it begins) stands `place` bytes before the IP packet."""
-    found: list[str] = []
-    for word, at in words(address):
-        found += ["match", f"u{4 * len(word)}", f"0x{word}", f"0x{'f' * len(word)}"]
-        found += ["at", str(at - place)]
-    return found
-
-
-TO, FROM = 14, 8
-ANY = ["match", "u32", "0", "0"]
-EVERYBODY = ["match", "u8", "0x01", "0x01", "at", f"-{TO}"]
 
 
 def filters(
@@ -85,30 +77,27 @@ def filters(
         "match", "u16", "0x0806", "0xffff", "at", "-2",
         "match", "u32", hex(int(tunnel.network[0])), hex(int(tunnel.netmask)), "at", "24",
     ]  # fmt: skip
-
-    def act(way: str, what: str, device: str) -> list[str]:
-        return ["action", "mirred", way, what, "dev", device]
-
     table: list[tuple[str, str, list[str]]] = [
         (nic, "ingress", [*ours, "flowid", "1:1"]),
-        (nic, "ingress", [*theirs, *act("egress", "redirect", wire)]),
-        (nic, "ingress", [*switches, *act("egress", "redirect", wire)]),
-        (nic, "ingress", [*ANY, *act("egress", "mirror", wire)]),
-        (nic, "egress", [*by_us, *theirs, *act("egress", "mirror", wire)]),
-        (nic, "egress", [*by_us, *EVERYBODY, *act("egress", "mirror", wire)]),
-        (wire, "ingress", [*ours, *act("ingress", "redirect", nic)]),
-        (wire, "ingress", [*EVERYBODY, *act("egress", "mirror", nic)]),
-        (wire, "ingress", [*ANY, *act("egress", "redirect", nic)]),
+        (nic, "ingress", [*theirs, *mirred("egress", "redirect", wire)]),
+        (nic, "ingress", [*switches, *mirred("egress", "redirect", wire)]),
+        (nic, "ingress", [*ANY, *mirred("egress", "mirror", wire)]),
+        (nic, "egress", [*by_us, *theirs, *mirred("egress", "mirror", wire)]),
+        (nic, "egress", [*by_us, *EVERYBODY, *mirred("egress", "mirror", wire)]),
+        (wire, "ingress", [*ours, *mirred("ingress", "redirect", nic)]),
+        (wire, "ingress", [*EVERYBODY, *mirred("egress", "mirror", nic)]),
+        (wire, "ingress", [*ANY, *mirred("egress", "redirect", nic)]),
     ]
     return [
-        ["dev", device, side, "protocol", "all", "prio", str(number), "u32", *rule]
+        tc.rule(device, side, "all", number, "u32", *rule)
         for number, (device, side, rule) in enumerate(table, start=1)
     ]
 
 
 def links(*which: str) -> list[dict[str, Any]]:
     """What `ip` says of NICs."""
-    found: list[dict[str, Any]] = json.loads(run("ip", "-json", "address", "show", *which) or "[]")
+    shown = run("ip", "-details", "-json", "address", "show", *which)
+    found: list[dict[str, Any]] = json.loads(shown or "[]")
     return found
 
 
@@ -159,75 +148,85 @@ def reach_others(tunnel: IPv4Interface, vms: str, bridge: str = OUTER) -> None:
         )
     mac = ":".join([vms, *(f"{byte:02x}" for byte in tunnel.packed[1:])])
     run("ovs-vsctl", "--timeout=20", "set", "bridge", bridge, f"other_config:hwaddr={mac}")
-    # All that everybody gets comes in here, too. It was answered already.
-    set_kernel(bridge, arp_ignore=OWN, arp_announce="2", rp_filter="1")
+    set_kernel(bridge, **ON_BRIDGE)
     run("ip", "address", "replace", str(tunnel), "dev", bridge)
     run("ip", "link", "set", bridge, "up")
 
 
+def _sharing(
+    found: list[dict[str, Any]], nic: str, vms: str, tunnel: IPv4Interface, veth: Veth, kind: str
+) -> tuple[list[tc.Filter], int]:
+    """All filters for a shared NIC, and the MTU of its veth pair."""
+    (link,) = (each for each in found if each["ifname"] == nic)
+    rules = filters(nic, link["address"], vms, tunnel, veth.wire)
+    parent = trunk.parent_of(found, nic) if kind == "system" else None
+    if parent is None:
+        return rules, link["mtu"]
+    tagged = trunk.shared(parent, trunk.vlans_on(found, parent["ifname"]), vms, veth.wire)
+    return [*tagged, *rules], parent["mtu"]
+
+
 def share(nic: str, vms: str, kind: str, tunnel: IPv4Interface, veth: Veth = GUESTS) -> None:
-    """Have a bridge use a NIC that belongs to the host."""
+    """Have a bridge use a NIC that belongs to the host, and the trunk below it."""
     (link,) = links("dev", nic)
+    rules, mtu = _sharing(links(), nic, vms, tunnel, veth, kind)
     if not Path("/sys/class/net", veth.wire).exists():
         run("ip", "link", "add", veth.wire, "type", "veth", "peer", "name", veth.plug)
     for end in (veth.wire, veth.plug):
-        run("ip", "link", "set", end, "mtu", str(link["mtu"]), "up")
+        run("ip", "link", "set", end, "mtu", str(mtu), "up")
         if kind == "netdev":
             finish_packets(end)
     # What is for the NIC must look like ours at this end already, or nobody here takes it.
     run("ip", "link", "set", veth.wire, "address", str(link["address"]))
-    # Its sender has no route over this NIC: that is as it should be.
-    set_kernel(veth.wire, rp_filter="0")
-    # With a switch that is a program the kernel hears this end, too, and would answer twice.
-    set_kernel(veth.plug, arp_ignore=NEVER)
+    set_kernel(veth.wire, **ON_WIRE)
+    set_kernel(veth.plug, **ON_PLUG)
     run("ip", "link", "set", nic, "promisc", "on")
-    for device in (veth.wire, nic):
-        run("tc", "qdisc", "del", "dev", device, "clsact", check=False)
-        run("tc", "qdisc", "add", "dev", device, "clsact")
-    for rule in filters(nic, str(link["address"]), vms, tunnel, veth.wire):
-        run("tc", "filter", "add", *rule)
+    tc.replace(rules)
     plug(veth.plug, veth.bridge)
 
 
-def dedicate(nic: str, mtu: int) -> None:
+def dedicate(nic: str, mtu: int, lan_vlan: int = 0) -> None:
     """Give a NIC to the VMs alone. A larger MTU than theirs stays."""
     (link,) = links("dev", nic)
     set_kernel(nic, arp_ignore=NEVER)
     run("ip", "link", "set", nic, "up")
     plug(nic)
+    tc.clear(nic)
+    if lan_vlan:
+        tc.replace(trunk.dedicated(nic, lan_vlan))
     if link["mtu"] < mtu:
         run("ip", "link", "set", nic, "mtu", str(mtu))
 
 
-def shared_drift(nic: str, vms: str, tunnel: IPv4Interface, veth: Veth = GUESTS) -> str:
+def shared_drift(
+    nic: str, vms: str, tunnel: IPv4Interface, veth: Veth = GUESTS, kind: str = "netdev"
+) -> str:
     """What differs from the state that `share` leaves; "" when nothing."""
     found = {link["ifname"]: link for link in links()}
-    for end in (veth.wire, veth.plug):
+    rules, mtu = _sharing(list(found.values()), nic, vms, tunnel, veth, kind)
+    for end, values in ((veth.wire, ON_WIRE), (veth.plug, ON_PLUG)):
         if "UP" not in found.get(end, {}).get("flags", ()):
             return f"{end} is down"
-        if found[end]["mtu"] != found[nic]["mtu"]:
+        if found[end]["mtu"] != mtu:
             return f"the MTU of {nic} has changed"
+        for name, value in values.items():
+            if (CONF / "ipv4/conf" / end / name).read_text().strip() != value:
+                return f"{name} of {end} has changed"
     if found[veth.wire]["address"] != found[nic]["address"]:
         return f"the MAC address of {nic} has changed"
     if "PROMISC" not in found[nic]["flags"]:
         return f"{nic} is not promiscuous"
-    wanted = filters(nic, found[nic]["address"], vms, tunnel, veth.wire)
-    for device, side in dict.fromkeys((rule[1], rule[2]) for rule in wanted):
-        shown = run("tc", "filter", "show", "dev", device, side, check=False)
-        for rule in wanted:
-            if rule[1:3] == [device, side] and f" pref {rule[6]} u32 " not in shown:
-                return f"{device} has lost a tc filter"
-        if "to device *" in shown:
-            return f"a tc filter of {device} leads to a NIC that is gone"
-    return ""
+    return tc.drift(rules)
 
 
-def dedicated_drift(nic: str, mtu: int) -> str:
+def dedicated_drift(nic: str, mtu: int, lan_vlan: int = 0) -> str:
     """What differs from the state that `dedicate` leaves; "" when nothing."""
     (link,) = links("dev", nic)
     if link["mtu"] < mtu:
         return f"{nic} has an MTU of {link['mtu']}"
-    return "" if "UP" in link["flags"] else f"{nic} is down"
+    if "UP" not in link["flags"]:
+        return f"{nic} is down"
+    return tc.drift(trunk.dedicated(nic, lan_vlan)) if lan_vlan else ""
 
 
 def finish_packets(device: str) -> None:
@@ -240,10 +239,67 @@ def finish_packets(device: str) -> None:
 
 
 def leave(nic: str, veth: Veth = GUESTS) -> None:
-    """Take back what `share` has done to a NIC."""
-    run("tc", "qdisc", "del", "dev", nic, "clsact", check=False)
-    run("ip", "link", "set", nic, "promisc", "off")
+    """Take back what `share` or `dedicate` has done to a NIC."""
+    if parent := trunk.parent_of(links(), nic):
+        tc.clear(parent["ifname"])
+    tc.clear(nic)
+    run("ip", "link", "set", nic, "promisc", "off", check=False)
     run("ip", "link", "del", veth.wire, check=False)
+
+
+def sysctls() -> str:
+    """The content of `SYSCTLS`."""
+    return "".join(
+        f"-net/ipv4/conf/{device}/{name} = {value}\n"
+        for veth in (GUESTS, OVERLAY)
+        for device, values in zip(veth, (ON_WIRE, ON_PLUG, ON_BRIDGE), strict=True)
+        for name, value in values.items()
+    )
+
+
+@dataclass(frozen=True)
+class Wiring:
+    """What the options ask for. `shared` has the NICs that the host uses too."""
+
+    uplink: str
+    shared: dict[Veth, str]
+    vms: str
+    tunnel: IPv4Interface
+    datapath: str
+    mtu: int
+    lan_vlan: int
+
+    def apply(self) -> None:
+        """Set it up, in place of what an earlier run did with another NIC."""
+        for file in (SYSCTLS, UPLINK):
+            file.parent.mkdir(parents=True, exist_ok=True)
+        SYSCTLS.write_text(sysctls())
+        if UPLINK.exists() and (former := UPLINK.read_text()) != self.uplink:
+            leave(former)
+        tunnels = OVERLAY.bridge if OVERLAY in self.shared else OUTER
+        bridges(self.datapath, *({tunnels} - {OUTER}))
+        if GUESTS not in self.shared:
+            dedicate(self.uplink, self.mtu, self.lan_vlan)
+        for veth, nic in self.shared.items():
+            share(nic, self.vms, self.datapath, self.tunnel, veth)
+        reach_others(self.tunnel, self.vms, tunnels)
+        UPLINK.write_text(self.uplink)
+
+    def undo(self) -> None:
+        """Give the NICs back to the host."""
+        for veth, nic in ({GUESTS: self.uplink} | self.shared).items():
+            leave(nic, veth)
+        run("ovs-vsctl", "--timeout=20", "--if-exists", "del-port", OUTER, self.uplink, check=False)
+        if GUESTS not in self.shared:
+            (CONF / "ipv4/conf" / self.uplink / "arp_ignore").write_text("0")
+
+    def drift(self) -> str:
+        """What differs from the state that `apply` leaves; "" when nothing."""
+        for veth, nic in self.shared.items():
+            if found := shared_drift(nic, self.vms, self.tunnel, veth, self.datapath):
+                return found
+        dedicated = GUESTS not in self.shared
+        return dedicated_drift(self.uplink, self.mtu, self.lan_vlan) if dedicated else ""
 
 
 def main() -> None:
@@ -252,6 +308,7 @@ def main() -> None:
     parser.add_argument("--address", help="this host's address on the NIC that VMs share")
     parser.add_argument("--nic", help="a NIC dedicated to VMs")
     parser.add_argument("--mtu", help="the minimum MTU of that NIC", type=int, default=0)
+    parser.add_argument("--lan-vlan", help="the VLAN id of mgmt on that NIC", type=int, default=0)
     parser.add_argument("--overlay", help="this host's address on the NIC that tunnels share")
     parser.add_argument("--vms", help="the MAC prefix of VMs")
     parser.add_argument("--tunnel", help="the VXLAN endpoint address", type=IPv4Interface)
@@ -263,23 +320,22 @@ def main() -> None:
     shared = {} if given.nic else {GUESTS: uplink}
     if given.overlay:
         shared[OVERLAY] = nic_of(given.overlay)
+    wiring = Wiring(
+        uplink, shared, given.vms, given.tunnel, given.datapath, given.mtu, given.lan_vlan
+    )
     if given.check:
-        found = [shared_drift(nic, given.vms, given.tunnel, veth) for veth, nic in shared.items()]
-        found.append(dedicated_drift(uplink, given.mtu) if given.nic else "")
-        sys.exit(next(filter(None, found), None))
+        sys.exit(wiring.drift() or None)
     if given.leave:
-        for veth, nic in shared.items():
-            leave(nic, veth)
+        wiring.undo()
+        SYSCTLS.unlink(missing_ok=True)
         return
-    tunnels = OVERLAY.bridge if given.overlay else OUTER
-    bridges(given.datapath, *([tunnels] if given.overlay else []))
-    if given.nic:
-        dedicate(uplink, given.mtu)
-    for veth, nic in shared.items():
-        share(nic, given.vms, given.datapath, given.tunnel, veth)
-    reach_others(given.tunnel, given.vms, tunnels)
-    UPLINK.parent.mkdir(parents=True, exist_ok=True)
-    UPLINK.write_text(uplink)
+    reachable = partial(rollback.reaches, rollback.peers())
+    rollback.guarded(repr(wiring), wiring.apply, wiring.undo, reachable)
+    if given.datapath == "system":
+        try:
+            conntrack.limit()
+        except OSError as error:  # a host in a container may not, and its VMs work all the same
+            sys.stderr.write(f"cannot size the connection table: {error}\n")
 
 
 if __name__ == "__main__":

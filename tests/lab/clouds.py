@@ -21,10 +21,8 @@ import bob.sandbox
 from bob.clients.consul import ServiceInstance
 from bob.clients.nomad import Allocation
 from bob.cloud import defaults, guest
-from bob.machine.programs import run
 from bob.paths import state_dir
 from bob.sandbox.equipment import Equipment
-from bob.sandbox.layout import SPARE
 from bob.sandbox.record import Sandbox
 from tests.lab.end_state import consul, nomad
 from tests.lab.harness import LONG, Lab, await_true, power
@@ -205,9 +203,6 @@ def given_or_reduced(word: str) -> Iterator[Cloud]:
 
 def of_bare_hosts(lab: Lab, home: Path, *words: str, https_only: bool = False) -> Cloud:
     """By the commands of the README; Bob tries it with a virtual machine of its own."""
-    # bob init would give the VMs a spare NIC that has a link, although this one leads nowhere.
-    for node in lab.sandbox.nodes if SPARE in lab.sandbox.equipment.nics else ():
-        run("ip", "-n", lab.sandbox.layout.netns, "link", "set", node.port(SPARE), "down")
     hosts = [f"root@{node.addresses['mgmt']}" for node in lab.sandbox.nodes]
     key = ("--key", str(lab.sandbox.layout.ssh_key), "--file", str(home / "cluster.yaml"))
     lab.bob("init", *hosts, *key, "--cluster", lab.sandbox.name, "--yes")

@@ -8,13 +8,15 @@ from __future__ import annotations
 import platform
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
+from itertools import chain
 
 from bob.clients.ssh import Fleet
 from bob.errors import BobError, PreflightRefused
 from bob.provision import agents
 from bob.provision.host.packages import REQUIRED, Offer, offer
 from bob.provision.host_report import DISKS, HostReport, gather, is_ours_to_ask
-from inventory import Cluster, Node
+from inventory import Cluster, NetworkName, Node
+from inventory.names import COMPUTE
 from sidecars.compute import vm_nic
 
 SUPPORTED = ("debian 12", "debian 13")
@@ -24,9 +26,13 @@ NEEDED_COMMANDS = ("systemctl", "tar", "gzip", "sha256sum", "useradd", "ip", "ba
 PYTHON = (3, 11)  # what bob-agent needs at least
 # Certificates, tokens and raft leases tolerate a few seconds; logs that must be compared do not.
 MAX_CLOCK_SKEW = 5.0
+CEPH_CLOCK_SKEW = 1.0  # half the lease of its monitors
 MAX_OWN_SKEW = 12 * 3600.0  # half of what certificates tolerate
 # The three programs and their transfer take 0.4 GB; raft, logs and allocations need room to grow.
 MIN_FREE = {"/opt": 1_000_000_000, "/var/lib": 2_000_000_000, "/etc": 10_000_000}
+CLOUD_FREE = 12_000_000_000  # in /var/lib: see `bob.cloud.disk_space`
+PATIENT_SECONDS = 10.0  # of `confirm`: enough for an edge port with fast LACP
+KVM_CURE = "enable VT-x or SVM in the firmware, or nested virtualization in its hypervisor"
 
 
 @dataclass(frozen=True)
@@ -102,7 +108,8 @@ def judge(
         for node in cluster.nodes
         for finding in judge_host(node, facts[node.name], claim, ports[node.name])
     ]
-    return (*findings, *_clocks(facts), *_twins(facts), *_one_cable(cluster, facts))
+    shared = (_clocks(facts), _twins(facts), _one_cable(cluster, facts), _vm_vlan(cluster, facts))
+    return (*findings, *chain(*shared))
 
 
 def judge_host(
@@ -159,6 +166,42 @@ def judge_host(
     yield from judge_vm_nic(node, facts)
     if not facts.claim:
         yield from _ports(name, facts, ports)
+        yield from _for_vms(node, facts)
+
+
+def _for_vms(node: Node, facts: HostReport) -> Iterator[Finding]:
+    """Warn early of what only a cloud needs."""
+    if COMPUTE not in node.roles:
+        return
+    if facts.emulates:
+        yield Finding(node.name, "has no KVM, so its VMs would be emulated", KVM_CURE, fatal=False)
+    if MIN_FREE["/var/lib"] <= (free := facts.disks.get("/var/lib", 0)) < CLOUD_FREE:
+        yield Finding(
+            node.name, f"/var/lib has {free / 1e9:.1f} GB free",
+            f"bob deploy cloud needs up to {CLOUD_FREE / 1e9:g} GB", fatal=False,
+        )  # fmt: skip
+
+
+def _vm_vlan(cluster: Cluster, facts: Mapping[str, HostReport]) -> Iterator[Finding]:
+    """Check that each host can carry the VMs' VLAN."""
+    if cluster.vm_network is None:
+        return
+    for node in cluster.nodes:
+        report = facts[node.name]
+        trunk = node.vm_nic or report.nics.get(node.addresses[NetworkName.MGMT], "")
+        parents = {nic: lower for nic, lower in report.lower if nic in report.vlans}
+        trunk = trunk if node.vm_nic else parents.get(trunk, trunk)
+        used = {report.vlans[nic] for nic, lower in parents.items() if lower == trunk}
+        if trunk in report.vlans:
+            yield Finding(
+                node.name, f"{trunk} is a VLAN interface, and cannot carry the VMs' VLAN",
+                "set vm_nic to an unused NIC or bond", fatal=not report.claim,
+            )  # fmt: skip
+        elif cluster.vm_network.vlan in (*used, node.vm_nic_vlan):
+            yield Finding(
+                node.name, f"uses VLAN {cluster.vm_network.vlan} on {trunk} itself",
+                "choose another VLAN for the VMs", fatal=not report.claim,
+            )  # fmt: skip
 
 
 def _taken(name: str, holder: str, ours: str) -> Finding:
@@ -225,7 +268,9 @@ def check_vm_nics(fleet: Fleet, nodes: Iterable[Node]) -> None:
 
 def _one_cable(cluster: Cluster, facts: Mapping[str, HostReport]) -> Iterator[Finding]:
     """One warning for all hosts whose networks are VLANs of the same NIC."""
-    found = {}
+    found, ha = {}, cluster.compute_ha
+    if ha and ha.isolation == "keep" and ha.confirm >= PATIENT_SECONDS:
+        return
     for node in cluster.nodes:
         report = facts[node.name]
         carriers = [_carriers(report, report.nics.get(one, "")) for one in node.addresses.values()]
@@ -238,7 +283,8 @@ def _one_cable(cluster: Cluster, facts: Mapping[str, HostReport]) -> Iterator[Fi
             name,
             f"all its networks use {nics}{others}: when that link or its switch restarts, hosts "
             "cannot tell this from their own failure, and compute HA kills their VMs",
-            "give one network its own NICs and switch", fatal=False,
+            "give one network its own NICs and switch, or with Ceph set compute_ha: {isolation: "
+            "keep, confirm: 35}", fatal=False,
         )  # fmt: skip
 
 
@@ -283,6 +329,14 @@ def _clocks(facts: Mapping[str, HostReport]) -> Iterator[Finding]:
         yield Finding("this workstation", problem, "set it, or enable NTP: timedatectl")
     for name, fact in facts.items():
         yield from judge_clock(name, fact.clock_offset - middle)
+        if CEPH_CLOCK_SKEW < abs(skew := fact.clock_offset - middle) <= MAX_CLOCK_SKEW:
+            problem = f"its clock differs from the others' by {skew:+.1f} s, too much for Ceph"
+            yield Finding(name, problem, "synchronize it: chronyc makestep", fatal=False)
+        elif fact.unsynchronized and "chrony" not in fact.lacks:
+            yield Finding(
+                name, "its clock is not synchronized",
+                "allow NTP, or apt install chrony: it then follows the cluster's servers", False,
+            )  # fmt: skip
 
 
 def judge_clock(name: str, skew: float) -> Iterator[Finding]:

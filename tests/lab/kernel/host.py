@@ -1,9 +1,10 @@
-"""One host with a kernel of its own: the sandbox's Debian 13 with Ceph, emulated by QEMU."""
+"""One host with a kernel of its own: the sandbox's Debian 13, emulated by QEMU."""
 
 from __future__ import annotations
 
 import socket
 import subprocess
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -42,13 +43,14 @@ umount root; rm -r root upper work
 """
 
 
-def system() -> Path:
-    """The directory with kernel, initrd, root disk and SSH key; built once."""
+def system(**packages: Sequence[str]) -> Path:
+    """The directory with kernel, initrd, root disk and SSH key; built once.
+
+    `packages` are its layers by name; by default the kernel and Ceph.
+    """
     recipe = Equipment(debian="trixie").recipe
-    layers = [
-        installed(name, packages, print, recipe)
-        for name, packages in (("kernel", PACKAGES), ("ceph", NAMES))
-    ]
+    wanted = packages or {"kernel": PACKAGES, "ceph": NAMES}
+    layers = [installed(name, names, print, recipe) for name, names in wanted.items()]
     lower = ":".join(map(str, (*layers, image.ensure(print, recipe))))
 
     def build(directory: Path, _: object) -> None:
@@ -113,14 +115,23 @@ class KernelHost:
             self.process.wait()
             self.process = None
 
-    def attempt(self, script: str, text: str = "") -> subprocess.CompletedProcess[str]:
+    def _ssh(self, script: str) -> list[str | Path]:
         options = ("BatchMode=yes", "ConnectTimeout=20", "StrictHostKeyChecking=no")
         ssh = ["ssh", "-q", "-F", "none", "-i", self.base / "key", "-p", str(self.port)]
         ssh += [f"-o{option}" for option in (*options, "UserKnownHostsFile=/dev/null")]
+        return [*ssh, "root@127.0.0.1", script]
+
+    def attempt(self, script: str, text: str = "") -> subprocess.CompletedProcess[str]:
         return subprocess.run(
-            [*ssh, "root@127.0.0.1", script],
+            self._ssh(script),
             input=text, capture_output=True, text=True, timeout=BOOT_SECONDS, check=False,
         )  # fmt: skip
+
+    def send(self, file: str | Path, place: str) -> None:
+        with Path(file).open("rb") as content:
+            subprocess.run(
+                self._ssh(f"cat >{place}"), stdin=content, timeout=BOOT_SECONDS, check=True
+            )
 
     def run(self, script: str, text: str = "") -> str:
         done = self.attempt(script, text)

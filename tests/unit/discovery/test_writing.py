@@ -18,9 +18,10 @@ from tests.unit.discovery.bare_hosts import disk, host, nic
 
 def proposal(*hostnames: str) -> Proposal:
     names = hostnames or ("db1", "db2", "db3")
+    spare = nic("eno2", reaches="untagged")
     decided = decide(
         [
-            host(n, nic("eno2"), nic("eno3", f"10.1.0.{n}/24"), hostname=name, has_bmc=n == 2)
+            host(n, spare, nic("eno3", f"10.1.0.{n}/24"), hostname=name, has_bmc=n == 2)
             for n, name in enumerate(names, start=1)
         ]
     )

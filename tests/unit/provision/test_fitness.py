@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+from collections import defaultdict
 from ipaddress import IPv4Address
 from typing import Any
 
@@ -13,6 +14,7 @@ from bob.provision.host import fitness
 from bob.provision.host.fitness import judge
 from bob.provision.host_report import HostReport, Listener
 from inventory import Cluster
+from inventory.model import VmNetwork
 
 CLAIM = "c1 01ABC"
 (OTHER,) = set(fitness.ARCHITECTURES) - {fitness.OURS}
@@ -211,3 +213,47 @@ def test_a_vm_nic_must_carry_no_address_of_its_node(cluster, nic, refused):
     found = fitness.judge_host(node, dataclasses.replace(healthy("n1"), lower=lower), CLAIM, ())
     expected = f"vm_nic {nic} carries the node's address 10.1.0.1 (on eth0)"
     assert [each.problem for each in found if each.fatal] == [expected] * refused
+
+
+def told(cluster: Cluster, **changed: Any) -> list[tuple[bool, str]]:
+    reports = {node.name: healthy(node.name) for node in cluster.nodes}
+    reports["n2"] = dataclasses.replace(reports["n2"], **changed)
+    nodes = tuple(node.model_copy(update={"roles": ("compute",)}) for node in cluster.nodes)
+    found = judge(cluster.model_copy(update={"nodes": nodes}), reports, CLAIM, defaultdict(list))
+    return [(each.fatal, each.problem) for each in found]
+
+
+@pytest.mark.parametrize(
+    ("changed", "problem"),
+    [
+        ({"emulates": True}, "has no KVM"),
+        ({"unsynchronized": True}, "its clock is not synchronized"),
+        ({"clock_offset": 2.5}, "too much for Ceph"),
+        ({"disks": dict.fromkeys(host_report.DISKS, 5 * 10**9)}, "/var/lib has 5.0 GB free"),
+    ],
+)
+def test_what_would_hurt_a_cloud_is_a_warning(cluster, changed, problem):
+    ((fatal, said),) = told(cluster, **changed)
+    assert (fatal, problem in said) == (False, True)
+
+
+@pytest.mark.parametrize(
+    ("vlan", "stack", "problem"),
+    [
+        (20, {"eth0": ("bond0", 10)}, ""),
+        (10, {"eth0": ("bond0", 10)}, "uses VLAN 10 on bond0 itself"),
+        (11, {"eth0.11": ("eth0", 11)}, "uses VLAN 11 on eth0 itself"),
+        (11, {"eth1": ("eth9", 11)}, ""),
+        (20, {"eth0": ("outer", 10), "outer": ("bond0", 5)}, "outer is a VLAN interface"),
+    ],
+)
+def test_the_vms_vlan_must_fit_each_host(cluster, vlan, stack, problem):
+    network = VmNetwork(vlan=vlan, subnet="10.20.0.0/24")
+    found = told(
+        cluster.model_copy(update={"vm_network": network}),
+        lower=frozenset((nic, below) for nic, (below, _) in stack.items()),
+        vlans={nic: ident for nic, (_, ident) in stack.items()},
+    )
+    assert [(fatal, said[: len(problem)]) for fatal, said in found] == [(True, problem)] * bool(
+        problem
+    )

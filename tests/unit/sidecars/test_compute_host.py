@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import configparser
 import json
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -25,6 +27,7 @@ from sidecars.compute.units import (
     version_of,
 )
 from sidecars.compute.wire import filters
+from sidecars.runtime.consul import Unreachable
 from tests.fakes.sim_clock import SimClock
 
 HOST = Host("n1", "10.0.0.11", "", kvm=True, datapath="system")
@@ -173,3 +176,22 @@ def test_vms_are_known_by_the_addresses_that_neutron_gives_them() -> None:
     assert f"base_mac = {MACS}:" in own_catalogue().text("neutron", "templates/neutron.conf")
     words = " ".join(filters("eth0", "02:00:00:00:00:01", MACS, HOST.tunnel)[1])
     assert "match u16 0xfab0 0xffff at -14 match u8 0xb0 0xff at -12" in words
+
+
+def test_nova_leaves_the_cpu_check_of_a_migration_to_libvirt() -> None:
+    nova = configparser.ConfigParser(strict=False, interpolation=None)
+    nova.read_string(HOST.settings()["nova-host.conf"])
+    assert nova["workarounds"].getboolean("skip_cpu_compare_on_dest")
+
+
+def test_the_wiring_follows_the_inventory_unless_consul_is_away() -> None:
+    daemon = object.__new__(host.ComputeHost)
+    daemon._host, daemon._inventory_index, daemon._records = HOST, 0, Mock()
+    daemon._records.node.return_value = {"vm_nic": "eno2", "vm_nic_vlan": 10}
+    daemon._records.inventory_index.side_effect = [Unreachable(), 7, 7]
+    wires = []
+    for _ in range(3):
+        daemon._follow_inventory()
+        wires.append(daemon._host.wire.partition(" --vms")[0])
+    assert wires == ["--address 10.0.0.11", *["--nic eno2 --mtu 1500 --lan-vlan 10"] * 2]
+    assert daemon._records.node.call_count == 1

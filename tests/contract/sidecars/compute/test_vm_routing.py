@@ -20,12 +20,13 @@ mkdir -p "$image/usr" "$image/etc" "$config"
 mount --bind /usr "$image/usr"
 for folder in bin sbin lib lib64; do ln -s "usr/$folder" "$image/$folder"; done
 echo settings >"$config/neutron.conf"
+echo consul >"$config/resolv.conf"
 inside() {
   unshare --mount --propagation unchanged sh "$enter" "$image" "$config" "$@"
 }
 before=$(findmnt --noheadings --output TARGET | grep -c "$image")
 inside ip netns add router
-inside ip netns exec router cat /etc/bob/neutron.conf
+inside ip netns exec router cat /etc/bob/neutron.conf /etc/resolv.conf
 ip netns exec router echo host
 test "$(findmnt --noheadings --output TARGET | grep -c "$image")" = "$before"
 inside ip netns delete router
@@ -40,4 +41,4 @@ def test_namespaces_outlive_the_program_that_made_them(tmp_path: Path) -> None:
         [*unshare, "env", f"enter={ENTER}", "sh", "-c", HOST, "sh", str(tmp_path)],
         capture_output=True, text=True, timeout=60, check=False,
     )  # fmt: skip
-    assert (done.stdout.split(), done.stderr) == (["settings", "host", "gone"], "")
+    assert (done.stdout.split(), done.stderr) == (["settings", "consul", "host", "gone"], "")
