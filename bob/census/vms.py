@@ -19,6 +19,7 @@ STATES = {"ACTIVE": "running", "BUILD": "building", "SHUTOFF": "stopped", "ERROR
 GONE = ("DELETED", "SOFT_DELETED")
 OVERLAP_SECONDS = 5.0  # for the clocks of the hosts, and transactions that commit late
 RELIST_SECONDS, RELIST_SECONDS_PER_VM = 60.0, 0.2
+REPEAT_SECONDS = 20.0
 PAGE = 200
 
 
@@ -89,44 +90,91 @@ class Vms:
         return dict(found)
 
 
+@dataclass
+class _Listing:
+    """A list of all VMs that is under way. `unseen` are known ones that it has not had yet."""
+
+    pages: Iterator[tuple[list[Json], bool]]
+    unseen: set[str]
+
+
 class Tracker:
-    """Lists all again now and then: Nova does not count a new floating IP as a change."""
+    """Lists all again now and then: Nova does not count a new floating IP as a change.
+
+    Such a list takes one page for each read, so that changes keep coming in a large cloud.
+    """
 
     def __init__(self) -> None:
         self._vms = Vms()
-        self._since = 0.0
+        self._since: float | None = None
         self._listed = float("-inf")
+        self._listing: _Listing | None = None
+        self._repeat: tuple[float, float] | None = None  # when, and the changes since when
 
     def read(self, api: Client, *, changed: bool = False) -> Vms:
         """The same object as before if all is the same. `changed`: list all, if that is cheap."""
         began, known = time.time(), self._vms.by_id
+        found, listing, self._listing = dict(known), self._listing, None  # an error ends it
         pause = max(0 if changed else RELIST_SECONDS, RELIST_SECONDS_PER_VM * len(known))
-        whole = time.monotonic() - self._listed >= pause
-        found = {} if whole else dict(known)
-        since = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(self._since))
-        for server in _pages(api, {} if whole else {"changes-since": since}):
-            if server["status"] in GONE:
-                found.pop(server["id"], None)
-            else:
-                found[server["id"]] = read(server)
-        if whole and (vanished := next(iter(known.keys() - found.keys()), None)):
-            # Without its database, Nova's list is silently empty, but this fails.
-            answer = api.ask(COMPUTE, "GET", f"/servers/{vanished}", accept=(404,))
-            if answer and answer["server"]["status"] not in GONE:
-                raise Temporary("Nova's list of VMs is incomplete")
-        self._since = began - OVERLAP_SECONDS
-        self._listed = time.monotonic() if whole else self._listed
+        is_new = listing is None and time.monotonic() - self._listed >= pause
+        if is_new:
+            listing = _Listing(_pages(api, {}), set(known))
+        if listing and _advance(api, listing, found, to_the_end=self._since is None):
+            listing, self._listed = None, time.monotonic()
+        if self._since is not None and (listing or not is_new):
+            self._poll(api, self._since, found, repeat=changed)
+        self._since, self._listing = began - OVERLAP_SECONDS, listing
         if found != known:
             self._vms = Vms(found.values())
         return self._vms
 
+    def _poll(self, api: Client, since: float, found: dict[str, Vm], *, repeat: bool) -> None:
+        """Apply the changes. Each is read once more later: a new VM gets its floating IP then."""
+        earliest = since
+        if self._repeat and (repeat or time.monotonic() >= self._repeat[0]):
+            earliest = self._repeat[1]
+        before = dict(found)
+        moment = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(earliest))
+        for servers, _ in _pages(api, {"changes-since": moment}):
+            _apply(servers, found)
+        if self._repeat and time.monotonic() >= self._repeat[0]:
+            self._repeat = None
+        if found != before and self._repeat is None:
+            self._repeat = time.monotonic() + REPEAT_SECONDS, since
 
-def _pages(api: Client, query: dict[str, str | int]) -> Iterator[Json]:
-    """One page at a time: the documents of 10,000 VMs would take 100 MB."""
+
+def _apply(servers: Iterable[Json], found: dict[str, Vm]) -> None:
+    for server in servers:
+        if server["status"] in GONE:
+            found.pop(server["id"], None)
+        else:
+            found[server["id"]] = read(server)
+
+
+def _advance(api: Client, listing: _Listing, found: dict[str, Vm], *, to_the_end: bool) -> bool:
+    """Apply the next page, or all. After the last, drop the VMs that were on none; True then."""
+    for servers, more in listing.pages:
+        _apply(servers, found)
+        listing.unseen -= {server["id"] for server in servers}
+        if more and not to_the_end:
+            return False
+    if vanished := listing.unseen & found.keys():
+        # Without its database, Nova's list is silently empty, but this fails.
+        answer = api.ask(COMPUTE, "GET", f"/servers/{min(vanished)}", accept=(404,))
+        if answer and answer["server"]["status"] not in GONE:
+            raise Temporary("Nova's list of VMs is incomplete")
+    for ident in vanished:
+        del found[ident]
+    return True
+
+
+def _pages(api: Client, query: dict[str, str | int]) -> Iterator[tuple[list[Json], bool]]:
+    """Yield each page, and whether more follow. The documents of 10,000 VMs would take 100 MB."""
     query |= {"all_tenants": 1, "limit": PAGE}
     while True:
         page = api.ask(COMPUTE, "GET", "/servers/detail", query=query)
-        yield from page["servers"]
-        if not page["servers"] or "servers_links" not in page:
+        more = bool(page["servers"]) and "servers_links" in page
+        yield page["servers"], more
+        if not more:
             return
         query["marker"] = page["servers"][-1]["id"]

@@ -7,7 +7,7 @@ duplicate, and the same change read from Nova's API all become the same point.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import asdict, dataclass, fields, replace
 from datetime import UTC, datetime
 from typing import Any
@@ -89,10 +89,16 @@ def project_line(project: str, name: str) -> str:
     return line("project", {"project": project}, {"name": name}, NANOSECONDS)
 
 
+def pages(database: Database) -> Iterator[list[Entry]]:
+    """Read the ledger in parts, by the first digit of the VMs' ids. Each VM's are in order."""
+    for start in (*"0123456789abcdef", "[^0-9a-f]"):
+        found = database.rows(f"SELECT * FROM allocation WHERE vm =~ /^{start}/", database=METERING)
+        yield [Entry(**{each.name: row[each.name] for each in fields(Entry)}) for row in found]
+
+
 def entries(database: Database) -> list[Entry]:
     """The whole ledger, each VM's entries in order."""
-    found = database.rows("SELECT * FROM allocation", database=METERING)
-    return [Entry(**{each.name: row[each.name] for each in fields(Entry)}) for row in found]
+    return [entry for page in pages(database) for entry in page]
 
 
 def projects(database: Database) -> dict[str, str]:

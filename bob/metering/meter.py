@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
+from typing import Any
 
 from bob import logs
 from bob.clients.consul import Consul
@@ -123,18 +124,29 @@ class Meter:
         nova, now = NovaReader(login_of(self._consul, admin)), time.time()
         last = documents.read(self._consul, METERING_KEY)
         full = now - last.get("full", 0) >= FULL_SECONDS
-        servers = list(nova.changes(0 if full else last["reconciled"] - OVERLAP_SECONDS))
-        entries = [entry for server in servers for entry in ledger.of_server(server)]
-        if full:  # like VMs that a restore of the database has made Nova forget
-            listed = {server["id"] for server in servers}
-            for vm, entry in {each.vm: each for each in ledger.entries(database)}.items():
-                if entry.state != ledger.DELETED and vm not in listed and not nova.server(vm):
-                    entries.append(replace(entry, state=ledger.DELETED, at=int(time.time())))
+        changes = nova.changes(0 if full else last["reconciled"] - OVERLAP_SECONDS)
+        database.write(_lines(changes, nova, database if full else None), METERING)
         projects = nova.projects()
         renamed = projects.items() - (() if full else self._projects.items())
-        lines = [*(each.line() for each in entries), *(ledger.project_line(*p) for p in renamed)]
-        database.write(lines, METERING)
+        database.write((ledger.project_line(*each) for each in renamed), METERING)
         self._projects = projects
         done = {"reconciled": now, "full": now if full else last["full"]}
         self._consul.kv.put(METERING_KEY, json.dumps(done))
         return RECONCILE_SECONDS
+
+
+def _lines(
+    servers: Iterable[Mapping[str, Any]], nova: NovaReader, whole: Database | None
+) -> Iterator[str]:
+    """Yield the entries of these VMs, keeping only their ids in memory.
+
+    With `whole`, also end those in that ledger that Nova has forgotten, as after a restore.
+    """
+    listed = set()
+    for server in servers:
+        listed.add(server["id"])
+        yield from (each.line() for each in ledger.of_server(server))
+    for page in ledger.pages(whole) if whole else ():
+        for vm, entry in {each.vm: each for each in page}.items():
+            if entry.state != ledger.DELETED and vm not in listed and not nova.server(vm):
+                yield replace(entry, state=ledger.DELETED, at=int(time.time())).line()

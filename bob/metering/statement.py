@@ -16,10 +16,13 @@ def vms(
     database: Database, period: tuple[int, int], project: str | None, prices: usage.Prices | None
 ) -> list[dict[str, Any]]:
     """See `usage.by_vm`. `project` is a name or an id."""
-    entries, names = ledger.entries(database), ledger.projects(database)
+    entries, names, known = list[ledger.Entry](), ledger.projects(database), dict[str, str]()
+    for page in ledger.pages(database):
+        known |= {each.project: each.project for each in page}
+        over = {each.vm for each in page if each.state == ledger.DELETED and each.at <= period[0]}
+        entries += (each for each in page if each.vm not in over)
     if project is not None:
-        known = {each.project: each.project for each in entries} | names
-        chosen = {ident for ident, name in known.items() if project in (ident, name)}
+        chosen = {ident for ident, name in (known | names).items() if project in (ident, name)}
         if not chosen:
             raise UsageError(f"there is no project {project!r}", cure="List them: bob usage")
         entries = [each for each in entries if each.project in chosen]

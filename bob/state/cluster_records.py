@@ -51,6 +51,7 @@ from bob.keys import (
     TUNING_KEY,
 )
 from bob.provision.secrets import Secrets, dump, parse
+from bob.state import packing
 from bob.state.view import IN_SERVICE, OPEN, ClusterView, ComputeHost, NodeSpec
 from inventory import Cluster, NetworkName
 
@@ -129,8 +130,7 @@ class ClusterRecords:
         def changed(entry: KvEntry | None) -> str | None:
             if entry is None:
                 raise Permanent(f"{CLUSTER_KEY} is gone", cure="Write it again with: bob init")
-            new = change(Cluster.model_validate(entry.json()["inventory"]))
-            return json.dumps(public_inventory(new), indent=2)
+            return cluster_record(change(_cluster(entry.value)))
 
         self.change(CLUSTER_KEY, changed)
         return self.cluster()
@@ -185,7 +185,21 @@ class ClusterRecords:
 @lru_cache(maxsize=1)
 def _cluster(record: bytes) -> Cluster:
     """Every look at a cluster needs it, and reading it is a sixth of the look (measured)."""
-    return Cluster.model_validate(json.loads(record)["inventory"])
+    inventory = json.loads(record)["inventory"]
+    if disks := packing.unpack(inventory.pop("disks", None)):
+        for node, its in zip(inventory["nodes"], disks, strict=True):
+            node["disks"] = its
+    return Cluster.model_validate(inventory)
+
+
+def cluster_record(cluster: Cluster) -> str:
+    """The value of `bob/cluster`. In a large one, the disks of all nodes are packed."""
+    document = public_inventory(cluster)
+    if len(text := json.dumps(document, indent=2)) <= packing.LARGE:
+        return text
+    inventory = document["inventory"]
+    inventory["disks"] = packing.pack([node.pop("disks", []) for node in inventory["nodes"]])
+    return packing.compact(document)
 
 
 def public_inventory(cluster: Cluster) -> dict[str, Any]:

@@ -127,7 +127,6 @@ def _replace(context: Context, name: str, content: bytes) -> None:
 def _with_login(node: Node, kept: Node | None) -> Node:
     if kept is None or kept.bmc is None or node.bmc is None:
         return node
-    one, other = kept.bmc, node.bmc
-    if (one.address, one.port, one.user) != (other.address, other.port, other.user):
+    if kept.bmc.login() != node.bmc.login():
         return node
     return node.model_copy(update={"bmc": kept.bmc})

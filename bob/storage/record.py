@@ -1,12 +1,14 @@
 """What the cluster knows of its storage, and how the leader asks it.
 
 bob/storage/ceph           the record: monitors and disks. Only the robot writes it.
+bob/storage/osds/…         the disks of a large record: see `shards`
 bob/secret/ceph/<entity>   keys, one for each daemon and user
 """
 
 from __future__ import annotations
 
 import base64
+import json
 import secrets as random
 import struct
 import time
@@ -17,12 +19,13 @@ from typing import Any, Protocol
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 
 from bob.clients.ceph import ADMIN, Ceph
-from bob.clients.consul import Consul
+from bob.clients.consul import Consul, KvEntry
 from bob.errors import UsageError
 from bob.keys import CEPH_KEYS, STORAGE
 from bob.operations.step import LeaderContext
 from bob.state.cluster_records import ClusterRecords
 from bob.state.view import ClusterView
+from bob.storage import shards
 from bob.storage.placement import COPIES
 
 NAME = "ceph"
@@ -143,8 +146,26 @@ class Storage(BaseModel):
 
 def of_view(view: ClusterView) -> Storage | None:
     """The storage of a cluster; None when it has none, or a newer Bob has written it."""
-    found = view.storage.get(NAME)
-    return parse(found) if found else None
+    return of_documents(view.storage)
+
+
+def of_documents(documents: shards.Documents) -> Storage | None:
+    """The same, from what is below `bob/storage/`."""
+    try:
+        return parse(shards.joined(documents[NAME], documents)) if documents.get(NAME) else None
+    except ValueError:
+        return None
+
+
+def stored(consul: Consul) -> Storage | None:
+    """The same, read from Consul."""
+    return of_documents(_documents(consul, consul.kv.get(RECORD)))
+
+
+def _documents(consul: Consul, record: KvEntry | None) -> shards.Documents:
+    if record and shards.names(record.json()):
+        return {entry.key.removeprefix(STORAGE): entry.json() for entry in consul.kv.list(STORAGE)}
+    return {NAME: record.json()} if record else {}
 
 
 def parse(found: Mapping[str, Any]) -> Storage | None:
@@ -169,8 +190,7 @@ class Holder(Protocol):
 
 def find(context: Holder) -> Storage | None:
     """The record now; None without storage."""
-    entry = context.consul.kv.get(RECORD)
-    return parse(entry.json()) if entry else None
+    return stored(context.consul)
 
 
 def read(context: Holder) -> Storage:
@@ -184,11 +204,23 @@ def read(context: Holder) -> Storage:
 def change(context: Holder, changed: Callable[[Storage], Storage]) -> Storage:
     """Make of the record what `changed` makes of it as it is now; the first one is empty."""
 
-    def new(before: bytes | None) -> str:
-        known = Storage.model_validate_json(before) if before else Storage()
-        return changed(known).model_dump_json(indent=2)
+    unused: set[str] = set()
 
-    context.records.change(RECORD, lambda entry: new(entry.value if entry else None))
+    def new(entry: KvEntry | None) -> str:
+        documents = _documents(context.consul, entry)
+        record = documents.get(NAME, {})
+        known = Storage.model_validate(shards.joined(record, documents))
+        before = {name: documents[name] for name in shards.names(record)}
+        text, written = shards.split(changed(known).model_dump(mode="json"), before)
+        for name, content in written.items():
+            context.records.put(STORAGE + name, content)
+        unused.update(before, written)
+        unused.difference_update(shards.names(json.loads(text)))
+        return text
+
+    context.records.change(RECORD, new)
+    for name in unused:  # only now is it certain that no record lists them
+        context.records.put(STORAGE + name, None)
     return read(context)
 
 
@@ -216,8 +248,7 @@ def new_key() -> str:
 
 def working(consul: Consul) -> tuple[Storage, Ceph] | None:
     """The storage and its client, for those who only look; None until it has worked once."""
-    entry, key = consul.kv.get(RECORD), consul.kv.get(CEPH_KEYS + ADMIN)
-    storage = parse(entry.json()) if entry else None
+    storage, key = stored(consul), consul.kv.get(CEPH_KEYS + ADMIN)
     if storage is None or key is None or not storage.ready:
         return None
     return storage, Ceph(storage.mon_host, key.value.decode())

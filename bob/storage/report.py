@@ -8,15 +8,17 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
+from typing import Annotated
 
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import BaseModel, BeforeValidator, ConfigDict, Field
 
 from bob.clients.consul import Consul
-from bob.keys import STORAGE, STORAGE_REPORT_KEY
+from bob.keys import STORAGE
+from bob.state import packing
 from bob.state.view import ClusterView
 from bob.storage import capacity
 from bob.storage.placement import COPIES
-from bob.storage.record import RECORD, Storage, parse
+from bob.storage.record import Storage, of_documents
 
 NEAR_FULL, FULL = 0.85, 0.95  # Ceph's own limits: it warns, it lets nobody write
 RESERVE = 0.965  # the latter while the reserve is open; from 0.97 on a disk takes nothing at all
@@ -80,7 +82,7 @@ class Report(BaseModel):
     mons: tuple[str, ...] = ()
     quorum: tuple[str, ...] = ()
     managers: tuple[str, ...] = ()
-    disks: tuple[DiskFacts, ...] = ()
+    disks: Annotated[tuple[DiskFacts, ...], BeforeValidator(packing.unpack)] = ()
     states: Mapping[str, int] = Field(default_factory=dict)
     copies: int = 0
     missing_copies: int = 0
@@ -100,6 +102,13 @@ class Report(BaseModel):
     purgeable: bool = False
     """There are retired OSDs, and Ceph no longer needs them."""
     troubles: tuple[Trouble, ...] = ()
+
+    def dump(self) -> str:
+        """As Consul has it. In a large one, the disks are packed."""
+        if len(text := self.model_dump_json(indent=2)) <= packing.LARGE:
+            return text
+        document = self.model_dump(mode="json")
+        return packing.compact(document | {"disks": packing.pack(document["disks"])})
 
     @property
     def stopped(self) -> int:
@@ -150,9 +159,6 @@ def by_class(report: Report, also: Collection[int] = ()) -> list[list[DiskFacts]
 
 def latest(consul: Consul) -> tuple[Storage | None, Report | None]:
     """What the storage consists of, and what was said of it last, as far as there is either."""
-    found = {entry.key: entry for entry in consul.kv.list(STORAGE)}
-    known, said = found.get(RECORD), found.get(STORAGE_REPORT_KEY)
-    return (
-        parse(known.json()) if known else None,
-        Report.model_validate(said.json()) if said else None,
-    )
+    found = {entry.key.removeprefix(STORAGE): entry.json() for entry in consul.kv.list(STORAGE)}
+    said = found.get("report")
+    return of_documents(found), Report.model_validate(said) if said else None

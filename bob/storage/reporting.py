@@ -38,4 +38,4 @@ class Reporting:
             if not rests or deadline.passed():
                 break
             sleep(LOOK_SECONDS)
-        self._commit(self._consul.txn().set(STORAGE_REPORT_KEY, report.model_dump_json(indent=2)))
+        self._commit(self._consul.txn().set(STORAGE_REPORT_KEY, report.dump()))

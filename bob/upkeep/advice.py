@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 
 from bob.clients.consul import Consul
 from bob.firewall.policy import Policy
-from bob.keys import FIREWALL_KEY, OWN_CERTIFICATE_KEY
+from bob.keys import FIREWALL_KEY, OWN_CERTIFICATE_KEY, ROUTINES
 from bob.provision.certificates import end_of
 from bob.services.catalogue import Catalogue
 from bob.services.specs import read_specs
@@ -22,12 +22,16 @@ WARN_BEFORE = timedelta(days=21)
 
 @dataclass(frozen=True)
 class Security:
-    """`plain_http` is served beside HTTPS. `own_until`: when the operator's certificate ends."""
+    """`plain_http` is served beside HTTPS. `own_until`: when the operator's certificate ends.
+
+    `acme`: Bob renews that, and reports a failure itself.
+    """
 
     policy: Policy | None
     without_tls: tuple[str, ...] = ()
     plain_http: bool = False
     own_until: datetime | None = None
+    acme: bool = False
 
 
 def sense(consul: Consul, catalogue: Catalogue) -> Security:
@@ -41,12 +45,13 @@ def sense(consul: Consul, catalogue: Catalogue) -> Security:
         tuple(without_tls(catalogue, read_specs(consul))),
         plain_http=offered.plain and offered.https_port is not None,
         own_until=end_of(own.value) if own else None,
+        acme=bool(own and consul.kv.get(f"{ROUTINES}acme")),
     )
 
 
 def decide(found: Security, now: datetime) -> Iterator[Finding]:
     """A setting that is merely less safe is a note: it does not change the exit code."""
-    if found.own_until and found.own_until - now < WARN_BEFORE:
+    if found.own_until and found.own_until - now < (timedelta() if found.acme else WARN_BEFORE):
         over = found.own_until < now
         yield Finding(
             Level.CRITICAL if over else Level.WARNING, "HTTPS certificate",

@@ -15,8 +15,9 @@ for place in /dev /proc /sys /run /var/lib/neutron; do
 done
 mkdir -p "$root/etc/bob"
 mount --bind "$config" "$root/etc/bob"
-for file in /etc/hosts /etc/resolv.conf; do
-  [ -e "$root$file" ] || : >"$root$file"
-  mount --bind "$file" "$root$file"
+for file in /etc/hosts "$config/resolv.conf"; do
+  place=$root/etc/${file##*/}
+  [ -e "$place" ] || : >"$place"
+  mount --bind "$file" "$place"
 done
 exec chroot "$root" "$@"

@@ -1,7 +1,7 @@
 title: OpenStack Networking
 driver: docker
 logs: journal
-count: {by_size: {"1": 1, "2": 2}}
+count: {by_size: {"1": 1, "2": 2, "30": 3, "100": 5}}
 depends: [haproxy, mariadb, keystone, rabbitmq]
 routed_by: haproxy
 pull: neutron

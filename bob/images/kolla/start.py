@@ -9,6 +9,7 @@ bootstrap modes are not here: jobs of ours name the command of such a task thems
 from __future__ import annotations
 
 import os
+import resource
 import shlex
 import subprocess
 import sys
@@ -16,6 +17,16 @@ from pathlib import Path
 
 COMMAND = Path("/run_command")
 NOT_FOUND = 127  # as shells say it
+MAX_OPEN_FILES = 2**20
+
+
+def limit_open_files(most: int = MAX_OPEN_FILES) -> None:
+    """Lower the limit. Debian 13's Docker allows a billion, and programs size tables by it."""
+    soft, hard = (
+        most if limit == resource.RLIM_INFINITY else min(limit, most)
+        for limit in resource.getrlimit(resource.RLIMIT_NOFILE)
+    )
+    resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 
 
 def configure_command(user_id: int) -> list[str]:
@@ -25,6 +36,7 @@ def configure_command(user_id: int) -> list[str]:
 
 def main() -> int:
     """Returns only when the service cannot be started."""
+    limit_open_files()
     if code := subprocess.run(configure_command(os.geteuid()), check=False).returncode:
         return code
     words = shlex.split(COMMAND.read_text())

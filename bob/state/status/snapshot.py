@@ -24,6 +24,7 @@ from bob.clients.consul.kv import leader_of
 from bob.clients.nomad import Allocation, JobState, Node, Nomad
 from bob.errors import BobError
 from bob.keys import CLOUD_AUDIT_KEY, HA_HOSTS, LEADER_KEY, OPERATIONS, PAUSE_KEY, SERVICES, STORAGE
+from bob.state.packing import unpack
 from inventory import NetworkName
 
 if TYPE_CHECKING:
@@ -354,7 +355,7 @@ def _storage(entry: KvEntry | None) -> StorageLine | None:
     if entry is None:
         return None
     found = entry.json()
-    disks = [(disk["node"], disk["up"]) for disk in found["disks"]]
+    disks = [(disk["node"], disk["up"]) for disk in unpack(found["disks"])]
     hosts = frozenset(host for host, _ in disks)
     return StorageLine(
         tuple(trouble["what"] for trouble in found["troubles"]),

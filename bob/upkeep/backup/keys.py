@@ -17,7 +17,7 @@ from http import HTTPStatus
 from bob.clients.consul import Acl, Consul, KvEntry, Token
 from bob.clients.http import Refused
 from bob.errors import Permanent, Temporary, UsageError
-from bob.keys import BACKUPS, CEPH_KEYS, CLUSTER_KEY, SECRETS_KEY
+from bob.keys import BACKUPS, CEPH_KEYS, CLUSTER_KEY, SECRETS_KEY, STORAGE, STORAGE_REPORT_KEY
 from bob.paths import read_private
 from bob.provision.access import consul_access
 from bob.provision.renewing import outdated_accessors
@@ -77,9 +77,9 @@ def before(context: Context, last_index: int) -> tuple[Cluster, Secrets, bytes]:
 def _records_of_disks(consul: Consul) -> list[KvEntry]:
     """What describes Ceph and the database's backups. A reinstalled cluster has none of it."""
     found = [e for e in consul.kv.list(BACKUPS) if Backups.model_validate(e.json()).backups]
-    entry = consul.kv.get(storage.RECORD)
-    if entry and (known := storage.parse(entry.json())) and known.founded:
-        found += [entry, *consul.kv.list(CEPH_KEYS)]
+    if (known := storage.stored(consul)) and known.founded:
+        records = [each for each in consul.kv.list(STORAGE) if each.key != STORAGE_REPORT_KEY]
+        found += [*reversed(records), *consul.kv.list(CEPH_KEYS)]  # shards before their record
     return found
 
 

@@ -17,6 +17,7 @@ from bob.members.servers.judge import refuse_sick
 from bob.operations.kind import Kind, SafetyCheck
 from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
+from bob.state import bmc_accounts
 from bob.state.view import IN_SERVICE, ClusterView
 from bob.upkeep.compute_ha.steps import STEPS
 from bob.upkeep.rotation.absence import ABSENT_NODES, absent, refuse_to_kill
@@ -34,7 +35,7 @@ FIELDS = (
     FREE_ADDRESSES, "storage", "firewall", VM_NETWORK, "size",
 )  # fmt: skip
 HARDWARE = "hardware"
-"""Of nodes by name: what storage and virtual machines may use of them."""
+"""Of nodes by name: their disks, VM NIC and BMC."""
 
 
 def settings_of(cluster: Cluster) -> dict[str, Any]:
@@ -46,6 +47,19 @@ def settings_of(cluster: Cluster) -> dict[str, Any]:
 def hardware_of(node: Node) -> dict[str, Any]:
     """The part of a node that may change while it is a member, as JSON values."""
     return {"disks": list(node.disks), "vm_nic": node.vm_nic}
+
+
+def hardware_change(before: Node, after: Node) -> dict[str, Any]:
+    """A node's entry in `HARDWARE`; empty if nothing differs.
+
+    BMC credentials are no difference: each workstation may keep them elsewhere.
+    """
+    more: dict[str, Any] = {}
+    if before.vm_nic_vlan != after.vm_nic_vlan:
+        more["vm_nic_vlan"] = after.vm_nic_vlan
+    if (before.bmc and before.bmc.endpoint()) != (after.bmc and after.bmc.endpoint()):
+        more["bmc"] = after.bmc and after.bmc.model_dump(mode="json", exclude={"password"})
+    return hardware_of(after) | more if more or hardware_of(before) != hardware_of(after) else {}
 
 
 def with_settings(cluster: Cluster, settings: Mapping[str, Any]) -> Cluster:
@@ -124,6 +138,9 @@ class TakeOver(Step[OperationContext]):
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         wanted = context.request.params
+        for node, hardware in wanted.get(HARDWARE, {}).items():
+            if "bmc" in hardware and hardware["bmc"] is None:
+                bmc_accounts.forget(context.records, node)
         context.records.change_cluster(lambda known: with_settings(known, wanted))
         if "firewall" in wanted:
             publish(context)

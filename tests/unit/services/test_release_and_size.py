@@ -120,3 +120,17 @@ def test_defaults_stay_unless_a_deployment_names_a_size():
     assert wanted_services(CATALOGUE, ["memcached"], {}, known)["memcached"].defaults == {
         "memory": 9
     }
+
+
+@pytest.mark.parametrize("name", ["mariadb", "haproxy", "nova"])
+def test_no_haproxy_takes_a_thread_for_each_cpu(name):
+    sections = re.findall(
+        r"global(?:\\n|\n) +user haproxy.*?defaults", job(name, host(64, 256)), re.S
+    )
+    assert sections
+    assert all(re.search(r"nbthread [1-8]\b", each) for each in sections)
+
+
+def test_neutron_s_heartbeats_get_a_worker_on_large_hosts():
+    assert "rpc_state_report_workers = 0" in job("neutron", HostSize())
+    assert "rpc_state_report_workers = 1" in job("neutron", host(32, 128))

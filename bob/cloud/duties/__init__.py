@@ -1,0 +1,1 @@
+"""What the robot does for the cloud on a schedule."""

@@ -1,0 +1,37 @@
+"""Has Nova's database purged of long-deleted VMs once a week."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from bob.operations.duty import Action, Do, Memory, Submit
+from bob.operations.record import Request
+from bob.operations.step import LeaderContext
+from bob.state.routines import WEEK, Routine
+from bob.state.view import ClusterView
+
+NAME, KIND, NOVA = "archive", "archive-vms", "nova"
+
+
+def note_attempt(context: LeaderContext, now: float) -> None:
+    """The next one is due a week later."""
+    Routine.change(context.records, NAME, lambda _: {"attempted": now})
+
+
+class Archive:
+    """The first run is a week after the robot has first seen Nova."""
+
+    name = NAME
+    interval = 60.0
+
+    def decide(self, view: ClusterView, now: float, memory: Memory) -> Sequence[Action]:
+        if NOVA not in view.services or view.held or view.failing:
+            return ()
+        if (attempted := view.routines.get(NAME, {}).get("attempted")) is None:
+            return (Do("schedule Nova's archiving", lambda it: note_attempt(it, view.now)),)
+        if view.now - attempted < WEEK:
+            return ()
+        return (Submit(Request(KIND, NOVA), "a week has passed"),)
+
+
+DUTY = Archive()
