@@ -66,23 +66,74 @@ def set_own(
     output: OutputOption = Format.TEXT,
 ) -> None:
     """Serve your own certificate, or a renewed one. No request is dropped."""
-    from bob.commands._operation import follow
-    from bob.operations.record import Request
-    from bob.services.tls import endpoint, own_certificate
+    from bob.acme import settings
+    from bob.services.tls import own_certificate
 
     context = load_context(cluster)
-    consul = context.consul()
-    port = endpoint.listeners(consul).https_port
-    if port is None:
-        raise UsageError("the cluster does not serve HTTPS yet", cure=DEPLOY)
-    host = endpoint.public_host(consul, name)
+    host = _host(context, name)
     checked = own_certificate.validate(chain, key or chain, host, datetime.now(UTC))
     console.confirm(f"Serve this certificate for {host}?", yes=yes)
+    settings.forget(context.management())
     own_certificate.store(context.management(), context.nomad().variables, checked)
-    if name:
+    _publish(context, name)
+    _show(context, output)
+
+
+@app.command()
+def acme(
+    name: Annotated[
+        str,
+        typer.Argument(
+            metavar="[HOST]", help="The DNS name of the VIP. Default: that of the public URL."
+        ),
+    ] = "",
+    directory: Annotated[
+        str, typer.Option(metavar="URL", help="The CA's ACME directory. Default: Let's Encrypt.")
+    ] = "",
+    email: Annotated[str, typer.Option(metavar="ADDRESS", help="A contact for the CA.")] = "",
+    roots: Annotated[
+        Path | None, typer.Option("--ca", metavar="FILE", help="PEM: the root of a private CA.")
+    ] = None,
+    cluster: ClusterOption = None,
+    yes: YesOption = False,
+    output: OutputOption = Format.TEXT,
+) -> None:
+    """Get a certificate by ACME, and keep renewing it. The CA must reach port 80 of the VIP."""
+    from bob.acme import settings
+    from bob.commands._operation import follow
+    from bob.operations.record import Request
+    from bob.services.tls.own_certificate import read_cas
+
+    context = load_context(cluster)
+    wanted = settings.Acme(
+        host=_host(context, name), directory=directory or settings.LETS_ENCRYPT, email=email,
+        ca=read_cas(roots) if roots else "",
+    )  # fmt: skip
+    question = f"Agree to the terms of {wanted.directory}, and order one for {wanted.host}?"
+    console.confirm(question, yes=yes)
+    follow(context, Request(settings.KIND, wanted.host, wanted.order()))
+    _publish(context, name)
+    _show(context, output)
+
+
+def _host(context: Context, name: str) -> str:
+    """The name that a certificate has to be valid for. Raises `UsageError`."""
+    from bob.services.tls import endpoint
+
+    if endpoint.listeners(context.consul()).https_port is None:
+        raise UsageError("the cluster does not serve HTTPS yet", cure=DEPLOY)
+    return endpoint.public_host(context.consul(), name)
+
+
+def _publish(context: Context, name: str) -> None:
+    """Make a name that was given the public URL."""
+    from bob.commands._operation import follow
+    from bob.operations.record import Request
+    from bob.services.tls import endpoint
+
+    if name and (port := endpoint.listeners(context.consul()).https_port):
         change = {"values": {"public_address": endpoint.https_url(name, port)}}
         follow(context, Request("configure", endpoint.KEYSTONE, change))
-    _show(context, output)
 
 
 @app.command()
@@ -90,17 +141,21 @@ def unset(
     cluster: ClusterOption = None, yes: YesOption = False, output: OutputOption = Format.TEXT
 ) -> None:
     """Serve the certificate of the cluster's CA again."""
+    from bob.acme import settings
     from bob.services.tls import own_certificate
 
     context = load_context(cluster)
     console.confirm("Remove your own certificate and its key from the cluster?", yes=yes)
+    settings.forget(context.management())
     own_certificate.forget(context.management(), context.nomad().variables)
     _show(context, output)
 
 
 def _show(context: Context, output: Format) -> None:
+    from bob.acme.settings import NAME, Acme
     from bob.services.tls.own_certificate import served
 
+    ordered = Acme.read(context.consul(), NAME)
     found = served(context.nomad().variables)
     if found is None:
         raise UsageError("the cluster has no HTTPS certificate yet", cure=DEPLOY)
@@ -111,8 +166,10 @@ def _show(context: Context, output: Format) -> None:
         "names": list(found.names),
         "issuer": found.issuer,
         "until": found.until.isoformat(),
+        "acme": ordered.directory if ordered.host else None,
     }
-    renewal = "renew it with bob certificate set" if found.own else "Bob renews it"
+    by_hand = found.own and not ordered.host
+    renewal = "renew it with bob certificate set" if by_hand else "Bob renews it"
     text = (
         f"names    {', '.join(found.names)}\nissuer   {found.issuer}\n"
         f"expires  {found.until:%F}; {renewal}"

@@ -65,7 +65,7 @@ def validate(chain_file: Path, key_file: Path, host: str, now: datetime) -> Vali
             )
     root = _pem(chain[-1]).decode() if chain[-1].issuer == chain[-1].subject else ""
     try:
-        _handshake(pair, root, host)
+        handshake(pair, root, host)
     except ssl.SSLCertVerificationError as error:
         raise _refusal(error, chain_file, chain, host) from None
     except ssl.SSLError as error:
@@ -74,6 +74,11 @@ def validate(chain_file: Path, key_file: Path, host: str, now: datetime) -> Vali
             cure=f"Use SHA-256 with an RSA key of 2048 bits or more, or an EC key. {UNCHANGED}",
         ) from None
     return Validated(pair, root)
+
+
+def read_cas(file: Path) -> str:
+    """Read the certificates in a PEM file, without anything else in it. Raises `UsageError`."""
+    return b"".join(map(_pem, _chain(file))).decode()
 
 
 def store(management: Consul, variables: Variables, certificate: Validated) -> None:
@@ -159,8 +164,8 @@ def _names(certificate: x509.Certificate) -> tuple[str, ...]:
     return tuple(str(name.value) for name in found.value)
 
 
-def _handshake(pair: KeyPair, root: str, host: str) -> None:
-    """Let OpenSSL verify it, in memory. Raises `ssl.SSLError`."""
+def handshake(pair: KeyPair, root: str, host: str) -> None:
+    """Verify it in memory, against `root` or else this machine's CAs. Raises `ssl.SSLError`."""
     serving = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     with tempfile.TemporaryDirectory() as directory:
         write_private(Path(directory, "pem"), pair.bundle().encode(), durable=False)

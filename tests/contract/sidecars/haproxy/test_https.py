@@ -17,12 +17,17 @@ from pathlib import Path
 
 import pytest
 
+from bob.acme import client
 from bob.clients.consul import Consul
+from bob.errors import Permanent
+from bob.keys import ACME_CHALLENGE_KEY
 from bob.services.catalogue import Catalogue
+from bob.services.tls.own_certificate import handshake
 from bob.waiting import wait_for
 from tests.contract import certificates
 from tests.contract.clients.loopback_agents import free_ports
 from tests.contract.sidecars.haproxy.rendering import SECONDS, deregister_all, register, render
+from tests.pebble import pebble
 
 PARAMETERS = "config/haproxy/params/"
 ROUTED, TLS = "routed-by-haproxy", "haproxy-tls"
@@ -120,6 +125,7 @@ class Balancer:
 def balancer(brisk_consul: Consul, tmp_path: Path) -> Iterator[Balancer]:
     yield Balancer(brisk_consul, tmp_path)
     deregister_all(brisk_consul)
+    brisk_consul.kv.delete(ACME_CHALLENGE_KEY)
     for name in ("https_port", "plain_http"):
         brisk_consul.kv.delete(PARAMETERS + name)
 
@@ -258,3 +264,25 @@ def test_new_certificates_are_served_and_no_request_is_dropped(balancer: Balance
                 over.set()
                 asker.join()
     assert set(answers) == {200}
+
+
+def test_an_acme_ca_validates_the_load_balancer_and_issues(balancer: Balancer) -> None:
+    host, account = "127.0.0.80", client.new_key()
+    balancer.environment["NOMAD_IP_http"] = host
+    balancer.consul.kv.put(ACME_CHALLENGE_KEY, client.thumbprint(account))
+    with pebble(balancer.directory) as ca, balancer.running():
+        wanted = ca.model_copy(update={"host": host, "email": "ops@example.net"})
+        first, renewed = (client.order(wanted, account, {}) for _ in range(2))
+        assert first.key != renewed.key
+        handshake(renewed, wanted.ca, host)
+        with pytest.raises(Permanent, match=f"could not validate {host}: .*key authorization"):
+            client.order(wanted, client.new_key(), {})
+        with pytest.raises(Permanent, match="is not trusted"):
+            client.order(wanted.model_copy(update={"ca": ""}), account, {})
+
+
+def test_a_host_with_many_cpus_gets_few_threads(balancer: Balancer) -> None:
+    balancer.environment["attr.cpu.numcores"] = "64"
+    with balancer.running():
+        assert "\n  nbthread 8\n" in (balancer.directory / "loaded.cfg").read_text()
+        assert balancer.get("/health", tls=True)[0] == 200

@@ -1,0 +1,1 @@
+"""The load balancer's certificate from an ACME CA, like Let's Encrypt or step-ca."""
