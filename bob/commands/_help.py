@@ -11,6 +11,7 @@ SUBJECTS = {
         "init",
         "status",
         "doctor",
+        "verify",
         "what-if",
         "plan",
         "apply",
