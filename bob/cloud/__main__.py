@@ -3,7 +3,8 @@
     bob-agent --part bob.cloud
 
 For people whose own machine cannot make it. What they want comes as JSON by the standard input,
-since a token is in it: {"url": "https://…/v2/images/<id>/stage", "token": "…", "ca": "<PEM>"}.
+since a token is in it: {"url": "https://…/v2/images/<id>/stage", "token": "…", "ca": "<PEM>",
+"version": "13"}.
 """
 
 from __future__ import annotations
@@ -32,22 +33,24 @@ def main() -> int:
     order = json.load(sys.stdin)
     try:
         apt.have(guest.PROGRAMS, say)
-        send(order["url"], order["token"], order.get("ca", ""))
+        send(order["url"], order["token"], order.get("ca", ""), order.get("version", guest.FORMER))
     except (BobError, OSError) as error:  # those of requests are OSErrors
         say(f"{error}. {getattr(error, 'cure', '')}".strip())
         return 1
     return 0
 
 
-def send(url: str, token: str, ca: str = "") -> None:
+def send(url: str, token: str, ca: str = "", version: str = guest.LATEST) -> None:
     """Have the disk made, and give Glance its content."""
     headers = {"X-Auth-Token": token, "Content-Type": "application/octet-stream"}
-    with guest.ensure(say).open("rb") as disk, NamedTemporaryFile(buffering=0) as trust:
+    with guest.ensure(say, version).open("rb") as disk, NamedTemporaryFile(buffering=0) as trust:
         trust.write(ca.encode())
         verify = trust.name if ca else True
-        answer = requests.put(
-            url, data=disk, headers=headers, timeout=ANSWER_SECONDS, verify=verify
-        )
+        with requests.Session() as session:
+            session.trust_env = False  # the host's proxy does not know the cluster
+            answer = session.put(
+                url, data=disk, headers=headers, timeout=ANSWER_SECONDS, verify=verify
+            )
     answer.raise_for_status()
 
 

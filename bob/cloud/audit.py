@@ -22,7 +22,7 @@ from bob.cloud.failover import Load
 from bob.cloud.plan import COMPUTE
 from bob.cloud.room import PRE_CEPH
 from bob.daemon.parts import Beat
-from bob.keys import CLOUD_AUDIT_KEY, EVACUATION_KEY, HA_LEASES, SERVICES
+from bob.keys import CLOUD_AUDIT_KEY, COMPUTE_HOSTS, EVACUATION_KEY, HA_LEASES, SERVICES
 from bob.services.catalogue import own_catalogue
 from bob.services.nova import NovaReader, Server
 from bob.services.openstack import environment, login_of
@@ -48,6 +48,7 @@ class Facts:
     unknown_disks: Sequence[str] = ()
     on_ceph: bool = False
     now: float = 0.0
+    kvm: Mapping[str, bool] = field(default_factory=dict)
 
 
 def judge(facts: Facts) -> dict[str, Any]:
@@ -66,7 +67,7 @@ def judge(facts: Facts) -> dict[str, Any]:
     stranded = failover.stranded({h: room for h, room in free.items() if h not in closed}, vms)
     findings = (
         *_capacity(facts, free, stranded), *map(_pre_ceph, closed), *_unknown(facts),
-        *broken_vms.findings(facts.servers, facts.now),
+        *broken_vms.findings(facts.servers, facts.now), *_emulating(facts),
     )  # fmt: skip
     return {
         "stranded": stranded,
@@ -93,6 +94,14 @@ def _capacity(
             "disk", f"the VMs' disks total {given} GB, but Ceph offers {offered} GB",
             "Add disks, or raise disk_ratio of the compute service.",
         )  # fmt: skip
+
+
+def _emulating(facts: Facts) -> Iterator[tuple[str, str, str]]:
+    """A cloud without any KVM has been accepted as such."""
+    known = {host: has for host, has in facts.kvm.items() if host in facts.capacities}
+    if any(known.values()) and (slow := sorted(host for host, has in known.items() if not has)):
+        what = f"{', '.join(slow)} has no KVM: its VMs are emulated, and cannot live-migrate"
+        yield "KVM", what, "Enable VT-x or SVM in its firmware, and reboot it."
 
 
 def _pre_ceph(host: str) -> tuple[str, str, str]:
@@ -200,6 +209,10 @@ class Auditor:
             sorted(image for image in left if image[:UUID_LENGTH] in gone),
             on_ceph=ceph is not None,
             now=time.time(),
+            kvm={
+                entry.key.removeprefix(COMPUTE_HOSTS): bool(entry.json()["kvm"])
+                for entry in self._consul.kv.list(COMPUTE_HOSTS)
+            },
         )
 
     def _running(self) -> dict[str, set[str]]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import logging
+import os
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from functools import partial
@@ -85,14 +86,17 @@ def _insist(ask: Callable[[], T], away: type[Exception]) -> T:
 
 
 @contextmanager
-def connected(login: Mapping[str, str], token_file: Path | None = None) -> Iterator[Cloud]:
+def connected(
+    login: Mapping[str, str], token_file: Path | None = None, *, proxied: bool = False
+) -> Iterator[Cloud]:
     """Log in with variables like OS_AUTH_URL, and yield OpenStack's client; its errors become ours.
 
     The token in `token_file` is used if Keystone still accepts it, and replaced otherwise.
+    `proxied`: follow `https_proxy`. A member may need that; an operator has a route to the cluster.
     """
     options = {name.removeprefix("OS_").lower(): value for name, value in login.items()}
     try:
-        with _open(options, tokens.load(token_file)) as cloud:
+        with _open(options, tokens.load(token_file), proxied=proxied) as cloud:
             if token_file:
                 tokens.store(token_file, token_of(cloud))
             yield cloud
@@ -148,21 +152,22 @@ def in_project(cloud: Cloud, project: str) -> Iterator[Cloud]:
         return
     (role,) = cloud.identity.roles(name="admin")
     cloud.identity.assign_project_role_to_user(project, cloud.current_user_id, role)
-    with _open(_like(cloud, project_id=project)) as scoped:
+    with _like(cloud, project_id=project) as scoped:
         yield scoped
 
 
 def service_token(cloud: Cloud, user: str, password: str) -> str:
     """Of one of OpenStack's own users."""
     scope = {"project_name": "service", "project_domain_id": "default"}
-    with _open(_like(cloud, username=user, password=password, **scope)) as other:
+    with _like(cloud, username=user, password=password, **scope) as other:
         return str(other.auth_token)
 
 
-def _like(cloud: Cloud, **changes: str) -> dict[str, Any]:
+def _like(cloud: Cloud, **changes: str) -> Cloud:
     known = cloud.config.config
     auth = {key: value for key, value in known["auth"].items() if not key.startswith("project_")}
-    return {key: known.get(key) for key in ("cacert", "region_name", "interface")} | auth | changes
+    same = {key: known.get(key) for key in ("cacert", "region_name", "interface")}
+    return _open(same | auth | changes, proxied=cloud.session.session.trust_env)
 
 
 def _reuse(session: Any, token: str) -> None:
@@ -174,7 +179,11 @@ def _reuse(session: Any, token: str) -> None:
         session.auth.set_auth_state(json.dumps({"auth_token": token, "body": answer.json()}))
 
 
-def _open(options: Mapping[str, Any], token: tokens.Token | None = None) -> Cloud:
+def _open(
+    options: Mapping[str, Any], token: tokens.Token | None = None, *, proxied: bool = False
+) -> Cloud:
+    if not options.get("cacert") and (bundle := os.environ.get("REQUESTS_CA_BUNDLE")):
+        options = {**options, "cacert": bundle}  # requests reads it only along with the proxies
     site = openstack.config.get_cloud_region(
         load_envvars=False,
         load_yaml_config=False,
@@ -185,6 +194,7 @@ def _open(options: Mapping[str, Any], token: tokens.Token | None = None) -> Clou
     )
     site.set_session_constructor(PatientSession)
     cloud = openstack.connection.Connection(config=site)
+    cloud.session.session.trust_env = proxied
     routes.follow(cloud.session.session)
     if token:
         _reuse(cloud.session, token.id)

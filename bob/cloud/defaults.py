@@ -34,7 +34,8 @@ NETWORK = "lan"
 PHYSICAL = "physnet1"  # how Neutron's configuration calls the wire of the users
 VIP_PORT = "bob-vip"
 GROUP = "ssh-and-ping"
-IMAGE = "Debian 12"
+IMAGE = "Debian 13"
+OWN_IMAGES = (IMAGE, "Debian 12")
 UPLOAD_SECONDS = 900.0
 LOOK_SECONDS = 1.0
 IMPORT = "glance-direct"
@@ -248,30 +249,43 @@ def ensure_size(
     return found
 
 
-def ensure_image(cloud: Cloud, say: Say) -> Any:
-    """Bob's own image, made and sent when the cloud has none of its name."""
-    if found := find_image(cloud, IMAGE):
+def own_image(cloud: Cloud, name: str = "") -> str:
+    """Spell the name of one of Bob's own images. "" is the one that the cloud got first."""
+    known = {each.lower(): each for each in OWN_IMAGES}
+    names = [name] if name else [each.name for each in reversed(usable_images(cloud))]
+    return next((known[each.lower()] for each in names if each.lower() in known), IMAGE)
+
+
+def version_of(name: str) -> str:
+    """The Debian version of one of `OWN_IMAGES`."""
+    return name.rpartition(" ")[2]
+
+
+def ensure_image(cloud: Cloud, say: Say, name: str = "") -> Any:
+    """One of Bob's own images, made and sent when the cloud has none of its name."""
+    if found := find_image(cloud, name := own_image(cloud, name)):
         return found
     from bob.cloud import guest  # with the image builder, which `bob vm ls` should not load
 
-    disk = guest.ensure(say)
-    return send_image(cloud, disk, IMAGE, guest.PROPERTIES, say)
+    disk = guest.ensure(say, version := version_of(name))
+    return send_image(cloud, disk, name, guest.PROPERTIES | {"os_version": version}, say)
 
 
-def ensure_image_by(cloud: Cloud, host: Host, say: Say) -> Any:
+def ensure_image_by(cloud: Cloud, host: Host, say: Say, name: str = IMAGE) -> Any:
     """The same, made and sent by a host: not every machine of an operator can do that."""
     from bob.cloud import guest
 
-    say(f"building the first image on {host.name}; this takes a few minutes")
-    remove_unfinished(cloud, IMAGE)
+    say(f"building the image {name} on {host.name}; this takes a few minutes")
+    remove_unfinished(cloud, name)
     image = cloud.image.post("/images", json={
-        "name": IMAGE, "disk_format": "qcow2", "container_format": "bare", "visibility": "public",
-        **guest.PROPERTIES,
+        "name": name, "disk_format": "qcow2", "container_format": "bare", "visibility": "public",
+        **guest.PROPERTIES, "os_version": version_of(name),
     }).json()  # fmt: skip
     url = f"{cloud.image.get_endpoint().rstrip('/')}/images/{image['id']}/stage"
     trust = cloud.session.verify
     ca = Path(trust).read_text(encoding="utf-8") if isinstance(trust, str) else ""
-    order = json.dumps({"url": url, "token": cloud.auth_token, "ca": ca}).encode()
+    wanted = {"url": url, "token": cloud.auth_token, "ca": ca, "version": version_of(name)}
+    order = json.dumps(wanted).encode()
     host.feed(f"{BIN_DIR / BOB_UNIT} --part bob.cloud", [order], timeout=HOST_SECONDS)
     staged = cloud.image.get_image(image["id"])
     cloud.image.import_image(staged, method=IMPORT)

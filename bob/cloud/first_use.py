@@ -152,14 +152,15 @@ def ready(context: Context, cloud: Cloud, say: Say) -> tuple[list[networks.Netwo
     return networks.listed(cloud), any(host["datapath"] == "netdev" for host in hosts)
 
 
-def image_by_host(context: Context, cloud: Cloud, say: Say) -> None:
+def image_by_host(context: Context, cloud: Cloud, say: Say, name: str = "") -> None:
     """Build Bob's image on a host, if the cloud lacks it and this machine cannot build it."""
-    if guest.cached() or defaults.find_image(cloud, defaults.IMAGE):
+    name = defaults.own_image(cloud, name)
+    if guest.cached(defaults.version_of(name)) or defaults.find_image(cloud, name):
         return
     try:
         guest.check()
     except PreflightRefused:
-        _on_a_host(context, lambda host: defaults.ensure_image_by(cloud, host, say))
+        _on_a_host(context, lambda host: defaults.ensure_image_by(cloud, host, say, name))
 
 
 def _on_a_host(context: Context, work: Callable[[Host], object]) -> None:

@@ -1,6 +1,6 @@
 """The first image of a cloud: a small Debian disk, made from packages like Bob's other images.
 
-    <cache>/images/disks/<name>-<key>/disk.qcow2
+    <cache>/images/disks/<name><version>-<key>/disk.qcow2
 
 Nothing of it needs a loop device: the file system is written with its content, and the loader's two
 parts go to where a BIOS and each other look for them.
@@ -28,8 +28,9 @@ from bob.toolchain.children import ChildFailed, Children
 
 NAME = "debian"
 USER = "debian"
+LATEST, FORMER = "13", "12"
 PROPERTIES = {
-    "os_distro": "debian", "os_version": "12", "os_admin_user": USER, "architecture": "x86_64",
+    "os_distro": "debian", "os_version": LATEST, "os_admin_user": USER, "architecture": "x86_64",
     # The kernel for clouds sees the configuration drive on no other bus of a modern computer.
     "hw_cdrom_bus": "scsi", "hw_scsi_model": "virtio-scsi",
     "hw_qemu_guest_agent": "yes", "hw_watchdog_action": "pause",
@@ -47,47 +48,47 @@ _TABLE = 446  # place of the partition table in the first sector
 PROGRAMS = {"debootstrap": "debootstrap", "mke2fs": "e2fsprogs", "qemu-img": "qemu-utils"}
 
 
-def cached() -> Path | None:
-    """The disk, if this machine has it."""
-    layers = store.built(_recipes().chain(NAME))
-    disk = _folder(layers[-1]) / DISK if layers else None
+def cached(version: str = LATEST) -> Path | None:
+    """The disk of this Debian version, if this machine has it."""
+    layers = store.built(_recipes(version).chain(NAME))
+    disk = _folder(layers[-1], version) / DISK if layers else None
     return disk if disk and disk.is_file() else None
 
 
-def ensure(say: Say) -> Path:
+def ensure(say: Say, version: str = LATEST) -> Path:
     """The disk, built unless this machine has it. Raises `PreflightRefused`, `Permanent`."""
-    if disk := cached():
+    if disk := cached(version):
         return disk
     check()
-    recipes = _recipes()
+    recipes = _recipes(version)
     layer = building.build(recipes, [NAME], fresh=False, say=say)[-1]
-    target, release = _folder(layer), str(recipes.recipe(NAME).debian)
+    target, release = _folder(layer, version), str(recipes.recipe(NAME).debian)
     make = partial(_make, layer=layer, release=release, say=say)
     build_once(target, make, lambda text: say(f"{NAME}: {text}"))
-    for older in set(target.parent.glob(f"{NAME}-*")) - {target}:
-        shutil.rmtree(older, ignore_errors=True)
+    for older in {*target.parent.glob(f"{NAME}{version}-*"), *target.parent.glob(f"{NAME}-*")}:
+        if older != target:
+            shutil.rmtree(older, ignore_errors=True)
     return target / DISK
 
 
-class _Recipes(Recipes):
-    """Debian has the newer kernel only among its security updates, which a mirror may lack."""
+class _Former(Recipes):
+    """Debian 12. Its own kernel lacks the watchdog's driver; its security updates have a newer."""
 
     def recipe(self, name: str) -> Recipe:
         found = super().recipe(name)
-        if apt.security_mirror():
-            return found
-        packages = tuple(OLD_KERNEL if each == KERNEL else each for each in found.packages)
-        return found.model_copy(update={"packages": packages})
+        kernel = KERNEL if apt.security_mirror() else OLD_KERNEL
+        packages = tuple(kernel if each == OLD_KERNEL else each for each in found.packages)
+        return found.model_copy(update={"debian": "bookworm", "packages": packages})
 
 
-def _recipes() -> Recipes:
-    return _Recipes(resources.files("images") / "disks")
+def _recipes(version: str = LATEST) -> Recipes:
+    return (_Former if version == FORMER else Recipes)(resources.files("images") / "disks")
 
 
-def _folder(layer: Layer) -> Path:
+def _folder(layer: Layer, version: str) -> Path:
     made_of = f"{layer.packed.digest} {_script()}"
     key = hashlib.sha256(made_of.encode()).hexdigest()[:16]
-    return store.home() / "disks" / f"{layer.name}-{key}"
+    return store.home() / "disks" / f"{layer.name}{version}-{key}"
 
 
 def _script() -> str:

@@ -194,8 +194,11 @@ ExecStart=/usr/local/sbin/first-login
 WantedBy=ssh.service
 END
 # Nothing of these has to be there before one can log in.
-for unit in cloud-init-local cloud-init systemd-resolved systemd-timesyncd; do
-    sed -e '/^Before=/d' -e 's/^DefaultDependencies=no/After=ssh.service/' -e 's/^WantedBy=sys.*/WantedBy=multi-user.target/' \
+# In Debian 13, the stages of cloud-init only signal one process, which has to run first.
+[ "$RELEASE" = bookworm ] && stages=cloud-init || stages='cloud-init-main cloud-init-network'
+for unit in cloud-init-local $stages systemd-resolved systemd-timesyncd; do
+    sed -e '/^Before=cloud-init-local/b' -e '/^Before=/d' -e 's/^DefaultDependencies=no/After=ssh.service/' \
+        -e 's/^WantedBy=sys.*/WantedBy=multi-user.target/' \
         "lib/systemd/system/$unit.service" > "etc/systemd/system/$unit.service"
 done
 sed -i 's/^\[Service\]/&\nNice=10/' etc/systemd/system/cloud-init*.service
@@ -223,7 +226,7 @@ chroot . systemctl --quiet enable systemd-networkd systemd-resolved systemd-time
 mkdir -p etc/systemd/system/multi-user.target.wants etc/systemd/system-generators
 ln -s /lib/systemd/system/cloud-init.target etc/systemd/system/multi-user.target.wants/
 for each in cloud-init systemd-gpt-auto systemd-bless-boot systemd-hibernate-resume \
-    systemd-integritysetup systemd-veritysetup systemd-system-update; do
+    systemd-integritysetup systemd-veritysetup systemd-system-update systemd-ssh systemd-tpm2; do
     ln -s /dev/null "etc/systemd/system-generators/$each-generator"
 done
 chroot . systemctl --quiet disable systemd-networkd-wait-online

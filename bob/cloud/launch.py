@@ -24,6 +24,8 @@ from bob.cloud import (
 )
 from bob.cloud.defaults import Cloud, Size
 from bob.cloud.machines import Machine
+from bob.cloud.naming import NAME as NAME
+from bob.cloud.naming import free_names as free_names
 from bob.cloud.networks import Network, check_addresses
 from bob.cloud.ssh_key import Key
 from bob.errors import BobError, DeadlinePassed, Permanent, Temporary, UsageError
@@ -34,7 +36,6 @@ PLACED_SECONDS = 30.0
 HOSTS_SECONDS = 60.0
 START_SECONDS = 600.0  # a host that has never had the image gets it first
 LOOK_SECONDS = 1.0
-NAME = re.compile(r"[a-z]([a-z0-9-]{0,61}[a-z0-9])?")
 _DOING = {
     "scheduling": "scheduling",
     "networking": "setting up its network",
@@ -67,45 +68,21 @@ class LaunchRequest:
     on_ceph: bool = False
 
 
-def free_names(name: str, count: int, taken: set[str]) -> tuple[str, ...]:
-    """vm1, vm2 … without a name; else that name, with numbers when there are to be several.
-
-    Raises `UsageError`.
-    """
-    if name and not NAME.fullmatch(name):
-        raise UsageError(
-            f"{name!r} is not a valid VM name",
-            cure="Use lowercase letters, digits and hyphens, like web-1.",
-        )
-    if name and count == 1:
-        if name in taken:
-            raise UsageError(f"the VM {name} already exists", cure=f"See: bob vm show {name}")
-        return (name,)
-    found: list[str] = []
-    number = 1
-    while len(found) < count:
-        candidate = f"{name or 'vm'}{number}"
-        if candidate not in taken:
-            found.append(candidate)
-        number += 1
-    return tuple(found)
-
-
 def wanted_image(cloud: Cloud, name: str, size: Size, say: Say) -> Any:
     """Find an image like `existing_image`, but build Bob's own for an admin if it is missing."""
     if is_own_image(name) and access.is_admin(cloud):
-        return defaults.ensure_image(cloud, say)
+        return defaults.ensure_image(cloud, say, name)
     return existing_image(cloud, name, size)
 
 
 def is_own_image(name: str) -> bool:
     """Whether a name stands for Bob's own image, as the empty one does."""
-    return name.lower() in ("", defaults.IMAGE.lower())
+    return name.lower() in ("", *map(str.lower, defaults.OWN_IMAGES))
 
 
 def existing_image(cloud: Cloud, name: str, size: Size) -> Any:
     """Find an image by name or distribution. Raises `UsageError` if it is missing or too large."""
-    name = defaults.IMAGE if is_own_image(name) else name
+    name = defaults.own_image(cloud, name) if is_own_image(name) else name
     image = defaults.find_image(cloud, name) or _of_distribution(cloud, name.lower())
     if image is None:
         known = sorted({each.name for each in defaults.usable_images(cloud)})

@@ -130,7 +130,10 @@ def conflicts(
         if wanted.vlan in host.get("vlans", ()):
             yield f"VLAN {wanted.vlan} is in use by the host {host['name']} itself"
         if not host.get("trunk", True):
-            yield f"{host['name']} has its VMs on a VLAN interface; give it a vm_nic of their own"
+            yield (
+                f"{host['name']} has no trunk for VMs: run bob deploy cloud if an older Bob set it "
+                "up, or else give it a vm_nic that is no VLAN interface"
+            )
     addresses |= {IPv4Address(vip): "the VIP"} if vip else {}
     yield from (reason for _, reason in vm_networks.faults(wanted, subnets, addresses))
 

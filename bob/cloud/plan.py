@@ -8,7 +8,7 @@ from pydantic import BaseModel, ConfigDict
 
 from bob.keys import HA_NOVA_LOGIN_KEY
 from bob.storage.placement import COPIES
-from bob.storage.record import RECORD, parse
+from bob.storage.record import stored
 
 if TYPE_CHECKING:
     from bob.clients.consul import Consul
@@ -71,8 +71,7 @@ class CloudPlan(BaseModel):
 
 def has_ceph(consul: Consul) -> bool:
     """Whether Ceph is deployed."""
-    entry = consul.kv.get(RECORD)
-    known = parse(entry.json()) if entry else None
+    known = stored(consul)
     return known is not None and known.ready
 
 

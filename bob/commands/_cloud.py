@@ -85,7 +85,8 @@ def connect(
         member, context = None, cluster
     on_ceph = bool(writes and context and gate.check_storage(context))
     file = tokens.file_of(context.cluster if context else member)
-    with spinner() as own, connected(login(context) if context else member or {}, file) as cloud:
+    variables = login(context) if context else member or {}
+    with spinner() as own, connected(variables, file, proxied=context is None) as cloud:
         yield Session(cloud, context, say or own, warn, on_ceph)
 
 

@@ -12,6 +12,7 @@ from bob.errors import BobError, Temporary, UsageError
 
 if TYPE_CHECKING:
     from bob.clients.consul import Consul
+    from bob.clients.ssh import Fleet
     from bob.cloud.plan import CloudPlan
     from bob.services.deploy.images import Found
     from bob.services.deploy.intent import Intent
@@ -55,6 +56,16 @@ def wants_ceph(consul: Consul) -> bool:
             f"`disks` in the inventory, on {COPIES} hosts or on a new cloud's only one"
         )
     return possible
+
+
+def check_disk_space(consul: Consul, fleet: Fleet, found: Found, accepted: Sequence[str]) -> None:
+    """Raise `GuardRefused` if a host has too little. A cloud that is begun has taken its part."""
+    from bob.cloud import disk_space
+    from bob.keys import ACTIVE, SERVICES
+    from bob.operations.kind import refuse_guarded
+
+    if not consul.kv.get(f"{SERVICES}nova") and not consul.kv.get(f"{ACTIVE}cloud"):
+        refuse_guarded(disk_space.check(fleet, builds=bool(found.missing)), accepted)
 
 
 def ceph_lines(wipe: Mapping[str, Sequence[str]]) -> list[str]:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Mapping
-from ipaddress import IPv4Address
 from typing import Any
 
 from bob.operations.record import Request
@@ -95,9 +94,9 @@ def _taken(wanted: Cluster, view: ClusterView) -> Mapping[str, str]:
 def _set(wanted: Cluster, view: ClusterView) -> Iterator[Request]:
     before, after = settings.settings_of(view.cluster), settings.settings_of(wanted)
     changed = {name: value for name, value in after.items() if value != before[name]}
-    known = {node.name: settings.hardware_of(node) for node in view.cluster.nodes}
-    hardware = {node.name: settings.hardware_of(node) for node in wanted.nodes}
-    if other := {name: one for name, one in hardware.items() if known.get(name, one) != one}:
+    known = {node.name: node for node in view.cluster.nodes}
+    hardware = {n.name: settings.hardware_change(known.get(n.name, n), n) for n in wanted.nodes}
+    if other := {name: one for name, one in hardware.items() if one}:
         changed[settings.HARDWARE] = other
     if changed:
         yield Request(settings.NAME, view.cluster.name, changed)
@@ -138,19 +137,13 @@ def _by_hand(wanted: Cluster, view: ClusterView) -> Iterator[str]:
 
 
 def _changed(before: Node, after: Node) -> list[str]:
-    """What differs of a node. How its BMC is logged in to is a matter of each machine."""
-    same_bmc = _bmc(before) == _bmc(after)
+    """What differs of a node, and cannot be changed."""
     differs = {
         "zone": before.zone != after.zone,
         "addresses": before.addresses != after.addresses,
         "roles": before.roles != after.roles,
-        "bmc": not same_bmc,
     }
     return [name for name, changed in differs.items() if changed]
-
-
-def _bmc(node: Node) -> tuple[IPv4Address, int] | None:
-    return (node.bmc.address, node.bmc.port) if node.bmc else None
 
 
 def _setting(name: str, value: object) -> str:
@@ -166,4 +159,10 @@ def _setting(name: str, value: object) -> str:
 
 
 def _hardware(one: Mapping[str, Any]) -> str:
-    return f"disks {' '.join(one['disks']) or 'none'}, vm_nic {one['vm_nic'] or 'none'}"
+    text = f"disks {' '.join(one['disks']) or 'none'}, vm_nic {one['vm_nic'] or 'none'}"
+    if "vm_nic_vlan" in one:
+        text += f", vm_nic_vlan {one['vm_nic_vlan'] or 'none'}"
+    if "bmc" in one:
+        bmc = one["bmc"]
+        text += f", bmc {bmc['address']} ({bmc.get('protocol', 'ipmi')})" if bmc else ", bmc none"
+    return text

@@ -12,7 +12,7 @@ import typer
 from bob import console, logs
 from bob.commands import _deploy_cloud
 from bob.commands._cluster import ClusterOption, load_context
-from bob.commands._operation import follow
+from bob.commands._operation import AcceptOption, follow
 from bob.console import Format, OutputOption, YesOption
 from bob.errors import BobError, UsageError
 from bob.provision.agents import REGISTRY_SERVICE
@@ -107,6 +107,7 @@ def deploy(
     without: WithoutOption = None,
     reduced: ReducedOption = False,
     no_test_vm: NoTestVmOption = False,
+    accept: AcceptOption = None,
 ) -> None:
     """Deploy services and wait until they are healthy. Safe to rerun.
 
@@ -165,6 +166,8 @@ def deploy(
     fleet = make_fleet(inventory, context.folder)
     try:
         with console.err.status("checking the hosts"):
+            if cloud:
+                _deploy_cloud.check_disk_space(consul, fleet, found, accept or ())
             first = _registry_for(context, found, known, nomad, consul, fleet)
             intent = intend(
                 known,

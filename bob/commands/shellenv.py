@@ -5,8 +5,9 @@ from __future__ import annotations
 import os
 import shlex
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Annotated
+from urllib.parse import urlsplit
 
 import typer
 from rich.markup import escape
@@ -40,6 +41,8 @@ def shellenv(
     exports = values(context)
     if openstack:
         exports |= openstack_environment(context)
+    nodes = (str(address) for node in context.nodes for address in node.addresses.values())
+    exports |= no_proxy(os.environ, exports.values(), nodes)
     lines = [f"export {name}={shlex.quote(value)}" for name, value in exports.items()]
     if missing := _missing_folders(context):
         lines.append(f'export PATH={shlex.quote(os.pathsep.join(missing))}:"$PATH"')
@@ -62,6 +65,20 @@ def values(context: Context) -> dict[str, str]:
         "NOMAD_CACERT": str(context.nomad_ca_file),
         "NOMAD_TOKEN": secrets.nomad_management.get_secret_value(),
     }
+
+
+def no_proxy(
+    environment: Mapping[str, str], exported: Iterable[str], nodes: Iterable[str]
+) -> dict[str, str]:
+    """Extend `no_proxy` by the nodes' addresses and the hosts of the URLs, if a proxy is set."""
+    before = environment.get("no_proxy") or environment.get("NO_PROXY", "")
+    if before == "*" or not {"https_proxy", "http_proxy", "all_proxy"} & {
+        name.lower() for name, value in environment.items() if value
+    }:
+        return {}
+    hosts = (urlsplit(each).hostname for each in exported if each.startswith(("http:", "https:")))
+    entries = dict.fromkeys(filter(None, (*before.split(","), *hosts, *nodes)))
+    return dict.fromkeys(("no_proxy", "NO_PROXY"), ",".join(entries))
 
 
 def _clouds_yaml(context: Context) -> str:

@@ -43,7 +43,7 @@ class Session:
     def image(self, name: str, size: Size) -> Any:
         """Find an image as `launch.wanted_image` does. Bob's own is built at its first use."""
         if self.context and launch.is_own_image(name):
-            first_use.image_by_host(self.context, self.cloud, self.say)
+            first_use.image_by_host(self.context, self.cloud, self.say, name)
         return launch.wanted_image(self.cloud, name, size, self.say)
 
     def free_names(self, name: str, count: int = 1) -> tuple[str, ...]:

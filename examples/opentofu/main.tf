@@ -15,7 +15,7 @@ variable "name" {
 }
 
 variable "image" {
-  default = "Debian 12"
+  default = "Debian 13"
 }
 
 variable "flavor" {

@@ -1,7 +1,7 @@
-title: Debian 12 for virtual machines, with cloud-init
-debian: bookworm
+title: Debian for virtual machines, with cloud-init
+debian: trixie
 packages:
-  - linux-image-6.12-cloud-amd64  # 6.1 lacks the driver of the watchdog
+  - linux-image-cloud-amd64
   - initramfs-tools
   - grub-pc-bin
   - grub-common
@@ -11,6 +11,7 @@ packages:
   - udev
   - dbus
   - openssh-server
+  - login
   - sudo
   - cloud-init
   - cloud-guest-utils

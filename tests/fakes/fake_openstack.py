@@ -193,6 +193,8 @@ class FakeOpenStack:
                 each for each in there.values()
                 if all(str(each.get(k, v)) == v for k, v in query.items() if k in _FILTERS)
             ]  # fmt: skip
+            if query.get("sort") == "created_at:desc":
+                found = sorted(found, key=lambda each: each.get("created_at", ""))[::-1]
             if folder == "os-keypairs":
                 found = [{"keypair": each} for each in found]
             word = folder.replace("os-", "").replace("-", "_")

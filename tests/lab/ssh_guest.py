@@ -12,7 +12,9 @@ from tests.disks import sh
 NAME = "small-linux"
 SIZE = ("--image", NAME, "--memory", "192MB", "--disk", "1")
 MODULES = "virtio_pci virtio_blk virtio_net virtio_console ata_piix sr_mod isofs evdev button"
-PROGRAMS = "/usr/sbin/sshd /usr/sbin/qemu-ga"
+PROGRAMS = (
+    "/usr/sbin/sshd /usr/lib/openssh/sshd-session /usr/lib/openssh/sshd-auth /usr/sbin/qemu-ga"
+)
 # The switch of emulated hosts cannot complete checksums.
 INIT = r"""#!/bin/busybox sh
 /bin/busybox --install -s /bin
@@ -39,6 +41,7 @@ SSHD = """HostKey /etc/ssh/host
 AuthorizedKeysFile /etc/ssh/keys
 KexAlgorithms curve25519-sha256
 StrictModes no
+PerSourcePenalties no
 """
 GRUB = """linux /linux console=ttyS0 quiet mitigations=off cryptomgr.notests no_timer_check
 initrd /initrd

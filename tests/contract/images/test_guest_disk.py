@@ -68,7 +68,9 @@ def configuration_drive(folder: Path, public: str, network: Mapping[str, Any]) -
     return drive
 
 
-@pytest.fixture(params=[NETWORK, {}], ids=["static", "dhcp"])
+@pytest.fixture(
+    params=[("13", NETWORK), ("13", {}), ("12", NETWORK)], ids=["static", "dhcp", "debian-12"]
+)
 def computer(
     request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[tuple[Machine, Key, bool]]:
@@ -76,9 +78,10 @@ def computer(
 
     It reaches nothing but the connection to its SSH.
     """
-    base = guest.ensure(print)
+    version, described = request.param
+    base = guest.ensure(print, version)
     key = own_key(None, tmp_path, print)
-    drive = configuration_drive(tmp_path, key.public, request.param)
+    drive = configuration_drive(tmp_path, key.public, described)
     disk, port = tmp_path / "disk", free_port()
     subprocess.run(
         ["qemu-img", "create", "-q", "-f", "qcow2", "-F", "qcow2", "-b", base, disk, "3G"],
@@ -94,10 +97,10 @@ def computer(
         "-drive", f"file={drive},if=virtio,format=raw,readonly=on",
         "-netdev", network, "-device", f"virtio-net-pci,netdev=net,mac={MAC}",
     ])  # fmt: skip
-    size, image = Size(1, 512, 3), "Debian 12"
+    size, image = Size(1, 512, 3), f"Debian {version}"
     try:
         machine = Machine(UUID, "vm1", "runs", "here", "127.0.0.1", size, image, guest.USER, "")
-        yield machine, key, bool(request.param)
+        yield machine, key, bool(described)
     finally:
         started.kill()
         started.wait()

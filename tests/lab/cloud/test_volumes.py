@@ -87,7 +87,7 @@ def test_a_virtual_machine_begins_on_a_volume(
 ) -> None:
     client = cloud.openstack()
     like = client.compute.get_server(client.compute.find_server(machine["name"]).id)
-    image = client.image.find_image("Debian 12")
+    image = client.image.find_image("Debian 13")
     volume = client.create_volume(size=4, image=image.id, wait=True, timeout=LONG)
     server = client.create_server(
         "on-volume", boot_volume=volume.id, terminate_volume=True, key_name=like.key_name,

@@ -35,7 +35,7 @@ def cloud(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeOpenS
     key = home / ".ssh" / "id_ed25519"
     subprocess.run(["ssh-keygen", "-qt", "ed25519", "-N", "", "-C", "me", "-f", key], check=True)
     monkeypatch.setattr(Path, "home", lambda: home)
-    monkeypatch.setattr(guest, "ensure", lambda say: disk)
+    monkeypatch.setattr(guest, "ensure", lambda say, version="": disk)
     monkeypatch.setenv("BOB_STATE", str(tmp_path / "state"))
     monkeypatch.setenv("HOME", str(home))
     for module in (guest_ssh, machines):

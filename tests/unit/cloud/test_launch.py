@@ -125,7 +125,7 @@ def test_without_a_word_a_machine_starts_and_its_ssh_line_is_printed(
     cloud: FakeOpenStack, capsys: pytest.CaptureFixture[str]
 ) -> None:
     text = said(capsys, "launch")
-    assert "vm1: Debian 12, 1 core, 2 GB, 10 GB, your key id_ed25519.pub" in text
+    assert "vm1: Debian 13, 1 core, 2 GB, 10 GB, your key id_ed25519.pub" in text
     assert "vm1 is running on n1 and is reachable at 10.0.0.201." in text
     assert text.endswith(" ssh debian@10.0.0.201")
     (server,) = cloud.there["servers"].values()
@@ -164,7 +164,7 @@ def test_machines_are_listed_shown_and_removed(
 ) -> None:
     assert "Start one: bob launch" in said(capsys, "vm", "ls")
     said(capsys, "launch", "--count", "2")
-    assert "vm2 running n2 10.0.0.202 1 core, 2 GB, 10 GB Debian 12" in said(capsys, "vm", "ls")
+    assert "vm2 running n2 10.0.0.202 1 core, 2 GB, 10 GB Debian 13" in said(capsys, "vm", "ls")
     assert "address 10.0.0.201" in said(capsys, "vm", "show", "vm1")
     assert said(capsys, "vm", "console", "vm1") == "login:"
     assert "Available: vm1, vm2" in said(capsys, "vm", "rm", "vm3", "--yes", code=2)
@@ -198,7 +198,7 @@ QUOTA = "Quota exceeded for cores: Requested 1, but already used 20 of 20 cores"
         ),
         ("", {"fault": "No valid host was found."}, 1,
             "vm1 failed to start: the scheduler found no valid host"),
-        ("--image nonesuch", {}, 2, "Available: Debian 12. To add one: bob images add FILE"),
+        ("--image nonesuch", {}, 2, "Available: Debian 13. To add one: bob images add FILE"),
         ("--network nonesuch", {}, 2, "Available: lan."),
         ("--memory much", {}, 2, "--memory 'much' is not a size"),
         ("Web_1", {}, 2, "'Web_1' is not a valid VM name"),
@@ -263,6 +263,14 @@ def test_a_host_builds_the_image_only_for_a_vm_that_needs_it(cloud, monkeypatch,
     assert (found.name, len(asked)) == (name or defaults.IMAGE, builds)
 
 
+def test_a_cloud_keeps_the_image_that_it_began_with_and_can_get_the_other(cloud):
+    cloud.there["images"].clear()
+    with connection.connected(cloud.login) as client:
+        names = ("debian 12", "", "Debian 13", "")
+        found = [launch.wanted_image(client, name, Size(1, 512, 4), print) for name in names]
+    assert [each.os_version for each in found] == ["12", "12", "13", "12"]
+
+
 def test_a_name_that_is_taken_is_refused() -> None:
     assert launch.free_names("", 2, {"vm1", "vm3"}) == ("vm2", "vm4")
     assert launch.free_names("web", 1, {"vm1"}) == ("web",)
@@ -290,7 +298,7 @@ def test_a_key_with_a_passphrase_is_known_to_be_locked(
         key = own_key(given, tmp_path, print)
         assert (key.file, key.obstacle) == (file, "your key needs its passphrase")
     machine = machines.Machine(
-        "1", "vm1", "runs", "n1", "10.0.0.201", Size(1, 1, 1), "Debian 12", "debian", ""
+        "1", "vm1", "runs", "n1", "10.0.0.201", Size(1, 1, 1), "Debian 13", "debian", ""
     )
     assert guest_ssh.ssh_line(machine, key) == f"ssh -i {file} debian@10.0.0.201"
 

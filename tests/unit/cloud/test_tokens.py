@@ -7,10 +7,13 @@ from dataclasses import replace
 import pytest
 import yaml
 
-from bob.cloud import tokens
+from bob.cloud import connection, tokens
+from bob.commands.shellenv import no_proxy
+from bob.errors import BobError
 from bob.projects import clouds_file
 from bob.projects.api import COMPUTE, IMAGE, Client
 from bob.services.openstack import clouds_yaml
+from tests.receivers import webhook
 from tests.unit.cloud.speaking import said
 
 LOGIN = "POST /keystone/v3/auth/tokens"
@@ -34,7 +37,7 @@ def file(cloud, capsys, tmp_path, monkeypatch):
 def test_a_list_takes_two_requests_and_no_large_library(cloud, file):
     argv = sys.executable, "-X", "importtime", "-m", "bob", "vm", "ls"
     done = subprocess.run(argv, capture_output=True, text=True)
-    assert "Debian 12" in done.stdout, done.stderr[-1000:]
+    assert "Debian 13" in done.stdout, done.stderr[-1000:]
     assert cloud.requests == ["GET /nova/v2.1/servers/detail", "GET /glance/v2/images"]
     assert not {"openstack", "pydantic", "requests"} & set(done.stderr.split())
     assert file.stat().st_mode & 0o077 == 0
@@ -64,7 +67,7 @@ def test_an_unusable_token_is_replaced_by_one_login(cloud, file, capsys, fault):
 def test_a_vm_is_shown_without_glance(cloud, file, capsys, monkeypatch):
     answer = cloud.answer
     monkeypatch.setattr(cloud, "answer", lambda *a: (503, {}) if "glance" in a[1] else answer(*a))
-    assert "vm1: Debian 12" in said(capsys, "vm", "show", "vm1")
+    assert "vm1: Debian 13" in said(capsys, "vm", "show", "vm1")
 
 
 def test_a_daemon_logs_in_once_for_all_services(cloud):
@@ -78,3 +81,24 @@ def test_a_daemon_logs_in_once_for_all_services(cloud):
         api.ask(COMPUTE, "GET", "/servers")
         api.ask(IMAGE, "GET", "/images")
         assert cloud.requests.count(LOGIN) == 1
+
+
+def test_an_operator_bypasses_the_proxy_and_a_member_does_not(cloud, monkeypatch):
+    monkeypatch.setattr(connection, "TRIES", 0)
+    with webhook() as proxy:
+        proxy.status = 403
+        for name in ("http_proxy", "https_proxy"):
+            monkeypatch.setenv(name, proxy.url)
+        for name in ("no_proxy", "NO_PROXY"):
+            monkeypatch.delenv(name, raising=False)
+        with connection.connected(cloud.login) as direct:
+            assert list(direct.compute.servers()) == []
+        with pytest.raises(BobError), connection.connected(cloud.login, proxied=True):
+            pass
+
+
+def test_shellenv_exempts_the_cluster_from_a_proxy():
+    exported, nodes = ["https://cloud.example.net/keystone/v3", "admin"], ["10.0.0.11"]
+    assert no_proxy({}, exported, nodes) == {}
+    found = no_proxy({"HTTPS_PROXY": "http://proxy:3128", "NO_PROXY": ".lan"}, exported, nodes)
+    assert found["no_proxy"] == found["NO_PROXY"] == ".lan,cloud.example.net,10.0.0.11"

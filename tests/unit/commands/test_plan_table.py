@@ -15,7 +15,7 @@ from bob.services.catalogue import Catalogue
 from bob.state.view import ClusterView, NodeSpec
 from bob.upkeep.operations.settings import KIND, with_settings
 from inventory import Cluster, NetworkName, Node, Versions
-from inventory.model import ComputeHa, Times
+from inventory.model import Bmc, ComputeHa, Times
 from inventory.values import AddressRange
 from tests.unit.commands.operator_world import cluster, view
 
@@ -216,3 +216,19 @@ def test_services_that_follow_the_size_of_the_cluster_are_told(
 ) -> None:
     found = following(wanted(*numbers), replace(view(), services=SERVICES), Catalogue())
     assert [line.partition(" (")[0] for line in found] == expected
+
+
+def test_a_bmc_is_added_changed_and_removed_by_apply() -> None:
+    login = {"address": "10.77.0.102", "user": "admin", "password": "secret"}
+    now = view()
+    for bmc, words in (
+        (Bmc(**login), "bmc 10.77.0.102 (ipmi)"),
+        (Bmc(**login, protocol="redfish", fingerprint="AB" * 32), "bmc 10.77.0.102 (redfish)"),
+        (None, "bmc none"),
+    ):
+        file = cluster().model_copy(update={"nodes": (node(1), node(2, bmc=bmc), node(3))})
+        (request,) = differences(file, now)
+        assert sentence(request).endswith(words)
+        assert ("secret" in repr(request.params), by_hand(file, now)) == (False, ())
+        now = replace(now, cluster=with_settings(now.cluster, request.params))
+        assert differences(file, now) == ()
