@@ -31,6 +31,8 @@ OTHER_PORTS = """\
 ## Other ports
 
 - The load balancer serves everyone on 443 (`https_port`), and on 6080 for consoles by plain HTTP.
+  Port 80 is open only during an ACME order.
+- On servers, chrony answers the mgmt network on UDP 123.
 - Instances of HTTP services have dynamic ports, open to nodes. The console of the example service
   `vm` is open to everyone.
 - On each node's loopback: 53 (DNS); 8500, 8510 and 8520 (Consul); 8590, 8591 and 8593 (Prometheus
