@@ -181,6 +181,7 @@ def draw_record(operation: Operation) -> None:
         "accepted": ", ".join(operation.accepted),
         "epoch": str(operation.epoch),
         "said": operation.said,
+        "failed at": operation.cause,
     }
     console.out.print(_head(operation))
     for name, value in facts.items():

@@ -6,7 +6,7 @@ import ssl
 import pytest
 
 from bob.acme.settings import NAME, Acme
-from bob.cloud.duties import archive
+from bob.metering.duties import archive
 from bob.state.cluster_records import ClusterRecords
 from bob.state.operator_context import Context
 from bob.state.routines import Routine
@@ -66,11 +66,11 @@ def test_an_acme_certificate_is_renewed_and_a_failed_renewal_is_reported(cloud, 
 
 
 def test_nova_s_database_is_archived_when_a_week_has_passed(cloud):
-    make_due(cloud, Routine, archive.NAME, attempted=0.0)
-
     def ended():
         found = cloud.asked("op", "ls", "--all")["operations"]
-        return [e["state"] for e in found if e["kind"] == archive.KIND and e["state"] in ENDS]
+        return [e for e in found if e["kind"] == archive.KIND and e["state"] in ENDS]
 
-    await_true(ended, what="the archiving", deadline=4 * LONG, interval=10)
-    assert ended() == ["done"]
+    before = ended()
+    make_due(cloud, Routine, archive.NAME, attempted=0.0)
+    await_true(lambda: ended() != before, what="the archiving", deadline=4 * LONG, interval=10)
+    assert (ended()[0]["state"], ended()[0]["cause"]) == ("done", "")

@@ -10,7 +10,7 @@ from rich.console import Console
 
 from bob import console
 from bob.__main__ import run
-from bob.commands._watch import draw_list
+from bob.commands._watch import draw_list, draw_record
 from bob.operations.kind import submit
 from bob.operations.record import Operation, Request, State, StepState
 from bob.services.specs import RecordedSpec
@@ -77,6 +77,11 @@ def test_show_tells_everything_recorded(world: World, capsys: pytest.CaptureFixt
         said = capsys.readouterr().out
     for word in (made.id, "failed", "ann@desk", "node/n1", "Pack the boxes", "the road is closed"):
         assert word in said
+
+
+def test_show_tells_why_an_operation_was_rolled_back(world, capsys):
+    draw_record(requested(world).model_copy(update={"cause": "the road is closed"}))
+    assert "the road is closed" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize("verb", ["show", "watch", "pause", "resume", "retry", "abort"])

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import time
 
-from bob.cloud.duties.archive import KIND as NAME
-from bob.cloud.duties.archive import NOVA, note_attempt
 from bob.cloud.upgrade.commands import Commands, Run
 from bob.errors import Permanent
+from bob.metering.duties.archive import KIND as NAME
+from bob.metering.duties.archive import NOVA, note_attempt
+from bob.monitoring import documents
 from bob.operations.kind import Kind
 from bob.operations.once import Once
 from bob.operations.record import Request
@@ -17,12 +18,18 @@ from bob.services.specs import read_spec
 from bob.services.steps import catalogue_in
 from bob.state.view import ClusterView
 from bob.waiting import Deadline
+from healthcheck.findings import Finding, Level
 
 KEPT_DAYS = 180
-# It exits with 1 when it has archived something.
+# nova-manage fails on a table that it has no model for, unless it is told to skip that.
+# It returns 1 when it has archived something.
+MANAGE = (
+    "from nova.cmd import manage; from nova.db.main import models; "
+    'models.REMOVED_TABLES.add("bob_once"); raise SystemExit(manage.main() not in (0, 1))'
+)
 COMMAND = (
-    "nova-manage db archive_deleted_rows --until-complete --all-cells --purge "
-    f'--before "$(date -u -d "{KEPT_DAYS} days ago" +%F)" || [ $? = 1 ]'
+    f"python3 -c '{MANAGE}' db archive_deleted_rows --until-complete --all-cells --purge "
+    f'--before "$(date -u -d "{KEPT_DAYS} days ago" +%F)"'
 )
 
 
@@ -41,9 +48,15 @@ class Purge(Once):
         Commands(context, self.name).carry_out(
             catalogue_in(context, own_catalogue()), runs, deadline
         )
+        documents.report(context.consul, NAME)
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
         Commands(context, self.name).end([NOVA])
+        finding = Finding(
+            Level.WARNING, "Nova's database", "the weekly purge of deleted VMs has failed",
+            f"Bob tries again in a week. See why: bob op show {context.operation.id}",
+        )  # fmt: skip
+        documents.report(context.consul, NAME, finding)
 
 
 class ArchiveVms(Kind):

@@ -1,1 +1,0 @@
-"""What the robot does for the cloud on a schedule."""
