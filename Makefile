@@ -110,6 +110,7 @@ bench: setup apt-test ## Measure commands, init, failover, services and operatio
 	@$(BIN)/python -m tests.bench.monitoring
 	@$(BIN)/python -m tests.bench.metrics_store
 	@$(BIN)/python -m tests.bench.web
+	@$(BIN)/python -m tests.bench.scale
 	@$(BIN)/python -m tests.bench.cloud
 	@$(BIN)/python tests/bench/ha_decision.py
 	@$(BIN)/python tests/bench/ha_peer.py

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Annotated
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field
@@ -63,6 +64,16 @@ class DiskFacts(BaseModel):
         return self.zone or self.node
 
 
+def _disks(value: object) -> object:
+    return _unpacked(value) if isinstance(value, str) else value
+
+
+@lru_cache(maxsize=1)
+def _unpacked(text: str) -> tuple[DiskFacts, ...]:
+    """Unpack a large report's disks once: several duties and every page read the same report."""
+    return tuple(map(DiskFacts.model_validate, packing.unpack(text)))
+
+
 class Report(BaseModel):
     """What Ceph said at a time (Unix). `silent`: why it says nothing; then the rest is empty.
 
@@ -82,7 +93,7 @@ class Report(BaseModel):
     mons: tuple[str, ...] = ()
     quorum: tuple[str, ...] = ()
     managers: tuple[str, ...] = ()
-    disks: Annotated[tuple[DiskFacts, ...], BeforeValidator(packing.unpack)] = ()
+    disks: Annotated[tuple[DiskFacts, ...], BeforeValidator(_disks)] = ()
     states: Mapping[str, int] = Field(default_factory=dict)
     copies: int = 0
     missing_copies: int = 0

@@ -1,7 +1,9 @@
 """A simulated cloud of any size, as what-if and the web console read it."""
 
+import random
 import socket
 import ssl
+import string
 import threading
 import time
 import uuid
@@ -27,6 +29,7 @@ from bob.state.node_context import NodeContext
 from bob.state.operator_context import Context, Tokens
 from bob.state.status import decide, snapshot
 from bob.state.view import ClusterView, ComputeHost, NodeSpec
+from bob.storage.record import Host, Osd, Storage
 from bob.web import app
 from bob.web.sessions import NotLoggedIn, Seal, Session
 from bob.web.site import Cloud, Health, Site
@@ -85,6 +88,24 @@ def view_of(hosts, compute_ha):
         jobs=jobs,
         services=services, storage={"report": ceph}, compute=dict.fromkeys(zones, ComputeHost()),
     )  # fmt: skip
+
+
+def storage_of(hosts):
+    chance, osds = random.Random(1), {}
+    for number in range(hosts * 12):
+        serial = "".join(chance.choices(string.ascii_uppercase + string.digits, k=14))
+        disk = f"/dev/disk/by-id/nvme-SAMSUNG_MZQL23T8HCLS-00A07_{serial}"
+        osds[str(uuid.UUID(int=chance.getrandbits(128)))] = Osd(
+            node=f"n{number // 12 + 1}", disk=disk, inventory_name=disk, size=3840755982336,
+            id=number, identity=f"eui.{chance.getrandbits(128):032x}",
+        )  # fmt: skip
+    return Storage(founded=True, osds=osds, hosts={osd.node: Host() for osd in osds.values()})
+
+
+def with_disks(cluster, storage):
+    disks = {n.name: [o.disk for o in storage.disks_of(n.name).values()] for n in cluster.nodes}
+    nodes = tuple(n.model_copy(update={"disks": tuple(disks[n.name])}) for n in cluster.nodes)
+    return cluster.model_copy(update={"nodes": nodes})
 
 
 def server(number, host):

@@ -2,8 +2,6 @@
 
 import json
 import random
-import string
-import uuid
 from types import SimpleNamespace
 
 import pytest
@@ -14,24 +12,12 @@ from bob.errors import Temporary
 from bob.keys import CLUSTER_KEY, STORAGE, STORAGE_REPORT_KEY
 from bob.state.cluster_records import ClusterRecords, cluster_record
 from bob.storage import record, report
-from bob.storage.record import Host, Osd, Storage
+from bob.storage.record import Storage
 from inventory import Cluster
 from tests.fakes.fake_consul import FakeConsul
 from tests.fakes.fake_consul_state import ConsulState
-from tests.fakes.fleet import view_of
+from tests.fakes.fleet import storage_of, view_of, with_disks
 from tests.fakes.sim_clock import SimClock
-
-
-def storage_of(hosts):
-    chance, osds = random.Random(1), {}
-    for number in range(hosts * 12):
-        serial = "".join(chance.choices(string.ascii_uppercase + string.digits, k=14))
-        disk = f"/dev/disk/by-id/nvme-SAMSUNG_MZQL23T8HCLS-00A07_{serial}"
-        osds[str(uuid.UUID(int=chance.getrandbits(128)))] = Osd(
-            node=f"n{number // 12 + 1}", disk=disk, inventory_name=disk, size=3840755982336,
-            id=number, identity=f"eui.{chance.getrandbits(128):032x}",
-        )  # fmt: skip
-    return Storage(founded=True, osds=osds, hosts={osd.node: Host() for osd in osds.values()})
 
 
 @pytest.fixture
@@ -94,10 +80,8 @@ def test_a_missing_shard_is_never_taken_for_a_host_without_disks(holder):
 
 
 def test_the_inventory_and_the_report_are_packed(holder):
-    large, cluster = storage_of(300), view_of(300, {}).cluster
-    disks = {n.name: tuple(o.disk for o in large.disks_of(n.name).values()) for n in cluster.nodes}
-    nodes = tuple(node.model_copy(update={"disks": disks[node.name]}) for node in cluster.nodes)
-    cluster, chance = cluster.model_copy(update={"nodes": nodes}), random.Random(2)
+    large = storage_of(300)
+    cluster, chance = with_disks(view_of(300, {}).cluster, large), random.Random(2)
     said = report.Report(at=1, disks=[
         {**osd.model_dump(), "up": True, "taken": True, "used": chance.getrandbits(40)}
         for osd in large.osds.values()
