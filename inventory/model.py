@@ -60,7 +60,7 @@ from inventory.values import (
 
 DEFAULT_ZONE = "default"
 BMC_PORT, REDFISH_PORT = 623, 443
-IPMI, REDFISH, AUTO = "ipmi", "redfish", "auto"
+IPMI, REDFISH = "ipmi", "redfish"
 SINGLE_SERVER = "accept-no-redundancy"
 # A host reboots in one to two minutes. Sooner, each reboot would move a server; while it is away
 # one more loss stops a cluster of three servers, so not much later either.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection
+from functools import cached_property
 
 from bob.backups import (
     catalog,
@@ -62,9 +63,13 @@ class Run:
     def _key(self, subject: Subject) -> str:
         return self._status.schedule_key(subject.id, subject.project)
 
+    @cached_property
+    def _has_ceph(self) -> bool:
+        return steps.has_ceph(self._context)
+
     def _is_left_out(self, subject: Subject) -> bool:
         """Without Ceph, Glance keeps its images in files that the leader cannot read."""
-        if subject.kind == catalog.IMAGE and not steps.has_ceph(self._context):
+        if subject.kind == catalog.IMAGE and not self._has_ceph:
             return True
         policy = self._status.policies.get(self._key(subject))
         return bool(policy and not policy.period)

@@ -45,8 +45,9 @@ class Order(Once):
         if context.request.params.get("renewal"):
             Acme.change(context.records, settings.NAME, lambda _: {"attempted": time.time()})
         key = _account_key(context)
-        context.records.put(ACME_CHALLENGE_KEY, client.thumbprint(key))
-        _await_port(context, client.thumbprint(key))
+        thumbprint = client.thumbprint(key)
+        context.records.put(ACME_CHALLENGE_KEY, thumbprint)
+        _await_port(context, thumbprint)
         proxy = Proxy.of(documents.read(context.consul, WEBHOOKS_KEY))
         pair = client.order(wanted, key, proxy.proxies(wanted.directory))
         context.records.put(ACME_CHALLENGE_KEY, None)
