@@ -22,6 +22,8 @@ from inventory.names import InventoryError, Violation
 IMAGE_FOLDER = "image"  # what it holds is on the hosts, as an image; the robot needs its name only
 LARGEST_BYTES = 128 * 1024  # of the texts of one service; an operation and its record hold them
 KEY = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.-")
+# Directories that hold no service, and that the web console or an operator may not enter.
+ROOT_ONLY = ("__pycache__", "lost+found")
 SERVICE_FILE = "service.yaml"
 STORED = Path("bob/catalogue")  # the place of stored files in Consul's KV
 OF_A_KEY = "[key]"  # how pydantic ends the place of a key
@@ -221,7 +223,7 @@ class Folder:
     def names(self) -> tuple[str, ...]:
         """The folder is read once."""
         if self._names is None:
-            folders = (entry for entry in self._root.iterdir() if entry.is_dir())
+            folders = (e for e in self._root.iterdir() if e.name not in ROOT_ONLY and e.is_dir())
             self._names = tuple(sorted(e.name for e in folders if (e / SERVICE_FILE).is_file()))
         return self._names
 
