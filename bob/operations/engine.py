@@ -14,13 +14,15 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, Generic, Protocol
 
 from bob import logs
-from bob.clients.http import Unreachable
+from bob.clients.consul.dialect import ACL_NOT_FOUND
+from bob.clients.http import Refused, Unreachable
 from bob.errors import BobError, Conflict, LockLost, Temporary
 from bob.operations.record import Operation, RecordStore, State, StepRecord, StepState
 from bob.operations.step import C, Need, Step, confirm_done, possible
 from bob.waiting import SYSTEM_CLOCK, Clock, Deadline, sleep, some_ended
 
 BACK_OFF_LIMIT = 30.0
+REPLAY_SECONDS = 3.0
 OUTAGE_BACK_OFF = 1 / 8  # of the time that an outage has lasted
 TAKEN_UP = frozenset({State.PENDING, State.RUNNING, State.FAILED})
 TAKEN_BACK = frozenset({State.ABORTING, State.FAILED})
@@ -70,6 +72,18 @@ class _Patience:
         if self._failures >= self._attempts:
             raise error
         return min(error.delay * 2.0 ** (self._failures - 1), BACK_OFF_LIMIT)
+
+
+def _retryable(error: Temporary | Refused) -> Temporary:
+    """Return the error as a temporary one, or raise it.
+
+    A restarted Consul server rejects valid tokens until it has replayed its Raft log.
+    """
+    if isinstance(error, Temporary):
+        return error
+    if ACL_NOT_FOUND not in error.message:
+        raise error
+    return Temporary(error.message, cure=error.cure, delay=REPLAY_SECONDS)
 
 
 def prerequisites(steps: Sequence[Step[Any]]) -> dict[str, frozenset[str]]:
@@ -220,7 +234,8 @@ class Engine(Generic[C]):
                 step.apply(context, Deadline(step.timeout, self._clock))
                 confirm_done(step, context)
                 return True
-            except Temporary as error:
+            except (Temporary, Refused) as failure:
+                error = _retryable(failure)
                 missed = str(error)  # written when the step begins again
                 stored = self._saved.step(step.name).model_copy(update={"error": missed})
                 self._wait(stored, error, patience.after(error))
@@ -230,7 +245,8 @@ class Engine(Generic[C]):
         while True:
             try:
                 return step.undo(context, Deadline(step.timeout, self._clock))
-            except Temporary as error:
+            except (Temporary, Refused) as failure:
+                error = _retryable(failure)
                 self._wait(stored, error, patience.after(error))
 
     def _wait(self, step: StepRecord, error: Temporary, delay: float) -> None:

@@ -11,6 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from bob.clients.http import Refused
 from bob.errors import BobError, Conflict, Permanent, ScopeHeld, Temporary
 from bob.operations.engine import Engine
 from bob.operations.file_store import FileStore
@@ -139,6 +140,18 @@ def test_a_temporary_failure_is_tried_again_later_and_later(tmp_path: Path) -> N
     operation = bench.run(World(before=fail))
     assert bench.slept == [2, 4]
     assert operation.step("two").attempts == 3
+
+
+def test_a_restarting_consul_server_is_waited_for_but_a_denial_is_final(tmp_path):
+    left = ["Permission denied", "rpc error making call: ACL not found"]
+
+    def fail(name):
+        raise Refused(left.pop(), status=403)
+
+    bench = Bench(tmp_path)
+    with pytest.raises(Refused, match="denied"):
+        bench.run(World(before=fail))
+    assert len(bench.slept) == 1
 
 
 def test_a_failure_is_written_down_and_can_be_run_again(tmp_path: Path) -> None:
