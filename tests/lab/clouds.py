@@ -204,7 +204,7 @@ def given_or_reduced(word: str) -> Iterator[Cloud]:
 def of_bare_hosts(lab: Lab, home: Path, *words: str, https_only: bool = False) -> Cloud:
     """By the commands of the README; Bob tries it with a virtual machine of its own."""
     hosts = [f"root@{node.addresses['mgmt']}" for node in lab.sandbox.nodes]
-    key = ("--key", str(lab.sandbox.layout.ssh_key), "--file", str(home / "cluster.yaml"))
+    key = ("--key", str(lab.key), "--file", str(home / "cluster.yaml"))
     lab.bob("init", *hosts, *key, "--cluster", lab.sandbox.name, "--yes")
     made = Cloud(lab)
     if https_only:

@@ -119,6 +119,11 @@ class Lab:
         return self.sandbox.layout.inventory
 
     @property
+    def key(self) -> Path:
+        """The operator's SSH key for the hosts."""
+        return self.sandbox.layout.ssh_key
+
+    @property
     def folder(self) -> Path:
         """What the operator keeps of the cluster."""
         return self.state / "clusters" / self.sandbox.name

@@ -1,5 +1,8 @@
 """A user's first days with a cloud deployed from this code. The steps build on each other."""
 
+from pathlib import Path
+from tempfile import mkdtemp
+
 import pytest
 import yaml
 
@@ -7,9 +10,10 @@ from bob.sandbox.equipment import Equipment
 from tests.lab import console, day_two, revocation, ssh_guest
 from tests.lab.clouds import BUILD_SECONDS, given_or_reduced, new_key, of_bare_hosts
 from tests.lab.everyday import inside, kill_qemu, run, shown
-from tests.lab.harness import LONG, Lab, await_true
+from tests.lab.harness import LONG, await_true
 from tests.lab.monitored import await_message, receiving
 from tests.lab.sandboxes import sandboxes
+from tests.lab.workstation import Workstation, workstation
 from tests.web import CSS, browsing
 
 pytestmark = [pytest.mark.journey, pytest.mark.alone, pytest.mark.timeout(3 * BUILD_SECONDS)]
@@ -20,21 +24,33 @@ BOOT_ID = "cat /proc/sys/kernel/random/boot_id"
 
 
 @pytest.fixture(scope="module", params=["reduced", pytest.param("bare", marks=pytest.mark.full)])
-def cloud(request, without_orphans, tmp_path_factory):
-    """Bare hosts get the default cloud, and install and pull everything themselves."""
+def cloud(request, without_orphans):
+    """Bare Debian 13 hosts get redundant services, and install and build everything themselves."""
     if request.param == "reduced":
         with given_or_reduced("journey") as made:
             yield made
         return
-    home = tmp_path_factory.mktemp("bare")
-    with sandboxes() as bring_up:
-        yield of_bare_hosts(Lab(bring_up("bare", 3, Equipment(bare=True)), home / "state"), home)
+    bare = Equipment(bare=True, debian="trixie")
+    with sandboxes() as bring_up, workstation(bring_up("bare", 3, bare)) as lab:
+        lab.copy_toolchain()
+        yield of_bare_hosts(lab, lab.home, "--without=horizon")
 
 
 @pytest.fixture(scope="module")
-def member(cloud, tmp_path_factory):
+def home(cloud, tmp_path_factory):
+    """A directory that the operator can use."""
+    return cloud.lab.home if isinstance(cloud.lab, Workstation) else tmp_path_factory.mktemp("home")
+
+
+@pytest.fixture
+def tmp_path(home):
+    return Path(mkdtemp(dir=home))
+
+
+@pytest.fixture(scope="module")
+def member(cloud, home):
     """The clouds.yaml of a project's member."""
-    file = tmp_path_factory.mktemp("member") / "clouds.yaml"
+    file = Path(mkdtemp(dir=home), "clouds.yaml")
     cloud.bob("user", "add", "traveller", "--project", "journey", "--file", str(file))
     return file
 
