@@ -105,6 +105,7 @@ bench: setup apt-test ## Measure commands, init, failover, services and operatio
 	@$(BIN)/python tests/bench/services.py
 	@$(BIN)/python -m tests.bench.database
 	@$(BIN)/python -m tests.bench.messaging
+	@$(BIN)/python -m tests.bench.queues
 	@$(BIN)/python -m tests.bench.storage
 	@$(BIN)/python -m tests.bench.backups
 	@$(BIN)/python -m tests.bench.monitoring

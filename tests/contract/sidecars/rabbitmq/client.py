@@ -2,6 +2,7 @@
 
 client.py publish ADDRESS FIRST    numbers from FIRST on; prints each that is confirmed
 client.py drain ADDRESS            prints and acknowledges what the queue holds
+client.py declare ADDRESS COUNT    adds that many other queues
 """
 
 from __future__ import annotations
@@ -21,6 +22,9 @@ def main(verb: str, address: str, first: str = "0") -> None:
     channel = connection.channel()
     kind = {"x-queue-type": "quorum"}
     channel.queue_declare(QUEUE, durable=True, auto_delete=False, arguments=kind)
+    if verb == "declare":
+        for name in (f"{address}-{number}" for number in range(int(first))):
+            channel.queue_declare(name, durable=True, auto_delete=False, arguments=kind)
     if verb == "publish":
         for number in itertools.count(int(first)):
             channel.basic_publish(amqp.Message(str(number), delivery_mode=2), routing_key=QUEUE)

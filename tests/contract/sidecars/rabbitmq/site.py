@@ -118,6 +118,15 @@ class Site(hosts.Site[Node]):
         )  # fmt: skip
 
 
+def server_below(pid):
+    """The process id of the Erlang VM among a process's descendants."""
+    if Path(f"/proc/{pid}/comm").read_text().startswith("beam"):
+        return pid
+    files = Path(f"/proc/{pid}/task").glob("*/children")
+    children = (int(each) for file in files for each in file.read_text().split())
+    return next(filter(None, map(server_below, children)), None)
+
+
 def _environment(node: Node) -> str:
     variables = {
         "PYTHONPATH": "/local",

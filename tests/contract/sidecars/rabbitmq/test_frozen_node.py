@@ -3,24 +3,14 @@
 import os
 import signal
 import time
-from pathlib import Path
 
 import pytest
 
 from bob.waiting import wait_for
 from sidecars.rabbitmq.server import ASK_SECONDS
-from tests.contract.sidecars.rabbitmq.site import Site
+from tests.contract.sidecars.rabbitmq.site import Site, server_below
 
 pytestmark = [pytest.mark.full, pytest.mark.timeout(900)]
-
-
-def server_below(pid):
-    """The process id of the Erlang VM among a process's descendants."""
-    if Path(f"/proc/{pid}/comm").read_text().startswith("beam"):
-        return pid
-    files = Path(f"/proc/{pid}/task").glob("*/children")
-    children = (int(each) for file in files for each in file.read_text().split())
-    return next(filter(None, map(server_below, children)), None)
 
 
 def test_the_others_keep_passing_their_checks(tmp_path):
