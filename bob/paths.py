@@ -29,6 +29,16 @@ def cache_dir() -> Path:
     return _place("BOB_CACHE", "XDG_CACHE_HOME", ".cache")
 
 
+def bundles_dir() -> Path:
+    """Directory with one directory for each unpacked offline bundle."""
+    return cache_dir() / "bundles"
+
+
+def bundles() -> list[Path]:
+    """List the unpacked offline bundles, the newest first. Their names begin with their date."""
+    return sorted(bundles_dir().glob("[0-9]*"), reverse=True)
+
+
 def state_dir() -> Path:
     """Folder for what cannot be made again: secrets, operation records, logs."""
     return _place("BOB_STATE", "XDG_STATE_HOME", ".local/state")

@@ -9,7 +9,7 @@ from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from bob.backups import claims, nbd_diffs, steps
+from bob.backups import claims, nbd_diffs, packages, steps
 from bob.backups.catalog import Part
 from bob.backups.debian import PACKAGES
 from bob.backups.processes import Command
@@ -79,7 +79,7 @@ def _transfer(
 ) -> Iterator[tuple[Command, Json]]:
     """A host serves one disk at a time, with a key for this transfer alone."""
     if not Path(PACKAGES, "nbd.py").exists():
-        steps.install(context, "python3-libnbd")
+        steps.install(context, *packages.LOCAL_DISKS)
     address = context.records.cluster().addresses(NetworkName.MGMT)[host]
     key = f"{nbd_diffs.USER}:{secrets.token_hex(32)}\n"
     verb = "export" if action == "export" else "import"

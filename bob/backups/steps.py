@@ -10,7 +10,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
-from bob.backups import claims, decide, records, restic, target
+from bob.backups import claims, decide, packages, records, restic, target
 from bob.backups.catalog import Part, time_of
 from bob.backups.processes import Runner, Throttle
 from bob.backups.rbd import Rbd
@@ -102,7 +102,7 @@ class StoreStep(Once):
 
     def run(self, context: OperationContext, deadline: Deadline) -> None:
         if not (shutil.which("restic") and shutil.which("ssh") and ZONES.exists()):
-            install(context, "restic", "openssh-client", "ca-certificates", "tzdata")
+            install(context, *packages.RESTIC)
         try:
             with store_of(context, fresh_cache=self.distrusts_cache) as store:
                 self.use(context, store)

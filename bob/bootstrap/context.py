@@ -67,7 +67,7 @@ class InitContext:
     looks at the whole cluster: whether a host may fail. `standing` are hosts that were servers
     before this run: the preflight step finds them, and nobody asks for `servers` before. `mended`
     tells what was put right besides the steps. `look` is what the preflight step found, or a look
-    before this run."""
+    before this run. `bundle` is an unpacked offline bundle."""
 
     cluster: Cluster
     folder: Path
@@ -83,6 +83,7 @@ class InitContext:
     standing: tuple[str, ...] = ()
     spare: str = ""
     look: Look | None = None
+    bundle: Path | None = None
     _files: dict[str, tuple[NodeFile, ...]] = field(default_factory=dict)
     _consul: dict[NetworkName, Consul] = field(default_factory=dict)
 

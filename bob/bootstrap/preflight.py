@@ -61,7 +61,7 @@ class Preflight(Step[InitContext]):
 
     @staticmethod
     def _look(context: InitContext, found: Mapping[str, HostReport]) -> Look:
-        packages = judge_packages(context.fleet, found, context.claim)
+        packages = judge_packages(context.fleet, found, context.claim, context.bundle)
         near = {n: f for n, f in packages[0].items() if is_ours_to_ask(f, context.claim)}
         ports = try_ports(context.fleet, context.cluster, near, context.servers)
         return Look(found, packages, ports)

@@ -16,7 +16,7 @@ from pathlib import Path
 from bob.bootstrap import existing
 from bob.bootstrap.context import InitContext, cluster_id
 from bob.clients.ssh import Fleet, Host, quote
-from bob.errors import BobError, DeadlinePassed
+from bob.errors import BobError, DeadlinePassed, UsageError
 from bob.provision import agents, install
 from bob.provision.certificates import (
     NodeCertificates,
@@ -28,9 +28,10 @@ from bob.provision.consul_config import CERTIFICATE_FILE
 from bob.provision.host import setup
 from bob.provision.host_report import CLAIM_FILE, RAFT
 from bob.provision.node_files import certificate_files
+from bob.state import operator_cas
 from bob.state.cluster_records import ClusterRecords
 from bob.state.node_material import remember_certificates
-from bob.state.operator_context import CONTEXT_FILE, Context, kept_inventory
+from bob.state.operator_context import CLUSTER_ID_FILE, CONTEXT_FILE, Context, kept_inventory
 from bob.upkeep.rotation.certificates import remember_end
 from bob.waiting import Deadline, wait_for
 from inventory import Cluster, NetworkName
@@ -65,6 +66,16 @@ def read(answer: str, now: datetime) -> Shown | None:
         return None
     earlier = min(now, datetime.fromtimestamp(int(clock), UTC))
     return Shown(role == "server", end_of(texts.encode()) <= earlier)
+
+
+def follow_ca_rotation(cluster: Cluster, folder: Path, fleet: Fleet) -> None:
+    """Catch up with a CA rotation, so that `bob init` does not install retired CAs again."""
+    try:
+        context = Context.read(cluster.name)
+    except UsageError:  # a first run
+        return
+    if (folder / CLUSTER_ID_FILE).exists() and operator_cas.from_hosts(context, fleet):
+        operator_cas.from_consul(context, context.management())
 
 
 def certify(

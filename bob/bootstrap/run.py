@@ -48,11 +48,12 @@ def init(
     accepted: Collection[str] = (),
     say: Callable[[str], None] = lambda _: None,
     seen: Look | None = None,
+    bundle: Path | None = None,
 ) -> tuple[Operation, InitContext]:
     """Make `cluster` of its hosts, or go on with it. Returns the record and the context.
 
     A cluster that its robot has changed since is left alone. `say` hears what a step waits for.
-    `seen` is what `look` has found.
+    `seen` is what `look` has found, and `bundle` an unpacked offline bundle.
 
     Raises `ScopeHeld` when another process does the same now, `GuardRefused` when the inventory
     is not the one that was begun with, or not the one that the cluster has been given since, or
@@ -65,12 +66,13 @@ def init(
         cluster = _in_known_order(cluster, folder)
         fleet = make_fleet(cluster, folder)
         try:
+            revive.follow_ca_rotation(cluster, folder, fleet)
             mended = revive.certify(cluster, folder, fleet, say)
             untouched = _looked_after(store, cluster)
             operation = untouched or take_up(store, cluster, accepted)
             context = InitContext(
                 cluster, folder, tuple(binaries), fleet, store, operation.id, say,
-                mended=mended, look=seen,
+                mended=mended, look=seen, bundle=bundle,
             )  # fmt: skip
             if untouched:
                 _remember_proxy(cluster, folder)
@@ -88,7 +90,7 @@ def init(
             fleet.close()
 
 
-def look(cluster: Cluster) -> Look:
+def look(cluster: Cluster, bundle: Path | None = None) -> Look:
     """Check the hosts as `init` does first of all, and change nothing. Raises `PreflightRefused`.
 
     The lines of the answer are what people should know: packages that will be installed, and
@@ -97,7 +99,9 @@ def look(cluster: Cluster) -> Look:
     folder = private_folder(paths.cluster_dir(cluster.name))
     fleet = make_fleet(cluster, folder)
     try:
-        context = InitContext(cluster, folder, (), fleet, FileStore(folder / "ops"), "")
+        context = InitContext(
+            cluster, folder, (), fleet, FileStore(folder / "ops"), "", bundle=bundle
+        )
         preflight = Preflight()
         preflight.apply(context, Deadline(preflight.timeout))
         assert context.look is not None  # noqa: S101 - it has just looked

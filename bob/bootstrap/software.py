@@ -10,7 +10,7 @@ from bob.bootstrap.servers import NOMAD_CONFIG, start_nomad
 from bob.clients.ssh import Host
 from bob.operations.step import DONE, Probe, Step, needed
 from bob.provision import agents, host_report, install
-from bob.provision.host import packages, setup
+from bob.provision.host import packages, repository, setup
 from bob.provision.host_report import HostReport
 from bob.provision.rendering import NodeFile
 from bob.waiting import Deadline
@@ -29,9 +29,17 @@ class Packages(Step[InitContext]):
             for name, report in context.reports.items()
             if report.lacks
         ]
+        if bundle := context.bundle:
+            indexes = {n: repository.index_for(bundle, r) for n, r in context.reports.items()}
+            copied = context.fleet.each(lambda host: repository.has_copy(host, indexes[host.name]))
+            lacking += [f"{name} lacks the bundle" for name in copied if not copied[name]]
         return needed("; ".join(lacking)) if lacking else DONE
 
     def apply(self, context: InitContext, deadline: Deadline) -> None:
+        if context.bundle:
+            repository.copy(context.fleet, context.reports, context.bundle, context.say)
+            deadline = deadline.again()
+
         def install_them(host: Host) -> HostReport:
             packages.install(host, context.reports[host.name].lacks, context.say, deadline)
             return host_report.gather(host)

@@ -291,6 +291,10 @@ class Refused(Permanent):
         self.status = status
 
 
+class Untrusted(Permanent):
+    """The server's certificate is not from a CA that we trust."""
+
+
 def _untrusted(where: str, host: str, reason: str, ca_file: Path | None) -> BobError:
     """The error for a server whose certificate is not of our authority, or not valid today."""
     if "not yet valid" in reason:
@@ -300,9 +304,10 @@ def _untrusted(where: str, host: str, reason: str, ca_file: Path | None) -> BobE
         )
     if OUTDATED in reason:
         return Permanent(f"{where}: {host}: {reason}", cure=RENEW)
-    return Permanent(
+    return Untrusted(
         f"{where}: the certificate of {host} is not trusted: {reason}",
-        cure=f"Check that the CA file ({ca_file}) belongs to this cluster.",
+        cure=f"Check that the CA file ({ca_file}) belongs to this cluster. After a CA rotation, "
+        "Bob needs SSH access to a server to update it.",
     )
 
 

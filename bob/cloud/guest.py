@@ -17,6 +17,7 @@ from importlib import resources
 from pathlib import Path
 from typing import IO
 
+from bob import paths
 from bob.errors import Permanent, PreflightRefused
 from bob.images import building, store
 from bob.images.model import Recipe
@@ -49,19 +50,28 @@ PROGRAMS = {"debootstrap": "debootstrap", "mke2fs": "e2fsprogs", "qemu-img": "qe
 
 
 def cached(version: str = LATEST) -> Path | None:
-    """The disk of this Debian version, if this machine has it."""
+    """The disk of this Debian version, if this machine has it in its cache or a bundle."""
     layers = store.built(_recipes(version).chain(NAME))
-    disk = _folder(layers[-1], version) / DISK if layers else None
-    return disk if disk and disk.is_file() else None
+    own = [_folder(layers[-1], version) / DISK] if layers else []
+    bundled = (each / bundled_place(version) for each in paths.bundles())
+    return next(filter(Path.is_file, (*own, *bundled)), None)
+
+
+def bundled_place(version: str = LATEST) -> str:
+    """Return the path of the disk within an offline bundle."""
+    return f"disks/{NAME}{version}.qcow2"
 
 
 def ensure(say: Say, version: str = LATEST) -> Path:
     """The disk, built unless this machine has it. Raises `PreflightRefused`, `Permanent`."""
-    if disk := cached(version):
-        return disk
+    return cached(version) or build(say, version)
+
+
+def build(say: Say, version: str = LATEST, *, fresh: bool = False) -> Path:
+    """Build the disk in the cache. With `fresh`, it gets the newest packages."""
     check()
     recipes = _recipes(version)
-    layer = building.build(recipes, [NAME], fresh=False, say=say)[-1]
+    layer = building.build(recipes, [NAME], fresh=fresh, say=say)[-1]
     target, release = _folder(layer, version), str(recipes.recipe(NAME).debian)
     make = partial(_make, layer=layer, release=release, say=say)
     build_once(target, make, lambda text: say(f"{NAME}: {text}"))

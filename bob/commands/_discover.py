@@ -38,6 +38,7 @@ class InitOptions:
     network: VmNetwork | None = None
     zones: tuple[str, ...] = ()
     accepted: tuple[str, ...] = ()
+    bundle: Path | None = None
 
 
 def cluster_of(
@@ -131,7 +132,8 @@ def _discover(
         for field, reason in vm_networks.faults(vms, subnets, {}) if vms else ():
             raise UsageError(f"--vm-{field}: {reason}", cure="Nothing was changed.")
         with console.err.status("running preflight checks and looking for free addresses"):
-            seen = look(writing.read(writing.render(name, proposal, ssh, None, None, vms)))
+            draft = writing.read(writing.render(name, proposal, ssh, None, None, vms))
+            seen = look(draft, options.bundle)
             free = addresses.find(fleet, proposal.mgmt, proposal.taken)
         for line in seen.lines:
             console.err.print(escape(line))

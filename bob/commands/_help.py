@@ -16,6 +16,7 @@ SUBJECTS = {
         "plan",
         "apply",
         "inventory",
+        "bundle",
         "upgrade",
         "reset",
     ),

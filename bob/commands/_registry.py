@@ -58,7 +58,7 @@ def find_images(
     return find(
         services, {} if lost else known, given, Registry(registry) if registry else None,
         cluster_registry, recipes.names(),
-        lambda name: store.built(recipes.chain(name)) is not None,
+        lambda name: store.available(recipes.chain(name)) is not None,
         recipes.packages, nearly, recipes.release.name,
     )  # fmt: skip
 

@@ -43,12 +43,12 @@ def look(cluster: str | None) -> ClusterStatus:
     from bob.state.status.snapshot import sense
 
     known = Context.load(cluster)
-    tokens = known.tokens()
+    before = known, known.tokens(), known.trusted()
     with ThreadPoolExecutor(1) as pool:  # a dead cluster must not cost its time limit twice
         refreshed = pool.submit(refresh, known)
         seen = sense(known)
         context = refreshed.result()
-    if (context, context.tokens()) != (known, tokens):
+    if (context, context.tokens(), context.trusted()) != before:
         seen = sense(context)
     return decide(context, seen, _least)
 

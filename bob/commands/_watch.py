@@ -31,6 +31,7 @@ TimeoutOption = Annotated[
     ),
 ]
 SCHEMA = "bob/operation/1"
+ROTATE_CA = "rotate-ca"
 MARKS = {"pending": " ", "running": "[cyan]…[/]", "done": "[green]✓[/]",
          "failed": "[red]✗[/]", "undone": "[yellow]↩[/]"}  # fmt: skip
 COLOURS = {"done": "green", "failed": "red", "paused": "yellow", "aborted": "dim"}
@@ -41,9 +42,9 @@ def attend(context: Context, operation_id: str, timeout: float | None = None) ->
     from bob.state.operator_refresh import refresh
 
     def renew() -> Consul | None:
-        before = context.secrets()
+        before = context.secrets(), context.trusted()
         found = refresh(context)
-        return found.consul() if found.secrets() != before else None
+        return found.consul() if (found.secrets(), found.trusted()) != before else None
 
     try:
         return watch(context.consul(), operation_id, timeout, renew)
@@ -63,7 +64,7 @@ def watch(
     When Consul refuses the token, `renew` may give a client with another one. Raises `Unfinished`
     when the operator leaves, `DeadlinePassed` after `timeout` seconds; the robot goes on then.
     """
-    from bob.clients.http import Refused
+    from bob.clients.http import Refused, Untrusted
     from bob.operations.watch import follow
     from bob.waiting import Deadline
 
@@ -75,10 +76,12 @@ def watch(
                 try:
                     for sight in follow(consul, operation_id, deadline):
                         view.show(sight)
+                        if sight.operation.kind == ROTATE_CA:
+                            renew()  # learn the new CA before the servers use it
                         if through and sight.operation.step(through).finished:
                             break
                     return sight.operation
-                except Refused:  # the operation itself may have replaced the tokens
+                except (Refused, Untrusted):  # the operation may have replaced tokens or CAs
                     if (renewed := renew()) is None:
                         raise
                     consul = renewed

@@ -136,19 +136,22 @@ def bring_in(
     """Look at the hosts, ask, let the robot's key in, and record an operation for each."""
     from bob.clients.ssh import make_fleet
     from bob.members import joining
+    from bob.offline import loading
     from bob.operations.kind import kind_of, submit
     from bob.operations.record import ConsulStore, Request
+    from bob.provision.host import repository
     from bob.state import bmc_accounts as accounts
     from bob.state.cluster_records import ClusterRecords
 
     secrets, claim = context.secrets(), joining.claim_of(context.folder, context.cluster)
+    bundle = loading.assigned(context.cluster)
     reached = view.cluster.model_copy(update={"nodes": tuple(nodes), "ssh": ssh})
     fleet = make_fleet(reached, context.folder)
     names = ", ".join(node.name for node in nodes)
     logins = accounts.new(context, nodes) if view.cluster.compute_ha else {}
     try:
         with console.err.status(f"checking {names}"):
-            seen, warnings = joining.look(fleet, view, nodes, ssh, claim)
+            seen, warnings = joining.look(fleet, view, nodes, ssh, claim, bundle)
         requests = []
         for node in nodes:
             wanted = joining.wanted(view, node, fleet[node.name], seen[node.name], claim)
@@ -160,6 +163,10 @@ def bring_in(
         if logins:
             accounts.remember(ClusterRecords(context.management()), logins)
         with console.err.status(f"preparing {names}"):
+            if bundle:
+                repository.copy(
+                    fleet, {name: one.report for name, one in seen.items()}, bundle, say
+                )
             lacked = joining.install_packages(
                 fleet, seen, view.services, view.catalogue, lambda line: say(escape(line))
             )

@@ -77,12 +77,13 @@ def push(
     from bob.commands._registry import send
     from bob.images import pushing
     from bob.images.recipes import Recipes
+    from bob.offline import loading
     from bob.state.operator_context import Context
 
     recipes = Recipes(release=release or _release(cluster))
     place = _registry(registry, sandbox, cluster)
     if isinstance(place, Context):
-        done = send(place, recipes, names or [], say)
+        done = send(place, recipes, names or loading.images(place.cluster, recipes), say)
     else:
         done = pushing.push(recipes, names or [], place, say)
     view = {
@@ -187,7 +188,7 @@ def describe(recipes: Recipes, name: str, registry: Registry | None) -> dict[str
     from bob.images import pushing, store
 
     chain = recipes.chain(name)
-    built = pushing.image(recipes, name) if store.built(chain) else None
+    built = pushing.image(recipes, name) if store.available(chain) else None
     repository, *_ = pushing.repositories(chain[-1])
     there = registry.digest(repository, pushing.tag_of(recipes, name)) if registry else None
     return {

@@ -65,6 +65,10 @@ def init(
         list[str] | None,
         typer.Option(metavar="NAME=HOSTS", help="With HOST: a rack, like a=n1,n2 or 'b=node-2*'."),
     ] = None,
+    bundle: Annotated[
+        Path | None,
+        typer.Option(metavar="FILE", help="Install from this offline bundle, without a mirror."),
+    ] = None,
 ) -> None:
     """Build a cluster from bare hosts, or resume an interrupted build.
 
@@ -73,6 +77,7 @@ def init(
     from bob.bootstrap.run import begun
     from bob.bootstrap.run import init as run
     from bob.commands._discover import InitOptions, cluster_of
+    from bob.offline import loading
     from bob.provision.install import Binary
     from bob.toolchain import packed
     from bob.toolchain.display import Display
@@ -82,8 +87,12 @@ def init(
     network = None
     if vm_vlan is not None or vm_subnet or vm_range or vm_dhcp:
         network = parse_network("vms", vm_vlan, vm_subnet, vm_range, dhcp=vm_dhcp, prefix="--vm-")
+    if bundle:
+        with console.err.status("verifying the bundle"):
+            bundle = loading.unpack(bundle)
     if hosts:
-        options = InitOptions(cluster_name, key, network, tuple(zone or ()), tuple(accept or ()))
+        zones, accepted = tuple(zone or ()), tuple(accept or ())
+        options = InitOptions(cluster_name, key, network, zones, accepted, bundle)
         cluster, seen = cluster_of(hosts, file, options, yes=yes)
         alone = " on one host, without redundancy" if len(cluster.nodes) == 1 else ""
         console.confirm(f'Build cluster "{cluster.name}"{alone}?', yes=yes or begun(cluster))
@@ -100,11 +109,16 @@ def init(
         names = ", ".join(node.name for node in cluster.nodes)
         console.confirm(f"Build the cluster {cluster.name} on {names}?", yes=yes)
     began = time.monotonic()
+    if bundle:
+        loading.assign(cluster.name, bundle)
+    bundle = loading.assigned(cluster.name)
     with Display(console.err) as display:
         tools = options_of(cluster).ensure(display)
     binaries = [Binary(tool.name, tool.sha256, packed(tool)) for tool in tools]
     with StepProgress() as progress:
-        operation, context = run(cluster, binaries, progress, accept or (), progress.say, seen)
+        operation, context = run(
+            cluster, binaries, progress, accept or (), progress.say, seen, bundle
+        )
     for warning in context.warnings:
         if seen is None or warning not in seen.lines:
             console.err.print(f"[yellow]warning:[/] {escape(warning)}")

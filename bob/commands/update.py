@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -35,18 +35,26 @@ def update(
     ] = "4h",
     *,
     options: Options,
+    debian: Annotated[
+        str, typer.Option(metavar="VERSION", help="Upgrade the hosts to this Debian release: 13.")
+    ] = "",
 ) -> None:
     """Install the hosts' package updates, and reboot those that need it. No VM stops."""
     from bob.operations.record import Request
-    from bob.updates import sensing, settings
+    from bob.updates import release, sensing, settings
 
     if window:
+        if debian:
+            raise UsageError("a release upgrade cannot be scheduled", cure="Leave out --window.")
         if hosts or check:
             raise UsageError("--window is for all nodes", cure="Give no node and no --check.")
         _set_window(window, length, options)
         return
     context = load_context(options.cluster)
-    params = {"hosts": list(dict.fromkeys(hosts or (each.name for each in context.nodes)))}
+    names = list(dict.fromkeys(hosts or (each.name for each in context.nodes)))
+    params: dict[str, Any] = {"hosts": names}
+    if debian:
+        params = release.request(debian, names, [each.name for each in context.servers])
     quietly(context, Request("check-updates", context.cluster, params), "looking for updates")
     known = sensing.pending(context.consul())
     found = {host: known[host] for host in params["hosts"]}
@@ -65,6 +73,10 @@ def update(
         options.run("update", context.cluster, params=params, question="Update these hosts?")
         if left := settings.Settings.read(context.consul(), settings.NAME).error:
             raise Permanent(left, cure="Remove the obstacle, then run the command again.")
+        if debian:
+            console.err.print(
+                "Next, move Bob to the hosts' new Python: bob upgrade -f cluster.yaml"
+            )
 
 
 def _show(found: Mapping[str, Pending], output: Format) -> None:

@@ -67,9 +67,9 @@ def home() -> Path:
     return paths.cache_dir() / "images"
 
 
-def folder_of(recipe: Recipe, below: Layer | None) -> Path:
-    """Where the layer of a recipe is, or would be."""
-    return home() / "layers" / recipe.name / _key(recipe, below)
+def folder_of(recipe: Recipe, below: Layer | None, bundle: Path | None = None) -> Path:
+    """Where the layer of a recipe is, or would be: in the cache, or in an offline bundle."""
+    return (bundle or home()) / "layers" / recipe.name / _key(recipe, below)
 
 
 def save(folder: Path, packed: Packed, versions: Mapping[str, str], debian: str) -> None:
@@ -91,9 +91,9 @@ def superseded(target: Path, debian: str) -> list[Path]:
     return [each for each in others if release_of(each) == debian]
 
 
-def find(recipe: Recipe, below: Layer | None) -> Layer | None:
+def find(recipe: Recipe, below: Layer | None, bundle: Path | None = None) -> Layer | None:
     """The layer of a recipe on another layer, or None if it has not been built."""
-    folder = folder_of(recipe, below)
+    folder = folder_of(recipe, below, bundle)
     try:
         record = json.loads((folder / RECORD).read_text())
     except FileNotFoundError:
@@ -101,20 +101,26 @@ def find(recipe: Recipe, below: Layer | None) -> Layer | None:
     return Layer(recipe.name, folder, Packed(**record["packed"]), record["versions"])
 
 
-def built(chain: Sequence[Recipe]) -> tuple[Layer, ...] | None:
+def built(chain: Sequence[Recipe], bundle: Path | None = None) -> tuple[Layer, ...] | None:
     """The layers of an image, the lowest first; None if one is missing."""
     layers: list[Layer] = []
     for recipe in chain:
-        layer = find(recipe, layers[-1] if layers else None)
+        layer = find(recipe, layers[-1] if layers else None, bundle)
         if layer is None:
             return None
         layers.append(layer)
     return tuple(layers)
 
 
+def available(chain: Sequence[Recipe]) -> tuple[Layer, ...] | None:
+    """Return the newest build in the cache or a bundle. Bundled layers have no `diff`."""
+    found = (built(chain, place) for place in (None, *paths.bundles()))
+    return max(filter(None, found), key=lambda layers: layers[-1].built, default=None)
+
+
 def needed(chain: Sequence[Recipe]) -> tuple[Layer, ...]:
-    """Like `built`. Raises `UsageError` if a layer is missing."""
-    layers = built(chain)
+    """Like `available`. Raises `UsageError` if a layer is missing."""
+    layers = available(chain)
     if layers is None:
         name = chain[-1].name
         raise UsageError(f"image {name} has not been built", cure=f"bob images build {name}")

@@ -314,7 +314,12 @@ def claim_of(folder: Path, cluster: str) -> str:
 
 
 def look(
-    fleet: Fleet, view: ClusterView, nodes: Sequence[Node], ssh: Ssh, claim: str
+    fleet: Fleet,
+    view: ClusterView,
+    nodes: Sequence[Node],
+    ssh: Ssh,
+    claim: str,
+    bundle: Path | None = None,
 ) -> tuple[dict[str, HostSurvey], tuple[str, ...]]:
     """Look at every host. Returns what was seen by name, and warnings.
 
@@ -323,7 +328,7 @@ def look(
     seen, errors = fleet.attempt(lambda host: HostSurvey(host_report.gather(host), host.host_key()))
     findings = [fitness.unreachable(name, error) for name, error in errors.items()]
     reports, stuck, _ = fitness.judge_packages(
-        fleet, {name: one.report for name, one in seen.items()}, claim
+        fleet, {name: one.report for name, one in seen.items()}, claim, bundle
     )
     seen = {name: replace(one, report=reports[name]) for name, one in seen.items()}
     findings += stuck

@@ -44,7 +44,7 @@ CLOCK_TOLERANCE = timedelta(days=1)  # a host's clock may be behind ours, by a t
 
 @dataclass(frozen=True)
 class KeyPair:
-    """A certificate and its private key, both PEM."""
+    """A certificate and its private key, both PEM. A CA's certificate may be a bundle."""
 
     certificate: bytes
     key: bytes = field(repr=False)

@@ -17,7 +17,7 @@ from typing import Any
 from bob.clients.nomad.jobs import Job, map_tasks
 from bob.keys import CA_CERTIFICATES
 
-# A task's environment and the CAs do not change while it runs.
+# A task's environment does not change while it runs, and a CA rotation restarts the task.
 CONSTANT = re.compile(rf'\{{\{{ (env ["`]\w+["`]|key "{CA_CERTIFICATES}\w+") \}}\}}')
 HOUR = 3600 * 10**9  # nanoseconds
 ONCE = {"Once": True}

@@ -85,12 +85,13 @@ def admin_login(context: LeaderContext) -> dict[str, str]:
 
 
 def upgrade_ha_login(context: LeaderContext) -> None:
-    """Switch the login that an older release stored to TLS. An operator's own URL stays."""
+    """Give compute HA's login the current URL and CA. One with an operator's own URL stays."""
 
     def upgraded(entry: KvEntry | None) -> bytes | str | None:
-        if entry is None or entry.json().get("auth_url") != INSIDE_PLAIN:
+        if entry is None or entry.json().get("auth_url") not in (INSIDE, INSIDE_PLAIN):
             return entry.value if entry else None
-        return json.dumps(entry.json() | _inside(context.consul), indent=2)
+        login = entry.json() | _inside(context.consul)
+        return entry.value if login == entry.json() else json.dumps(login, indent=2)
 
     context.records.change(HA_NOVA_LOGIN_KEY, upgraded)
 

@@ -30,6 +30,7 @@ from bob.clients.nomad import JobState, Node, Nomad, Server
 from bob.errors import BobError, Conflict, Permanent
 from bob.keys import (
     ACTIVE,
+    AGENT_CAS,
     BACKUPS,
     CATALOGUE,
     CERTIFICATES_KEY,
@@ -44,7 +45,6 @@ from bob.keys import (
     NODES,
     ROUTINES,
     SATURATED_CPU,
-    SECRETS,
     SECRETS_KEY,
     SERVICES,
     STORAGE,
@@ -102,12 +102,12 @@ class ClusterRecords:
         from bob.provision.certificates import Authorities, KeyPair
 
         def pair(name: str) -> KeyPair:
-            certificate, key = (
-                self._known(f"{SECRETS}{name}{half}.pem").value for half in ("", "-key")
-            )
-            return KeyPair(certificate, key)
+            # One read: a rotation replaces both halves together.
+            found = {entry.key: entry for entry in self._consul.kv.list(AGENT_CAS[name])}
+            keys = (f"{AGENT_CAS[name]}{half}.pem" for half in ("", "-key"))
+            return KeyPair(*((found.get(key) or self._known(key)).value for key in keys))
 
-        return Authorities(consul=pair("consul-ca"), nomad=pair("nomad-ca"))
+        return Authorities(consul=pair("consul"), nomad=pair("nomad"))
 
     def set_node(self, name: str, spec: NodeSpec | None) -> None:
         """Desire a node to be this, or forget it."""

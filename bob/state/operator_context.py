@@ -223,6 +223,11 @@ class Context:
         except (OSError, ValueError) as error:
             raise UsageError(f"{path} cannot be used: {error}", cure=cure) from error
 
+    def trusted(self) -> tuple[bytes, ...]:
+        """Return the content of the CA files, which a refresh may replace."""
+        files = self.consul_ca_file, self.nomad_ca_file
+        return tuple(file.read_bytes() for file in files if file.exists())
+
     def secrets(self) -> Secrets:
         """All secrets of the cluster. Raises `SecretsUnusable` or `Exposed`."""
         from bob.provision.secrets import load

@@ -1,6 +1,6 @@
 """Keeps the workstation's files of a cluster current as nodes, roles and tokens change.
 
-Most of the time nothing has changed. Then three entries are read and compared as they are: their
+Most of the time nothing has changed. Then a few entries are read and compared as they are: their
 models take longer to import than a quick command may run.
 """
 
@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable, Mapping
+from contextlib import closing
 from typing import TYPE_CHECKING
 
 from bob import logs
 from bob.clients.consul import Consul, KvEntry
+from bob.clients.http import Untrusted
 from bob.errors import BobError
-from bob.keys import CLUSTER_KEY, NODES, SECRETS_KEY
+from bob.keys import CA_ROTATION_KEY, CLUSTER_KEY, NODES, SECRETS_KEY
 from bob.paths import locked, read_private, write_private
 from bob.state.operator_context import (
     INVENTORY_FILE,
@@ -77,13 +79,32 @@ def _refreshed(context: Context) -> Context:
     urls = [context.consul_url(node) for node in context.servers]
     token = context.tokens().consul_management[NetworkName.MGMT]
     consul = Consul.any(urls, token, context.consul_ca_file, SECONDS)
+    try:
+        rotation = consul.kv.list(CA_ROTATION_KEY)
+    except Untrusted:
+        if not _fetch_ca(context):
+            raise
+        rotation = consul.kv.list(CA_ROTATION_KEY)
     said = [entry for key in (CLUSTER_KEY, NODES, SECRETS_KEY) for entry in consul.kv.list(key)]
+    said += rotation
     if read_private(context.folder / SEEN_FILE) == _digest(context, said):
         return context
+    if rotation:
+        from bob.state import operator_cas
+
+        operator_cas.from_consul(context, consul)
     found = _merged(context, consul)
     if found is not None:
         write_private(context.folder / SEEN_FILE, _digest(context, said), durable=False)
     return found or context
+
+
+def _fetch_ca(context: Context) -> bool:
+    from bob.clients.ssh import make_fleet
+    from bob.state import operator_cas
+
+    with closing(make_fleet(context.inventory(), context.folder)) as fleet:
+        return operator_cas.from_hosts(context, fleet)
 
 
 def _digest(context: Context, said: Iterable[KvEntry]) -> bytes:

@@ -1,6 +1,6 @@
 """`ensure`: each wanted tool from the first source that has it.
 
-A folder given by the user and the cache are asked first, without any lock. What they lack is
+The user's folder, the cache and offline bundles are asked first, without a lock. What they lack is
 fetched under the tool's lock, several tools side by side: when the lock is ours the cache is asked
 once more, since another run may have filled it, then the release archive, conda-forge and the
 build are tried.
@@ -17,12 +17,14 @@ from bob.toolchain.children import Children
 from bob.toolchain.model import NoSource, Run, Source, Tool, Toolchain, Unavailable, Wanted
 from bob.toolchain.progress import SILENT, Progress
 from bob.toolchain.sources.build import Build
+from bob.toolchain.sources.bundled import Bundled
 from bob.toolchain.sources.cached import Cached
 from bob.toolchain.sources.conda import Conda
 from bob.toolchain.sources.given import Given
 from bob.toolchain.sources.release import VENDOR, Release
 from bob.toolchain.tools import SANDBOX_CONSUL, TOOLS, spec_of
 
+LOCAL: tuple[Source, ...] = (Cached(), Bundled())
 OWN_SOURCE = (
     "Give a directory with the binary (--path, or toolchain.path in the inventory), or a mirror of "
     "the vendor's archives (--mirror, or toolchain.mirror)."
@@ -46,7 +48,7 @@ def ensure(
     wrong, `DeadlinePassed` when another run holds a tool too long.
     """
     wanted = wanted_tools(names, versions, sha256)
-    quick: list[Source] = [Cached()]
+    quick = list(LOCAL)
     if path is not None:
         given = Given(path)
         given.check()
@@ -69,7 +71,7 @@ def sandbox_versions(mirror: str | None = None, progress: Progress = SILENT) -> 
     run = Run(progress, Children())
     fallback = {"consul": SANDBOX_CONSUL}
     for versions in ({}, fallback):
-        if _first(wanted_tools(["consul"], versions, None)[0], [Cached()], run):
+        if _first(wanted_tools(["consul"], versions, None)[0], LOCAL, run):
             return versions
     try:
         find_all(wanted_tools(["consul"], None, None), [], [Release(mirror or VENDOR)], run)
@@ -85,7 +87,7 @@ def status(
     sha256: Mapping[str, str] | None = None,
 ) -> dict[str, Tool | None]:
     """What `ensure` would return at once, by tool name; None for what it would have to fetch."""
-    quick: list[Source] = [Given(path), Cached()] if path else [Cached()]
+    quick = (Given(path), *LOCAL) if path else LOCAL
     run = Run(SILENT, Children())
     return {one.name: _first(one, quick, run) for one in wanted_tools(None, versions, sha256)}
 

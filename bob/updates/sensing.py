@@ -72,6 +72,11 @@ def record(context: OperationContext, host: str, found: Pending) -> Pending:
     return found
 
 
+def release(context: OperationContext) -> dict[str, str]:
+    """Return the task's argument for a release upgrade, if the operation is one."""
+    return {"debian": target} if (target := context.request.params.get("debian")) else {}
+
+
 class Check(Once):
     """Parameter: `hosts`. One that cannot be checked is recorded with its error."""
 
@@ -82,7 +87,7 @@ class Check(Once):
     def run(self, context: OperationContext, deadline: Deadline) -> None:
         view, hosts = context.view(), context.request.params["hosts"]
         for host in filter(view.alive, hosts):
-            start_task(context, host, TASK, refresh=True, seconds=self.timeout)
+            start_task(context, host, TASK, refresh=True, seconds=self.timeout, **release(context))
         vms = layout(context)
         for host in hosts:
             found = {"error": f"{host} is down"}

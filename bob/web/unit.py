@@ -22,7 +22,7 @@ from bob.provision.rendering import render
 from bob.services.tls import endpoint
 from bob.services.tls.issuing import ensure_ca
 from bob.state.cluster_records import ClusterRecords
-from bob.state.node_context import NodeContext
+from bob.state.node_context import CA_FILES, NodeContext
 from inventory import NetworkName
 from sidecars.runtime.files import write_if_changed
 
@@ -49,6 +49,7 @@ class WebUnit:
         if not all(found[key] for key in (keys.CLUSTER_KEY, keys.NODES, keys.SECRETS_KEY)):
             return FIRST_SECONDS
         versions = [each.modify_index for entries in found.values() for each in entries]
+        versions += [file.stat().st_mtime_ns for file in CA_FILES.values()]
         if (seen := (versions, time.time() // RENEW_SECONDS)) != self._seen:
             self._install()
             self._seen = seen

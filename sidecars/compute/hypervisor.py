@@ -16,6 +16,7 @@ import os
 import re
 import sys
 import tempfile
+from contextlib import suppress
 from pathlib import Path
 
 from sidecars.compute import guests
@@ -28,6 +29,8 @@ NOVA_PKI = Path("/var/lib/bob/compute/etc/libvirt")  # nova-compute sees it as P
 CONFIG = Path("/etc/libvirt/libvirtd.conf")
 QEMU_CONFIG = Path("/etc/libvirt/qemu.conf")
 QEMU_PKI = Path("/etc/pki/qemu/bob")  # AppArmor lets QEMU read below /etc/pki/qemu
+RELOAD_DUE, RELOAD_SECONDS = "reload-due", 20.0
+RELOAD_VNC = '{"execute": "display-reload", "arguments": {"type": "vnc", "tls-certs": true}}'
 QEMU_GROUP = "libvirt-qemu"
 SOCKET, PORT = "libvirtd-tls.socket", 16514
 DROP_IN = Path(f"/etc/systemd/system/{SOCKET}.d/bob.conf")
@@ -107,6 +110,9 @@ def secure_qemu(secrets: Path) -> bool:
         if not directory.exists():
             directory.mkdir()
             directory.chmod(0o755)
+    trusted = QEMU_PKI / "ca-cert.pem"
+    if trusted.exists() and trusted.read_text() != (secrets / "qemu-ca.pem").read_text():
+        (QEMU_PKI / RELOAD_DUE).touch()
     for name, source in (("ca-cert.pem", "qemu-ca.pem"), ("bundle.pem", "qemu.pem")):
         write_if_changed(QEMU_PKI / name, (secrets / source).read_text(), 0o640, (0, group))
     for name in ("server-cert", "server-key", "client-cert", "client-key"):
@@ -114,6 +120,19 @@ def secure_qemu(secrets: Path) -> bool:
             link.symlink_to("bundle.pem")
     known = QEMU_CONFIG.read_text() if QEMU_CONFIG.exists() else ""
     return write_if_changed(QEMU_CONFIG, with_block(known, QEMU_SETTINGS), 0o600)
+
+
+def reload_consoles() -> None:
+    """Have running VMs load a rotated CA for VNC. A migration reads the files each time.
+
+    A VM that hangs, has just stopped or has no TLS must not hold up the host.
+    """
+    if not (QEMU_PKI / RELOAD_DUE).exists():
+        return
+    for vm in run("virsh", "list", "--uuid").split():
+        with suppress(OSError):
+            run("virsh", "qemu-monitor-command", vm, RELOAD_VNC, seconds=RELOAD_SECONDS)
+    (QEMU_PKI / RELOAD_DUE).unlink()
 
 
 def listen(address: str, *, restart: bool) -> None:
@@ -164,6 +183,7 @@ def main(address: str, secrets: Path) -> None:
     """Configure libvirt. Raises `OSError`."""
     os.umask(0o077)
     listen(address, restart=secure_qemu(secrets))
+    reload_consoles()
     give_way()
     stop_guests_with_host()
     if text := (secrets / "ceph.conf").read_text():

@@ -27,7 +27,12 @@ LONGEST = (
     "test_init_resume.py",
 )  # fmt: skip
 # They destroy the cloud of their folder: after a failure, no other test could use it.
-DESTRUCTIVE = ("test_whole_site_lost.py", "test_disaster_recovery.py", "test_other_site.py")
+DESTRUCTIVE = (
+    "test_debian_upgrade.py",
+    "test_whole_site_lost.py",
+    "test_disaster_recovery.py",
+    "test_other_site.py",
+)
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

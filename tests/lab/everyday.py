@@ -6,7 +6,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from bob.keys import HA_HOSTS
+from bob.keys import HA_HISTORY, HA_HOSTS
 from tests.lab import tiny_guest
 from tests.lab.clouds import BUILD_SECONDS, Cloud
 from tests.lab.end_state import consul
@@ -102,3 +102,7 @@ def await_console(cloud: Cloud, vm: dict, text: str) -> str:
 def rbd_images(cloud: Cloud) -> set[str]:
     script = "for pool in vms volumes images; do rbd ls $pool; rbd trash ls $pool; done"
     return set(cloud.lab.on("n1", script).splitlines())
+
+
+def fencings(cloud: Cloud) -> list[str]:
+    return [e.key for e in consul(cloud.lab).kv.list(HA_HISTORY) if e.json()["stage"] == "fencing"]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from bob.backups import steps
+from bob.backups import packages, steps
 from bob.backups.nbd_diffs import STAGING
 from bob.backups.restoring import Create, Fetch, Finish, Start, Stop, Swap, SwapInPlace, staged
 from bob.backups.steps import OnTarget
@@ -24,8 +24,7 @@ class InstallGuestfs(Once):
     def run(self, context: OperationContext, deadline: Deadline) -> None:
         server, subject = (context.request.params[key] for key in ("files", "subject"))
         run_task(context, server, FILES, OPEN_SECONDS, action="prepare", subject=subject)
-        names = ["python3-guestfs", "libguestfs-xfs"]
-        run_task(context, server, "packages", self.timeout, names=names)
+        run_task(context, server, "packages", self.timeout, names=list(packages.FILE_RESTORE))
 
 
 class Serve(Once):

@@ -9,10 +9,12 @@ import platform
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from itertools import chain
+from pathlib import Path
 
-from bob.clients.ssh import Fleet
+from bob.clients.ssh import Fleet, Host
 from bob.errors import BobError, PreflightRefused
 from bob.provision import agents
+from bob.provision.host import repository
 from bob.provision.host.packages import REQUIRED, Offer, offer
 from bob.provision.host_report import DISKS, HostReport, gather, is_ours_to_ask
 from inventory import Cluster, NetworkName, Node
@@ -56,15 +58,19 @@ def unreachable(name: str, error: BobError) -> Finding:
 
 
 def judge_packages(
-    fleet: Fleet, facts: Mapping[str, HostReport], claim: str
+    fleet: Fleet, facts: Mapping[str, HostReport], claim: str, bundle: Path | None = None
 ) -> tuple[dict[str, HostReport], list[Finding], dict[str, Offer]]:
     """Ask the package managers of hosts that lack packages whether they can install them.
 
     Returns the reports, where `lacks` is what can be installed now, a finding for each host that
-    cannot, and what the others would install.
+    cannot, and what the others would install. With an offline `bundle`, that has to fit each host.
     """
+    indexes, unfit = _judge_bundle(fleet, facts, claim, bundle) if bundle else ({}, [])
     bare = [n for n, report in facts.items() if report.lacks and is_ours_to_ask(report, claim)]
-    offers, errors = fleet.attempt(lambda host: offer(host, facts[host.name].lacks), bare)
+    offers, errors = fleet.attempt(
+        lambda host: offer(host, facts[host.name].lacks, indexes.get(host.name, b"")),
+        () if unfit else bare,
+    )
     findings = [
         Finding(
             name, str(error).removeprefix(f"{name}: "), error.cure,
@@ -73,7 +79,20 @@ def judge_packages(
         for name, error in errors.items()
     ]  # fmt: skip
     stuck = {name: replace(facts[name], lacks=()) for name in errors}
-    return {**facts, **stuck}, findings, offers
+    return {**facts, **stuck}, [*unfit, *findings], offers
+
+
+def _judge_bundle(
+    fleet: Fleet, facts: Mapping[str, HostReport], claim: str, bundle: Path
+) -> tuple[dict[str, bytes], list[Finding]]:
+    """Return each host's package index, and findings for hosts without one or without room."""
+
+    def index_of(host: Host) -> bytes:
+        repository.has_copy(host, index := repository.index_for(bundle, facts[host.name]))
+        return index.read_bytes()
+
+    found, errors = fleet.attempt(index_of, [n for n in facts if is_ours_to_ask(facts[n], claim)])
+    return found, [Finding(n, str(e).removeprefix(f"{n}: "), e.cure) for n, e in errors.items()]
 
 
 def cut_off(name: str, label: str, firewall: str = "") -> Finding:

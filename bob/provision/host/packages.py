@@ -2,11 +2,14 @@
 
 apt works on package lists of its own here, made anew each time. So it does not matter how old or
 damaged the host's lists are, that one of its sources is an installation disc, or that somebody
-reads them at the same time; and a look ahead changes nothing.
+reads them at the same time; and a look ahead changes nothing. An offline bundle's repository comes
+first; the host's own sources are used only for what that cannot install.
 """
 
 from __future__ import annotations
 
+import base64
+import gzip
 import re
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
@@ -42,6 +45,8 @@ NEEDS = {
 # Without these no program of ours starts. Without the others a host is a member with less.
 REQUIRED = frozenset({"python3", "iproute2"})
 
+REPOSITORY = "/var/cache/bob-packages"  # with a directory named after the Debian version
+
 LOOK_SECONDS = 120.0
 INSTALL_SECONDS = 3600.0  # unattended-upgrades may be at work for long before it is our turn
 ATTEMPT_SECONDS = 1200.0  # without anybody in the way
@@ -61,7 +66,7 @@ trap 'rm -rf "$d"' EXIT; trap 'exit 1' HUP INT TERM
 chmod 755 "$d"; mkdir -p "$d/lists/partial" "$d/archives/partial"
 chown _apt "$d/lists/partial" 2>/dev/null
 apt() {
-  ${limit:+timeout $limit} apt-get -q -o Dir::State::lists="$d/lists" \
+  ${limit:+timeout $limit} apt-get -q $sources -o Dir::State::lists="$d/lists" \
     -o Dir::Cache::pkgcache="$d/pkgcache" -o Dir::Cache::srcpkgcache="$d/srcpkgcache" \
     -o Acquire::GzipIndexes=false -o Acquire::Languages=none -o Acquire::Retries=1 \
     -o Acquire::http::Timeout=15 -o Acquire::https::Timeout=15 -o Dpkg::Use-Pty=0 "$@" </dev/null
@@ -72,16 +77,31 @@ fetch() {
   limit=$1; apt update >"$d/update" 2>&1 || [ $? != 124 ] || echo "E: timed out" >>"$d/update"
   limit=; grep '^[EW]:' "$d/update" >&2; :
 }
+v=$(. /etc/os-release; echo "${VERSION_ID%%.*}") sources=
 # From Debian 13 on the command is a package of its own, which docker.io only recommends.
 case " $* " in *" docker.io "*)
-  v=$(. /etc/os-release; echo "${VERSION_ID%%.*}")
   [ "${v:-13}" -lt 13 ] || set -- "$@" docker-cli
 esac
 add() { apt -y --no-install-recommends --no-remove "$@"; }
+bundled() {
+  [ -s "$repository/$v/Packages" ] || return
+  echo "deb [trusted=yes] file:$repository/$v ./" >"$d/bundle.list"
+  sources="-o Dir::Etc::sourcelist=$d/bundle.list -o Dir::Etc::sourceparts=/dev/null"
+  fetch 600; add --simulate --fix-broken install "$@" >"$d/bundled" 2>&1 && return
+  echo "The bundle is not enough:" $(grep -E '^E:|Depends:|Breaks:' "$d/bundled" | head -n 3) >&2
+  sources=; return 1
+}
 """
 # It would not name what the host has loaded already, hence another folder for that.
 _LOOK = r"""
-fetch 60; add -q=2 -o Dir::Cache::archives="$d/archives" --print-uris install "$@"
+bundled "$@" || fetch 60
+add -q=2 -o Dir::Cache::archives="$d/archives" --print-uris install "$@"
+"""
+# Before a host has the repository, its index alone shows what apt would install.
+_INDEX = """
+repository=$d/bundle; mkdir -p "$repository/$v"
+base64 -d <<'END' | gzip -d >"$repository/$v/Packages"
+{}END
 """
 # A package of somebody else may be broken for good: ours can be there all the same. apt and dpkg
 # name the process that has the lock; its command line says more. One sync at the end takes the
@@ -89,7 +109,7 @@ fetch 60; add -q=2 -o Dir::Cache::archives="$d/archives" --print-uris install "$
 _ADD = r"""
 {
   dpkg --force-confdef --force-confold --configure -a </dev/null || ! grep -q 'was locked' "$d/said"
-} >"$d/said" 2>&1 && fetch 600 2>>"$d/said" &&
+} >"$d/said" 2>&1 && { bundled "$@" || fetch 600; } 2>>"$d/said" &&
   add -o DPkg::Lock::Timeout=60 -o Dpkg::Options::=--force-confdef \
     -o Dpkg::Options::=--force-confold -o Dpkg::Options::=--force-unsafe-io \
     --fix-broken install "$@" >>"$d/said" 2>&1 && sync -f /usr /etc /var/lib/dpkg && exit
@@ -116,6 +136,11 @@ _CAUSES = (
         r"not valid yet",
         "its clock is behind",
         "set the clock of the host: date -s '...'",
+    ),
+    (
+        r"The bundle is not enough",
+        "neither the bundle nor a mirror has packages that fit the host",
+        "write a newer bundle, and add what is missing with --package",
     ),
     (
         r"held (?:broken )?packages|Held packages were changed|ackages need to be removed",
@@ -176,10 +201,14 @@ def report_script() -> str:
     )
 
 
-def offer(host: Host, names: Iterable[str]) -> Offer:
-    """What it takes to install these packages. Changes nothing. Raises `NotInstallable`."""
+def offer(host: Host, names: Iterable[str], index: bytes = b"") -> Offer:
+    """What it takes to install these packages. Changes nothing. Raises `NotInstallable`.
+
+    `index` lists the packages of a bundle that the host is going to get.
+    """
     names = tuple(names)
-    result = host.run(_script(_LOOK, names), timeout=LOOK_SECONDS, check=False)
+    ahead = _INDEX.format(base64.encodebytes(gzip.compress(index)).decode()) if index else ""
+    result = host.run(_script(ahead + _LOOK, names), timeout=LOOK_SECONDS, check=False)
     if result.code != 0:
         raise _explain(host.name, names, result)
     return parse_offer(result.stdout)
@@ -191,9 +220,13 @@ def parse_offer(text: str) -> Offer:
     places = [urlsplit(row[0].strip("'")) for row in rows]
     return Offer(
         packages=tuple(row[1].split("_")[0] for row in rows),
-        mirrors=tuple(dict.fromkeys(place.hostname or place.path for place in places)),
+        mirrors=tuple(dict.fromkeys(place.hostname or _local(place.path) for place in places)),
         size=sum(int(row[2]) for row in rows),
     )
+
+
+def _local(path: str) -> str:
+    return "the bundle" if "/bob-apt." in path or path.startswith(REPOSITORY) else path
 
 
 def install(
@@ -251,7 +284,7 @@ def describe_holder(text: str) -> str:
 
 
 def _script(script: str, names: Iterable[str]) -> str:
-    return f"set -- {' '.join(map(quote, names))}\n{_APT}{script}"
+    return f"set -- {' '.join(map(quote, names))}\nrepository={REPOSITORY}\n{_APT}{script}"
 
 
 def _explain(name: str, names: tuple[str, ...], result: Result) -> NotInstallable:

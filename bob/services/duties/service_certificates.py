@@ -28,7 +28,7 @@ def basis(view: ClusterView) -> str:
     """A digest of all that certificates depend on, and of the week."""
     addresses = sorted(view.cluster.addresses(NetworkName.MGMT).values())
     names = [view.generations.get(name) for name in (KEEPALIVED, KEYSTONE)]
-    text = repr((addresses, names, view.now // CHECK_SECONDS))
+    text = repr((addresses, names, view.routines.get("ca"), view.now // CHECK_SECONDS))
     return hashlib.sha256(text.encode()).hexdigest()[:DIGEST_LENGTH]
 
 

@@ -14,6 +14,7 @@ from bob.clients.consul import Consul, KvEntry
 from bob.errors import Temporary
 from bob.keys import CA_CERTIFICATES, CA_KEYS
 from bob.operations.step import LeaderContext
+from bob.provision.ca_bundles import split
 from bob.provision.certificates import (
     LEAF_LIFE,
     KeyPair,
@@ -35,7 +36,7 @@ from inventory import NetworkName
 def provide_certificates(context: LeaderContext, service: Service, *, rotate: bool = False) -> None:
     """Issue those that are missing, near their end, or lack a name.
 
-    `rotate`: the public one is replaced in any case.
+    With `rotate`, all are replaced.
     """
     if not service.certificates:
         return
@@ -47,8 +48,8 @@ def provide_certificates(context: LeaderContext, service: Service, *, rotate: bo
         ca = ensure_ca(context.consul, context.records, wanted.ca, now)
         request = _request(context, service, wanted)
         known = KeyPair.from_bundle(found.items.get(item, "") if found else "")
-        if (rotate and public) or renewal_reason(known, ca, request, now):
-            life = LEAF_LIFE if public else end_of(ca.certificate) - now
+        if rotate or renewal_reason(known, ca, request, now):
+            life = LEAF_LIFE if public else end_of(split(ca.certificate)[0]) - now
             issued[item] = issue(ca, request, now, life).bundle()
     if issued:
         keep_items(variables, own(service.name), issued)
@@ -61,7 +62,7 @@ def ca_name(name: str, cluster: str) -> str:
 
 
 def ensure_ca(consul: Consul, records: ClusterRecords, name: str, now: datetime) -> KeyPair:
-    """A CA, created at its first use and never replaced."""
+    """Return a CA, which is created at its first use, and publish its certificate."""
 
     def kept(entry: KvEntry | None) -> bytes | str:
         if entry:
@@ -69,13 +70,16 @@ def ensure_ca(consul: Consul, records: ClusterRecords, name: str, now: datetime)
         cluster = records.cluster().name if name == PUBLIC_CA else ""
         return create_authority(ca_name(name, cluster), now).bundle()
 
+    def stored() -> KeyPair:
+        entry = consul.kv.get(CA_KEYS + name, consistent=True)
+        if entry is None:
+            raise Temporary(f"{CA_KEYS}{name} was deleted just now")
+        return KeyPair.from_bundle(entry.value.decode())
+
     records.change(CA_KEYS + name, kept)
-    entry = consul.kv.get(CA_KEYS + name, consistent=True)
-    if entry is None:
-        raise Temporary(f"{CA_KEYS}{name} was deleted just now")
-    pair = KeyPair.from_bundle(entry.value.decode())
-    records.put(CA_CERTIFICATES + name, pair.certificate)
-    return pair
+    # Read within the compare-and-set, so that a concurrent rotation is not overwritten.
+    records.change(CA_CERTIFICATES + name, lambda _: stored().certificate)
+    return stored()
 
 
 def _request(context: LeaderContext, service: Service, wanted: Certificate) -> LeafRequest:

@@ -12,13 +12,14 @@ import base64
 import hashlib
 import re
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from importlib import import_module
 from importlib.metadata import Distribution, PackageNotFoundError, distribution, distributions
 from pathlib import Path, PurePosixPath
 
+from bob import paths
 from bob.errors import Permanent
 from bob.toolchain.children import ChildFailed, Children
 
@@ -32,6 +33,7 @@ NOT_ON_NODES = (
     "bob/backups/files.py",
     "bob/backups/offsite.py",
     "bob/backups/recovery.py",
+    "bob/bootstrap",
     "bob/commands",
     "bob/console.py",
     "bob/discovery/cabling.py",
@@ -42,6 +44,7 @@ NOT_ON_NODES = (
     "bob/discovery/zones.py",
     "bob/diskimages",
     "bob/environments/workstation.py",
+    "bob/offline",
     "bob/sandbox",
     "bob/support",
     "bob/toolchain/bundle/requirements.lock",
@@ -84,8 +87,8 @@ REQUIREMENT = re.compile(r"^(?P<name>[a-z0-9-]+)==\S+(?: \\\n +--hash=\S+)+", re
 LOCKED = re.compile(r"^([a-z0-9-]+)==(\S+).*\n((?: .*\n)*)", re.MULTILINE)
 VIA = re.compile(r"# (?:via)? +([a-z0-9-]+)$", re.MULTILINE)
 CURE = (
-    "Give pip access to a package index (https_proxy, PIP_INDEX_URL), or install Bob's Debian "
-    "package on a machine with the hosts' Python version and architecture."
+    "Give pip access to a package index (https_proxy, PIP_INDEX_URL), or use an offline bundle "
+    "(bob bundle)."
 )
 
 
@@ -203,13 +206,38 @@ def downloaded(work: Path) -> Iterable[Distribution]:
 
 
 def download(work: Path, pinned: Iterable[str], python: str, machine: str) -> list[Entry]:
-    """Fetch the libraries below `work`, verified against their pins. Raises `Permanent`."""
-    wanted, site = work / "wanted.txt", work / "site"
+    """Install the libraries below `work`, verified against their pins. Raises `Permanent`.
+
+    They come from an offline bundle if one has them, otherwise from pip's index.
+    """
+    pinned, site = list(pinned), work / "site"
+    places = (each / wheels_place(pinned, python, machine) for each in paths.bundles())
+    links = [f"--find-links={each}" for each in places if each.is_dir()]
+    source = ["--no-index", *links] if links else []
+    _pip(["install", "--no-compile", f"--target={site}", *source], work, pinned, python, machine)
+    files = (file for file in site.rglob("*") if file.is_file())
+    entries = (Entry(file.relative_to(site).as_posix(), file, "") for file in files)
+    return [entry for entry in entries if is_used(entry.place)]
+
+
+def wheels_place(pinned: Iterable[str], python: str, machine: str) -> str:
+    """Return the directory of these libraries' wheels within an offline bundle."""
+    return f"wheels/{python}-{machine}-{digest_of(pinned)[:16]}"
+
+
+def download_wheels(work: Path, pinned: Sequence[str], python: str, machine: str) -> None:
+    """Download the wheels to their `wheels_place` below `work`. Raises `Permanent`."""
+    target = work / wheels_place(pinned, python, machine)
+    _pip(["download", f"--dest={target}"], work, pinned, python, machine)
+
+
+def _pip(words: list[str], work: Path, pinned: Iterable[str], python: str, machine: str) -> None:
+    wanted = work / "wanted.txt"
     wanted.write_text("\n".join(pinned) + "\n")
     command: list[str | Path] = [
-        sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check",
-        "--no-deps", "--no-compile", "--only-binary=:all:", "--require-hashes",
-        "--target", site, "--implementation", "cp", "--python-version", python,
+        sys.executable, "-m", "pip", *words, "--quiet", "--disable-pip-version-check",
+        "--no-deps", "--only-binary=:all:", "--require-hashes",
+        "--implementation", "cp", "--python-version", python,
         *(f"--platform={glibc}_{machine}" for glibc in GLIBC),
         "--requirement", wanted,
     ]  # fmt: skip
@@ -219,6 +247,3 @@ def download(work: Path, pinned: Iterable[str], python: str, machine: str) -> li
         raise Permanent(
             f"cannot download Bob's libraries for Python {python} on {machine}: {error}", cure=CURE
         ) from error
-    files = (file for file in site.rglob("*") if file.is_file())
-    entries = (Entry(file.relative_to(site).as_posix(), file, "") for file in files)
-    return [entry for entry in entries if is_used(entry.place)]

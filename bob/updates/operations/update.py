@@ -1,11 +1,14 @@
-"""Updates the `hosts` one at a time. With `until`, none is begun after that time."""
+"""Updates the `hosts` one at a time. With `until`, none is begun after that time.
+
+With `debian`, they are upgraded to that release.
+"""
 
 from __future__ import annotations
 
 import time
 from collections.abc import Iterable
 
-from bob.errors import DeadlinePassed, Temporary
+from bob.errors import DeadlinePassed, Permanent, Temporary
 from bob.members.operations.maintain import KIND as MAINTAIN
 from bob.operations.kind import SafetyCheck
 from bob.operations.once import Once, note, recall, run_task
@@ -92,7 +95,9 @@ class UpdateHost(Once):
     ) -> Pending:
         context.say(f"upgrading the packages of {self._host}")
         args = {"upgrade": True, "tidy": True, "drained": drained, "harmless": harmless}
-        found = run_task(context, self._host, sensing.TASK, APT_SECONDS, **args)
+        found = run_task(
+            context, self._host, sensing.TASK, APT_SECONDS, **args | sensing.release(context)
+        )
         return sensing.record(context, self._host, Pending.model_validate(found))
 
     def _obstacle(self, context: OperationContext) -> str:
@@ -105,6 +110,11 @@ class UpdateHost(Once):
         return "; ".join(f"{g.reason} (--accept {g.name})" for g in guards if g.name not in passed)
 
     def _skip(self, context: OperationContext, reason: str) -> None:
+        if sensing.release(context):  # Ceph needs its monitors upgraded before the other hosts
+            raise Permanent(
+                f"{self._host} cannot be upgraded: {reason}",
+                cure="Remove the obstacle, then run the command again.",
+            )
         context.say(f"skipping {self._host}: {reason}")
         note(context, "skipped", (recall(context, "skipped") or {}) | {self._host: reason})
 

@@ -5,6 +5,7 @@ put back has to learn them, and must not let former ones in again. It learns the
 network is put back: a compute node that can renew its lease on none of them kills its VMs.
 
 A restore does not roll back disks, so the records of Ceph and of database backups stay, too.
+Neither does it bring back CAs that were rotated out.
 
 before-restore.json    in the cluster's folder while a restore is not through: what the agents have
 """
@@ -17,9 +18,22 @@ from http import HTTPStatus
 from bob.clients.consul import Acl, Consul, KvEntry, Token
 from bob.clients.http import Refused
 from bob.errors import Permanent, Temporary, UsageError
-from bob.keys import BACKUPS, CEPH_KEYS, CLUSTER_KEY, SECRETS_KEY, STORAGE, STORAGE_REPORT_KEY
+from bob.keys import (
+    AGENT_CAS,
+    BACKUPS,
+    CA_CERTIFICATES,
+    CA_KEYS,
+    CA_ROTATION_KEY,
+    CEPH_KEYS,
+    CLUSTER_KEY,
+    NEXT_CAS,
+    SECRETS_KEY,
+    STORAGE,
+    STORAGE_REPORT_KEY,
+)
 from bob.paths import read_private
-from bob.provision.access import consul_access
+from bob.provision.access import consul_access, workload_access
+from bob.provision.certificates import KeyPair
 from bob.provision.renewing import outdated_accessors
 from bob.provision.secrets import Secrets, dump, parse
 from bob.state.backups import Backups
@@ -50,7 +64,8 @@ def before(context: Context, last_index: int) -> tuple[Cluster, Secrets, bytes]:
     }
     kv = context.management().kv
     entries = {key: kv.get(key) for key in found}
-    for record in _records_of_disks(context.management()):
+    management = context.management()
+    for record in (*_records_of_disks(management), *_records_of_cas(management)):
         entries[record.key], found[record.key] = record, record.value.decode()
     try:
         kept = json.loads(read_private(path) or b"{}")
@@ -83,8 +98,16 @@ def _records_of_disks(consul: Consul) -> list[KvEntry]:
     return found
 
 
+def _records_of_cas(consul: Consul) -> list[KvEntry]:
+    """List the CAs to keep. A reinstalled cluster takes the services' CAs from the backup."""
+    prefixes = [*AGENT_CAS.values()]
+    if consul.kv.get(CA_ROTATION_KEY):
+        prefixes += [CA_KEYS, CA_CERTIFICATES, NEXT_CAS, CA_ROTATION_KEY]
+    return [entry for prefix in prefixes for entry in consul.kv.list(prefix)]
+
+
 def keep_records(context: Context, document: bytes) -> None:
-    """Write back the records of disks that `before` has kept. Safe to repeat."""
+    """Write back the records of disks and CAs that `before` has kept. Safe to repeat."""
     records = {
         key: kept["content"]
         for key, kept in json.loads(document).items()
@@ -95,6 +118,9 @@ def keep_records(context: Context, document: bytes) -> None:
         try:
             for key, content in records.items():
                 context.management().kv.put(key, content)
+            if bundle := records.get(f"{AGENT_CAS['nomad']}.pem"):
+                workloads = workload_access(KeyPair(bundle.encode(), b""))
+                context.management().acl.ensure_auth_method(workloads.auth_method)
         except Temporary:
             return False
         return True

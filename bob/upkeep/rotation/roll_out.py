@@ -27,17 +27,17 @@ class RollOut(Rolling):
         context.say(f"restarting the agents of {', '.join(names)}")
         if view.specs[names[0]].role == SERVER:
             limit = Deadline(NODE_SECONDS, deadline.clock)
-            configure(context, names[0], view.servers, STEP, limit)
+            configure(context, names[0], view.servers, self.task, limit)
             return
         cluster, seen = context.records.cluster(), context.view()
         units = [*(agent.unit for agent in consul_agents(cluster)), NOMAD_UNIT]
         for name in names:
             files = wanted_files(context.consul, context.records, name, view.servers)
             args = daemons(cluster, name, view.servers, units) | {"unheard": unheard(seen, name)}
-            context.tasks.start(name, STEP, TASK, args, encode_files(files))
+            context.tasks.start(name, self.task, TASK, args, encode_files(files))
         for name in names:
             self.await_client(context, name, Deadline(NODE_SECONDS, deadline.clock))
 
     def await_client(self, context: OperationContext, name: str, deadline: Deadline) -> None:
         """Wait until a client has them. Raises like `Tasks.wait`."""
-        context.tasks.wait(name, STEP, deadline)
+        context.tasks.wait(name, self.task, deadline)

@@ -8,8 +8,10 @@ from pathlib import Path
 import pytest
 
 from bob.sandbox.equipment import Equipment
+from tests.lab import ssh_guest
 from tests.lab.capture import capturing
 from tests.lab.clouds import Cloud, given, of_bare_hosts
+from tests.lab.everyday import removing_new_vms
 from tests.lab.harness import Lab
 from tests.lab.sandboxes import sandboxes
 
@@ -35,3 +37,11 @@ def cloud(
             made = of_bare_hosts(lab, home, https_only=True)
         made.bob("config", "set", "haproxy", "plain_http=true", "--yes")
         yield made
+
+
+@pytest.fixture
+def small_vm(cloud, key, tmp_path):
+    """A VM with SSH, named `small`."""
+    ssh_guest.add(cloud, tmp_path)
+    with removing_new_vms(cloud):
+        yield cloud.asked("launch", "small", "--key", key, *ssh_guest.SIZE)["machines"][0]

@@ -3,24 +3,19 @@
 from __future__ import annotations
 
 import base64
-import http.client
 import json
 import os
 import re
 import shlex
-import socket
-import ssl
 import subprocess
 from collections.abc import Callable, Iterator
-from contextlib import closing
 from pathlib import Path
 from typing import Any, NamedTuple
-from urllib.parse import parse_qs, urlsplit
 
 import pytest
 import requests
 
-from tests.lab import capture
+from tests.lab import capture, vnc
 from tests.lab.clouds import BUILD_SECONDS, Cloud, said
 from tests.lab.end_state import nomad, secrets
 from tests.lab.harness import LONG, await_true
@@ -234,28 +229,7 @@ def test_vnc_wants_a_certificate_even_from_a_node(cloud: Cloud, guest: dict) -> 
 
 
 def test_the_console_opens_over_https(cloud: Cloud, guest: dict) -> None:
-    url = urlsplit(cloud.bob("vm", "console", guest["name"], "--web").replace("\n", ""))
-    trust = ssl.create_default_context(cafile=cloud.environment()["OS_CACERT"])
-    assert (url.scheme, url.hostname) == ("https", cloud.shared)
-    with closing(http.client.HTTPSConnection(url.netloc, context=trust, timeout=LONG)) as page:
-        page.request("GET", url.path)
-        assert b"noVNC" in page.getresponse().read()
-    request = (
-        f"GET /{parse_qs(url.query)['path'][0]} HTTP/1.1\r\nHost: {url.netloc}\r\n"
-        f"Origin: https://{url.netloc}\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"
-        "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\nSec-WebSocket-Version: 13\r\n"
-        "Sec-WebSocket-Protocol: binary\r\n\r\n"
-    )
-    plain = socket.create_connection((url.hostname, 443), LONG)
-    with trust.wrap_socket(plain, server_hostname=url.hostname) as way:
-        way.sendall(request.encode())
-        answer = b""
-        while b"RFB 003.008" not in answer:
-            more = way.recv(4096)
-            assert more, answer
-            answer += more
-        way.sendall(b"\x82\x8c\0\0\0\0RFB 003.008\n")
-        assert way.recv(9) == b"\x82\x02\x01\x01", "the proxy has logged in to QEMU"
+    vnc.assert_opens(cloud, guest["name"])
 
 
 def test_horizon_logs_in_with_secure_cookies(cloud: Cloud, guest: dict) -> None:

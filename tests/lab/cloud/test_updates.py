@@ -7,11 +7,11 @@ import time
 import pytest
 import yaml
 
-from bob.keys import HA_HISTORY, HA_PAUSE_KEY
+from bob.keys import HA_PAUSE_KEY
 from tests.lab import day_two
 from tests.lab.clouds import BUILD_SECONDS
 from tests.lab.end_state import consul
-from tests.lab.everyday import MARKS, inside, removing_new_vms, tiny
+from tests.lab.everyday import MARKS, fencings, inside, removing_new_vms, tiny
 from tests.lab.harness import LONG, power
 from tests.lab.upgrade_cloud.probes import watching
 
@@ -26,10 +26,6 @@ LAST_STOP = "sudo journalctl -b -1 -o cat | grep -c -E '^(Reached target powerof
 def guest(cloud, key):
     yield cloud.launch(key, "guest")
     cloud.bob("vm", "rm", "guest", "--yes")
-
-
-def fencings(cloud):
-    return [e.key for e in consul(cloud.lab).kv.list(HA_HISTORY) if e.json()["stage"] == "fencing"]
 
 
 def test_all_hosts_reboot_for_an_update_while_a_vm_answers(cloud, guest):

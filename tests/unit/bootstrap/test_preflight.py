@@ -25,7 +25,7 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """What was asked for at length."""
     calls: list[str] = []
 
-    def packages(_: object, facts: dict[str, Any], claim: str) -> Any:
+    def packages(_: object, facts: dict[str, Any], claim: str, bundle: None) -> Any:
         calls.append("packages")
         return dict(facts), [], {"n1": Offer(("curl",), ("mirror",), 1000)}
 

@@ -1,0 +1,1 @@
+"""Replaces all of a cluster's CAs while it runs."""

@@ -1,0 +1,79 @@
+"""Has the services take up the current CAs: the load balancer reloads, the others restart."""
+
+from __future__ import annotations
+
+import json
+import ssl
+
+from bob.keys import CA_CERTIFICATES
+from bob.operations.once import note, recall
+from bob.operations.step import OperationContext, Phase
+from bob.provision.certificates import KeyPair
+from bob.services.catalogue import own_catalogue
+from bob.services.catalogue.render import certificate_item, own
+from bob.services.specs import ServiceSpec, read_spec, read_specs
+from bob.services.steps import RunJobs, Settle, catalogue_in
+from bob.services.tls.endpoint import HAPROXY, listeners
+from bob.services.tls.issuing import provide_certificates
+from bob.waiting import Deadline, wait_for
+
+RELOAD_SECONDS = 600.0  # Nomad renders the load balancer's certificates within two minutes
+HANDSHAKE_SECONDS = 10.0
+
+
+def to_restart(context: OperationContext) -> list[str]:
+    """List the running services that have a certificate or trust a CA, dependencies first."""
+    catalogue, deployed = catalogue_in(context, own_catalogue()), read_specs(context.consul)
+    names = []
+    for service in catalogue.in_order(*sorted(deployed.keys() & {*catalogue.names()})):
+        job = context.nomad.jobs.get(service.name)
+        if service.name == HAPROXY or job is None or job["Stop"]:
+            continue
+        if service.certificates or CA_CERTIFICATES in json.dumps(job):
+            names.append(service.name)
+    return names
+
+
+def restart(context: OperationContext, name: str, stage: str) -> None:
+    """Restart a service's instances in turn, once in a stage. Its configuration stays."""
+    if (known := read_spec(context.consul, name)) is None:
+        return
+    if (restarts := recall(context, f"{stage}-service-{name}")) is None:
+        note(context, f"{stage}-service-{name}", restarts := known.restarts + 1)
+
+    def specs(_: OperationContext) -> dict[str, ServiceSpec]:
+        return {name: known.spec.model_copy(update={"restarts": restarts})}
+
+    steps = Phase("", "", RunJobs(own_catalogue(), specs), Settle(specs))
+    steps.apply(context, Deadline(0, context.clock))
+
+
+def reload_balancer(context: OperationContext) -> None:
+    """Give the load balancer new certificates. Nomad renders them no earlier than the CA, so an
+    instance that serves them has loaded the CA too."""
+    if listeners(context.consul).https_port:
+        provide_certificates(context, own_catalogue().service(HAPROXY), rotate=True)
+
+
+def await_balancer(context: OperationContext) -> None:
+    """Wait until every instance serves its stored certificate. Raises `DeadlinePassed`."""
+    variable = context.nomad.variables.get(own(HAPROXY))
+    if variable is None or not listeners(context.consul).https_port:
+        return
+    wanted = KeyPair.from_bundle(variable.items[certificate_item("server")]).certificate.decode()
+    port = int(own_catalogue().service(HAPROXY).ports["internal"])
+
+    def serves(address: str) -> bool:
+        try:
+            return ssl.get_server_certificate((address, port), timeout=HANDSHAKE_SECONDS) == wanted
+        except OSError:
+            return False
+
+    context.say("waiting for the load balancer to reload")
+    wait_for(
+        lambda: all(serves(each.address) for each in context.consul.catalog.service(HAPROXY)),
+        what="the load balancer's new certificate",
+        deadline=Deadline(RELOAD_SECONDS, context.clock),
+        interval=2.0,
+        cure=f"See why it does not reload: bob service logs {HAPROXY}",
+    )

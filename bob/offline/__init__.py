@@ -1,0 +1,1 @@
+"""Offline bundles: one archive with all that an installation would otherwise download."""
