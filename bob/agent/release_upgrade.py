@@ -54,21 +54,25 @@ def _sources(work: Work) -> list[Path]:
 
 
 def _upgrade(work: Work, target: Debian) -> tuple[str, ...]:
-    """Return apt's arguments. Docker's own packages conflict with Debian's docker-cli."""
+    """Return apt's arguments. Docker's own packages conflict with Debian's docker-cli.
+
+    Recommended packages stay on: Debian 13 brings systemd-cryptsetup that way.
+    """
     status = call(work, "dpkg-query", "--status", "docker.io", check=False)
     return (
         "dist-upgrade",
         "--fix-broken",
-        "--no-install-recommends",
         *(target.split_off if "Status: install" in status else ()),
     )
 
 
 def _simulate(work: Work, target: Debian) -> Pending:
     """Plan the upgrade with a copy of the sources. Raises `Permanent` if it would do harm."""
-    with TemporaryDirectory(dir=work.machine.path(BOB_DATA_DIR)) as private:
-        for name in ("sources", "lists/partial"):
-            Path(private, name).mkdir(parents=True)
+    with TemporaryDirectory(dir=work.machine.path("/var/cache")) as private:
+        Path(private, "sources").mkdir(mode=0o700)  # they may hold a mirror's password
+        Path(private, "lists/partial").mkdir(parents=True)
+        for each in (Path(private), Path(private, "lists")):
+            each.chmod(0o755)  # or apt would download as root
         for number, file in enumerate(_sources(work)):
             copy = Path(private, "sources", f"{number:03}{file.suffix}")
             copy.write_text(release.with_release(file.read_text(), target))

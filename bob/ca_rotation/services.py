@@ -18,6 +18,7 @@ from bob.services.tls.issuing import provide_certificates
 from bob.waiting import Deadline, wait_for
 
 RELOAD_SECONDS = 600.0  # Nomad renders the load balancer's certificates within two minutes
+HEAL_SECONDS = 900.0  # the robot restarts a hung instance after five minutes
 HANDSHAKE_SECONDS = 10.0
 
 
@@ -39,6 +40,7 @@ def restart(context: OperationContext, name: str, stage: str) -> None:
     if (known := read_spec(context.consul, name)) is None:
         return
     if (restarts := recall(context, f"{stage}-service-{name}")) is None:
+        _await_redundancy(context, name)
         note(context, f"{stage}-service-{name}", restarts := known.restarts + 1)
 
     def specs(_: OperationContext) -> dict[str, ServiceSpec]:
@@ -46,6 +48,24 @@ def restart(context: OperationContext, name: str, stage: str) -> None:
 
     steps = Phase("", "", RunJobs(own_catalogue(), specs), Settle(specs))
     steps.apply(context, Deadline(0, context.clock))
+
+
+def _await_redundancy(context: OperationContext, name: str) -> None:
+    """Wait until no instance fails a check: Nomad might stop the only healthy one first."""
+
+    def healthy() -> bool:
+        failing = [each.node for each in context.view().failing if each.service_name == name]
+        if failing:
+            context.say(f"waiting: {name} is not healthy on {failing[0]}")
+        return not failing
+
+    wait_for(
+        healthy,
+        what=f"every instance of {name} healthy",
+        deadline=Deadline(HEAL_SECONDS, context.clock),
+        interval=3.0,
+        cure="See bob doctor, then run: bob rotate ca",
+    )
 
 
 def reload_balancer(context: OperationContext) -> None:

@@ -26,7 +26,7 @@ pytestmark = [
 @pytest.fixture(scope="module")
 def lab(sandbox_factory):
     """The workstation has an empty cache, and a proxy that refuses every connection."""
-    sandbox = sandbox_factory("offline", 2, Equipment(bare=True, debian="trixie", one_nic=True))
+    sandbox = sandbox_factory("offline", 3, Equipment(bare=True, debian="trixie", one_nic=True))
     layout = sandbox.layout
     os.kill(helper.pid(layout.mirror / "pid", layout.mirror_address), signal.SIGKILL)
     with socket.socket() as closed:

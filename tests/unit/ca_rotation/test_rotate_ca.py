@@ -7,15 +7,16 @@ from unittest.mock import Mock
 
 import pytest
 
-from bob.ca_rotation import records, stage
+from bob.ca_rotation import records, services, stage
 from bob.ca_rotation.operations.rotate_ca import KIND
-from bob.errors import BobError, PreflightRefused
+from bob.errors import BobError, DeadlinePassed, PreflightRefused
 from bob.keys import AGENT_CAS, HA_NOVA_LOGIN_KEY, NEXT_CAS
 from bob.members.servers import configure
 from bob.operations.record import Request
 from bob.operations.step import records_of
 from bob.provision.ca_bundles import split
 from bob.provision.certificates import load_or_create_authorities
+from bob.services.specs import RecordedSpec, read_spec, write_spec
 from bob.services.tls.endpoint import ca_certificate
 from bob.services.tls.issuing import ensure_ca
 from bob.state import operator_cas
@@ -121,3 +122,12 @@ def test_outside_clients_get_their_chance_first():
     cases = (ALL, serving), (PREPARE, serving), (ALL, prepared), (ALL, view())
     assert [len([*KIND.guards(*case)]) for case in cases] == [1, 0, 0, 0]
     assert (bool(KIND.done(PREPARE, prepared)), KIND.done(ALL, prepared)) == (True, "")
+
+
+def test_a_service_with_a_failing_instance_is_not_restarted(world):
+    write_spec(ClusterRecords(world.consul), "nova", RecordedSpec(count=2))
+    degraded = replace(world.view(), failing=(Mock(node="n1", service_name="nova"),))
+    context = replace(world.context(ALL, "op1"), look=lambda *_: degraded)
+    with pytest.raises(DeadlinePassed, match="nova healthy"):
+        services.restart(context, "nova", "trust")
+    assert read_spec(world.consul, "nova").restarts == 0

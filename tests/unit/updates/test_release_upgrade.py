@@ -35,7 +35,13 @@ def test_servers_come_first_and_there_is_no_way_back():
 
 @pytest.fixture
 def host(tmp_path, monkeypatch):
-    for each in ("etc/apt", "run", "usr", release_upgrade.BOB_DATA_DIR.relative_to("/")):
+    for each in (
+        "etc/apt",
+        "run",
+        "usr",
+        "var/cache",
+        release_upgrade.BOB_DATA_DIR.relative_to("/"),
+    ):
         (tmp_path / each).mkdir(parents=True)
     (version := tmp_path / "etc/os-release").write_text('VERSION_ID="12"')
     made = SimpleNamespace(sources=tmp_path / "etc/apt/sources.list", plan=PLAN, fails=False)
