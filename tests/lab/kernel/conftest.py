@@ -1,13 +1,9 @@
 import pytest
 
 from bob.toolchain import bundle
-from tests.lab.kernel.host import KernelHost, system
+from tests.lab.kernel.host import SERVER, KernelHost, system
 from tests.scripts import install
 
-SERVER = (
-    "linux-image-amd64", "linux-sysctl-defaults", "apparmor", "chrony", "dhcpcd-base",
-    "libvirt-daemon-system", "libvirt-clients",
-)  # fmt: skip
 DEVICES = (
     "-cpu", "max", "-device", "i6300esb", "-action", "watchdog=poweroff",
     "-device", "ipmi-bmc-sim,id=bmc,guid=a1234567-89ab-cdef-a123-45678000b001",

@@ -20,6 +20,10 @@ from bob.waiting import wait_for
 from tests.lab.nova.nova_layers import installed
 
 PACKAGES = ("linux-image-amd64", "lvm2", "multipath-tools")
+SERVER = (
+    "linux-image-amd64", "linux-sysctl-defaults", "apparmor", "chrony", "dhcpcd-base", "e2fsprogs",
+    "libvirt-daemon-system", "libvirt-clients", "swtpm-tools", *NAMES,
+)  # fmt: skip
 BOOT_SECONDS = 600.0
 # Runs in a mount namespace of its own. The image is made for containers, which have no udev.
 ASSEMBLE = """\
@@ -83,20 +87,21 @@ class KernelHost:
             source = f"file.driver=blkdebug,file.image.filename={file},{errors},rerror=report"
         return ["-drive", f"if=none,id={path or name},driver=raw,{source}"]
 
-    def boot(self, *devices: str) -> None:
-        """Power on with these words of QEMU, and wait for SSH and udev."""
+    def boot(self, *devices: str, kernel: str = "") -> None:
+        """Power on with these words for QEMU and the kernel, and wait for SSH and udev."""
         self.power_off()
         disk = self.directory / "system.qcow2"
         if not disk.exists():
             backing = ("-F", "raw", "-b", str(self.base / "system.raw"))
-            run("qemu-img", "create", "-q", "-f", "qcow2", *backing, str(disk))
+            run("qemu-img", "create", "-q", "-f", "qcow2", *backing, str(disk), "30G")
         with socket.create_server(("127.0.0.1", 0)) as free:
             self.port = free.getsockname()[1]
         self.process = subprocess.Popen([
             "qemu-system-x86_64", "-accel", "tcg", "-m", "1536", "-nodefaults", "-display", "none",
             "-serial", f"file:{self.directory / 'console'}",
             "-kernel", self.base / "kernel", "-initrd", self.base / "initrd",
-            "-append", "root=LABEL=system rw console=ttyS0 quiet mitigations=off net.ifnames=0",
+            "-append",
+            f"root=LABEL=system rw console=ttyS0 quiet mitigations=off net.ifnames=0 {kernel}",
             "-drive", f"if=none,id=system,file={disk}", "-device", "virtio-blk-pci,drive=system",
             "-netdev", f"user,id=net,restrict=on,hostfwd=tcp:127.0.0.1:{self.port}-:22",
             "-device", "virtio-net-pci,netdev=net,romfile=", "-device", "virtio-rng-pci", *devices,
