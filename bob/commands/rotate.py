@@ -32,7 +32,7 @@ def rotate(
         bool, typer.Option("--prepare", help="With ca: create and trust new CAs, but use the old.")
     ] = False,
 ) -> None:
-    """Rotate gossip keys, certificates, tokens or the CAs without downtime."""
+    """Rotate gossip keys, certificates, tokens or the CAs of a running cluster."""
     from bob.state.operator_refresh import refresh
     from bob.upkeep.rotation.tokens import take_old_away
 
