@@ -97,6 +97,8 @@ class Http:
         self.library: Any = None  # endpoints of a library that send their requests here
         self.before_write: Callable[[], object] = lambda: None
         """Is called before each request that may change something; what it raises stops it."""
+        self.refused_early: Callable[[Http, str, Refused], bool] = lambda *_: False
+        """Whether a refusal came from a starting server. With `patience`, it is then retried."""
 
     @property
     def address(self) -> str:
@@ -134,6 +136,10 @@ class Http:
                 # A server may hold a read until there is a leader, for longer than we ask it.
                 held = error.sent and method in SAFE_METHODS
                 if not (unsent or held) or limit.passed():
+                    raise
+            except Refused as error:
+                may_repeat = not (hasattr(body, "read") or limit.passed())
+                if not (may_repeat and self.refused_early(self, path, error)):
                     raise
             sleep(LEADER_SECONDS)
 

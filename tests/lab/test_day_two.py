@@ -149,7 +149,8 @@ def test_shutdown_and_startup_while_the_robot_is_paused(lab):
     lab.bob("shutdown", "--yes")
     day_two.await_off(lab)
     lab.bob("startup")
-    lab.bob("resume")
+    await_true(consul(lab).leader, what="a Consul leader", deadline=LONG)
+    assert "The robot resumed" in lab.bob("resume").stdout
     lab.sound()
     day_two.await_idle(lab)
 

@@ -9,6 +9,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from bob.clients.api import Api
+from bob.clients.consul.dialect import ACL_NOT_FOUND
 from bob.clients.consul.kv import (
     Indexed,
     Kv,
@@ -36,7 +37,7 @@ from bob.clients.consul.state import (
     UserEvent,
     failed_everywhere,
 )
-from bob.clients.http import Http
+from bob.clients.http import Http, Refused
 
 if TYPE_CHECKING:
     from bob.clients.consul.acl import (
@@ -82,6 +83,8 @@ __all__ = [
     "failed_everywhere",
 ]
 
+# Unlike most endpoints, this one checks the token only after the leader has caught up.
+BARRIER = "/v1/catalog/nodes?consistent&node-meta=none:none"
 RIGHTS = frozenset({"Acl", "AuthMethod", "BindingRule", "Policy", "Role", "Token", "TokenInfo"})
 
 
@@ -91,6 +94,17 @@ def __getattr__(name: str) -> Any:
     from bob.clients.consul import acl
 
     return getattr(acl, name)
+
+
+def _refused_early(http: Http, path: str, refusal: Refused) -> bool:
+    """Whether a valid token was rejected because the server was still replaying its Raft log."""
+    if ACL_NOT_FOUND not in refusal.message or path.startswith(("/v1/acl/", BARRIER)):
+        return False
+    try:
+        http.request("GET", BARRIER)
+    except Refused:
+        return False
+    return True
 
 
 class Consul(Api):
@@ -106,6 +120,7 @@ class Consul(Api):
         self.kv = Kv(http)
         self.session = Session(http)
         self.operator = Operator(http)
+        http.refused_early = _refused_early
 
     @cached_property
     def acl(self) -> Acl:

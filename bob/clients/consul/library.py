@@ -94,6 +94,9 @@ class Transport:
         data: str | bytes | None = None,
     ) -> Any:
         sent = dict(params or ()) | ({"stale": ""} if self._stale else {})
+        if self._http.patience and method == "GET" and path.startswith("/v1/kv/"):
+            # A command acts on a single read, so it waits until a new leader has replayed its log.
+            sent |= {} if "stale" in sent else {"consistent": ""}
         patience = self._patience
         if "index" in sent:
             patience += float(str(sent["wait"]).removesuffix("ms")) / 1000 * (1 + JITTER)

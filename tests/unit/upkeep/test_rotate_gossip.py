@@ -268,7 +268,7 @@ def test_a_lost_packet_does_not_end_a_request_to_many_members() -> None:
         asked.append(options)
         return Answer("n1", 200, b"{}", 0)
 
-    http: Any = SimpleNamespace(request=request)
+    http: Any = SimpleNamespace(request=request, patience=0.0)
     for ring in (ConsulKeyring(http), NomadKeyring(http)):
         ring.use("key")
     assert all(options["wait"] > 9.6 for options in asked)  # Serf's patience with 100 to 999
