@@ -30,7 +30,7 @@ RECORD = "bundle"  # in a cluster's directory: the name of its bundle in the cac
 
 
 def unpack(file: Path) -> Path:
-    """Verify and unpack a bundle, unless the cache has it. Raises `UsageError`."""
+    """Verify a bundle, and unpack it unless the cache has it. Raises `UsageError`."""
     manifest = archive.manifest_of(file)
     if manifest.machine != platform.machine():
         raise UsageError(
@@ -51,6 +51,7 @@ def unpack(file: Path) -> Path:
 
     target = paths.bundles_dir() / f"{manifest.created}-{manifest.digest[:16]}"
     if target.is_dir():
+        archive.verify(file)
         check(target)
     return build_once(target, extract, lambda _: None)
 

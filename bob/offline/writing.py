@@ -49,7 +49,7 @@ def write(file: Path, request: Request, tools: Toolchain, say: Say) -> Manifest:
     """Write a bundle, and read it back. The file appears only when it is complete."""
     paths.bundles_dir().mkdir(parents=True, exist_ok=True)
     with TemporaryDirectory(dir=paths.bundles_dir()) as work:
-        files = {bundled.place(tool.name, tool.version): tool.path for tool in tools}
+        files = dict(bundled.files(tools, Path(work)))
         files.update(_downloads(request, Path(work), say))
         files.update(_images(request, say))
         say("writing the archive")

@@ -1,6 +1,7 @@
 """A bundle is used whole or not at all."""
 
 import platform
+import shutil
 
 import pytest
 
@@ -10,7 +11,9 @@ from bob.cloud import guest
 from bob.errors import UsageError
 from bob.offline import archive, debs, loading
 from bob.services.catalogue import own_catalogue
+from bob.toolchain import cache, resolve
 from bob.toolchain.cache import sha256_of
+from bob.toolchain.sources import bundled
 
 CONTENT = b"a disk " * 500
 
@@ -63,6 +66,27 @@ def test_a_changed_byte_is_refused(write):
     file = write()
     file.write_bytes(file.read_bytes().replace(b"a disk", b"a dish", 1))
     assert "the checksum of disks/debian13.qcow2 is wrong" in refused(file)
+
+
+def test_a_damaged_copy_of_a_cached_bundle_is_refused(write):
+    loading.unpack(file := write())
+    file.write_bytes(file.read_bytes().replace(b"a disk", b"a dish", 1))
+    with pytest.raises(UsageError, match="checksum"):
+        loading.unpack(file)
+
+
+@pytest.mark.parametrize(
+    ("pins", "taken"), [({}, True), ({"nomad": "a"}, True), ({"nomad": "b"}, False)]
+)
+def test_a_vendor_s_binary_has_to_match_the_pin(write, tmp_path, pins, taken):
+    (binary := tmp_path / "nomad").write_text("#!/bin/sh\necho Nomad v1.2.3\n")
+    binary.chmod(0o755)
+    tool = cache.install("nomad", tmp_path / "installed", binary, "1.2.3", "release", "a")
+    directory = loading.unpack(write())
+    for place, file in bundled.files([tool], tmp_path):
+        (directory / place).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(file, directory / place)
+    assert bool(resolve.status(versions={"nomad": "1.2.3"}, sha256=pins)["nomad"]) is taken
 
 
 @pytest.mark.parametrize(
