@@ -34,7 +34,8 @@ Login = Callable[[], Mapping[str, str]]
 TRIAL = "bob-trial"
 PREPARE_PAUSE = 3.0  # between two looks at a cloud that is starting
 REGISTER_SECONDS = 900.0
-IMAGE_SECONDS = 300.0  # for an upload that is under way when all the rest is ready
+# A build that is under way has to end first: a second one would delete its unfinished image.
+IMAGE_SECONDS = defaults.HOST_SECONDS + defaults.UPLOAD_SECONDS
 
 
 def prepare(context: Context, cloud: Cloud, say: Say) -> bool:

@@ -128,6 +128,8 @@ def run(context: Context, plan: CloudPlan, found: Found) -> str | None:
             beside.enter_context(preparing(context, partial(login, context)))
         if error := failure(attend(context, operation)):
             raise _explained(context, operation, error)
+        with console.err.status("finishing the image for VMs"):
+            beside.close()
     return operation
 
 
