@@ -21,7 +21,6 @@ from bob.clients.ssh import Fleet, Host, Login
 from bob.errors import BobError, PreflightRefused, UsageError
 from bob.operations.record import Request, StepState
 from bob.operations.step import OperationContext
-from bob.paths import read_private
 from bob.provision import agents, host_report
 from bob.provision.host import fitness, ports, setup
 from bob.provision.host.packages import install
@@ -31,7 +30,7 @@ from bob.provision.install import Binary
 from bob.provision.secrets import Secrets
 from bob.services.catalogue import build_image, own_catalogue
 from bob.services.deploy import intent
-from bob.state.operator_context import CLUSTER_ID_FILE
+from bob.state.operator_context import claim_of as claim_of
 from bob.state.view import JOINING, LEAVING, SERVER, ClusterView
 from inventory import Cluster, NetworkName, Node, Ssh
 from inventory.facts import BmcFact, Facts, NodeFact
@@ -300,17 +299,6 @@ class HostSurvey:
 
     report: host_report.HostReport
     host_key: str
-
-
-def claim_of(folder: Path, cluster: str) -> str:
-    """What hosts of the cluster hold in their claim file. Raises `UsageError`."""
-    content = read_private(folder / CLUSTER_ID_FILE)
-    if not content:
-        raise UsageError(
-            f"{folder / CLUSTER_ID_FILE} does not exist",
-            cure="Copy it from the workstation that ran bob init.",
-        )
-    return f"{cluster} {content.decode().strip()}"
 
 
 def look(

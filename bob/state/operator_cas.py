@@ -13,7 +13,7 @@ from bob.paths import locked, read_private, write_private
 from bob.provision.ca_bundles import is_ahead
 from bob.state.cluster_records import ClusterRecords
 from bob.state.node_context import CA_FILES
-from bob.state.operator_context import CLUSTER_ID_FILE, Context
+from bob.state.operator_context import Context, claim_of
 
 if TYPE_CHECKING:
     from bob.clients.ssh import Fleet
@@ -35,7 +35,7 @@ def from_hosts(context: Context, fleet: Fleet) -> bool:
     from bob.clients.ssh import quote
     from bob.provision.host_report import CLAIM_FILE
 
-    claim = f"{context.cluster} {(context.folder / CLUSTER_ID_FILE).read_text().strip()}"
+    claim = claim_of(context.folder, context.cluster)
     script = f'[ "$(cat {CLAIM_FILE})" = {quote(claim)} ] && cat {CA_FILES["consul_ca"]}'
     servers = {node.name for node in context.servers}.intersection(host.name for host in fleet)
     bundles, _ = fleet.attempt(lambda host: host.run(script).stdout.encode(), servers)

@@ -267,6 +267,17 @@ class Context:
         return _patient(Nomad.any(urls, token, self.nomad_ca_file))
 
 
+def claim_of(folder: Path, cluster: str) -> str:
+    """Return the content of the claim file on the cluster's hosts. Raises `UsageError`."""
+    content = read_private(folder / CLUSTER_ID_FILE)
+    if not content:
+        raise UsageError(
+            f"{folder / CLUSTER_ID_FILE} does not exist",
+            cure="Copy it from the workstation that ran bob init.",
+        )
+    return f"{cluster} {content.decode().strip()}"
+
+
 def _patient(client: C) -> C:
     client.http.patience = PATIENCE
     return client
