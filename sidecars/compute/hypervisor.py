@@ -16,11 +16,11 @@ import os
 import re
 import sys
 import tempfile
-from contextlib import suppress
 from pathlib import Path
 
 from sidecars.compute import guests
 from sidecars.runtime.files import write_if_changed
+from sidecars.runtime.log import LOG
 from sidecars.runtime.process import run
 
 CERTIFICATES = Path("/etc/bob/nomad")
@@ -130,8 +130,12 @@ def reload_consoles() -> None:
     if not (QEMU_PKI / RELOAD_DUE).exists():
         return
     for vm in run("virsh", "list", "--uuid").split():
-        with suppress(OSError):
-            run("virsh", "qemu-monitor-command", vm, RELOAD_VNC, seconds=RELOAD_SECONDS)
+        try:
+            reply = run("virsh", "qemu-monitor-command", vm, RELOAD_VNC, seconds=RELOAD_SECONDS)
+        except OSError as error:
+            reply = str(error)
+        if '"return"' not in reply:
+            LOG.warning("the console of %s keeps the old CA until it is migrated: %s", vm, reply)
     (QEMU_PKI / RELOAD_DUE).unlink()
 
 
@@ -182,8 +186,11 @@ def give_key(ceph: str) -> None:
 def main(address: str, secrets: Path) -> None:
     """Configure libvirt. Raises `OSError`."""
     os.umask(0o077)
-    listen(address, restart=secure_qemu(secrets))
-    reload_consoles()
+    restart = secure_qemu(secrets)
+    try:
+        reload_consoles()  # first: after a restart, libvirt is busy reconnecting to the VMs
+    finally:
+        listen(address, restart=restart)
     give_way()
     stop_guests_with_host()
     if text := (secrets / "ceph.conf").read_text():
