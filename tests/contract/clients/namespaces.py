@@ -6,7 +6,8 @@ import ctypes
 import os
 import subprocess
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 CLONE_NEWNET = 0x40000000  # unshare(2)
@@ -34,6 +35,18 @@ def in_own_network(scene: Callable[[], None]) -> None:
     thread.join()
     if failed:
         raise failed[0]
+
+
+@contextmanager
+def own_network() -> Iterator[None]:
+    """Move this thread into an empty network namespace, and back afterwards. For fixtures."""
+    with Path("/proc/thread-self/ns/net").open("rb") as before:
+        if LIBC.unshare(CLONE_NEWNET):
+            raise OSError(ctypes.get_errno(), "unshare")
+        try:
+            yield
+        finally:
+            assert LIBC.setns(before.fileno(), CLONE_NEWNET) == 0
 
 
 def ip(*words: str) -> None:
