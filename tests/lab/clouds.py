@@ -68,6 +68,12 @@ class Cloud:
         """The address that moves."""
         return self.lab.sandbox.layout.shared_address
 
+    @property
+    def inventory(self) -> Path:
+        """The file that `bob init` wrote or was given."""
+        found = self.lab.inventory.with_name("found.yaml"), self.lab.state.parent / "cluster.yaml"
+        return next(filter(Path.exists, found), self.lab.inventory)
+
     def bob(self, *words: str, code: int = 0, seconds: float = DEPLOY_SECONDS) -> str:
         """What a command prints."""
         found = self.lab.bob(*words, "--cluster", self.lab.sandbox.name, code=code, seconds=seconds)

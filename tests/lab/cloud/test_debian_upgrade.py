@@ -30,7 +30,7 @@ def test_a_vm_keeps_running_and_ceph_and_bob_follow(cloud, small_vm, key):
     began = time.monotonic()
     with watching(cloud, small_vm["address"]) as seen:
         cloud.bob("update", "--debian", "13", "--yes", seconds=4 * BUILD_SECONDS)
-        cloud.bob("upgrade", "-f", str(lab.inventory), "--yes")
+        cloud.bob("upgrade", "-f", str(cloud.inventory), "--yes")
     print(f"upgrade: {time.monotonic() - began:.0f} s, {seen}")
     assert everywhere("cut -d. -f1 /etc/debian_version") == {"13"}
     python = "readlink /proc/$(systemctl show -P MainPID bob-agent)/exe"

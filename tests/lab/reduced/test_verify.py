@@ -4,6 +4,7 @@ import json
 from contextlib import ExitStack
 
 import pytest
+import yaml
 
 from bob.machine.programs import run
 from tests import receivers
@@ -11,6 +12,18 @@ from tests.lab.clouds import BUILD_SECONDS
 from tests.lab.day_two import backup_target
 
 pytestmark = [pytest.mark.full, pytest.mark.alone, pytest.mark.timeout(2 * BUILD_SECONDS)]
+
+
+@pytest.fixture(scope="module", autouse=True)
+def bmcs(cloud):
+    """Add the sandbox's BMCs if the inventory lacks them, as that of the demo does."""
+    used, full = (yaml.safe_load(f.read_text()) for f in (cloud.inventory, cloud.lab.inventory))
+    if "bmc" not in used["nodes"][0]:
+        for node, known in zip(used["nodes"], full["nodes"], strict=True):
+            node["bmc"] = known["bmc"]
+        cloud.inventory.write_text(yaml.safe_dump(used, sort_keys=False))
+        cloud.lab.patiently("apply", "-f", str(cloud.inventory), "--yes")
+        cloud.lab.sound()
 
 
 @pytest.fixture

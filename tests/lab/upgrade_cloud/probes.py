@@ -55,9 +55,14 @@ def watching(cloud: Cloud, address: str) -> Iterator[Seen]:
 
     def answers(api: str) -> bool:
         try:
-            return requests.get(base + api, verify=ca, timeout=60).status_code < 500
-        except requests.RequestException:
-            return False
+            status = requests.get(base + api, verify=ca, timeout=60).status_code
+            if status < 500:
+                return True
+            reason = str(status)
+        except requests.RequestException as error:
+            reason = str(error)[-120:]
+        print(time.strftime("%T"), api, reason, flush=True)
+        return False
 
     def ask() -> None:
         nonlocal last
