@@ -37,7 +37,7 @@ from bob.clients.consul.state import (
     UserEvent,
     failed_everywhere,
 )
-from bob.clients.http import Http, Refused
+from bob.clients.http import Http, Refused, Unreachable
 
 if TYPE_CHECKING:
     from bob.clients.consul.acl import (
@@ -102,7 +102,7 @@ def _refused_early(http: Http, path: str, refusal: Refused) -> bool:
         return False
     try:
         http.request("GET", BARRIER)
-    except Refused:
+    except (Refused, Unreachable):
         return False
     return True
 
