@@ -2,6 +2,12 @@
 until grep -q vrrp_instance ready.conf; do
     sleep 1
 done
+# Nomad derives a task's CPU weight from its small reservation. Without real-time priority,
+# advertisements would then be late on a busy host, and the VIP would flap.
+group=$(sed -n 's|^[^/]*\(/nomad.*\.keepalived\(\.scope\)\?\)$|\1|p' /proc/self/cgroup | head -n 1)
+for weight in "/sys/fs/cgroup$group/cpu.weight" "/sys/fs/cgroup/cpu$group/cpu.shares"; do
+    [ -z "$group" ] || [ ! -w "$weight" ] || echo 10000 >"$weight"
+done
 # After a reboot the number in such a file may be that of another process: keepalived would take it
 # for itself, and end.
 rm -f keepalived.pid vrrp.pid

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import re
+import signal
 import socket
 import subprocess
 import threading
@@ -13,6 +15,8 @@ import pytest
 
 from bob.clients.consul import Consul
 from bob.services.catalogue import Catalogue
+from bob.waiting import wait_for
+from tests.contract.clients.loopback_agents import running
 from tests.contract.sidecars.haproxy.rendering import (
     SECONDS,
     SHARED,
@@ -95,6 +99,33 @@ def test_keepalived_takes_the_configuration(consul: Consul, tmp_path: Path) -> N
     command = ["unshare", "--net", "sh", "-c", f"{NIC} && keepalived --config-test -f {file}"]
     checked = subprocess.run(command, capture_output=True, text=True, timeout=SECONDS)
     assert checked.returncode == 0, checked.stderr
+
+
+def test_the_holder_keeps_the_vip_when_its_peers_leave_and_return(consul, tmp_path):
+    def rendered():
+        consul.kv.put(SHARED, "10.0.0.200")
+        return conf(consul, tmp_path, HOSTS[0]).read_text().replace("INTERFACE", "nic0")
+
+    def await_logged(text, times):
+        wait_for(lambda: log.read_text().count(text) >= times, what=text, deadline=SECONDS)
+
+    together, file, log = rendered(), tmp_path / "ready.conf", tmp_path / "keepalived.log"
+    deregister_all(consul)
+    register(consul, "keepalived", HOSTS[0])
+    alone = rendered()
+    file.write_text(together)
+    (tmp_path / "haproxy-answers.sh").touch()
+    start = f"exec keepalived -nlDP -f {file} -p {tmp_path}/pid -r {tmp_path}/vrrp"
+    script = f"{NIC} && ip link set nic0 up && ip link set nic1 up && {start}"
+    # With real-time priority, a reload needs CAP_SYS_RESOURCE, which containers may lack.
+    unprioritized = ("setpriv", "--bounding-set=-sys_nice", "--inh-caps=-sys_nice")
+    with running([*unprioritized, "unshare", "--net", "sh", "-c", script], log):
+        await_logged("Entering MASTER", 1)
+        for loads, text in enumerate((alone, together), 2):
+            file.write_text(text)
+            os.kill(int((tmp_path / "pid").read_text()), signal.SIGHUP)
+            await_logged("VRRP sockpool", loads)
+        assert "Entering BACKUP" not in log.read_text().partition("Entering MASTER")[2]
 
 
 @pytest.fixture
