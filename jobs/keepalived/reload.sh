@@ -1,7 +1,13 @@
 [ -e keepalived.pid ] || exit 0
 if grep -q vrrp_instance ready.conf; then
-    # A configuration that keepalived would refuse is not loaded; the old one goes on.
-    keepalived --config-test --use-file="$PWD/ready.conf" && kill -HUP "$(cat keepalived.pid)"
+    # A configuration that keepalived would refuse is not loaded; the old one goes on, and the
+    # check fails: with outdated peers, two hosts may hold the VIP.
+    if ! reason=$(keepalived --config-test --use-file="$PWD/ready.conf" 2>&1); then
+        echo "keepalived rejects its new configuration: $reason" >rejected
+        exit 1
+    fi
+    rm -f rejected
+    kill -HUP "$(cat keepalived.pid)"
 else
     # It gives the address away, and is started again to wait for another one.
     kill "$(cat keepalived.pid)"

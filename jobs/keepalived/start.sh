@@ -10,6 +10,6 @@ for weight in "/sys/fs/cgroup$group/cpu.weight" "/sys/fs/cgroup/cpu$group/cpu.sh
 done
 # After a reboot the number in such a file may be that of another process: keepalived would take it
 # for itself, and end.
-rm -f keepalived.pid vrrp.pid
+rm -f keepalived.pid vrrp.pid rejected
 exec keepalived --dont-fork --log-console --vrrp --use-file="$PWD/ready.conf" \
     --pid="$PWD/keepalived.pid" --vrrp_pid="$PWD/vrrp.pid"

@@ -14,6 +14,8 @@ from pathlib import Path
 import pytest
 
 from bob.clients.consul import Consul
+from bob.sandbox import image
+from bob.sandbox.equipment import Equipment
 from bob.services.catalogue import Catalogue
 from bob.waiting import wait_for
 from tests.contract.clients.loopback_agents import running
@@ -99,6 +101,36 @@ def test_keepalived_takes_the_configuration(consul: Consul, tmp_path: Path) -> N
     command = ["unshare", "--net", "sh", "-c", f"{NIC} && keepalived --config-test -f {file}"]
     checked = subprocess.run(command, capture_output=True, text=True, timeout=SECONDS)
     assert checked.returncode == 0, checked.stderr
+
+
+def test_the_path_of_the_check_has_no_symlink(consul, tmp_path):
+    program = Path(re.search(r'script "(\S+)', conf(consul, tmp_path, HOSTS[0]).read_text())[1])
+    assert program.resolve(strict=True) == program
+
+
+@pytest.mark.full
+def test_debian_13_takes_the_configuration(consul, tmp_path):
+    consul.kv.put(SHARED, "10.0.0.200")
+    text = conf(consul, tmp_path, HOSTS[0]).read_text().replace("INTERFACE", "nic0")
+    (tmp_path / "ready.conf").write_text(text)
+    root = image.ensure(print, Equipment(debian="trixie").recipe)
+    check = f"chroot {root} keepalived --config-test -f /tmp/ready.conf"
+    script = f"{NIC} && mount --bind {tmp_path} {root}/tmp && {check}"
+    subprocess.run(["unshare", "--net", "--mount", "sh", "-c", script], check=True, timeout=SECONDS)
+
+
+def test_a_rejected_reload_fails_the_check(tmp_path):
+    def run(name):
+        argv = ["unshare", "--net", "sh", "-c", Catalogue().text("keepalived", name)]
+        variables = {**os.environ, "NOMAD_TASK_DIR": str(tmp_path)}
+        return subprocess.run(argv, cwd=tmp_path, env=variables, capture_output=True, text=True)
+
+    (tmp_path / "ready.conf").write_text("vrrp_instance entry {\n nonsense\n}\n")
+    (tmp_path / "keepalived.pid").touch()
+    (tmp_path / "vrrp.pid").write_text(str(os.getpid()))
+    assert (run("alive.sh").returncode, run("reload.sh").returncode) == (0, 1)
+    check = run("alive.sh")
+    assert (check.returncode, "nonsense" in check.stdout) == (2, True)
 
 
 def test_the_holder_keeps_the_vip_when_its_peers_leave_and_return(consul, tmp_path):
