@@ -1,6 +1,6 @@
 [ -e keepalived.pid ] || exit 0
 if grep -q vrrp_instance ready.conf; then
-    # A configuration that keepalived would refuse is not loaded; the old one goes on, and the
+    # An invalid configuration is not loaded. keepalived keeps the previous one, and the health
     # check fails: with outdated peers, two hosts may hold the VIP.
     if ! reason=$(keepalived --config-test --use-file="$PWD/ready.conf" 2>&1); then
         echo "keepalived rejects its new configuration: $reason" >rejected
