@@ -27,8 +27,13 @@ QUICK = {("status",): "_status", ("ha", "status"): "_ha_status", ("vm", "ls"): "
 these are understood without it when nothing is unusual."""
 
 UNWRITABLE = (
-    errno.EACCES, errno.EPERM, errno.EROFS, errno.ENOSPC, errno.EDQUOT, errno.ENOTDIR,
-)  # fmt: skip
+    errno.EACCES,
+    errno.EPERM,
+    errno.EROFS,
+    errno.ENOSPC,
+    errno.EDQUOT,
+    errno.ENOTDIR,
+)
 
 HELP = f"Build and run a self-healing private cloud. (bob {__version__})"
 EXIT_CODES = (
@@ -53,9 +58,14 @@ def build_app(arguments: Sequence[str] = ()) -> typer.Typer:
     from bob.commands._help import BySubject
 
     app = typer.Typer(
-        name="bob", cls=BySubject, help=HELP, epilog=EXIT_CODES, no_args_is_help=True,
-        pretty_exceptions_enable=False, context_settings={"help_option_names": ["-h", "--help"]},
-    )  # fmt: skip
+        name="bob",
+        cls=BySubject,
+        help=HELP,
+        epilog=EXIT_CODES,
+        no_args_is_help=True,
+        pretty_exceptions_enable=False,
+        context_settings={"help_option_names": ["-h", "--help"]},
+    )
 
     def show_version(wanted: bool) -> None:
         if wanted:

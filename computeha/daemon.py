@@ -46,9 +46,12 @@ class Daemon:
         addresses = {network.name: network.address for network in config.networks}
         self._links = Links(addresses, self._tell)
         self._neighbours = Neighbours(
-            agents(config, AGENT_SECONDS), config.node, self._own, since_boot,
+            agents(config, AGENT_SECONDS),
+            config.node,
+            self._own,
+            since_boot,
             Kept(Known(), run_dir / "neighbours"),
-        )  # fmt: skip
+        )
         self._networks = Networks(
             addresses,
             config.echo_port,

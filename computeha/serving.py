@@ -70,9 +70,12 @@ class Serving:
         self._config = config
         self._networks = [network.name for network in config.networks]
         self._elector = Elector(
-            agents(config, timing.timeout)[MGMT], config.node, SessionFile(run_dir / "session"),
-            timing, key=HA_LEADER_KEY,
-        )  # fmt: skip
+            agents(config, timing.timeout)[MGMT],
+            config.node,
+            SessionFile(run_dir / "session"),
+            timing,
+            key=HA_LEADER_KEY,
+        )
         self._observer = Observer(near, config.node, own, ConsulHostStore.of(config).publish, now)
         self._candidate = Candidate(
             self._elector, near[MGMT], config.node, self._networks, now, over

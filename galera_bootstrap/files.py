@@ -24,9 +24,13 @@ MADE_FOR = ("mariadb_upgrade_info", "mysql_upgrade_info")
 UNFINISHED = "unfinished"  # a database that is just being made
 
 PROGRAM = (
-    "mariadbd", "--user=mysql", "--wsrep-on=ON", "--binlog-format=ROW",
-    "--innodb-autoinc-lock-mode=2", "--wsrep-provider=/usr/lib/galera/libgalera_smm.so",
-)  # fmt: skip
+    "mariadbd",
+    "--user=mysql",
+    "--wsrep-on=ON",
+    "--binlog-format=ROW",
+    "--innodb-autoinc-lock-mode=2",
+    "--wsrep-provider=/usr/lib/galera/libgalera_smm.so",
+)
 RECOVER_TRIES = 4
 RECOVER_SECONDS = 3600  # a large database reads its log back
 INSTALL_SECONDS = 300
@@ -104,8 +108,10 @@ class Files:
             try:
                 said = subprocess.run(
                     [*command, "--disable-log-error"],
-                    capture_output=True, timeout=RECOVER_SECONDS, check=False,
-                )  # fmt: skip
+                    capture_output=True,
+                    timeout=RECOVER_SECONDS,
+                    check=False,
+                )
             except (OSError, subprocess.TimeoutExpired) as error:
                 self._silent = f": {error}"
                 return None
@@ -256,8 +262,11 @@ def _server_version() -> str:
     try:
         done = subprocess.run(
             [PROGRAM[0], "--version"],
-            capture_output=True, text=True, timeout=VERSION_SECONDS, check=False,
-        )  # fmt: skip
+            capture_output=True,
+            text=True,
+            timeout=VERSION_SECONDS,
+            check=False,
+        )
     except (OSError, subprocess.TimeoutExpired) as error:
         raise Failed(f"cannot read the server's version: {error}") from error
     if found := re.search(r"\bVer ([\d.]+)", done.stdout):

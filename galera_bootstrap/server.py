@@ -37,10 +37,13 @@ SELECT variable_name, variable_value FROM information_schema.global_status WHERE
 'questions')
 UNION SELECT 'read_only', @@global.read_only UNION SELECT 'version', @@version"""
 _METRICS = {
-    "wsrep_cluster_size": "cluster_size", "wsrep_local_recv_queue": "receive_queue",
-    "threads_connected": "connections", "questions": "+queries_per_s",
-    "wsrep_last_committed": "+commits_per_s", "wsrep_flow_control_sent": "+flow_control_per_s",
-}  # fmt: skip
+    "wsrep_cluster_size": "cluster_size",
+    "wsrep_local_recv_queue": "receive_queue",
+    "threads_connected": "connections",
+    "questions": "+queries_per_s",
+    "wsrep_last_committed": "+commits_per_s",
+    "wsrep_flow_control_sent": "+flow_control_per_s",
+}
 
 
 @dataclass(frozen=True)
@@ -176,14 +179,19 @@ class Database:
         place = self._place
         self.kill()
         options = [
-            "--read-only=ON", "--innodb-flush-log-at-trx-commit=1",
-            f"--port={place.port}", f"--bind-address={place.address}", f"--socket={place.socket}",
-            f"--wsrep-cluster-name={place.cluster}", f"--wsrep-node-name={place.name}",
+            "--read-only=ON",
+            "--innodb-flush-log-at-trx-commit=1",
+            f"--port={place.port}",
+            f"--bind-address={place.address}",
+            f"--socket={place.socket}",
+            f"--wsrep-cluster-name={place.cluster}",
+            f"--wsrep-node-name={place.name}",
             f"--wsrep-node-address={place.address}",
             f"--wsrep-node-incoming-address={place.address}:{place.port}",
             f"--wsrep-provider-options={';'.join(self._provider())}",
-            "--wsrep-sst-auth=mysql:", *COMPATIBLE,
-        ]  # fmt: skip
+            "--wsrep-sst-auth=mysql:",
+            *COMPATIBLE,
+        ]
         position = self._files.position
         if position is not None and position.known:
             # Without it a crashed server takes part with whatever it has, and says nothing.
@@ -200,13 +208,18 @@ class Database:
         """
         return [
             f"gmcast.listen_addr=ssl://{self._place.address}:4567",
-            "socket.ssl=yes", f"socket.ssl_ca={self._place.ca}",
+            "socket.ssl=yes",
+            f"socket.ssl_ca={self._place.ca}",
             f"socket.ssl_cert={self._place.certificate}",
             f"socket.ssl_key={self._place.certificate}",
-            f"gcache.size={self._place.cache}M", "gcache.recover=yes", "pc.recovery=true",
-            "evs.keepalive_period=PT0.5S", "evs.suspect_timeout=PT2.5S",
-            "evs.inactive_timeout=PT7S", "evs.install_timeout=PT7S",
-        ]  # fmt: skip
+            f"gcache.size={self._place.cache}M",
+            "gcache.recover=yes",
+            "pc.recovery=true",
+            "evs.keepalive_period=PT0.5S",
+            "evs.suspect_timeout=PT2.5S",
+            "evs.inactive_timeout=PT7S",
+            "evs.install_timeout=PT7S",
+        ]
 
     def write(self, wanted: bool) -> None:
         """Let clients write, or not."""
@@ -268,8 +281,10 @@ class Client:
         command = ["mariadb", "--batch", "--skip-column-names", "--unbuffered", "--force"]
         self._process = subprocess.Popen(
             [*command, f"--socket={socket}", "--connect-timeout=2"],
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,
-        )  # fmt: skip
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.DEVNULL,
+        )
 
     def ask(self, sql: str, seconds: float) -> list[str] | None:
         """Lines of the answer; None when there is none in time."""

@@ -112,8 +112,9 @@ def pack(root: Path, target: Path) -> Path:
     target.mkdir(parents=True, exist_ok=True)
     subprocess.run(
         ["dpkg-deb", "--root-owner-group", "-Zzstd", "--build", root, package],
-        check=True, stdout=subprocess.DEVNULL,
-    )  # fmt: skip
+        check=True,
+        stdout=subprocess.DEVNULL,
+    )
     return package
 
 

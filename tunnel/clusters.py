@@ -97,9 +97,14 @@ def dump(known: Clusters) -> str:
 
 
 def invite(
-    known: dict[str, Cluster], settings: Settings, name: str, key: str, now: float,
-    host: str = "", again: bool = False,
-) -> Cluster:  # fmt: skip
+    known: dict[str, Cluster],
+    settings: Settings,
+    name: str,
+    key: str,
+    now: float,
+    host: str = "",
+    again: bool = False,
+) -> Cluster:
     """Let whoever has `key` join once as this cluster. Raises `Refused`.
 
     A cluster that has joined keeps its key until a new one comes; `again`: this is meant.

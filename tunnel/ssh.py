@@ -125,8 +125,10 @@ class Ssh:
                 *self._argv("key", "-M", "-S", str(self._socket), "-o", "ControlPersist=no"),
                 *([GENTLY] if gently else []),
             ],
-            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-        )  # fmt: skip
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+        )
         self.runs = True
         threading.Thread(target=self._follow, args=(self._process,), daemon=True).start()
 
@@ -174,9 +176,12 @@ class Ssh:
         argv, key = self._argv("login"), public_line(self._manager.key[KEY_BYTES:])
         try:
             done = subprocess.run(
-                argv, input=f"{key}\n".encode(), capture_output=True,
-                timeout=SSH_SECONDS, check=False,
-            )  # fmt: skip
+                argv,
+                input=f"{key}\n".encode(),
+                capture_output=True,
+                timeout=SSH_SECONDS,
+                check=False,
+            )
             said = json.loads(done.stdout or b"{}")
         except (subprocess.TimeoutExpired, ValueError):
             return explain("timed out")

@@ -88,9 +88,11 @@ class Restore(OfBackup):
 
     name: Text = Field("", title="Under a new name", examples=["in place"])
     disk: Text = Field(
-        "", title="Only one disk, like vdb", examples=["all disks"],
+        "",
+        title="Only one disk, like vdb",
+        examples=["all disks"],
         description="With a name, it becomes a new volume.",
-    )  # fmt: skip
+    )
 
     def plan(self, scene: Scene) -> Plan:
         found = self.find(scene, VM, VOLUME, IMAGE)
@@ -99,9 +101,14 @@ class Restore(OfBackup):
             self.name
         )
         line = command(
-            "vm" if is_vm else "backups", "restore", found.subject, at=found.id, as_=self.name,
-            disk=disk, target=self.target,
-        )  # fmt: skip
+            "vm" if is_vm else "backups",
+            "restore",
+            found.subject,
+            at=found.id,
+            as_=self.name,
+            disk=disk,
+            target=self.target,
+        )
         vms = scene.vms().ordered if is_vm else ()
         existing = {each.id: each.name for each in vms if scene.user.sees(each.project)}
         request = decide.restore_request(
@@ -110,9 +117,13 @@ class Restore(OfBackup):
         written = "All that the VM has written" + f" to {disk}" * bool(disk)
         lost = f"{written} since {timestamp(found.time)} is lost." * ("in_place" in request.params)
         return Plan(
-            title, line, self.limited(scene, request), warning=lost,
-            project=found.project, vm=found.subject * is_vm,
-        )  # fmt: skip
+            title,
+            line,
+            self.limited(scene, request),
+            warning=lost,
+            project=found.project,
+            vm=found.subject * is_vm,
+        )
 
 
 class Open(OfBackup):

@@ -73,13 +73,20 @@ class RequestQuota(Limits):
     def plan(self, scene: Scene) -> Plan:
         project = _project(scene, scene.user.project)
         request = approvals.QuotaRequest(
-            new_id(), project.id, project.name, scene.user.name, time.time(), self.limits(),
+            new_id(),
+            project.id,
+            project.name,
+            scene.user.name,
+            time.time(),
+            self.limits(),
             self.reason,
-        )  # fmt: skip
+        )
         return Plan(
-            f"Request more quota for {project.name}", f"# asks an admin for: {self.line(project)}",
-            first=partial(approvals.add, scene.consul, request), project=project.id,
-        )  # fmt: skip
+            f"Request more quota for {project.name}",
+            f"# asks an admin for: {self.line(project)}",
+            first=partial(approvals.add, scene.consul, request),
+            project=project.id,
+        )
 
 
 class RefuseQuota(Action):

@@ -49,10 +49,12 @@ def perform(action: Action, scene: Scene, accepted: Sequence[str] = (), *, dry_r
         checks = list(kind.guards(request, view))
         flags = "".join(f" --accept {each.name}" for each in checks if each.name in accepted)
         result = replace(
-            result, command=plan.command + flags, checks=checks,
+            result,
+            command=plan.command + flags,
+            checks=checks,
             steps=[step.title for step in kind.steps(request)],
             warnings=[*result.warnings, *kind.warnings(request, view)],
-        )  # fmt: skip
+        )
     if dry_run:
         return result
     entry = audit.Entry(ident, scene.user.name, plan.title, result.command, plan.project, plan.vm)
@@ -65,9 +67,13 @@ def _request(plan: Plan, ident: str, scene: Scene) -> Request | None:
     if not isinstance(call := plan.work, Call):
         return call
     params = {
-        "action": ident, "title": plan.title, "scope": call.scope, "repeatable": call.repeatable,
-        "member_of": "" if scene.user.admin else scene.user.project, "grants": call.grants,
-    }  # fmt: skip
+        "action": ident,
+        "title": plan.title,
+        "scope": call.scope,
+        "repeatable": call.repeatable,
+        "member_of": "" if scene.user.admin else scene.user.project,
+        "grants": call.grants,
+    }
     return Request(call.kind, call.target, params)
 
 

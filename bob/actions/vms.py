@@ -75,8 +75,11 @@ class Launch(Action):
         data = self.user_data and user_data.checked(self.user_data.encode(), "user data").decode()
         arguments = self.model_dump(include={"image", "network", "apart"}) | {
             "size": (self.cores, values.parse_memory(self.memory), values.parse_disk(self.disk)),
-            "name": name, "key": key, "ports": values.parse_ports([self.open]), "user_data": data,
-        }  # fmt: skip
+            "name": name,
+            "key": key,
+            "ports": values.parse_ports([self.open]),
+            "user_data": data,
+        }
         options = self.model_dump(exclude={"name", "key", "user_data"}, exclude_defaults=True)
         project = "" if scene.user.admin else scene.user.project
         scope = f"new-vm/{project or 'admin'}/{name}"
@@ -113,10 +116,13 @@ class OnVm(Action):
         name, function = handle(scene, vm), self.function
         call = Call("vm", f"{function} {name}", f"vm/{vm.id}", function, self.arguments())
         return Plan(
-            f"{self.label}: {one_line(vm.name, 64)}", self.line(name),
+            f"{self.label}: {one_line(vm.name, 64)}",
+            self.line(name),
             replace(call, repeatable=function in REPEATABLE),
-            warning=self.warning, project=vm.project * (Role.MEMBER in self.roles), vm=vm.id,
-        )  # fmt: skip
+            warning=self.warning,
+            project=vm.project * (Role.MEMBER in self.roles),
+            vm=vm.id,
+        )
 
 
 class Start(OnVm):

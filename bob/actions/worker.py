@@ -32,10 +32,16 @@ def _launch(session: Session, given: Mapping[str, Any]) -> None:
     size, key = Size(*given["size"]), Key(given["key"]) if given["key"] else None
     networks, checksums = session.networks([given["network"]])
     request = launch.LaunchRequest(
-        session.free_names(given["name"]), size, (Nic(networks[0]),), key,
-        given["user_data"].encode(), tuple(given["ports"]), apart=given["apart"],
-        software_checksums=checksums, on_ceph=session.on_ceph,
-    )  # fmt: skip
+        session.free_names(given["name"]),
+        size,
+        (Nic(networks[0]),),
+        key,
+        given["user_data"].encode(),
+        tuple(given["ports"]),
+        apart=given["apart"],
+        software_checksums=checksums,
+        on_ceph=session.on_ceph,
+    )
     image = launch.existing_image(session.cloud, given["image"], size)
     for each in launching.run(session, request, image, None, wait=False):
         session.say(f"{each.machine.name} is running at {each.machine.address or 'a DHCP address'}")
@@ -59,13 +65,21 @@ def _delete_snapshot(session: Session, server: Any, snapshot: str) -> None:
 
 
 ON_VM: Mapping[str, Callable[..., object]] = {
-    "start": actions.start, "stop": actions.stop, "restart": actions.restart, "rm": _delete,
-    "resize": actions.resize, "move": actions.move, "password": actions.set_password,
-}  # fmt: skip
+    "start": actions.start,
+    "stop": actions.stop,
+    "restart": actions.restart,
+    "rm": _delete,
+    "resize": actions.resize,
+    "move": actions.move,
+    "password": actions.set_password,
+}
 AS_OWNER: Mapping[str, Callable[..., object]] = {
-    "snapshot": snapshots.take, "rollback": _roll_back, "delete-snapshot": _delete_snapshot,
-    "clone": _clone, "add-disk": lambda session, server, size: volumes.add(session, server, size),
-}  # fmt: skip
+    "snapshot": snapshots.take,
+    "rollback": _roll_back,
+    "delete-snapshot": _delete_snapshot,
+    "clone": _clone,
+    "add-disk": lambda session, server, size: volumes.add(session, server, size),
+}
 WITHOUT_WRITES = ("stop", "password", "quota")
 
 
@@ -97,10 +111,12 @@ def _login(context: NodeContext, member: Mapping[str, str] | None) -> dict[str, 
         token = {"auth_type": "v3token", "token": member["token"]}
         return found | token | {"project_id": member["project"]}
     return found | {
-        "OS_USERNAME": admin["username"], "password": admin["password"],
-        "project_name": admin["project"], "user_domain_id": admin["user_domain"],
+        "OS_USERNAME": admin["username"],
+        "password": admin["password"],
+        "project_name": admin["project"],
+        "user_domain_id": admin["user_domain"],
         "project_domain_id": admin["project_domain"],
-    }  # fmt: skip
+    }
 
 
 def main() -> None:

@@ -21,8 +21,10 @@ def call(work: Work, *argv: str, check: bool = True) -> str:
     """Run a command in the unit and return its output. Raises `Permanent` if it fails."""
     wait_for(
         lambda: work.machine.run("systemctl", "is-active", UNIT, timeout=SECONDS).code,
-        what="the end of an earlier apt", deadline=work.deadline, interval=2.0,
-    )  # fmt: skip
+        what="the end of an earlier apt",
+        deadline=work.deadline,
+        interval=2.0,
+    )
     ended = work.machine.run(
         "systemd-run", "--quiet", "--collect", "--wait", f"--unit={UNIT}",
         f"--property=StandardOutput=truncate:{LOG}", *(f"--setenv={each}" for each in ENVIRONMENT),

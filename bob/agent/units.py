@@ -143,7 +143,8 @@ class Units:
             ).output  # fmt: skip
         except DeadlinePassed as error:  # what failed is the unit: whoever can help has to know
             output = str(error)
-        lines = [line for line in SECRET.sub("[redacted]", output).splitlines()
-                 if NOISE not in line]  # fmt: skip
+        lines = [
+            line for line in SECRET.sub("[redacted]", output).splitlines() if NOISE not in line
+        ]
         said = " | ".join(lines[-SAID_LINES:])
         return Temporary(f"{unit} {what}: {said}", cure=f"See journalctl -u {unit} on the node.")

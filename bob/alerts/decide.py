@@ -55,9 +55,16 @@ def decide(state: State, facts: Facts) -> tuple[State, list[Message]]:
     kept = {h: each for h, each in incidents.items() if h in lost or _ids(h, facts) & unresolved}
     rules = {name: each.state for name, each in facts.rules.items()}
     return replace(
-        state, alerts=alerts, incidents=kept, away=away, events=events, rules=rules,
-        operations=facts.history, departed=departed, explained=explained,
-    ), messages  # fmt: skip
+        state,
+        alerts=alerts,
+        incidents=kept,
+        away=away,
+        events=events,
+        rules=rules,
+        operations=facts.history,
+        departed=departed,
+        explained=explained,
+    ), messages
 
 
 def _fails_again(host: str, state: State, facts: Facts) -> bool:
@@ -132,7 +139,9 @@ def _failed_operations(facts: Facts) -> Iterator[Cause]:
         if each.state is record.State.FAILED:
             errors = (f"{step.title}: {step.error}" for step in each.steps if step.error)
             yield Cause(
-                f"operation/{each.id}", WARNING, f"{each.kind} {each.target} has failed",
+                f"operation/{each.id}",
+                WARNING,
+                f"{each.kind} {each.target} has failed",
                 (*errors, f"What to do: bob op show {each.id}, then retry or abort it."),
                 findings.DELAY_SECONDS,
-            )  # fmt: skip
+            )

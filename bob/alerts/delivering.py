@@ -95,6 +95,8 @@ def _finding(name: str, delivery: Delivery) -> Finding | None:
     if not delivery.error:
         return None
     return Finding(
-        Level.WARNING, f"alert target {name}", f"does not accept messages: {delivery.error}",
+        Level.WARNING,
+        f"alert target {name}",
+        f"does not accept messages: {delivery.error}",
         f"Bob keeps retrying. Fix it, or: bob alert remove-target {name}",
-    )  # fmt: skip
+    )

@@ -118,11 +118,13 @@ def _within_limit(causes: Iterable[Cause], known: Collection[str]) -> list[Cause
     if not rest:
         return tracked
     overflow = Cause(
-        OVERFLOW, CRITICAL if rest[0].level == CRITICAL else WARNING,
+        OVERFLOW,
+        CRITICAL if rest[0].level == CRITICAL else WARNING,
         "too many alerts to send one by one",
         ("What to do: see bob doctor", *(each.title for each in rest[:LISTED])),
-        CLEAR_SECONDS, members={f"{each.id} {each.level}": each.title for each in rest},
-    )  # fmt: skip
+        CLEAR_SECONDS,
+        members={f"{each.id} {each.level}": each.title for each in rest},
+    )
     return [overflow, *tracked]
 
 

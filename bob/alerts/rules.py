@@ -178,10 +178,13 @@ def evaluate(rule: Rule, results: Iterable[Series]) -> Evaluation:
     if not found:
         where = "".join(f", {tag} {text}" for tag, text in rule.where.items())
         lack = Cause(
-            prefix, NO_DATA, f"{rule.name}: no data for {rule.metric}{where}",
+            prefix,
+            NO_DATA,
+            f"{rule.name}: no data for {rule.metric}{where}",
             ("What to do: check that its source runs, and the rule's spelling.",),
-            NO_DATA_SECONDS, rule.where.get("host", ""),
-        )  # fmt: skip
+            NO_DATA_SECONDS,
+            rule.where.get("host", ""),
+        )
         return Evaluation(NO_DATA, [lack] if rule.no_data == "alert" else [])
     causes = [
         _cause(rule, name, value, tags)
@@ -190,10 +193,13 @@ def evaluate(rule: Rule, results: Iterable[Series]) -> Evaluation:
     ]
     if len(causes) > SERIES:
         many = Cause(
-            f"{prefix}/many", rule.level, f"{rule.name}: {rule.condition} for many series",
-            (f"{len(causes)} series:", *(each.title for each in causes[:SERIES])), causes[0].delay,
+            f"{prefix}/many",
+            rule.level,
+            f"{rule.name}: {rule.condition} for many series",
+            (f"{len(causes)} series:", *(each.title for each in causes[:SERIES])),
+            causes[0].delay,
             members={each.id: each.title for each in causes},
-        )  # fmt: skip
+        )
         merged = frozenset(each.id for each in causes)
         return Evaluation(FIRING, [many], frozenset(found), merged)
     return Evaluation(FIRING if causes else OK, causes, frozenset({*found, f"{prefix}/many"}))
@@ -204,6 +210,10 @@ def _cause(rule: Rule, name: str, value: float, tags: Mapping[str, str]) -> Caus
     details = [f"Value: {value:.4g} ({rule.aggregate} of {rule.period})"]
     details += [f"{tag}: {text}" for tag, text in tags.items()]
     return Cause(
-        name, rule.level, f"{rule.name}: {rule.condition} for {label}", tuple(details),
-        parse_seconds(rule.duration) if rule.duration else 0, tags.get("host", ""),
-    )  # fmt: skip
+        name,
+        rule.level,
+        f"{rule.name}: {rule.condition} for {label}",
+        tuple(details),
+        parse_seconds(rule.duration) if rule.duration else 0,
+        tags.get("host", ""),
+    )

@@ -115,10 +115,12 @@ def probe(consul: Consul, kind: str) -> dict[str, str]:
     consul.kv.put(ALERT_REQUESTS + name, "")
     try:
         wait_for(
-            lambda: not consul.kv.get(ALERT_REQUESTS + name), what="the leader to send it",
-            deadline=limit, interval=0.5,
+            lambda: not consul.kv.get(ALERT_REQUESTS + name),
+            what="the leader to send it",
+            deadline=limit,
+            interval=0.5,
             cure="Check bob status. Nodes with an older release need: bob upgrade",
-        )  # fmt: skip
+        )
     finally:
         consul.kv.delete(ALERT_REQUESTS + name)
     number = max(store.numbers(consul))

@@ -35,9 +35,14 @@ _CLAIMS: list[_Claim] = []
 
 @contextmanager
 def hold(
-    key: Key, clock: Clock, busy: str, seconds: float = LONG_SECONDS,
-    *, shared: bool = False, urgent: bool = False,
-) -> Iterator[None]:  # fmt: skip
+    key: Key,
+    clock: Clock,
+    busy: str,
+    seconds: float = LONG_SECONDS,
+    *,
+    shared: bool = False,
+    urgent: bool = False,
+) -> Iterator[None]:
     """Claim `key` for the block. Raises `Busy` with the message `busy` after `seconds`.
 
     While an `urgent` claim waits, `is_wanted` tells the holder to give way.

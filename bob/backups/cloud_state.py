@@ -39,15 +39,25 @@ def cluster_id() -> str:
 
 
 def save(
-    context: OperationContext, store: Store, covered: Sequence[Subject],
-    *, scheduled: bool = True, run: float = 0.0, repositories: int = 1,
-) -> Backup:  # fmt: skip
+    context: OperationContext,
+    store: Store,
+    covered: Sequence[Subject],
+    *,
+    scheduled: bool = True,
+    run: float = 0.0,
+    repositories: int = 1,
+) -> Backup:
     """Back up the cluster. The description lists the subjects whose disks a recovery needs."""
     view = context.view()
     backup = Backup(
-        id=new_id(), kind=CLOUD, subject=cluster_id(), name=view.cluster.name,
-        scheduled=scheduled, run=run, repositories=repositories,
-    )  # fmt: skip
+        id=new_id(),
+        kind=CLOUD,
+        subject=cluster_id(),
+        name=view.cluster.name,
+        scheduled=scheduled,
+        run=run,
+        repositories=repositories,
+    )
     parts = [_save_database(context, store, backup)] if SERVICE in view.services else []
     parts += _save_usage(context, store, backup)
     context.say("backing up Consul, Nomad and the secrets")
@@ -57,11 +67,12 @@ def save(
     fields = {"parts": tuple(parts), "read": sum(each.size for each in parts)}
     policies = steps.status_of(context).policies
     described = {
-        "target": store.name, "zone": store.zone,
+        "target": store.name,
+        "zone": store.zone,
         "subjects": {each.id: each.name for each in covered},
         "keep": {key: dict(each.keep) for key, each in policies.items()},
         "tenancy": tenancy.describe(Api(context), {e.project for e in covered}) if covered else {},
-    }  # fmt: skip
+    }
     return store.commit(backup.model_copy(update=fields), described)
 
 

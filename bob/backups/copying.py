@@ -11,9 +11,12 @@ from bob.backups.retention import Calendar, Rules
 
 
 def wanted(
-    offered: Sequence[Backup], copied: Sequence[Backup], calendar: Calendar, rules: Rules,
+    offered: Sequence[Backup],
+    copied: Sequence[Backup],
+    calendar: Calendar,
+    rules: Rules,
     bad: Collection[str],
-) -> list[Backup]:  # fmt: skip
+) -> list[Backup]:
     """Choose a subject's backups that are newer than its last copy, and would not expire. Pure."""
     last = max((each.id for each in copied if each.id not in bad), default="")
     known = {each.id for each in copied}

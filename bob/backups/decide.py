@@ -22,10 +22,13 @@ BACKUP, VM_BACKUP, COPY = "backup", "VM backup", "copy"
 DRILL, RESTORE, VERIFY = "drill", "restore", "verification"
 RUN = "run"
 RETRIES = {
-    BACKUP: "bob backups run --expiring", VM_BACKUP: "bob vm backup NAME",
-    DRILL: "bob backups drill", RESTORE: "bob vm restore NAME, or bob backups drill",
-    VERIFY: "bob backups verify", COPY: "bob backups run --target NAME",
-}  # fmt: skip
+    BACKUP: "bob backups run --expiring",
+    VM_BACKUP: "bob vm backup NAME",
+    DRILL: "bob backups drill",
+    RESTORE: "bob vm restore NAME, or bob backups drill",
+    VERIFY: "bob backups verify",
+    COPY: "bob backups run --target NAME",
+}
 
 
 def work_due(
@@ -79,9 +82,10 @@ def rules(status: Status, source: Status | None = None) -> Rules:
     ruling = source if source and not status.keep else status
     absent, seconds = (source or status).absent, ruling.keep_deleted
     return Rules(
-        ruling.keep, {key: each.keep for key, each in ruling.policies.items()},
+        ruling.keep,
+        {key: each.keep for key, each in ruling.policies.items()},
         {each for each, gone in absent.items() if 0 < seconds <= gone},
-    )  # fmt: skip
+    )
 
 
 def drill_due(status: Status, now: float) -> bool:
@@ -108,10 +112,12 @@ def next_drill(catalog: Catalog, status: Status) -> Backup | None:
 def done(history: Sequence[Backup], due: float) -> list[Backup]:
     """The backups that spare a subject the run due then. An image never changes."""
     return [
-        each for each in history
-        if each.kind == IMAGE or each.run == due
+        each
+        for each in history
+        if each.kind == IMAGE
+        or each.run == due
         or (each.scheduled and not each.run and each.time >= due)
-    ]  # fmt: skip
+    ]
 
 
 def for_recovery(history: Sequence[Backup], cloud: Backup, until: float) -> list[Backup]:
@@ -144,14 +150,18 @@ def findings(name: str, status: Status, now: float) -> Iterator[Finding]:
         yield Finding(Level.WARNING, f"last {work} with {name}", f"failed: {error}", cure)
     if status.damaged:
         yield Finding(
-            Level.CRITICAL, f"backup target {name}", f"{len(status.damaged)} backups are damaged",
+            Level.CRITICAL,
+            f"backup target {name}",
+            f"{len(status.damaged)} backups are damaged",
             "bob backups ls marks them. Check the target's disks, then: bob backups repair",
-        )  # fmt: skip
+        )
     if failed := sorted(status.failed_drills.values()):
         yield Finding(
-            Level.WARNING, f"failed drills with {name}", "; ".join(failed[:5]),
+            Level.WARNING,
+            f"failed drills with {name}",
+            "; ".join(failed[:5]),
             "Fix the cause, then: bob backups drill VM. Or give the VM the property drill=off.",
-        )  # fmt: skip
+        )
     if status.zone and time_zone(status.zone) is UTC:
         what = f"the leader does not know the time zone {status.zone}, so they follow UTC"
         yield Finding(Level.WARNING, subject, what, "Install tzdata on the servers.")

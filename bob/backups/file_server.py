@@ -77,11 +77,13 @@ class Files:
         shown = names[:MOST_ENTRIES]
         entries = [
             {
-                "name": name, "kind": KINDS.get(stat.S_IFMT(each["st_mode"]), "other"),
-                "size": each["st_size"], "changed": each["st_mtime_sec"],
+                "name": name,
+                "kind": KINDS.get(stat.S_IFMT(each["st_mode"]), "other"),
+                "size": each["st_size"],
+                "changed": each["st_mtime_sec"],
             }
             for name, each in zip(shown, self._guest.lstatnslist(path, shown), strict=True)
-        ]  # fmt: skip
+        ]
         return {"entries": entries, "more": len(names) - len(shown)}
 
     def reader(self, path: str) -> tuple[bool, Callable[[str], None]]:

@@ -85,8 +85,9 @@ def _transfer(
     verb = "export" if action == "export" else "import"
     command = Command(
         (str(BIN_DIR / BOB_UNIT), "--part", nbd_diffs.__name__, verb, str(address)),
-        _explain, {"PATH": os.environ["PATH"], nbd_diffs.KEY: key},
-    )  # fmt: skip
+        _explain,
+        {"PATH": os.environ["PATH"], nbd_diffs.KEY: key},
+    )
     args |= {"action": action, "address": str(address), "seconds": SECONDS, "nonce": new_id()}
     with _alone(context, host):
         limit = Deadline(SECONDS, context.clock)

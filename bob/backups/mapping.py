@@ -19,9 +19,12 @@ def project_of(tenancy: Json, ident: str) -> Json:
 
 
 def select(
-    backups: Sequence[Backup], tenancy: Json, projects: Collection[str], first: Sequence[str],
+    backups: Sequence[Backup],
+    tenancy: Json,
+    projects: Collection[str],
+    first: Sequence[str],
     skip: Collection[str],
-) -> list[Backup]:  # fmt: skip
+) -> list[Backup]:
     """Filter and order the backups: `first`, the other VMs, the volumes. Raises `UsageError`."""
 
     def owners(backup: Backup) -> set[str]:
@@ -107,19 +110,21 @@ def moved_port(port: Json, networks: Mapping[str, Json], groups: Mapping[str, st
     fixed = [a for each in port["fixed_ips"] if (a := _address(each["ip_address"], network))]
     floating = [
         {
-            "id": "", "description": each["description"],
+            "id": "",
+            "description": each["description"],
             "floating_network_id": (outside := networks[each["floating_network_id"]])["id"],
             "floating_ip_address": _address(each["floating_ip_address"], outside).get("ip_address"),
         }
         for each in port["floating"]
         if not network.get(PHYSICAL)
-    ]  # fmt: skip
+    ]
     kept = "name", "mac_address", "port_security_enabled", "allowed_address_pairs"
     return {key: port[key] for key in kept} | {
-        "network_id": network["id"], "floating": floating,
+        "network_id": network["id"],
+        "floating": floating,
         "fixed_ips": fixed or [{"subnet_id": each["id"]} for each in network["subnets"][:1]],
         "security_groups": [groups[each] for each in port["security_groups"] if each in groups],
-    }  # fmt: skip
+    }
 
 
 def _address(text: str, network: Json) -> Json:

@@ -60,12 +60,15 @@ def _body(api: Api, request: Request, description: Json) -> Json:
     types = _volume_types(api) if volumes_of(description) else set()
     disks = [
         {
-            "source_type": "blank", "destination_type": "volume", "volume_size": each["size"],
-            "delete_on_termination": True, "boot_index": -1,
+            "source_type": "blank",
+            "destination_type": "volume",
+            "volume_size": each["size"],
+            "delete_on_termination": True,
+            "boot_index": -1,
             **({"volume_type": each["volume_type"]} if each.get("volume_type") in types else {}),
         }
         for each in volumes_of(description)
-    ]  # fmt: skip
+    ]
     if old["image"]:
         disks.insert(0, {"destination_type": "local", "delete_on_termination": True})
     disks[0] |= {"source_type": "image", "uuid": image, "boot_index": 0}
@@ -75,11 +78,15 @@ def _body(api: Api, request: Request, description: Json) -> Json:
         k: v for k, v in old["metadata"].items() if request.successor or k != site_dhcp.ADDRESS
     }
     server = {
-        "name": request.name, "imageRef": image if old["image"] else "", "tags": [request.label],
-        "flavorRef": _flavor(api, request, old["flavor"]), "block_device_mapping_v2": disks,
-        "networks": [{"port": each} for each in ports] or "none", "config_drive": True,
+        "name": request.name,
+        "imageRef": image if old["image"] else "",
+        "tags": [request.label],
+        "flavorRef": _flavor(api, request, old["flavor"]),
+        "block_device_mapping_v2": disks,
+        "networks": [{"port": each} for each in ports] or "none",
+        "config_drive": True,
         "metadata": metadata | {OPT_OUT: "off"},
-    }  # fmt: skip
+    }
     # Nova looks a keypair up among the caller's. Another user's key is on the disk already.
     keys = [each["keypair"] for each in api.ask(COMPUTE, "GET", "/os-keypairs")["keypairs"]]
     if old["user_id"] == api.user_id() and old["key_name"] in (each["name"] for each in keys):
@@ -131,17 +138,19 @@ def _port(api: Api, request: Request, number: int, old: Json) -> str:
 
 def _new_port(api: Api, request: Request, number: int, old: Json) -> Json:
     groups = [
-        each for each in old["security_groups"]
+        each
+        for each in old["security_groups"]
         if api.ask(NETWORK, "GET", f"/security-groups/{each}", accept=MISSING)
-    ]  # fmt: skip
+    ]
     new = {key: old[key] for key in ("network_id", "port_security_enabled")} | {
         "name": old["name"] if old["name"] in site_dhcp.BOBS_PORTS else site_dhcp.OWN_PORT,
-        "description": f"{request.label} {number}", "security_groups": groups,
+        "description": f"{request.label} {number}",
+        "security_groups": groups,
         "fixed_ips": [{"subnet_id": each["subnet_id"]} for each in old["fixed_ips"]],
         "allowed_address_pairs": [
             {"ip_address": each["ip_address"]} for each in old["allowed_address_pairs"]
         ],
-    }  # fmt: skip
+    }
     for keys in (("mac_address", "fixed_ips"), ("mac_address",)) if request.successor else ():
         same = new | {key: old[key] for key in keys}
         if made := api.ask(NETWORK, "POST", "/ports", {"port": same}, accept=TAKEN):

@@ -53,9 +53,13 @@ class Runner:
     stall: float = STALL_SECONDS
 
     def run(
-        self, command: Command, seconds: float,
-        *, source: IO[bytes] | None = None, sink: IO[bytes] | None = None,
-    ) -> bytes:  # fmt: skip
+        self,
+        command: Command,
+        seconds: float,
+        *,
+        source: IO[bytes] | None = None,
+        sink: IO[bytes] | None = None,
+    ) -> bytes:
         """Its output, unless that goes to `sink`."""
         with tempfile.TemporaryFile() as output:
             with self._started(command, source or subprocess.DEVNULL, sink or output) as child:
@@ -123,9 +127,14 @@ class Runner:
         with tempfile.TemporaryFile() as errors:
             try:
                 process = subprocess.Popen(
-                    [*self.prefix, *command.argv], stdin=source, stdout=sink, stderr=errors,
-                    env=command.environment, bufsize=0, start_new_session=True,
-                )  # fmt: skip
+                    [*self.prefix, *command.argv],
+                    stdin=source,
+                    stdout=sink,
+                    stderr=errors,
+                    env=command.environment,
+                    bufsize=0,
+                    start_new_session=True,
+                )
             except FileNotFoundError as error:
                 name = error.filename
                 raise programs.NoProgram(f"{name} is not installed", cure="Install it.") from None

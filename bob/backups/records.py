@@ -159,9 +159,11 @@ def update(records: ClusterRecords, name: str, **fields: Any) -> None:
 
 
 def update_schedules(
-    records: ClusterRecords, name: str, keys: Iterable[str],
+    records: ClusterRecords,
+    name: str,
+    keys: Iterable[str],
     fields: Callable[[Schedule], Mapping[str, Any]],
-) -> None:  # fmt: skip
+) -> None:
     """Set the `fields` of those schedules of `keys` that still exist."""
 
     def changed(known: Status) -> dict[str, Any]:

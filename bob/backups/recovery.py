@@ -260,5 +260,7 @@ def start_services(context: Context, *services: str) -> None:
     wanted, jobs = read_specs(context.consul()).keys() & {*services}, context.nomad().jobs
     wait_for(
         lambda: all(job and not job["Stop"] for job in map(jobs.get, wanted)),
-        what=f"the start of {', '.join(wanted)}", deadline=600.0, interval=2.0,
-    )  # fmt: skip
+        what=f"the start of {', '.join(wanted)}",
+        deadline=600.0,
+        interval=2.0,
+    )

@@ -13,14 +13,25 @@ from bob.projects.api import IDENTITY, NETWORK, Api, Json
 
 UNFINISHED = "bob-new"  # a project's tag, until it has its quota
 SUBNET = (
-    "name", "cidr", "ip_version", "gateway_ip", "allocation_pools", "enable_dhcp", "host_routes",
+    "name",
+    "cidr",
+    "ip_version",
+    "gateway_ip",
+    "allocation_pools",
+    "enable_dhcp",
+    "host_routes",
     "dns_nameservers",
-)  # fmt: skip
+)
 IPV6 = "ipv6_address_mode", "ipv6_ra_mode"
 RULE = (
-    "direction", "ethertype", "protocol", "port_range_min", "port_range_max", "remote_ip_prefix",
+    "direction",
+    "ethertype",
+    "protocol",
+    "port_range_min",
+    "port_range_max",
+    "remote_ip_prefix",
     "remote_group_id",
-)  # fmt: skip
+)
 
 
 def project(api: Api, old: Json) -> str:

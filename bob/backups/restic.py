@@ -61,7 +61,7 @@ FAULTS: Sequence[tuple[str, type[BobError], str]] = (
     (r"ciphertext|decrypt|nonce|hash|invalid data|loading blob|eof", Damaged, "has damaged data"),
     (r"not found|not exist|no such|contains errors", Damaged, "has damaged or missing data"),
     (r"packs? .*missing|missing pack|does not match", Damaged, "has damaged or missing data"),
-)  # fmt: skip
+)
 # The repository has opened, and one of its files cannot be read: a bad sector, not an outage.
 BAD_FILE = re.compile(r"<data/\w+>.*(input/output error|ssh_fx_failure)", re.IGNORECASE)
 
@@ -86,10 +86,13 @@ class Repository:
         self._ssh_log = self._file("ssh.log", "")  # restic may exit before it relays ssh's stderr
         self._options = [f"--cache-dir={cache}" if cache else "--no-cache"]
         self._environment = {
-            "PATH": os.environ.get("PATH", os.defpath), "RESTIC_PASSWORD": target.key,
-            "RESTIC_REPOSITORY": self._location(), "AWS_ACCESS_KEY_ID": target.access_key,
-            "AWS_SECRET_ACCESS_KEY": target.secret_key, "AWS_DEFAULT_REGION": target.region,
-        }  # fmt: skip
+            "PATH": os.environ.get("PATH", os.defpath),
+            "RESTIC_PASSWORD": target.key,
+            "RESTIC_REPOSITORY": self._location(),
+            "AWS_ACCESS_KEY_ID": target.access_key,
+            "AWS_SECRET_ACCESS_KEY": target.secret_key,
+            "AWS_DEFAULT_REGION": target.region,
+        }
 
     def _location(self) -> str:
         target, url = self.target, urlsplit(self.target.url)
@@ -97,14 +100,17 @@ class Repository:
             known = self._file("known_hosts", target.known_hosts)
             # restic would split the user DOMAIN\NAME at its backslash.
             user = self._file("ssh_config", f"User {target.user}\n".replace("\\", "\\\\"))
-            self._options += ["-o", (
-                f'sftp.command=ssh -F {user} -i {self._file("key", target.ssh_key)} '
-                f"-oUserKnownHostsFile={known} -oIdentitiesOnly=yes -oBatchMode=yes "
-                f"-oStrictHostKeyChecking={'yes' if target.known_hosts else 'accept-new'} "
-                "-oConnectTimeout=20 -oServerAliveInterval=30 -oLogLevel=ERROR "
-                f"-E {self._ssh_log} "
-                f"-p {url.port or 22} {url.hostname} -s sftp"
-            )]  # fmt: skip
+            self._options += [
+                "-o",
+                (
+                    f"sftp.command=ssh -F {user} -i {self._file('key', target.ssh_key)} "
+                    f"-oUserKnownHostsFile={known} -oIdentitiesOnly=yes -oBatchMode=yes "
+                    f"-oStrictHostKeyChecking={'yes' if target.known_hosts else 'accept-new'} "
+                    "-oConnectTimeout=20 -oServerAliveInterval=30 -oLogLevel=ERROR "
+                    f"-E {self._ssh_log} "
+                    f"-p {url.port or 22} {url.hostname} -s sftp"
+                ),
+            ]
             return f"sftp:target:{url.path.removeprefix('/~/')}"
         self._options += [f"--cacert={self._file('ca', target.ca)}"] if target.ca else []
         if url.scheme.startswith("rest"):
@@ -190,9 +196,12 @@ class Repository:
         return self.runner.run(self.reader(snapshot, name), LONG_SECONDS, sink=sink)
 
     def verify(
-        self, snapshot: str, name: str, progress: Progress,
+        self,
+        snapshot: str,
+        name: str,
+        progress: Progress,
         consume: Callable[[memoryview], None] = lambda _: None,
-    ) -> int:  # fmt: skip
+    ) -> int:
         """Read a file back from the target; its size."""
         return self.runner.read(self.reader(snapshot, name), consume, progress)
 

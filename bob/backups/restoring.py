@@ -37,10 +37,11 @@ def data_disks(backup: Backup, description: Json) -> list[Part]:
     """Without the config drive, a rescue system, and a CD."""
     volumes = {volume_image(each) for each in new_vm.volumes_of(description)}
     return [
-        each for each in backup.parts
+        each
+        for each in backup.parts
         if each.source in volumes
         or (each.source.startswith("vms/") and not each.source.endswith((".config", ".rescue")))
-    ]  # fmt: skip
+    ]
 
 
 def choose_disk(backup: Backup, description: Json, word: str) -> Part:

@@ -116,9 +116,11 @@ class Rules:
 
 
 def expired(
-    catalog: Catalog, keep: Mapping[str, int], damaged: Collection[str],
+    catalog: Catalog,
+    keep: Mapping[str, int],
+    damaged: Collection[str],
     deleted: Collection[str] = (),
-) -> list[Backup]:  # fmt: skip
+) -> list[Backup]:
     """Apply one rule to all backups of a catalog."""
     calendar, rules = Calendar(catalog.backups), Rules(keep, deleted=deleted)
     bad = {*damaged, *(each.id for each in catalog.backups if not catalog.is_complete(each))}

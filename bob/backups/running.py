@@ -81,10 +81,12 @@ class Run:
         seconds, covered = status.period if due and due != status.counted else 0, {*self.covered}
         left_out = [*survey.excluded, *(each for each in survey.covered if each not in covered)]
         records.update(
-            self._context.records, self._context.target, counted=due or status.counted,
+            self._context.records,
+            self._context.target,
+            counted=due or status.counted,
             absent=retention.absences(status.absent, ours, survey.existing, seconds),
             excluded=tuple(f"{e.kind} {e.name[:60]}" for e in left_out[:MOST_NAMED]),
-        )  # fmt: skip
+        )
 
     def _is_done(self, subject: str) -> bool:
         done = {each.id for each in decide.done(self._target.index.history(subject), self.due)}
@@ -102,9 +104,13 @@ class Run:
                     context.say("backing up the cluster's state")
                     store.repository.unlock()
                     saved = cloud_state.save(
-                        context, store, self.covered, scheduled=self._scheduled, run=self.due,
+                        context,
+                        store,
+                        self.covered,
+                        scheduled=self._scheduled,
+                        run=self.due,
                         repositories=count,
-                    )  # fmt: skip
+                    )
                     self._target.add(saved)
         except (*INTERRUPTIONS, TargetFault):
             raise

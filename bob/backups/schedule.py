@@ -94,9 +94,12 @@ def _timed(old: Schedule, change: Change, now: float) -> dict[str, Any]:
         parse_offset(change.at, period or WEEK)
     in_week = parse_offset(change.at, WEEK) if change.at else _in_week(old)
     return {
-        "period": period, "offset": in_week % (period or 1), "in_week": in_week, "keep": keep,
+        "period": period,
+        "offset": in_week % (period or 1),
+        "in_week": in_week,
+        "keep": keep,
         "since": old.since if old.period else now,
-    }  # fmt: skip
+    }
 
 
 def _in_week(status: Schedule) -> int:

@@ -156,9 +156,15 @@ def store_of(context: OperationContext, *, fresh_cache: bool = False) -> Iterato
             stack.callback(shutil.rmtree, cache, ignore_errors=True)
         repository = stack.enter_context(restic.opened(known, rbd.runner, cache, Path(BOB_RUN_DIR)))
         yield Store(
-            name, repository, rbd, context.say, status.limit * 1e6, status.damaged,
-            zone=status.zone, throttles=_THROTTLES.setdefault(name, (Throttle(), Throttle())),
-        )  # fmt: skip
+            name,
+            repository,
+            rbd,
+            context.say,
+            status.limit * 1e6,
+            status.damaged,
+            zone=status.zone,
+            throttles=_THROTTLES.setdefault(name, (Throttle(), Throttle())),
+        )
 
 
 def repositories(context: OperationContext, store: Store) -> Repositories:

@@ -54,9 +54,12 @@ class Store:
         return Catalog(s for s in found if not only or any(n in s["paths"][0] for n in only))
 
     def save(
-        self, backup: Backup, images: Sequence[str], description: Mapping[str, Any],
+        self,
+        backup: Backup,
+        images: Sequence[str],
+        description: Mapping[str, Any],
         local: Mapping[str, Export] | None = None,
-    ) -> Backup:  # fmt: skip
+    ) -> Backup:
         """Store the `local` disks, and the snapshots of `images` that are named after `backup`.
 
         One snapshot stays on each image, as the next base.

@@ -39,18 +39,28 @@ def begun(target: str) -> Callable[[str], bool]:
 
 
 def take(
-    context: OperationContext, store: Store | Repositories, api: Api, subject: Subject,
-    *, scheduled: bool, run: float = 0.0,
-) -> Backup | None:  # fmt: skip
+    context: OperationContext,
+    store: Store | Repositories,
+    api: Api,
+    subject: Subject,
+    *,
+    scheduled: bool,
+    run: float = 0.0,
+) -> Backup | None:
     """Back up a subject; return None if it has been deleted."""
     target = steps.repositories(context, store) if isinstance(store, Store) else store
     try:
         if not (found := _at_rest(context, api, subject)):
             return None
         backup = Backup(
-            id=new_id(), kind=subject.kind, subject=subject.id, name=subject.name,
-            project=subject.project, scheduled=scheduled, run=run,
-        )  # fmt: skip
+            id=new_id(),
+            kind=subject.kind,
+            subject=subject.id,
+            name=subject.name,
+            project=subject.project,
+            scheduled=scheduled,
+            run=run,
+        )
         found = subjects.describe_vm(api, found) if subject.kind == catalog.VM else found
         return _take(context, target, backup, found)
     except (*INTERRUPTIONS, TargetFault):
@@ -81,9 +91,15 @@ def _take(context: OperationContext, target: Repositories, backup: Backup, found
 
 
 def _save(
-    context: OperationContext, target: Repositories, store: Store, backup: Backup, found: Json,
-    images: list[str], *, is_local: bool,
-) -> Backup:  # fmt: skip
+    context: OperationContext,
+    target: Repositories,
+    store: Store,
+    backup: Backup,
+    found: Json,
+    images: list[str],
+    *,
+    is_local: bool,
+) -> Backup:
     backup = backup.model_copy(update={"id": new_id()})
     snapshots = [f"{each}@{snapshot_name(store.name, backup.id)}" for each in images]
     with ExitStack() as stack:

@@ -10,7 +10,7 @@ QUOTAS = {
     COMPUTE: ("/os-quota-sets", "quota_set", ("cores", "instances", "ram")),
     VOLUME: ("/os-quota-sets", "quota_set", ("gigabytes", "volumes", "snapshots")),
     NETWORK: ("/quotas", "quota", ("floatingip", "port", "security_group", "security_group_rule")),
-}  # fmt: skip
+}
 """By service: the path, the key of the document, and the limits that Bob sets."""
 
 

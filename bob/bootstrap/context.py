@@ -126,10 +126,15 @@ class InitContext:
         """Everything but programs that belongs on a node."""
         if name not in self._files:
             self._files[name] = node_files.files_for(
-                self.cluster, self.cluster.node(name), self.servers, self.secrets, self.authorities,
-                self.issued(name), self.reports[name].resolver,
+                self.cluster,
+                self.cluster.node(name),
+                self.servers,
+                self.secrets,
+                self.authorities,
+                self.issued(name),
+                self.reports[name].resolver,
                 own_address=self.reports[name].own_address,
-            )  # fmt: skip
+            )
         return self._files[name]
 
     def own_units(self, name: str) -> tuple[str, ...]:
@@ -139,9 +144,13 @@ class InitContext:
     def issued(self, name: str) -> certificates.NodeCertificates:
         """The certificates of a node; made here when this is their first use."""
         return certificates.node_certificates(
-            self.folder / "pki", self.authorities, self.cluster, self.cluster.node(name),
-            datetime.now(UTC), server=name in self.servers,
-        )  # fmt: skip
+            self.folder / "pki",
+            self.authorities,
+            self.cluster,
+            self.cluster.node(name),
+            datetime.now(UTC),
+            server=name in self.servers,
+        )
 
     @cached_property
     def client_context(self) -> Context:

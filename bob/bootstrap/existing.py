@@ -20,10 +20,18 @@ LOOK_SECONDS = 0.5
 # Operations that change nothing of what `bob init` puts on hosts.
 HARMLESS = frozenset(
     {
-        "init", "deploy", "undeploy", "scale", "configure", "restart", "rollback", "maintain",
-        "backup", "rejoin",
+        "init",
+        "deploy",
+        "undeploy",
+        "scale",
+        "configure",
+        "restart",
+        "rollback",
+        "maintain",
+        "backup",
+        "rejoin",
     }
-)  # fmt: skip
+)
 
 
 @dataclass(frozen=True)

@@ -108,8 +108,10 @@ def certify(
     with suppress(DeadlinePassed):  # `bob init` finds out what else is wrong
         wait_for(
             lambda: existing.look(cluster.name, 0.0) is not None,
-            what="a response from Consul", deadline=ANSWER_SECONDS, interval=1.0,
-        )  # fmt: skip
+            what="a response from Consul",
+            deadline=ANSWER_SECONDS,
+            interval=1.0,
+        )
         _remember(cluster.name, issued)
     return [f"{names}: the expired certificates were renewed"]
 

@@ -71,9 +71,17 @@ def init(
             untouched = _looked_after(store, cluster)
             operation = untouched or take_up(store, cluster, accepted)
             context = InitContext(
-                cluster, folder, tuple(binaries), fleet, store, operation.id, say,
-                mended=mended, look=seen, bundle=bundle,
-            )  # fmt: skip
+                cluster,
+                folder,
+                tuple(binaries),
+                fleet,
+                store,
+                operation.id,
+                say,
+                mended=mended,
+                look=seen,
+                bundle=bundle,
+            )
             if untouched:
                 _remember_proxy(cluster, folder)
                 context.warnings.append(

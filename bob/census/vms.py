@@ -57,17 +57,23 @@ def read(server: Json) -> Vm:
     addresses = [each for network in server["addresses"].values() for each in network]
     pci = any("pci_passthrough" in each for each in flavor.get("extra_specs") or ())
     return Vm(
-        server["id"], server["name"], intern(server["tenant_id"]),
+        server["id"],
+        server["name"],
+        intern(server["tenant_id"]),
         intern(nova.host_name(server["OS-EXT-SRV-ATTR:host"])),
         STATES.get(server["status"]) or server["status"].lower().replace("_", " "),
-        machines.address_of(addresses, metadata), intern(metadata.get(machines.IMAGE, "")),
-        intern(metadata.get(machines.USER, "")), flavor["vcpus"], flavor["ram"], flavor["disk"],
+        machines.address_of(addresses, metadata),
+        intern(metadata.get(machines.IMAGE, "")),
+        intern(metadata.get(machines.USER, "")),
+        flavor["vcpus"],
+        flavor["ram"],
+        flavor["disk"],
         server.get("fault", {}).get("message", ""),
         from_volume=not (server["image"] or flavor["ephemeral"]),
         backed_up=metadata.get("backup", "").lower() not in nova.NO,
         obstacle="it needs a PCI device" if pci else "",
         ha=nova.read_vm(server, shared_disks=True),
-    )  # fmt: skip
+    )
 
 
 class Vms:

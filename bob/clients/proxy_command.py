@@ -29,8 +29,10 @@ class ProxyCommand:
         with theirs:
             self._process = subprocess.Popen(
                 ["/bin/sh", "-c", f"exec {line}"],
-                stdin=theirs.fileno(), stdout=theirs.fileno(), stderr=subprocess.PIPE,
-            )  # fmt: skip
+                stdin=theirs.fileno(),
+                stdout=theirs.fileno(),
+                stderr=subprocess.PIPE,
+            )
         self._errors: deque[bytes] = deque(maxlen=3)
         self._reaper = threading.Thread(target=self._reap, daemon=True)
         self._reaper.start()

@@ -76,9 +76,14 @@ def client_config(host: str) -> ClientConfig:
     lines = [f"userknownhostsfile {home}/.ssh/known_hosts"]
     with suppress(OSError, subprocess.SubprocessError):
         lines = subprocess.run(
-            ["ssh", "-G", "-F", "/dev/stdin", "--", host], input=_CONFIG.format(home=home),
-            capture_output=True, text=True, errors="replace", timeout=SECONDS, check=True,
-        ).stdout.splitlines()  # fmt: skip
+            ["ssh", "-G", "-F", "/dev/stdin", "--", host],
+            input=_CONFIG.format(home=home),
+            capture_output=True,
+            text=True,
+            errors="replace",
+            timeout=SECONDS,
+            check=True,
+        ).stdout.splitlines()
     return _parse(host, defaults, lines)
 
 

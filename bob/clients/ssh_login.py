@@ -108,9 +108,14 @@ def _jump_host(proxy: Proxy) -> tuple[Login, Callable[[], ClientConfig]]:
     user = hop["user"] or config.user or getpass.getuser()
     way = replace(Proxy(before) or config.proxy, user=user, key=proxy.key)
     login = Login(
-        name, config.address, user, int(hop["port"] or config.port), pins=config.known_hosts,
-        strict=config.strict, proxy=way,
-    )  # fmt: skip
+        name,
+        config.address,
+        user,
+        int(hop["port"] or config.port),
+        pins=config.known_hosts,
+        strict=config.strict,
+        proxy=way,
+    )
     return login, lambda: config
 
 
@@ -130,19 +135,26 @@ def _open(login: Login, timeout: float, keys: Ring) -> Any:
 
 def _connect(login: Login, timeout: float, keys: Ring) -> Any:
     options: dict[str, Any] = {
-        "banner_timeout": timeout, "auth_timeout": timeout, "channel_timeout": timeout,
-        "auth_strategy": _Strategy(login, keys), "transport_factory": _fast_transport,
-    }  # fmt: skip
+        "banner_timeout": timeout,
+        "auth_timeout": timeout,
+        "channel_timeout": timeout,
+        "auth_strategy": _Strategy(login, keys),
+        "transport_factory": _fast_transport,
+    }
     proxy, command = login.proxy, None
     jump = gateway(proxy) if proxy.jump else False
     if proxy and not proxy.jump:
         command = ProxyCommand(proxy, login.address, login.port)
         options["sock"] = command.socket
     connection = fabric.Connection(
-        login.address, user=login.user, port=login.port, gateway=jump,
+        login.address,
+        user=login.user,
+        port=login.port,
+        gateway=jump,
         config=fabric.Config(overrides={"load_ssh_configs": False}),
-        connect_timeout=int(max(timeout, 1)), connect_kwargs=options,
-    )  # fmt: skip
+        connect_timeout=int(max(timeout, 1)),
+        connect_kwargs=options,
+    )
     pin(connection.client.get_host_keys(), login)
     connection.client.set_missing_host_key_policy(PinPolicy(login))
     try:

@@ -66,9 +66,12 @@ def judge(facts: Facts) -> dict[str, Any]:
     }
     stranded = failover.stranded({h: room for h, room in free.items() if h not in closed}, vms)
     findings = (
-        *_capacity(facts, free, stranded), *map(_pre_ceph, closed), *_unknown(facts),
-        *broken_vms.findings(facts.servers, facts.now), *_emulating(facts),
-    )  # fmt: skip
+        *_capacity(facts, free, stranded),
+        *map(_pre_ceph, closed),
+        *_unknown(facts),
+        *broken_vms.findings(facts.servers, facts.now),
+        *_emulating(facts),
+    )
     return {
         "stranded": stranded,
         "findings": [dict(zip(("subject", "what", "cure"), f, strict=True)) for f in findings],
@@ -84,16 +87,18 @@ def _capacity(
     for host, room in free.items():
         if room.memory < 0:
             yield (
-                "memory", f"the VMs of {host} use {-room.memory} MiB more memory than it offers",
+                "memory",
+                f"the VMs of {host} use {-room.memory} MiB more memory than it offers",
                 "They keep running. Migrate some away, or raise compute's memory_ratio.",
-            )  # fmt: skip
+            )
     offered = max((units.get("DISK_GB", 0) for units in facts.capacities.values()), default=0)
     given = sum(server.disk for server in facts.servers)
     if facts.on_ceph and 0 < offered < given:
         yield (
-            "disk", f"the VMs' disks total {given} GB, but Ceph offers {offered} GB",
+            "disk",
+            f"the VMs' disks total {given} GB, but Ceph offers {offered} GB",
             "Add disks, or raise disk_ratio of the compute service.",
-        )  # fmt: skip
+        )
 
 
 def _emulating(facts: Facts) -> Iterator[tuple[str, str, str]]:

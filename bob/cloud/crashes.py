@@ -30,16 +30,21 @@ def findings(crashes: Iterable[Crash]) -> Iterator[Finding]:
     for crash in crashes:
         if crash.recovery is Recovery.DOWN and not crash.back:
             yield Finding(
-                Level.WARNING, SUBJECT, f"{_crashed(crash)}, and is not running yet",
-                "Compute HA restarts it. If it does not: bob ha status", members=(_member(crash),),
-            )  # fmt: skip
+                Level.WARNING,
+                SUBJECT,
+                f"{_crashed(crash)}, and is not running yet",
+                "Compute HA restarts it. If it does not: bob ha status",
+                members=(_member(crash),),
+            )
         elif crash.recovery is Recovery.FAILED:
             yield Finding(
-                Level.CRITICAL, SUBJECT, f"{_crashed(crash)}, and stays off: {crash.why}",
+                Level.CRITICAL,
+                SUBJECT,
+                f"{_crashed(crash)}, and stays off: {crash.why}",
                 f"See /var/log/libvirt/qemu and dmesg on {crash.host}. Then: openstack server "
                 f"reboot --hard {crash.vm}. To leave it off, set its property ha=off.",
                 members=(_member(crash),),
-            )  # fmt: skip
+            )
 
 
 def outcome(crash: Crash) -> str:

@@ -205,9 +205,12 @@ def _reserve_vip(cloud: Cloud, subnet: Any, vip: str) -> None:
         cloud.network.update_port(old, fixed_ips=wanted)
     else:
         cloud.network.create_port(
-            name=VIP_PORT, network_id=subnet.network_id, fixed_ips=wanted, is_admin_state_up=False,
+            name=VIP_PORT,
+            network_id=subnet.network_id,
+            fixed_ips=wanted,
+            is_admin_state_up=False,
             security_group_ids=[],
-        )  # fmt: skip
+        )
 
 
 def ensure_group(cloud: Cloud, ports: Iterable[int] = ()) -> str:
@@ -223,9 +226,13 @@ def ensure_group(cloud: Cloud, ports: Iterable[int] = ()) -> str:
     for protocol, port in [("icmp", None), *(("tcp", port) for port in wanted)]:
         if (protocol, port) not in known:
             cloud.network.create_security_group_rule(
-                security_group_id=group.id, direction="ingress", ether_type="IPv4",
-                protocol=protocol, port_range_min=port, port_range_max=port,
-            )  # fmt: skip
+                security_group_id=group.id,
+                direction="ingress",
+                ether_type="IPv4",
+                protocol=protocol,
+                port_range_min=port,
+                port_range_max=port,
+            )
     return name
 
 
@@ -277,10 +284,17 @@ def ensure_image_by(cloud: Cloud, host: Host, say: Say, name: str = IMAGE) -> An
 
     say(f"building the image {name} on {host.name}; this takes a few minutes")
     remove_unfinished(cloud, name)
-    image = cloud.image.post("/images", json={
-        "name": name, "disk_format": "qcow2", "container_format": "bare", "visibility": "public",
-        **guest.PROPERTIES, "os_version": version_of(name),
-    }).json()  # fmt: skip
+    image = cloud.image.post(
+        "/images",
+        json={
+            "name": name,
+            "disk_format": "qcow2",
+            "container_format": "bare",
+            "visibility": "public",
+            **guest.PROPERTIES,
+            "os_version": version_of(name),
+        },
+    ).json()
     url = f"{cloud.image.get_endpoint().rstrip('/')}/images/{image['id']}/stage"
     trust = cloud.session.verify
     ca = Path(trust).read_text(encoding="utf-8") if isinstance(trust, str) else ""
@@ -323,10 +337,17 @@ def send_image(cloud: Cloud, disk: Path, name: str, properties: Mapping[str, str
     say(f"uploading the image {name}, {disk.stat().st_size / 1000000.0:.0f} MB")
     with disk.open("rb") as content:
         image = cloud.image.create_image(
-            name, data=content, disk_format="qcow2", container_format="bare",
-            visibility="public", allow_duplicates=True, use_import=True, wait=True,
-            timeout=UPLOAD_SECONDS, **properties,
-        )  # fmt: skip
+            name,
+            data=content,
+            disk_format="qcow2",
+            container_format="bare",
+            visibility="public",
+            allow_duplicates=True,
+            use_import=True,
+            wait=True,
+            timeout=UPLOAD_SECONDS,
+            **properties,
+        )
     return await_image(cloud, image, say)
 
 
@@ -345,9 +366,12 @@ def await_image(cloud: Cloud, image: Any, say: Say, longer: float = 0.0) -> Any:
         return now if now.status == "active" else None
 
     return wait_for(
-        ready, what=f"Glance has the image {image.name}", deadline=UPLOAD_SECONDS + longer,
-        interval=LOOK_SECONDS, cure="See why: bob service logs glance",
-    )  # fmt: skip
+        ready,
+        what=f"Glance has the image {image.name}",
+        deadline=UPLOAD_SECONDS + longer,
+        interval=LOOK_SECONDS,
+        cure="See why: bob service logs glance",
+    )
 
 
 def ensure_key(cloud: Cloud, public: str) -> str:

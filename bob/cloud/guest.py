@@ -31,11 +31,16 @@ NAME = "debian"
 USER = "debian"
 LATEST, FORMER = "13", "12"
 PROPERTIES = {
-    "os_distro": "debian", "os_version": LATEST, "os_admin_user": USER, "architecture": "x86_64",
+    "os_distro": "debian",
+    "os_version": LATEST,
+    "os_admin_user": USER,
+    "architecture": "x86_64",
     # The kernel for clouds sees the configuration drive on no other bus of a modern computer.
-    "hw_cdrom_bus": "scsi", "hw_scsi_model": "virtio-scsi",
-    "hw_qemu_guest_agent": "yes", "hw_watchdog_action": "pause",
-}  # fmt: skip
+    "hw_cdrom_bus": "scsi",
+    "hw_scsi_model": "virtio-scsi",
+    "hw_qemu_guest_agent": "yes",
+    "hw_watchdog_action": "pause",
+}
 FINISHED = "finished-packets"  # key of a virtual machine's metadata; see guest.sh
 KERNEL, OLD_KERNEL = "linux-image-6.12-cloud-amd64", "linux-image-cloud-amd64"
 DISK = "disk.qcow2"
@@ -123,10 +128,14 @@ def _make(folder: Path, _: IO[str], *, layer: Layer, release: str, say: Say) -> 
         part.mkdir()
     raw = folder / "disk.raw"
     environment = {
-        **os.environ, **{name: str(part) for name, part in parts.items()},
-        "LOWER": str(layer.diff), "RAW": str(raw), "RELEASE": release, "LOGIN": USER,
+        **os.environ,
+        **{name: str(part) for name, part in parts.items()},
+        "LOWER": str(layer.diff),
+        "RAW": str(raw),
+        "RELEASE": release,
+        "LOGIN": USER,
         "FINISHED": FINISHED,
-    }  # fmt: skip
+    }
     children = Children()
     namespaces = ("unshare", "--mount", "--pid", "--fork", "--kill-child")
     try:

@@ -82,9 +82,12 @@ def options(machine: Machine, key: Path | None, keypair: str | None) -> list[str
         _directory() / f"{keypair}"
     )
     settings = (
-        *openssh.ALIVE, f"HostKeyAlias={machine.id}", "StrictHostKeyChecking=accept-new",
-        f'UserKnownHostsFile="{_directory() / "vms.known_hosts"}"', "LogLevel=ERROR",
-    )  # fmt: skip
+        *openssh.ALIVE,
+        f"HostKeyAlias={machine.id}",
+        "StrictHostKeyChecking=accept-new",
+        f'UserKnownHostsFile="{_directory() / "vms.known_hosts"}"',
+        "LogLevel=ERROR",
+    )
     identity = _identity(key or (Path(noted.decode()) if noted else None))
     return [*(f"-o{each}" for each in settings), *openssh.proxy_options(routes.proxy()), *identity]
 

@@ -109,9 +109,12 @@ def _of_distribution(cloud: Cloud, name: str) -> Any:
 
 
 def check(
-    cloud: Cloud, request: LaunchRequest, warn: Say, image: Mapping[str, str] | None = None,
+    cloud: Cloud,
+    request: LaunchRequest,
+    warn: Say,
+    image: Mapping[str, str] | None = None,
     volumes: int = 0,
-) -> Any:  # fmt: skip
+) -> Any:
     """The flavor. Raises a `BobError` for what is in the way, as far as this login can see it.
 
     `image` are the image's properties, and `volumes` the GB of each VM's other disks.
@@ -191,10 +194,15 @@ def start(cloud: Cloud, request: LaunchRequest, image: Any, flavor: Any) -> Iter
         with ExitStack() as undo:
             networks, data = _connect(cloud, request, groups, content, undo)
             server = cloud.compute.create_server(
-                name=name, flavor_id=flavor.id, image_id=image.id, config_drive=True,
-                metadata=metadata_of(request, image), networks=networks, **fields,
+                name=name,
+                flavor_id=flavor.id,
+                image_id=image.id,
+                config_drive=True,
+                metadata=metadata_of(request, image),
+                networks=networks,
+                **fields,
                 **({"user_data": base64.b64encode(data).decode()} if data else {}),
-            )  # fmt: skip
+            )
             undo.pop_all()
         yield server
 
@@ -264,8 +272,9 @@ def _await_place(cloud: Cloud, server: Any) -> None:
         return bool(found.compute_host or found.host_id) or found.status == "ERROR"
 
     with suppress(DeadlinePassed, HttpException):
-        wait_for(placed, what=f"{server.name} scheduled", deadline=PLACED_SECONDS,
-                 interval=LOOK_SECONDS)  # fmt: skip
+        wait_for(
+            placed, what=f"{server.name} scheduled", deadline=PLACED_SECONDS, interval=LOOK_SECONDS
+        )
 
 
 def look(cloud: Cloud, server: Any) -> Any:

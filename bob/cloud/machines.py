@@ -20,11 +20,20 @@ TPM = "bob-tpm"  # metadata, also for compute HA
 USERS = {
     "debian": "debian|buster|bullseye|bookworm|trixie|forky",
     "ubuntu": "ubuntu|(server|minimal)-cloudimg|bionic|focal|jammy|noble|resolute",
-    "core": "coreos|flatcar", "fedora": "fedora", "rocky": "rocky(linux)?", "cirros": "cirros",
-    "almalinux": "alma(linux)?", "cloud-user": r"centos|rhel|ol\d+u\d+", "alpine": "alpine",
-    "arch": "arch(linux)?", "opensuse": "opensuse", "sles": "sles", "ec2-user": "amzn|al2023",
-    "freebsd": "freebsd", "kali": "kali",
-}  # fmt: skip
+    "core": "coreos|flatcar",
+    "fedora": "fedora",
+    "rocky": "rocky(linux)?",
+    "cirros": "cirros",
+    "almalinux": "alma(linux)?",
+    "cloud-user": r"centos|rhel|ol\d+u\d+",
+    "alpine": "alpine",
+    "arch": "arch(linux)?",
+    "opensuse": "opensuse",
+    "sles": "sles",
+    "ec2-user": "amzn|al2023",
+    "freebsd": "freebsd",
+    "kali": "kali",
+}
 
 
 @dataclass(frozen=True)

@@ -60,9 +60,11 @@ def create_port(cloud: Cloud, nic: Nic, groups: Sequence[str]) -> Any:
         # It may send from the whole subnet, which the members of `default` would then accept.
         chosen = [each for each in chosen if each.name != "default"]
         fields |= {
-            "name": site_dhcp.PORT, "fixed_ips": [], "is_port_security_enabled": True,
+            "name": site_dhcp.PORT,
+            "fixed_ips": [],
+            "is_port_security_enabled": True,
             "allowed_address_pairs": [{"ip_address": str(nic.network.subnet)}],
-        }  # fmt: skip
+        }
     elif nic.address:
         fields["fixed_ips"] = [{"ip_address": nic.address}]
     return cloud.network.create_port(

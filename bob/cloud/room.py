@@ -199,7 +199,7 @@ _WORDS = (
         "Nova refuses {0} while the VM is {1}",
         "See: bob vm ls",
     ),
-)  # fmt: skip
+)
 
 
 def in_words(said: str) -> BobError:

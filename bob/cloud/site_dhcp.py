@@ -88,10 +88,12 @@ def await_address(cloud: Cloud, server: Any, subnet: IPv4Network, say: Say) -> s
         return address_in(output.get("output", ""), mac, subnet)
 
     address = wait_for(
-        told, what=f"{server.name} ({mac}) reports an address of {subnet}",
-        deadline=LEASE_SECONDS, interval=LOOK_SECONDS,
+        told,
+        what=f"{server.name} ({mac}) reports an address of {subnet}",
+        deadline=LEASE_SECONDS,
+        interval=LOOK_SECONDS,
         cure="Check that the switch carries the VLAN to every host, and look for the lease on "
         f"your DHCP server. Its console: bob vm console {server.name}",
-    )  # fmt: skip
+    )
     cloud.compute.set_server_metadata(server.id, **{ADDRESS: address})
     return address

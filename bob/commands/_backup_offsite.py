@@ -43,9 +43,12 @@ def import_(
     consul = load_context(options.cluster).consul()
     zone = records.read_all(consul)[records.chosen(consul, target)].zone
     params = {
-        "until": decide.parse_time(at, time.time(), zone) if at else 0, "networks": networks,
-        "projects": project or [], "first": first or [], "skip": skip or [],
-    }  # fmt: skip
+        "until": decide.parse_time(at, time.time(), zone) if at else 0,
+        "networks": networks,
+        "projects": project or [],
+        "first": first or [],
+        "skip": skip or [],
+    }
     question = f"Create the VMs of {target} here? They keep their MAC addresses."
     options.run("import-backups", target, params=params, question=question)
 

@@ -65,9 +65,12 @@ def recover(
     name, when = state.backup.name, timestamp(state.backup.time)
     try:
         params: dict[str, Any] = {
-            "backup": state.backup.id, "until": state.until, "first": state.subjects(first or ()),
-            "skip": state.subjects(skip or ()), "tight": "ceph-space" in (accept or ()),
-        }  # fmt: skip
+            "backup": state.backup.id,
+            "until": state.until,
+            "first": state.subjects(first or ()),
+            "skip": state.subjects(skip or ()),
+            "tight": "ceph-space" in (accept or ()),
+        }
         former = state.former(key)
         if not file.exists():
             write(file, recovery.inventory_text(former, ssh_key))
@@ -120,9 +123,13 @@ def _rebuild(
     def restore_cluster() -> None:
         with spinner() as say:
             run.restore(
-                context, state.directory / CLUSTER, target.key.encode(),
-                (DATA_LOSS, run.OLD_OPERATIONS), say, adapt,
-            )  # fmt: skip
+                context,
+                state.directory / CLUSTER,
+                target.key.encode(),
+                (DATA_LOSS, run.OLD_OPERATIONS),
+                say,
+                adapt,
+            )
         recovery.stop_services(context)
 
     def restore_images() -> None:

@@ -88,9 +88,17 @@ def schedule(
     if (vm and project) or (every is Every.DEFAULT and not (vm or project)):
         raise UsageError("give either --vm or --project")
     change = Change(
-        SECONDS.get(every, 0), keep, at, limit, SECONDS[drills] if drills else None, drill_vms,
-        keep_deleted, SECONDS[verify] if verify else None, parallel, time_zone,
-    )  # fmt: skip
+        SECONDS.get(every, 0),
+        keep,
+        at,
+        limit,
+        SECONDS[drills] if drills else None,
+        drill_vms,
+        keep_deleted,
+        SECONDS[verify] if verify else None,
+        parallel,
+        time_zone,
+    )
     changed(records.Status(), change, 0.0)  # refuses bad input without a cluster
     context, name = chosen(cluster, target)
     key, label = _subject(context, records.read_all(context.consul())[name], vm, project)

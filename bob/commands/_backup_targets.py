@@ -214,16 +214,20 @@ def ls(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) -> Non
 
     rows: list[dict[str, Any]] = [
         {
-            "name": name, "url": each.url, "keep": each.keep, "errors": each.errors,
+            "name": name,
+            "url": each.url,
+            "keep": each.keep,
+            "errors": each.errors,
             "schedule": describe(each.period, each.offset, each.zone) if each.period else None,
             "last_complete": timestamp(each.complete) if each.complete else None,
-            "drill": each.drill and each.drill.model_dump(), "excluded": each.excluded,
+            "drill": each.drill and each.drill.model_dump(),
+            "excluded": each.excluded,
             "failed_drills": sorted(each.failed_drills.values()),
             "policies": [f"{p.name}: {p.described(each.zone)}" for p in each.policies.values()],
             **each.model_dump(include={"copy_of", "read_only", "append_only", "repositories"}),
         }
         for name, each in records.read_all(load_context(cluster).consul()).items()
-    ]  # fmt: skip
+    ]
 
     def draw() -> None:
         cells = ([row[key] for key in ("name", "url", "schedule", "last_complete")] for row in rows)

@@ -26,10 +26,12 @@ T = TypeVar("T")
 CloudOption = Annotated[
     str | None,
     typer.Option(
-        "--cluster", envvar="BOB_CLUSTER", metavar="NAME",
+        "--cluster",
+        envvar="BOB_CLUSTER",
+        metavar="NAME",
         help="The cluster, or the path of a member's clouds.yaml.",
     ),
-]  # fmt: skip
+]
 
 
 def login(context: Context) -> dict[str, str]:

@@ -25,10 +25,12 @@ if TYPE_CHECKING:
 ClusterOption = Annotated[
     str | None,
     typer.Option(
-        "--cluster", envvar="BOB_CLUSTER", metavar="NAME",
+        "--cluster",
+        envvar="BOB_CLUSTER",
+        metavar="NAME",
         help="The cluster. Default: the one initialised last.",
     ),
-]  # fmt: skip
+]
 ServiceArgument = Annotated[str, typer.Argument(metavar="SERVICE", help="The name of the service.")]
 FileOption = Annotated[
     Path, typer.Option("--file", "-f", help="The inventory file.", show_default=True)

@@ -94,12 +94,17 @@ def draw_explanation(view: dict[str, Any]) -> None:
     for name, node in view["nodes"].items():
         place = node["position"]
         table.add_row(
-            name, node["server"], node["data"],
+            name,
+            node["server"],
+            node["data"],
             f"{place['cluster'][:8]}:{place['number']}" if place else "-",
-            str(node["epoch"] or "-"), ", ".join(node["group"]) or "-",
-            "yes" if node["alone"] else "no", escape(node["version"] or "-"),
-            _size(node["size"]), _size(node["free"]),
-        )  # fmt: skip
+            str(node["epoch"] or "-"),
+            ", ".join(node["group"]) or "-",
+            "yes" if node["alone"] else "no",
+            escape(node["version"] or "-"),
+            _size(node["size"]),
+            _size(node["free"]),
+        )
     for name in view["silent"]:
         table.add_row(name, SILENT, *["-"] * 8)
     console.out.print(table)
@@ -133,9 +138,13 @@ def draw_backups(view: dict[str, Any]) -> None:
         for each in view["backups"]:
             size = console.size(each["bytes"])
             table.add_row(
-                each["id"], told_time(each["id"]), each["node"], each["source"], size,
+                each["id"],
+                told_time(each["id"]),
+                each["node"],
+                each["source"],
+                size,
                 str(each["tables"]),
-            )  # fmt: skip
+            )
         console.out.print(table)
     else:
         console.out.print("No backups yet.")

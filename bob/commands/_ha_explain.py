@@ -142,7 +142,9 @@ def chain(host: str, state: HaState, voices: Voices) -> dict[str, Any]:
             "isolation": lease.isolation,
             "order": lease.number,
             "silence": lease.times.silence,
-        } if lease else None,
+        }
+        if lease
+        else None,
         "verdict": {
             "networks": found["networks"],
             "action": found["action"],
@@ -159,7 +161,7 @@ def chain(host: str, state: HaState, voices: Voices) -> dict[str, Any]:
         "waits_for": _waits_for(found, record, state),
         "proofs": list(_proofs(found, lease, state)) if record.stage is Stage.FENCING else [],
         "you_can": list(_you_can(found, record, state)),
-    }  # fmt: skip
+    }
 
 
 def event(record: Record) -> dict[str, Any]:

@@ -76,12 +76,21 @@ def nova(
         _try(context, login)
         _say(context, login, f"The credentials of {login['username']} work", output)
     else:
-        login = login_of(context.consul(), _environment(context)) if auth_url is None else {
-            "auth_url": auth_url, "username": username, "password": _password(password_file),
-            "project": project, "user_domain": domain, "project_domain": domain,
-            "region": region, "interface": interface.removesuffix("URL"),
-            "ca": f"{_text(ca)}\n" if ca else "",
-        }  # fmt: skip
+        login = (
+            login_of(context.consul(), _environment(context))
+            if auth_url is None
+            else {
+                "auth_url": auth_url,
+                "username": username,
+                "password": _password(password_file),
+                "project": project,
+                "user_domain": domain,
+                "project_domain": domain,
+                "region": region,
+                "interface": interface.removesuffix("URL"),
+                "ca": f"{_text(ca)}\n" if ca else "",
+            }
+        )
         try:
             _try(context, login)
         except Unreachable as error:  # servers may reach what this machine does not

@@ -132,9 +132,11 @@ def resume(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) ->
     if state.paused:
         context.requests().kv.delete(HA_PAUSE_KEY)
     view = {
-        "schema": PAUSE_SCHEMA, "cluster": context.cluster, "pause": None,
+        "schema": PAUSE_SCHEMA,
+        "cluster": context.cluster,
+        "pause": None,
         "changed": bool(state.paused),
-    }  # fmt: skip
+    }
     sentence = f"Compute HA resumed; it was {state.paused}."
     if not state.paused:
         sentence = "Compute HA was not paused; nothing to do."
@@ -159,9 +161,12 @@ def _say(
     context: Context, host: str, sentence: str, output: Format, *, changed: bool = True
 ) -> None:
     view = {
-        "schema": REQUEST_SCHEMA, "cluster": context.cluster, "host": host, "changed": changed,
+        "schema": REQUEST_SCHEMA,
+        "cluster": context.cluster,
+        "host": host,
+        "changed": changed,
         "done": sentence,
-    }  # fmt: skip
+    }
     console.emit(view, output, lambda: console.out.print(escape(f"{sentence}.")))
 
 

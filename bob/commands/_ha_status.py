@@ -47,8 +47,11 @@ if TYPE_CHECKING:
 SCHEMA = "bob/ha/1"
 NEVER_HEARD = "never heard"  # `computeha.report` says so in place of a phase
 BMCS = {
-    OWN: "[green]proven[/]", NO_BMC: "[yellow]none[/]", NOT_ASKED: "[dim]not queried[/]", None: "-"
-}  # fmt: skip
+    OWN: "[green]proven[/]",
+    NO_BMC: "[yellow]none[/]",
+    NOT_ASKED: "[dim]not queried[/]",
+    None: "-",
+}
 COLOURS = {Link.UP: "green", Link.DOWN: "red", Link.UNKNOWN: "yellow"}
 T = TypeVar("T")
 

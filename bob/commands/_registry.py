@@ -56,11 +56,17 @@ def find_images(
         return False
 
     return find(
-        services, {} if lost else known, given, Registry(registry) if registry else None,
-        cluster_registry, recipes.names(),
+        services,
+        {} if lost else known,
+        given,
+        Registry(registry) if registry else None,
+        cluster_registry,
+        recipes.names(),
         lambda name: store.available(recipes.chain(name)) is not None,
-        recipes.packages, nearly, recipes.release.name,
-    )  # fmt: skip
+        recipes.packages,
+        nearly,
+        recipes.release.name,
+    )
 
 
 def planned(found: Found) -> dict[str, str]:

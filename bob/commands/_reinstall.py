@@ -77,9 +77,12 @@ def _send_lost(
         return {}
     say("waiting for the registry")
     registry = wait_for(
-        lambda: answering_registry(context), what="a response from the registry", interval=1.0,
-        deadline=REGISTRY_SECONDS, cure="See bob service show registry; then restore again.",
-    )  # fmt: skip
+        lambda: answering_registry(context),
+        what="a response from the registry",
+        interval=1.0,
+        deadline=REGISTRY_SECONDS,
+        cure="See bob service show registry; then restore again.",
+    )
     lost = [catalogue.service(name) for name, image in images.items() if is_lost(registry, image)]
     send_found(context, find_images(context, lost, None, {}, lost=True), say)
     return {service.name: service.pull for service in lost if service.pull}

@@ -29,10 +29,12 @@ FolderOption = Annotated[
 ManagerOption = Annotated[
     str | None,
     typer.Option(
-        "--cluster", envvar="BOB_CLUSTER", metavar="NAME",
+        "--cluster",
+        envvar="BOB_CLUSTER",
+        metavar="NAME",
         help="The manager, if it is a cluster. Default: this host, or the current cluster.",
     ),
-]  # fmt: skip
+]
 FOLDER = Path("/var/lib/bob-tunnel")
 NO_END = (
     "Run this as root on the manager's host or, if the manager is a cluster, on its workstation. "

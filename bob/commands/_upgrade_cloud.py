@@ -36,9 +36,12 @@ def run(options: Options, *, patches: bool, build: bool, given: Mapping[str, str
                 send_found(context, found, status.update)
 
     replace(options, cluster=context.cluster).run(
-        KIND, context.cluster, params=plan.params(), prepare=upload if uploads else None,
+        KIND,
+        context.cluster,
+        params=plan.params(),
+        prepare=upload if uploads else None,
         question=f"Upgrade the cloud of {context.cluster}?",
-    )  # fmt: skip
+    )
     if not plan.patches:
         console.err.print(
             "Older backups hold the old release. Take new ones: bob backup, bob db backup"

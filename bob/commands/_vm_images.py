@@ -50,10 +50,13 @@ def add(
         with connect(cluster, writes=True, say=say) as session:
             image = images.add(session, found, name, user, work)
     added = {
-        "name": name, "id": image.id, "format": found.format,
-        "architecture": image.architecture or "", "os_admin_user": user,
+        "name": name,
+        "id": image.id,
+        "format": found.format,
+        "architecture": image.architecture or "",
+        "os_admin_user": user,
         "firmware": found.properties.get("hw_firmware_type", "bios"),
-    }  # fmt: skip
+    }
     if not user and found.format != "iso":
         warn(f"no login user is known for {name}, so Bob cannot test SSH; --user names one")
 

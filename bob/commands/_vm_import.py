@@ -77,10 +77,17 @@ def import_(
     from bob.vms import importing
 
     settings = importing.Settings(
-        options.choices(firmware, secure_boot, tpm, bus), options.ssh_key(key), name, cores or 0,
-        values.parse_memory(memory), values.split(network), _address(address),
-        values.parse_ports(opened), new_macs, user,
-    )  # fmt: skip
+        options.choices(firmware, secure_boot, tpm, bus),
+        options.ssh_key(key),
+        name,
+        cores or 0,
+        values.parse_memory(memory),
+        values.split(network),
+        _address(address),
+        values.parse_ports(opened),
+        new_macs,
+        user,
+    )
     with spinner() as say, workspace(values.parse_limit(max_unpacked), say) as work:
         if sources[0].startswith(VCENTER):
             from bob.diskimages import vcenter

@@ -32,8 +32,13 @@ TimeoutOption = Annotated[
 ]
 SCHEMA = "bob/operation/1"
 ROTATE_CA = "rotate-ca"
-MARKS = {"pending": " ", "running": "[cyan]…[/]", "done": "[green]✓[/]",
-         "failed": "[red]✗[/]", "undone": "[yellow]↩[/]"}  # fmt: skip
+MARKS = {
+    "pending": " ",
+    "running": "[cyan]…[/]",
+    "done": "[green]✓[/]",
+    "failed": "[red]✗[/]",
+    "undone": "[yellow]↩[/]",
+}
 COLOURS = {"done": "green", "failed": "red", "paused": "yellow", "aborted": "dim"}
 
 

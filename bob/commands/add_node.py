@@ -303,9 +303,10 @@ def _from_options(name: str, options: Options) -> Node:
                 cure="For example: --bmc admin@10.0.0.116 --bmc-password-file /root/bmc",
             )
         content["bmc"] = {
-            "address": address, "user": user,
+            "address": address,
+            "user": user,
             "password_file": str(options.bmc_password_file.absolute()),
-        }  # fmt: skip
+        }
     try:
         return Node.model_validate(content)
     except ValidationError as error:

@@ -42,9 +42,12 @@ def backup(
     with console.err.status("") as status:
         size = back_up(context, file, key, status.update)
     view = {
-        "schema": SCHEMA, "cluster": context.cluster, "file": str(file), "bytes": size,
+        "schema": SCHEMA,
+        "cluster": context.cluster,
+        "file": str(file),
+        "bytes": size,
         "left_out": left_out,
-    }  # fmt: skip
+    }
     text = f"{escape(str(file))}: backup of {context.cluster}, {console.size(size)}, encrypted."
     if left_out:
         text += f"\nNot included: the data of {', '.join(left_out)}."

@@ -77,12 +77,16 @@ def ls(
     rows = [_row(each) | {"damaged": each.id in status.damaged} for each in found]
     cells = (
         (
-            row["kind"], row["name"], in_zone(backup.time, status.zone), console.size(row["size"]),
+            row["kind"],
+            row["name"],
+            in_zone(backup.time, status.zone),
+            console.size(row["size"]),
             console.size(row["read"]),
-            ", ".join(note for key, note in NOTES.items() if row[key]), row["id"],
+            ", ".join(note for key, note in NOTES.items() if row[key]),
+            row["id"],
         )
         for backup, row in zip(found, rows, strict=True)
-    )  # fmt: skip
+    )
     drawn = table(("KIND", "NAME", "TIME", "SIZE", "READ", "NOTES", "ID"), cells)
     view = {"schema": "bob/backups/1", "target": target, "backups": rows}
     console.emit(

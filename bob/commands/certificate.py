@@ -106,9 +106,11 @@ def acme(
 
     context = load_context(cluster)
     wanted = settings.Acme(
-        host=_host(context, name), directory=directory or settings.LETS_ENCRYPT, email=email,
+        host=_host(context, name),
+        directory=directory or settings.LETS_ENCRYPT,
+        email=email,
         ca=read_cas(roots) if roots else "",
-    )  # fmt: skip
+    )
     question = f"Agree to the terms of {wanted.directory}, and order one for {wanted.host}?"
     console.confirm(question, yes=yes)
     follow(context, Request(settings.KIND, wanted.host, wanted.order()))

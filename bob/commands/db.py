@@ -175,9 +175,12 @@ def restore(
         raise UsageError(f"there is no backup {backup}", cure="List them: bob db backups")
     other = {} if release == release_of(context.consul()) else {"other_release": release}
     options.run(
-        "db-restore", SERVICE, params={"backup": name, "node": node, **other}, prepare=prepare,
+        "db-restore",
+        SERVICE,
+        params={"backup": name, "node": node, **other},
+        prepare=prepare,
         question=f"Restore the database to {told(name)}?",
-    )  # fmt: skip
+    )
 
 
 def _look(cluster: str | None) -> tuple[Context, Database]:

@@ -41,36 +41,42 @@ CLOUD_SERVICES = (KEEPALIVED, "compute", "horizon")  # with all that they depend
 CatalogueOption = Annotated[
     Path | None,
     typer.Option(
-        "--catalogue", envvar="BOB_CATALOGUE", metavar="DIR", help="A directory with your own "
-        "services.",
+        "--catalogue",
+        envvar="BOB_CATALOGUE",
+        metavar="DIR",
+        help="A directory with your own services.",
     ),
-]  # fmt: skip
+]
 RegistryOption = Annotated[
     str | None,
     typer.Option(
-        envvar="BOB_REGISTRY", metavar="HOST:PORT", help="The registry that hosts pull images "
-        "from.",
+        envvar="BOB_REGISTRY",
+        metavar="HOST:PORT",
+        help="The registry that hosts pull images from.",
     ),
-]  # fmt: skip
+]
 ImageOption = Annotated[
     list[str] | None,
     typer.Option(
-        "--image", metavar="SERVICE=REFERENCE", help="Use this image for a service instead of "
-        "Bob's.",
+        "--image",
+        metavar="SERVICE=REFERENCE",
+        help="Use this image for a service instead of Bob's.",
     ),
-]  # fmt: skip
+]
 ReleaseOption = Annotated[
     str | None,
     typer.Option(
-        metavar="NAME", help="The OpenStack release of a new cloud. Default: the latest.",
+        metavar="NAME",
+        help="The OpenStack release of a new cloud. Default: the latest.",
     ),
-]  # fmt: skip
+]
 WipeOption = Annotated[
     list[str] | None,
     typer.Option(
-        metavar="HOST:DISK", help="For ceph: erase and use this disk, whatever is on it.",
+        metavar="HOST:DISK",
+        help="For ceph: erase and use this disk, whatever is on it.",
     ),
-]  # fmt: skip
+]
 
 WithoutOption = Annotated[
     list[str] | None,
@@ -201,9 +207,18 @@ def deploy(
         follow(context, Request("configure", HAPROXY, {"values": {"https_port": str(port[0])}}))
     if cloud:
         plan = _deploy_cloud.plan_of(
-            context, asked, intent, found, catalogue=brought, vip=address, ceph=ceph, wipe=disks,
-            registry=first is not None, single=single, **_basis(consul, intent, found),
-        )  # fmt: skip
+            context,
+            asked,
+            intent,
+            found,
+            catalogue=brought,
+            vip=address,
+            ceph=ceph,
+            wipe=disks,
+            registry=first is not None,
+            single=single,
+            **_basis(consul, intent, found),
+        )
         operation = _deploy_cloud.run(context, plan, found)
     else:
         if address:

@@ -80,9 +80,15 @@ def add(
     with connect(context, writes=True) as session:
         (chosen,), checksums = session.networks([network])
         request = LaunchRequest(
-            (name,) * count, size, (Nic(chosen),), own, content, ports,
-            software_checksums=checksums, on_ceph=session.on_ceph,
-        )  # fmt: skip
+            (name,) * count,
+            size,
+            (Nic(chosen),),
+            own,
+            content,
+            ports,
+            software_checksums=checksums,
+            on_ceph=session.on_ceph,
+        )
         new = workstation.describe(session, name, request, images, seconds)
         workstation.store(context.management(), new)
         guest_ssh.remember_key(own, new.label)
@@ -140,9 +146,11 @@ def scale(
 
     known = record.find(load_context(options.cluster).consul(), name)
     replace(options, yes=options.yes or count >= known.count).run(
-        "scale-env", name, params={"id": known.id, "count": count},
+        "scale-env",
+        name,
+        params={"id": known.id, "count": count},
         question=f"Delete {known.count - count} of the VMs of {name}?",
-    )  # fmt: skip
+    )
 
 
 @app.command()
@@ -159,9 +167,12 @@ def rm(name: NameArgument, *, options: Options) -> None:
         record.update(ClusterRecords(consul), known, lambda _: {"removing": True})
 
     options.run(
-        "remove-env", name, params={"id": known.id}, prepare=None if known.removing else mark,
+        "remove-env",
+        name,
+        params={"id": known.id},
+        prepare=None if known.removing else mark,
         question=f"Delete {name} with all its data?",
-    )  # fmt: skip
+    )
 
 
 @app.command()

@@ -25,16 +25,18 @@ NamesArgument = Annotated[
 RegistryOption = Annotated[
     str | None,
     typer.Option(
-        "--registry", metavar="HOST:PORT",
+        "--registry",
+        metavar="HOST:PORT",
         help="HOST:PORT, or https://HOST:PORT with TLS. Default: the cluster's registry.",
     ),
-]  # fmt: skip
+]
 ReleaseOption = Annotated[
     str | None,
     typer.Option(
-        metavar="NAME", help="The OpenStack release. Default: the cluster's, else the latest.",
+        metavar="NAME",
+        help="The OpenStack release. Default: the cluster's, else the latest.",
     ),
-]  # fmt: skip
+]
 SandboxOption = Annotated[
     str | None, typer.Option("--sandbox", metavar="NAME", help="Use the registry of a sandbox.")
 ]

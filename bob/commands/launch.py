@@ -74,10 +74,17 @@ def launch(
         session.say("querying the cloud")
         networks, checksums = session.networks([network])
         request = LaunchRequest(
-            session.free_names(name, count), size, (Nic(networks[0]),), own, content, ports,
-            apart=apart, specs=launching.pci_specs(specs), software_checksums=checksums,
+            session.free_names(name, count),
+            size,
+            (Nic(networks[0]),),
+            own,
+            content,
+            ports,
+            apart=apart,
+            specs=launching.pci_specs(specs),
+            software_checksums=checksums,
             on_ceph=session.on_ceph,
-        )  # fmt: skip
+        )
         found = None if iso else session.image(image, size)
         if found and found.disk_format == "iso" and access.has(session.cloud, access.VOLUMES):
             iso = found.id

@@ -37,7 +37,9 @@ def pause(
     made = Pause(who=who, why=why, until=end)
     context.requests().kv.put(PAUSE_KEY, made.model_dump_json(indent=2))
     view = {
-        "schema": SCHEMA, "cluster": context.cluster, "pause": made.model_dump(mode="json"),
-    }  # fmt: skip
+        "schema": SCHEMA,
+        "cluster": context.cluster,
+        "pause": made.model_dump(mode="json"),
+    }
     sentence = f"The robot of {context.cluster} is {made.sentence}."
     console.emit(view, output, lambda: console.out.print(escape(f"{sentence} Next: bob resume.")))

@@ -20,9 +20,13 @@ if TYPE_CHECKING:
 
 REFRESH_SECONDS = 5.0
 SIZES = {
-    "USED": "memory_used_bytes", "MEMORY": "memory_bytes", "READ/s": "read_bytes_per_s",
-    "WRITE/s": "write_bytes_per_s", "RX/s": "rx_bytes_per_s", "TX/s": "tx_bytes_per_s",
-}  # fmt: skip
+    "USED": "memory_used_bytes",
+    "MEMORY": "memory_bytes",
+    "READ/s": "read_bytes_per_s",
+    "WRITE/s": "write_bytes_per_s",
+    "RX/s": "rx_bytes_per_s",
+    "TX/s": "tx_bytes_per_s",
+}
 
 
 def top(

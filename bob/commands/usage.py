@@ -19,10 +19,17 @@ from bob.keys import METERING_KEY, PRICES_KEY
 from bob.spreadsheets import print_csv
 
 TITLES = {
-    "name": "VM", "project": "PROJECT", "vms": "VMS", "state": "STATE", "core_hours": "CORE h",
-    "memory_gib_hours": "MEMORY GiB h", "disk_gib_hours": "DISK GiB h", "cpu_percent": "CPU %",
-    "cost_per_hour": "PER HOUR", "cost": "COST",
-}  # fmt: skip
+    "name": "VM",
+    "project": "PROJECT",
+    "vms": "VMS",
+    "state": "STATE",
+    "core_hours": "CORE h",
+    "memory_gib_hours": "MEMORY GiB h",
+    "disk_gib_hours": "DISK GiB h",
+    "cpu_percent": "CPU %",
+    "cost_per_hour": "PER HOUR",
+    "cost": "COST",
+}
 STALE_SECONDS = 1800
 
 
@@ -58,10 +65,17 @@ def usage(
     if vms and (reconciled or 0) < end - STALE_SECONDS:
         console.err.print("[yellow]warning:[/] not reconciled with Nova lately; see bob doctor")
     if output is TableFormat.JSON:
-        console.print_json({
-            "schema": "bob/usage/1", "start": start, "end": end, "reconciled": reconciled,
-            "currency": currency, "projects": _as_json(projects), "vms": _as_json(vms),
-        })  # fmt: skip
+        console.print_json(
+            {
+                "schema": "bob/usage/1",
+                "start": start,
+                "end": end,
+                "reconciled": reconciled,
+                "currency": currency,
+                "projects": _as_json(projects),
+                "vms": _as_json(vms),
+            }
+        )
     elif not vms:
         console.err.print("No VM existed in this period.")
     elif output is TableFormat.CSV:

@@ -96,9 +96,14 @@ def password(
 
     if name == "admin":
         set_values(
-            service="keystone", secret=["admin_password"], cluster=cluster, yes=yes, accept=None,
-            detach=False, output=Format.TEXT,
-        )  # fmt: skip
+            service="keystone",
+            secret=["admin_password"],
+            cluster=cluster,
+            yes=yes,
+            accept=None,
+            detach=False,
+            output=Format.TEXT,
+        )
         return
     users.check_name(name)
     context = load_context(cluster)

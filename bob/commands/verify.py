@@ -50,9 +50,15 @@ def verify(
     results = []
     with closing(make_fleet(inventory, context.folder)) as fleet, spinner() as say:
         verification = Verification(
-            context, inventory, fleet, list(dict.fromkeys(host or names)), only or list(Check),
-            partial(connect, context, writes=True, say=say), partial(_follow, context), say,
-        )  # fmt: skip
+            context,
+            inventory,
+            fleet,
+            list(dict.fromkeys(host or names)),
+            only or list(Check),
+            partial(connect, context, writes=True, say=say),
+            partial(_follow, context),
+            say,
+        )
         with closing(verification.results()) as found:
             for result in found:
                 results.append(result)

@@ -142,9 +142,13 @@ def rm(names: NamesArgument, cluster: CloudOption = None, yes: YesOption = False
 
 
 def _change(
-    cluster: str | None, names: list[str], action: Callable[[Session, Any], Any], output: Format,
-    *, writes: bool = True,
-) -> None:  # fmt: skip
+    cluster: str | None,
+    names: list[str],
+    action: Callable[[Session, Any], Any],
+    output: Format,
+    *,
+    writes: bool = True,
+) -> None:
     from bob.cloud.machines import described, find
 
     with connect(cluster, writes=writes) as session:

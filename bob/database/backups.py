@@ -59,8 +59,11 @@ def choose(database: Database, ready: Collection[str], known: Backups) -> tuple[
     def cost(pair: tuple[str, str]) -> tuple[bool, bool, bool, float, str, str]:
         source, keeper = pair
         return (
-            keeper == source, source == database.writer, keeper == database.writer,
-            newest.get(keeper, 0.0), *pair,
-        )  # fmt: skip
+            keeper == source,
+            source == database.writer,
+            keeper == database.writer,
+            newest.get(keeper, 0.0),
+            *pair,
+        )
 
     return min(((source, keeper) for source in sources for keeper in keepers), key=cost)

@@ -33,9 +33,13 @@ def warnings(view: ClusterView) -> Iterator[str]:
 
 
 def _tell_all(
-    context: OperationContext, step: str, deadline: Deadline, *, hold: bool,
+    context: OperationContext,
+    step: str,
+    deadline: Deadline,
+    *,
+    hold: bool,
     stop: Mapping[str, Sequence[str]] | None = None,
-) -> dict[str, list[str]]:  # fmt: skip
+) -> dict[str, list[str]]:
     """Run the task on all live hosts. Returns the VMs that each has afterwards, running or not."""
     view = context.view()
     names = [name for name in view.specs if view.alive(name)]

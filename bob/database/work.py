@@ -91,16 +91,20 @@ class Work:
             return
         self.nomad.variables.put(own(self.id), certificate())
         variables = {
-            "id": self.id, "image": self.image, "script": script(PROGRAM),
+            "id": self.id,
+            "image": self.image,
+            "script": script(PROGRAM),
             "parts": [
                 {
-                    "name": f"{each.does}-{each.node}", "node": each.node, "memory": each.memory,
+                    "name": f"{each.does}-{each.node}",
+                    "node": each.node,
+                    "memory": each.memory,
                     "arguments": [each.does, json.dumps(dict(each.what))],
                     "volumes": [f"{host}:{inside}" for host, inside in each.folders.items()],
                 }
                 for each in parts
             ],
-        }  # fmt: skip
+        }
         self.job.begin(own_catalogue().text(SERVICE, JOB), variables)
 
     def follow(
@@ -173,6 +177,7 @@ def certificate() -> dict[str, str]:
     authority = create_authority("work on a database", now)
     pair = issue(authority, LeafRequest(("work",)), now)
     return {
-        "ca": authority.certificate.decode(), "cert": pair.certificate.decode(),
+        "ca": authority.certificate.decode(),
+        "cert": pair.certificate.decode(),
         "key": pair.key.decode(),
-    }  # fmt: skip
+    }

@@ -78,10 +78,13 @@ def spare(hardware: Hardware) -> list[Nic]:
     return [
         nic
         for nic in hardware.nics
-        if nic.link is not False and not nic.busy and not nic.addresses and not nic.inet6
+        if nic.link is not False
+        and not nic.busy
+        and not nic.addresses
+        and not nic.inet6
         and (nic.kind in ("real", "bond") or MAY_SERVE_VMS.match(nic.name))
         and nic.kind not in NEVER
-    ]  # fmt: skip
+    ]
 
 
 def script(hardware: Hardware, address: IPv4Address, vms: VmNetwork | None) -> str:

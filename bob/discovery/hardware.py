@@ -201,9 +201,13 @@ def _disks(found: dict[str, list[list[str]]]) -> Iterable[Disk]:
     for path, sectors, state in found["disk"]:
         links = of(path, "alias")
         yield Disk(
-            path, stable_name(path, links), int(sectors) * SECTOR, state, links,
+            path,
+            stable_name(path, links),
+            int(sectors) * SECTOR,
+            state,
+            links,
             *("".join(of(path, key)) for key in ("identity", "label", "fingerprint")),
-        )  # fmt: skip
+        )
     if found["container"] and not found["disk"]:
         yield Disk(EMULATED, EMULATED, EMULATED_BYTES, EMPTY)
 

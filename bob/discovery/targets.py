@@ -92,9 +92,12 @@ def login(found: Iterable[Target]) -> Ssh:
                     "same login on each.",
                 )
     return Ssh(
-        user=first.user, port=first.port, key=first.key, proxy_jump=first.proxy.jump or None,
+        user=first.user,
+        port=first.port,
+        key=first.key,
+        proxy_jump=first.proxy.jump or None,
         proxy_command=first.proxy.command or None,
-    )  # fmt: skip
+    )
 
 
 def _target(

@@ -28,8 +28,13 @@ HEADER_BYTES = 2**20
 XZ, ZSTD, ZIP = b"\xfd7zXZ", b"\x28\xb5\x2f\xfd", b"PK\x03\x04"
 SUFFIX = re.compile(r"(\.(tar|tgz|txz|xz|gz|bz2|zstd?|zip))+$", re.IGNORECASE)
 ERRORS = (
-    EOFError, lzma.LZMAError, zlib.error, zstandard.ZstdError, tarfile.TarError, zipfile.BadZipFile,
-)  # fmt: skip
+    EOFError,
+    lzma.LZMAError,
+    zlib.error,
+    zstandard.ZstdError,
+    tarfile.TarError,
+    zipfile.BadZipFile,
+)
 
 
 class _Zstd(io.RawIOBase):

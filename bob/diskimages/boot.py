@@ -20,9 +20,12 @@ ESP_BYTES = 2**30
 # The fallback boot loader of each architecture, as FAT writes its name.
 LOADERS = {b"BOOTX64 EFI": "x86_64", b"BOOTAA64EFI": "aarch64"}
 FILE_SYSTEMS = (
-    (3, b"NTFS", "ntfs"), (3, b"-FVE-FS-", "ntfs"), (0, b"XFSB", "xfs"),
-    (0x438, b"\x53\xef", "ext"), (0x10040, b"_BHRfS_M", "btrfs"),
-)  # fmt: skip
+    (3, b"NTFS", "ntfs"),
+    (3, b"-FVE-FS-", "ntfs"),
+    (0, b"XFSB", "xfs"),
+    (0x438, b"\x53\xef", "ext"),
+    (0x10040, b"_BHRfS_M", "btrfs"),
+)
 
 
 class Partition(NamedTuple):
@@ -108,12 +111,14 @@ def _partitions(reader: Reader) -> list[Partition]:
     entries = reader.read(place * SECTOR, 128 * min(count, 128))
     return [
         Partition(
-            start * SECTOR, (last + 1) * SECTOR, kind == ESP_GUID,
+            start * SECTOR,
+            (last + 1) * SECTOR,
+            kind == ESP_GUID,
             kind in BIOS_BOOT_GUIDS or bool(flags & LEGACY_BOOTABLE),
         )
         for kind, start, last, flags in struct.iter_unpack("<16s16x3Q72x", entries)
         if any(kind)
-    ]  # fmt: skip
+    ]
 
 
 def _loaders(reader: Reader, esp: Partition) -> frozenset[str]:

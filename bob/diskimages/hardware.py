@@ -10,9 +10,12 @@ from bob.diskimages.appliance import Appliance
 from bob.errors import UsageError
 
 ARCHITECTURES = {
-    "x86_64": r"amd64|x86[_-]64|x64", "aarch64": r"arm64|aarch64", "ppc64le": r"ppc64(le|el)",
-    "riscv64": r"riscv64", "s390x": r"s390x",
-}  # fmt: skip
+    "x86_64": r"amd64|x86[_-]64|x64",
+    "aarch64": r"arm64|aarch64",
+    "ppc64le": r"ppc64(le|el)",
+    "riscv64": r"riscv64",
+    "s390x": r"s390x",
+}
 WINDOWS = r"windows|(?<![a-z])win(\d|xp|net|vista|longhorn)|server_eval"
 BEFORE_AHCI = r"win(dows)?[ _-]?(server )?(xp|net|200[03]|9[58])"
 # Their initramfs has only the drivers of the machine that they were installed on.

@@ -19,9 +19,15 @@ from bob.diskimages.ovf_system import System, name_of
 
 ENVELOPE = re.compile(rb"\A[^\0]*?<(\w+:)?Envelope\b[^>]*ovf")
 READ_SECTIONS = (
-    "Disk", "Network", "OperatingSystem", "VirtualHardware", "BootOrder", "BootDevice",
-    "DeploymentOption", "Product",
-)  # fmt: skip
+    "Disk",
+    "Network",
+    "OperatingSystem",
+    "VirtualHardware",
+    "BootOrder",
+    "BootDevice",
+    "DeploymentOption",
+    "Product",
+)
 
 
 def is_descriptor(file: File) -> bool:
@@ -45,9 +51,12 @@ def read(file: File, beside: Beside, work: Workspace) -> Appliance:
 
 
 def read_some(
-    file: File, beside: Beside, work: Workspace, numbers: Sequence[int],
+    file: File,
+    beside: Beside,
+    work: Workspace,
+    numbers: Sequence[int],
     manifests: Sequence[File] = (),
-) -> list[Appliance]:  # fmt: skip
+) -> list[Appliance]:
     """Open the VMs at these places in `names`, and verify their disks. Raises `UsageError`."""
     with descriptors.importing(file):
         envelope = Envelope(descriptors.descriptor_text(file))

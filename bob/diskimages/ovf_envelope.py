@@ -9,9 +9,20 @@ from xml.etree.ElementTree import Element, TreeBuilder, XMLParser
 from bob.diskimages.descriptors import count
 
 UNITS = {
-    "byte": 0, "kilobyte": 10, "megabyte": 20, "gigabyte": 30, "terabyte": 40, "kb": 10, "mb": 20,
-    "gb": 30, "tb": 40, "kib": 10, "mib": 20, "gib": 30, "tib": 40,
-}  # fmt: skip
+    "byte": 0,
+    "kilobyte": 10,
+    "megabyte": 20,
+    "gigabyte": 30,
+    "terabyte": 40,
+    "kb": 10,
+    "mb": 20,
+    "gb": 30,
+    "tb": 40,
+    "kib": 10,
+    "mib": 20,
+    "gib": 30,
+    "tib": 40,
+}
 SYSTEMS, NESTED = 100, 8
 Item = dict[str, str]
 

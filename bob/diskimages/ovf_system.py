@@ -34,8 +34,9 @@ class System:
         system = self._element
         settings = {
             each.get("key"): each.get("value", "").lower()
-            for tag in ("ExtraConfig", "Config") for each in system.iter(tag)
-        }  # fmt: skip
+            for tag in ("ExtraConfig", "Config")
+            for each in system.iter(tag)
+        }
         ovirt = system.findtext("BiosType")
         firmware = settings.get("firmware") or self._attribute("Firmware", "type")
         firmware = firmware or "efi" * (ovirt in OVIRT_UEFI)

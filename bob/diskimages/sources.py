@@ -17,9 +17,18 @@ from bob.errors import UsageError
 
 # What hypervisors keep beside a VM, and no guest needs.
 COMPANIONS = (
-    ".mf", ".cert", ".log", ".lck", ".nvram", ".vmxf", ".vmsd", ".vswp", ".hlog", ".scoreboard",
+    ".mf",
+    ".cert",
+    ".log",
+    ".lck",
+    ".nvram",
+    ".vmxf",
+    ".vmsd",
+    ".vswp",
+    ".hlog",
+    ".scoreboard",
     "-ctk.vmdk",
-)  # fmt: skip
+)
 DISK_SUFFIXES = (
     ".raw",
     ".img",
@@ -70,9 +79,13 @@ def read(sources: Sequence[str], work: Workspace, checksum: str = "") -> Applian
 
 
 def read_all(
-    sources: Sequence[str], work: Workspace, checksum: str = "", wanted: Sequence[str] = (),
-    *, several: bool = True,
-) -> list[Appliance]:  # fmt: skip
+    sources: Sequence[str],
+    work: Workspace,
+    checksum: str = "",
+    wanted: Sequence[str] = (),
+    *,
+    several: bool = True,
+) -> list[Appliance]:
     """Open an appliance or a boot disk; further sources are more disks. Raises `UsageError`.
 
     `wanted` selects VMs by name. A file that is part of another source is not a disk of its own.
@@ -192,9 +205,13 @@ def _independent(given: Sequence[_Source]) -> list[_Source]:
 
 
 def _open(
-    source: _Source, work: Workspace, used: set[object], wanted: Sequence[str] = (),
-    *, several: bool = False,
-) -> list[Appliance]:  # fmt: skip
+    source: _Source,
+    work: Workspace,
+    used: set[object],
+    wanted: Sequence[str] = (),
+    *,
+    several: bool = False,
+) -> list[Appliance]:
     main, beside = source.main, lookup.recording(source.beside, used)
     names = ovf.names(main) if ovf.is_descriptor(main) else []
     numbers = _selected(main, names, wanted, several=several)

@@ -25,9 +25,11 @@ from bob.waiting import Deadline, wait_for
 SECONDS, LEASE_SECONDS = 120, 30
 FORM = "Write vcenter://USER@HOST, and add /VM to import one. Bob asks for the password."
 KINDS = {
-    "vim.Datacenter": "data center", "vim.ClusterComputeResource": "cluster",
-    "vim.HostSystem": "host", "vim.VirtualMachine": "VM",
-}  # fmt: skip
+    "vim.Datacenter": "data center",
+    "vim.ClusterComputeResource": "cluster",
+    "vim.HostSystem": "host",
+    "vim.VirtualMachine": "VM",
+}
 STATE, CORES, MEMORY = "runtime.powerState", "summary.config.numCpu", "summary.config.memorySizeMB"
 
 
@@ -73,10 +75,13 @@ def connected(address: Address, password: str, thumbprint: str) -> Iterator[Vcen
     """Its certificate needs a trusted CA, or the `thumbprint`. vSphere's errors become Bob's."""
     try:
         service = connect.SmartConnect(
-            host=address.host, port=address.port, user=address.user, pwd=password,
+            host=address.host,
+            port=address.port,
+            user=address.user,
+            pwd=password,
             sslContext=_trust(address.host, address.port, thumbprint),
             httpConnectionTimeout=SECONDS,
-        )  # fmt: skip
+        )
         try:
             yield Vcenter(service, address, thumbprint)
         finally:
@@ -224,10 +229,14 @@ def _left_out(devices: Sequence[Any]) -> Iterator[str]:
     kinds = vim.vm.device
     media = kinds.VirtualCdrom, kinds.VirtualFloppy
     others = (
-        kinds.VirtualSerialPort, kinds.VirtualParallelPort, kinds.VirtualSoundCard,
-        kinds.VirtualPCIPassthrough, kinds.VirtualUSB, kinds.VirtualSCSIPassthrough,
+        kinds.VirtualSerialPort,
+        kinds.VirtualParallelPort,
+        kinds.VirtualSoundCard,
+        kinds.VirtualPCIPassthrough,
+        kinds.VirtualUSB,
+        kinds.VirtualSCSIPassthrough,
         kinds.VirtualNVDIMM,
-    )  # fmt: skip
+    )
     for each in devices:
         if isinstance(each, media) and (path := getattr(each.backing, "fileName", "")):
             yield f"the medium {path!r}"

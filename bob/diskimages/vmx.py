@@ -17,9 +17,13 @@ BUSES = ("scsi", "nvme", "sata", "ide")
 DRIVE = re.compile(rf"({'|'.join(BUSES)})(\d{{1,3}}):(\d{{1,3}})")
 NIC = re.compile(r"ethernet(\d{1,3})")
 DEVICES = {
-    "serial": "serial port", "parallel": "parallel port", "sound": "sound card",
-    "pcipassthru": "PCI device", "sharedfolder": "shared directory", "nvdimm": "NVDIMM",
-}  # fmt: skip
+    "serial": "serial port",
+    "parallel": "parallel port",
+    "sound": "sound card",
+    "pcipassthru": "PCI device",
+    "sharedfolder": "shared directory",
+    "nvdimm": "NVDIMM",
+}
 DEVICE = re.compile(rf"({'|'.join(DEVICES)})[\d:]*")
 
 
@@ -79,10 +83,16 @@ def _drives(settings: Settings, present: list[str]) -> list[str]:
     """By the boot order, then controller by controller."""
     listed = [each.strip() for each in settings.get("bios.hddorder", "").lower().split(",")]
     places = (
-        (listed.index(each) if each in listed else len(listed), BUSES.index(found[1]),
-         int(found[2]), int(found[3]), each)
-        for each in present if (found := DRIVE.fullmatch(each))
-    )  # fmt: skip
+        (
+            listed.index(each) if each in listed else len(listed),
+            BUSES.index(found[1]),
+            int(found[2]),
+            int(found[3]),
+            each,
+        )
+        for each in present
+        if (found := DRIVE.fullmatch(each))
+    )
     return [place[-1] for place in sorted(places)]
 
 

@@ -41,9 +41,13 @@ def ensure_project(api: Api, known: Environment) -> str:
     )
     for port in (None, 22, *known.ports):
         rule = {
-            "security_group_id": group["id"], "project_id": project, "direction": "ingress",
-            "protocol": "tcp" if port else "icmp", "port_range_min": port, "port_range_max": port,
-        }  # fmt: skip
+            "security_group_id": group["id"],
+            "project_id": project,
+            "direction": "ingress",
+            "protocol": "tcp" if port else "icmp",
+            "port_range_min": port,
+            "port_range_max": port,
+        }
         body = {"security_group_rule": rule}
         api.ask(NETWORK, "POST", "/security-group-rules", body, accept=EXISTS)
     return project
@@ -63,9 +67,13 @@ def shrink(api: Api, project: str, count: int, deadline: Deadline) -> None:
 
 
 def grow(
-    api: Api, known: Environment, project: str, count: int, deadline: Deadline,
+    api: Api,
+    known: Environment,
+    project: str,
+    count: int,
+    deadline: Deadline,
     say: Callable[[str], None],
-) -> None:  # fmt: skip
+) -> None:
     """Until all VMs run. `api` is logged in to the project. Raises `Permanent` if one fails."""
 
     def complete() -> bool:
@@ -87,7 +95,13 @@ def grow(
 
 def _request(known: Environment, number: int) -> Json:
     image = known.images[(number - 1) % len(known.images)]
-    return known.server | image | {
-        "name": known.vm_name(number), "flavorRef": known.label, "key_name": known.label,
-        "metadata": {"backup": "off"} | image["metadata"] | {decide.NUMBER: str(number)},
-    }  # fmt: skip
+    return (
+        known.server
+        | image
+        | {
+            "name": known.vm_name(number),
+            "flavorRef": known.label,
+            "key_name": known.label,
+            "metadata": {"backup": "off"} | image["metadata"] | {decide.NUMBER: str(number)},
+        }
+    )

@@ -56,7 +56,9 @@ def host_rules(policy: Policy | None, local: Local) -> str:
         _set("closed_tcp", "inet_service", fixed),
         _set("closed_udp", "inet_service", _ranges(closed, UDP)),
         _chain(
-            "refuse", "meta l4proto tcp counter reject with tcp reset", "counter drop",
+            "refuse",
+            "meta l4proto tcp counter reject with tcp reset",
+            "counter drop",
         ),
         _chain(
             "closed",
@@ -74,7 +76,7 @@ def host_rules(policy: Policy | None, local: Local) -> str:
             f"{SYN} tcp dport @closed_tcp tcp dport != @public_tcp goto closed",
             "udp dport @closed_udp goto closed",
         ),
-    )  # fmt: skip
+    )
 
 
 def guest_uplink(policy: Policy, node: str) -> str:

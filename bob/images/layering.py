@@ -58,9 +58,14 @@ class Layering:
     """
 
     def __init__(
-        self, sources: Mapping[str, str], children: Children, *, fresh: bool, say: Say,
+        self,
+        sources: Mapping[str, str],
+        children: Children,
+        *,
+        fresh: bool,
+        say: Say,
         keys: str | Path = apt.KEYRING,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._sources = sources
         self._children = children
         self._fresh = fresh
@@ -104,9 +109,15 @@ class Layering:
         self._install(recipe, [root], folder, self._lists(release, self._say))
 
     def _make(
-        self, folder: Path, _: IO[str], *, recipe: Recipe, below: list[Layer], release: str,
+        self,
+        folder: Path,
+        _: IO[str],
+        *,
+        recipe: Recipe,
+        below: list[Layer],
+        release: str,
         say: Say,
-    ) -> None:  # fmt: skip
+    ) -> None:
         began, started_ns = time.monotonic(), time.time_ns()
         lists = self._lists(release, say)
         diff = folder / store.DIFF
@@ -145,10 +156,17 @@ class Layering:
         packages = store.home() / "apt" / "debootstrap"
         packages.mkdir(parents=True, exist_ok=True)
         command = [
-            *_NAMESPACES, "--mount-proc", "debootstrap", "--variant=minbase",
-            self._signed, f"--cache-dir={packages}", "--include=ca-certificates",
-            str(recipe.debian), str(root), apt.mirror(),
-        ]  # fmt: skip
+            *_NAMESPACES,
+            "--mount-proc",
+            "debootstrap",
+            "--variant=minbase",
+            self._signed,
+            f"--cache-dir={packages}",
+            "--include=ca-certificates",
+            str(recipe.debian),
+            str(root),
+            apt.mirror(),
+        ]
         self._run(command, recipe, {})
         shutil.rmtree(root / "dev")  # docker makes its own devices, and a layer holds none
         (root / "dev").mkdir(mode=0o755)

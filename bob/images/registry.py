@@ -98,9 +98,11 @@ class Registry:
     def put_manifest(self, repository: str, tag: str, manifest: bytes, digest: str) -> None:
         """Name an image whose content is there. Raises `Permanent` if it got another digest."""
         answer = self._ask(
-            "PUT", f"/v2/{repository}/manifests/{tag}", data=manifest,
+            "PUT",
+            f"/v2/{repository}/manifests/{tag}",
+            data=manifest,
             headers={"Content-Type": MANIFEST_TYPE},
-        )  # fmt: skip
+        )
         if (found := answer.headers.get(_DIGEST, digest)) != digest:
             raise Permanent(
                 f"{self.name}/{repository}:{tag} has the digest {found} in the registry, but "
@@ -111,9 +113,11 @@ class Registry:
     def digest(self, repository: str, tag: str) -> str | None:
         """The digest of the image that a tag names now; None when there is no such tag."""
         answer = self._ask(
-            "HEAD", f"/v2/{repository}/manifests/{tag}", accept=[HTTPStatus.NOT_FOUND],
+            "HEAD",
+            f"/v2/{repository}/manifests/{tag}",
+            accept=[HTTPStatus.NOT_FOUND],
             headers={"Accept": ", ".join(_MANIFEST_TYPES)},
-        )  # fmt: skip
+        )
         return answer.headers.get(_DIGEST) if answer.status_code == HTTPStatus.OK else None
 
     def packages(self, repository: str, digest: str) -> frozenset[str]:
@@ -151,14 +155,21 @@ class Registry:
 
     def _put_blob(self, place: str, digest: str, data: bytes | IO[bytes], size: int) -> None:
         self._ask(
-            "PUT", place, data=data, params={"digest": digest},
+            "PUT",
+            place,
+            data=data,
+            params={"digest": digest},
             headers={"Content-Type": "application/octet-stream", "Content-Length": str(size)},
-        )  # fmt: skip
+        )
 
     def _ask(
-        self, method: str, place: str, *, accept: Collection[int] = (),
+        self,
+        method: str,
+        place: str,
+        *,
+        accept: Collection[int] = (),
         **arguments: Any,
-    ) -> requests.Response:  # fmt: skip
+    ) -> requests.Response:
         """One request; `place` is a path, or a URL that the registry gave.
 
         Raises `Temporary` when nothing answers or the registry is in trouble, else `Permanent`.

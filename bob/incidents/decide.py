@@ -13,9 +13,11 @@ from computeha.model import Record, Stage
 
 
 def advance(
-    known: Mapping[str, Failure], facts: Facts, noticed: Mapping[str, float],
+    known: Mapping[str, Failure],
+    facts: Facts,
+    noticed: Mapping[str, float],
     rehearsed: Collection[str] = (),
-) -> dict[str, Failure]:  # fmt: skip
+) -> dict[str, Failure]:
     """The open failures by host, and those that end now. `noticed`: when gossip lost each. Pure."""
     lost = hosts.failed(facts)
     before = {host: Incident(at) for host, at in noticed.items() if host in lost}

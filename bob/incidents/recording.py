@@ -63,10 +63,14 @@ class Recorder:
         ids = {each.host: ident for ident, each in stored.items() if not each.ended}
         shutdown = self._consul.kv.get(f"{ACTIVE}power")
         facts = Facts(
-            time.time(), Diagnosis("", (), {}), {name: spec.zone for name, spec in specs.items()},
-            [each.value for each in self._networks], down, ha=compute_ha(self._consul),
+            time.time(),
+            Diagnosis("", (), {}),
+            {name: spec.zone for name, spec in specs.items()},
+            [each.value for each in self._networks],
+            down,
+            ha=compute_ha(self._consul),
             planned=frozenset(n for n, spec in specs.items() if shutdown or spec.state != MEMBER),
-        )  # fmt: skip
+        )
         operations = ConsulStore(self._consul).unfinished()
         rehearsed = {each.target for each in operations if each.kind == "rehearse"}
         known = {host: stored[ident] for host, ident in ids.items()}

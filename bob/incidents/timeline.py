@@ -54,9 +54,11 @@ class Timeline:
 
 
 def timeline(
-    failure: Failure, history: Iterable[Record], operations: Iterable[Operation],
+    failure: Failure,
+    history: Iterable[Record],
+    operations: Iterable[Operation],
     names: Mapping[str, str],
-) -> Timeline:  # fmt: skip
+) -> Timeline:
     """`history` is that of compute HA, and `names` are those of VMs by the end of their ids."""
     host, incident = failure.host, failure.incident
     first, last = incident.since, failure.ended or float("inf")
@@ -75,14 +77,19 @@ def timeline(
         events.append(Event(last, f"The incident ended after {rounded(last - first)}"))
     vms = [
         Downtime(
-            vm.name or names.get(key, f"id ending in {key}"), vm.host,
+            vm.name or names.get(key, f"id ending in {key}"),
+            vm.host,
             (0.0 if incident.live else round(vm.back - first, 1)) if vm.host else None,
         )
         for key, vm in incident.vms.items()
-    ]  # fmt: skip
+    ]
     events.sort(key=lambda each: each.at)
     return Timeline(
-        host, first, failure.ended, failure.rehearsal, incident.proof,
+        host,
+        first,
+        failure.ended,
+        failure.rehearsal,
+        incident.proof,
         [Event(first, f"{host} failed: {failure.cause}"), *events],
         sorted(vms, key=lambda each: each.name),
-    )  # fmt: skip
+    )

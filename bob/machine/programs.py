@@ -78,11 +78,17 @@ def start(
     """Start a program in a process group of its own. Raises `NoProgram`."""
     try:
         return subprocess.Popen(
-            argv, cwd=cwd, env=env, pass_fds=keep_open, start_new_session=True,
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+            argv,
+            cwd=cwd,
+            env=env,
+            pass_fds=keep_open,
+            start_new_session=True,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT if one_stream else subprocess.PIPE,
-            encoding="utf-8", errors="replace",
-        )  # fmt: skip
+            encoding="utf-8",
+            errors="replace",
+        )
     except FileNotFoundError:
         if cwd is not None and not cwd.is_dir():
             raise

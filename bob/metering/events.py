@@ -17,12 +17,19 @@ TEXT, INTEGER, DATETIME = 1, 2, 4
 # A notification also carries the user's token, so only these fields are passed on.
 TRAITS = {
     TEXT: (
-        "instance_id", "display_name", "tenant_id", "user_id", "host", "instance_type",
-        "instance_flavor_id", "state", "availability_zone",
+        "instance_id",
+        "display_name",
+        "tenant_id",
+        "user_id",
+        "host",
+        "instance_type",
+        "instance_flavor_id",
+        "state",
+        "availability_zone",
     ),
     INTEGER: ("vcpus", "memory_mb", "disk_gb", "root_gb", "ephemeral_gb"),
     DATETIME: ("created_at", "launched_at", "deleted_at"),
-}  # fmt: skip
+}
 BATCH = 200
 
 

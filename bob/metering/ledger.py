@@ -17,9 +17,13 @@ from sidecars.runtime.influx import METERING, NANOSECONDS, line
 
 ALLOCATED, SHELVED, DELETED = "allocated", "shelved", "deleted"
 CHANGES = {
-    "create": ALLOCATED, "finish_resize": ALLOCATED, "resize.revert": ALLOCATED,
-    "unshelve": ALLOCATED, "shelve_offload": SHELVED, "delete": DELETED,
-}  # fmt: skip
+    "create": ALLOCATED,
+    "finish_resize": ALLOCATED,
+    "resize.revert": ALLOCATED,
+    "unshelve": ALLOCATED,
+    "shelve_offload": SHELVED,
+    "delete": DELETED,
+}
 """By the middle of the event type compute.instance.….end."""
 
 
@@ -56,10 +60,16 @@ def of_notification(notification: Mapping[str, Any]) -> list[Entry]:
     if state is None or not vm.get("launched_at"):
         return []
     launched = Entry(
-        vm["instance_id"], unix(vm["launched_at"]), ALLOCATED, unix(vm["created_at"]),
-        vm["display_name"] or "", vm["tenant_id"], int(vm["vcpus"]), int(vm["memory_mb"]),
+        vm["instance_id"],
+        unix(vm["launched_at"]),
+        ALLOCATED,
+        unix(vm["created_at"]),
+        vm["display_name"] or "",
+        vm["tenant_id"],
+        int(vm["vcpus"]),
+        int(vm["memory_mb"]),
         int(vm["ephemeral_gb"]) + int(vm["root_gb"]),
-    )  # fmt: skip
+    )
     ended = vm.get("terminated_at") if state == DELETED else None
     return _with_end(launched, state, ended or notification["timestamp"])
 
@@ -72,9 +82,16 @@ def of_server(server: Mapping[str, Any]) -> list[Entry]:
         return []
     flavor = server["flavor"]
     launched = Entry(
-        server["id"], unix(since), ALLOCATED, unix(server["created"]), server["name"] or "",
-        server["tenant_id"], flavor["vcpus"], flavor["ram"], flavor["ephemeral"] + flavor["disk"],
-    )  # fmt: skip
+        server["id"],
+        unix(since),
+        ALLOCATED,
+        unix(server["created"]),
+        server["name"] or "",
+        server["tenant_id"],
+        flavor["vcpus"],
+        flavor["ram"],
+        flavor["ephemeral"] + flavor["disk"],
+    )
     return _with_end(launched, state, server.get("OS-SRV-USG:terminated_at") or server["updated"])
 
 

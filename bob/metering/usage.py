@@ -88,13 +88,16 @@ def by_vm(
         ]
         last = its[-1]
         row = {
-            "project": projects.get(last.project, last.project), "project_id": last.project,
-            "name": last.name, "id": vm, "state": last.state,
+            "project": projects.get(last.project, last.project),
+            "project_id": last.project,
+            "name": last.name,
+            "id": vm,
+            "state": last.state,
             "hours": _round(Decimal(sum(seconds for _, seconds in spans)) / 3600),
             **dict(zip(HOURS, map(_round, amounts), strict=True)),
             "cpu_percent": round(cpu[vm], 1) if vm in cpu else None,
             "idle": last.state == ALLOCATED and cpu.get(vm, IDLE_PERCENT) < IDLE_PERCENT,
-        }  # fmt: skip
+        }
         if prices:
             row["cost_per_hour"] = _round(prices.cost(_allocation(spans[-1][0])))
             row["cost"] = _round(prices.cost(amounts), 2)

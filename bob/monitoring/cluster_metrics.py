@@ -32,11 +32,15 @@ def of_ceph(report: Report) -> Iterator[Metric]:
         yield Metric("ceph", health)
         return
     fields = {
-        "size_bytes": report.size, "used_bytes": report.used, "available_bytes": report.free,
-        "osds": len(report.disks), "osds_up": sum(disk.up for disk in report.disks),
-        "inactive_pgs": report.stopped, "degraded_objects": report.missing_copies,
+        "size_bytes": report.size,
+        "used_bytes": report.used,
+        "available_bytes": report.free,
+        "osds": len(report.disks),
+        "osds_up": sum(disk.up for disk in report.disks),
+        "inactive_pgs": report.stopped,
+        "degraded_objects": report.missing_copies,
         "recovery_bytes_per_s": report.speed,
-    }  # fmt: skip
+    }
     yield Metric("ceph", {**health, **fields, **report.io})
     for pool, stored in report.pools.items():
         yield Metric("ceph_pool", {"stored_bytes": stored}, {"pool": pool})
@@ -67,12 +71,16 @@ class ClusterMetrics:
 
     def _of_consul(self) -> Iterator[Metric]:
         members, checks = self._consul.agent.members(), self._consul.catalog.checks(stale=True)
-        yield Metric("consul", {
-            "members": len(members),
-            "members_alive": sum(each.status is MemberStatus.ALIVE for each in members),
-            "checks": len(checks), "checks_passing": sum(check.passing for check in checks),
-            "failure_tolerance": self._consul.operator.autopilot().failure_tolerance,
-        })  # fmt: skip
+        yield Metric(
+            "consul",
+            {
+                "members": len(members),
+                "members_alive": sum(each.status is MemberStatus.ALIVE for each in members),
+                "checks": len(checks),
+                "checks_passing": sum(check.passing for check in checks),
+                "failure_tolerance": self._consul.operator.autopilot().failure_tolerance,
+            },
+        )
         if (report := latest(self._consul)[1]) and time.time() - report.at < 2 * SECONDS:
             yield from of_ceph(report)
         lost = lost_nodes(checks)
@@ -86,10 +94,14 @@ class ClusterMetrics:
     def _of_nomad(self) -> Iterator[Metric]:
         nomad = self._nomad()
         nodes = nomad.state.nodes(stale=True)
-        yield Metric("nomad", {
-            "nodes": len(nodes), "nodes_ready": sum(node.ready for node in nodes),
-            "failure_tolerance": nomad.operator.autopilot().failure_tolerance,
-        })  # fmt: skip
+        yield Metric(
+            "nomad",
+            {
+                "nodes": len(nodes),
+                "nodes_ready": sum(node.ready for node in nodes),
+                "failure_tolerance": nomad.operator.autopilot().failure_tolerance,
+            },
+        )
         for job in nomad.state.job_states(stale=True):
             if job.type == "service" and not job.stopped:
                 running = sum(each.running for each in job.allocations)

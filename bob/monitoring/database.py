@@ -40,10 +40,13 @@ class Database:
         form = {"q": text, "db": database, "epoch": "ns", "params": json.dumps(params or {})}
         with _translated():
             response = self._client(READER).api_client.call_api(
-                "/query", "POST", post_params=list(form.items()),
+                "/query",
+                "POST",
+                post_params=list(form.items()),
                 header_params={"Content-Type": "application/x-www-form-urlencoded"},
-                _return_http_data_only=True, _preload_content=False,
-            )  # fmt: skip
+                _return_http_data_only=True,
+                _preload_content=False,
+            )
             results = json.loads(response.data).get("results", ())
         for result in results:
             if "error" in result:
@@ -70,9 +73,13 @@ class Database:
 
         if user not in self._clients:
             client = InfluxDBClient(
-                self._url, f"{user}:{self._credentials.password(user)}", org="-", auth_basic=True,
-                timeout=(CONNECT_MS, ANSWER_MS), ssl_context=trusting(self._ca),
-            )  # fmt: skip
+                self._url,
+                f"{user}:{self._credentials.password(user)}",
+                org="-",
+                auth_basic=True,
+                timeout=(CONNECT_MS, ANSWER_MS),
+                ssl_context=trusting(self._ca),
+            )
             routes.follow_pools(client.api_client.rest_client.pool_manager)
             self._clients[user] = client
         return self._clients[user]

@@ -14,8 +14,10 @@ from inventory import InventoryError, Violation, document
 Model = TypeVar("Model", bound=BaseModel)
 Fault = tuple[tuple[str | int, ...], str]
 MESSAGES = {
-    "extra_forbidden": "unknown key", "missing": "is missing", "model_type": "must be a mapping",
-}  # fmt: skip
+    "extra_forbidden": "unknown key",
+    "missing": "is missing",
+    "model_type": "must be a mapping",
+}
 SHOWN = 20
 
 

@@ -73,9 +73,12 @@ def load(consul: Consul, nomad: Nomad) -> Settings:
     values = {name: default(each) for name, each in parameters.items()}
     values |= newest(consul, SERVICE).values
     return Settings(
-        ca_certificate(consul, INTERNAL_CA), dict(variable.items), int(values["raw_days"]),
-        int(values["hourly_days"]), int(values["store_size"]) * 2**20,
-    )  # fmt: skip
+        ca_certificate(consul, INTERNAL_CA),
+        dict(variable.items),
+        int(values["raw_days"]),
+        int(values["hourly_days"]),
+        int(values["store_size"]) * 2**20,
+    )
 
 
 class Cached:

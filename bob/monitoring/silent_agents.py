@@ -70,12 +70,14 @@ def judge(since: Mapping[Agent, float], now: float) -> Iterator[Finding]:
         server = "Nova" if unit == units.COMPUTE else "Neutron"
         effect = "it gets no new networks" if unit in units.ROUTING else "no VM can start there"
         yield Finding(
-            Level.WARNING, SUBJECT,
+            Level.WARNING,
+            SUBJECT,
             f"{server} gets no heartbeat from {unit} on {host}, so {effect}",
             f"On {host}: journalctl -u {unit} -n 50; systemctl restart {unit}. If it is on all "
             "hosts: bob service logs rabbitmq",
-            about=(f"{host}/{unit}",), members=(f"{unit} on {host}",),
-        )  # fmt: skip
+            about=(f"{host}/{unit}",),
+            members=(f"{unit} on {host}",),
+        )
     if rest := late[LISTED:]:
         what = f"{len(rest)} more agents send no heartbeat"
         yield Finding(Level.CRITICAL, SUBJECT, what, "bob service logs rabbitmq")

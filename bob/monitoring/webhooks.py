@@ -104,9 +104,15 @@ def call(url: str, document: object = None, proxy: Proxy = DIRECT) -> None:
     trusted = ssl.get_default_verify_paths().cafile  # includes the site's own CAs
     try:
         with requests.request(
-            "GET" if document is None else "POST", url, json=document, timeout=TIMEOUT, stream=True,
-            allow_redirects=document is None, verify=trusted or True, proxies=proxy.proxies(url),
-        ) as response:  # fmt: skip
+            "GET" if document is None else "POST",
+            url,
+            json=document,
+            timeout=TIMEOUT,
+            stream=True,
+            allow_redirects=document is None,
+            verify=trusted or True,
+            proxies=proxy.proxies(url),
+        ) as response:
             if response.status_code >= 300:
                 raise Undelivered(f"HTTP {response.status_code}")
     except requests.RequestException as error:

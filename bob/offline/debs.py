@@ -21,10 +21,17 @@ from bob.toolchain.cache import sha256_of
 
 # A newer library forces upgrades of installed packages from the same source, so these come along.
 BASE_SYSTEM = (
-    "?priority(required)", "?priority(important)", "?priority(standard)", "libnss-myhostname",
-    "libnss-resolve", "libnss-systemd", "openssh-server", "python3-venv", "systemd-resolved",
+    "?priority(required)",
+    "?priority(important)",
+    "?priority(standard)",
+    "libnss-myhostname",
+    "libnss-resolve",
+    "libnss-systemd",
+    "openssh-server",
+    "python3-venv",
+    "systemd-resolved",
     "systemd-timesyncd",
-)  # fmt: skip
+)
 _NAME = re.compile(r"[a-z0-9][a-z0-9.+-]*[a-z0-9+]")
 DOWNLOAD_SECONDS = 4 * 3600.0
 

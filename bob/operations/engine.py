@@ -257,9 +257,12 @@ class Engine(Generic[C]):
     def _begin(self, step: Step[C], reason: str, missed: str) -> None:
         stored = self._saved.step(step.name)
         changes = {
-            "state": StepState.RUNNING, "attempts": stored.attempts + 1, "started": self._utc(),
-            "finished": None, "error": missed,
-        }  # fmt: skip
+            "state": StepState.RUNNING,
+            "attempts": stored.attempts + 1,
+            "started": self._utc(),
+            "finished": None,
+            "error": missed,
+        }
         self._observer.started(stored.model_copy(update=changes), reason)
         self._log.info("step started", step=step.name, reason=reason)
         self._change(step, **changes)

@@ -221,9 +221,13 @@ class Tasks:
             return Task.model_validate_json(entry.value)
         except ValidationError:
             return Task(
-                kind="", operation=self._operation, epoch=self._epoch, state=TaskState.FAILED,
-                error="its task is no longer readable", retry=True,
-            )  # fmt: skip
+                kind="",
+                operation=self._operation,
+                epoch=self._epoch,
+                state=TaskState.FAILED,
+                error="its task is no longer readable",
+                retry=True,
+            )
 
     def _get(self, key: str, deadline: Deadline) -> KvEntry | None:
         while True:

@@ -13,6 +13,11 @@ HOLD = f"[Unit]\nConditionPathExists=!{HOLD_FILE}\n".encode()
 def later(verb: str, seconds: int) -> tuple[str, ...]:
     """The command that schedules a reboot or poweroff. Stopping `TIMER` cancels it."""
     return (
-        "systemd-run", "--collect", f"--unit={TIMER}", f"--on-active={seconds}",
-        "--timer-property=AccuracySec=1", "systemctl", verb,
-    )  # fmt: skip
+        "systemd-run",
+        "--collect",
+        f"--unit={TIMER}",
+        f"--on-active={seconds}",
+        "--timer-property=AccuracySec=1",
+        "systemctl",
+        verb,
+    )

@@ -30,9 +30,12 @@ def _one(node: Node) -> str:
         with closing(Session(program())) as session:
             session.login(Account(password=bmc.read_password(), **bmc.login()))
             wait_for(
-                is_on, what="its power", deadline=SECONDS, interval=2.0,
+                is_on,
+                what="its power",
+                deadline=SECONDS,
+                interval=2.0,
                 meanwhile=lambda: session.ask("on"),
-            )  # fmt: skip
+            )
     except (BobError, PasswordUnavailable) as error:
         return str(error)
     return ""

@@ -21,9 +21,11 @@ class Client:
     """`login` has the fields of `Login`. Raises what `Entrance.ask` raises."""
 
     def __init__(
-        self, login: Mapping[str, str], before_write: Callable[[], object] = lambda: None,
+        self,
+        login: Mapping[str, str],
+        before_write: Callable[[], object] = lambda: None,
         timeout: float = ANSWER_SECONDS,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.login = login
         self.token = SharedToken()
         self._before_write = before_write
@@ -31,10 +33,16 @@ class Client:
         self._services: dict[str, Entrance] = {}
 
     def ask(
-        self, service: str, method: str, path: str, body: object = None,
-        *, query: Mapping[str, str | int] | None = None, accept: Collection[int] = (),
+        self,
+        service: str,
+        method: str,
+        path: str,
+        body: object = None,
+        *,
+        query: Mapping[str, str | int] | None = None,
+        accept: Collection[int] = (),
         version: str = VERSION,
-    ) -> Json:  # fmt: skip
+    ) -> Json:
         """The JSON of the response; empty for none, and for an error that is accepted."""
         if method != "GET":
             self._before_write()

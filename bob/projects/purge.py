@@ -115,7 +115,10 @@ def _delete(api: Api, kind: Resource, item: Json) -> None:
         for port in api.listed(NETWORK, PORTS.path, PORTS.key, device_id=item["id"]):
             if port["device_owner"] in ROUTER_INTERFACES:
                 api.ask(
-                    NETWORK, "PUT", f"{path}/remove_router_interface", {"port_id": port["id"]},
+                    NETWORK,
+                    "PUT",
+                    f"{path}/remove_router_interface",
+                    {"port_id": port["id"]},
                     accept=(HTTPStatus.NOT_FOUND,),
-                )  # fmt: skip
+                )
     api.delete(kind.service, path)

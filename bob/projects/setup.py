@@ -28,9 +28,14 @@ def check_name(name: str) -> None:
 
 
 def ensure(
-    cloud: Cloud, name: str, department: str, quota: Mapping[str, int], outside: Network,
-    *, software_checksums: bool,
-) -> Any:  # fmt: skip
+    cloud: Cloud,
+    name: str,
+    department: str,
+    quota: Mapping[str, int],
+    outside: Network,
+    *,
+    software_checksums: bool,
+) -> Any:
     """An existing project keeps the limits that `quota` lacks. `outside` has its floating IPs."""
     check_name(name)
     naming.check("department", department or naming.DEFAULT)
@@ -69,9 +74,12 @@ def set_quota(cloud: Cloud, project: Any, quota: Mapping[str, int]) -> None:
     if "addresses" in quota:
         count = quota["addresses"]
         cloud.network.update_quota(
-            project.id, floating_ips=count, ports=2 * count + SPARE_PORTS, security_groups=100,
+            project.id,
+            floating_ips=count,
+            ports=2 * count + SPARE_PORTS,
+            security_groups=100,
             security_group_rules=1000,
-        )  # fmt: skip
+        )
 
 
 def _ensure_network(cloud: Cloud, name: str, outside: Network, software_checksums: bool) -> None:
@@ -125,10 +133,11 @@ def holdings(cloud: Cloud, project: Any) -> str:
     found = {
         "VMs": machines.servers(cloud, project_id=project.id),
         "images": [
-            each for hidden in (False, True)
+            each
+            for hidden in (False, True)
             for each in images(owner=project.id, visibility="all", is_hidden=hidden)
         ],
-    }  # fmt: skip
+    }
     if access.has(cloud, access.VOLUMES):
         found["volumes"] = list(
             cloud.block_storage.volumes(all_projects=True, project_id=project.id)

@@ -37,9 +37,13 @@ class Handout:
         """A new one, which is in the file before Keystone gets it."""
         password = secrets.token_hex(12)
         variables = {
-            **self.admin, "OS_USERNAME": user, "OS_PASSWORD": password, "OS_USER_DOMAIN_ID": domain,
-            "OS_PROJECT_NAME": project.name, "OS_PROJECT_DOMAIN_ID": project.domain_id,
-        }  # fmt: skip
+            **self.admin,
+            "OS_USERNAME": user,
+            "OS_PASSWORD": password,
+            "OS_USER_DOMAIN_ID": domain,
+            "OS_PROJECT_NAME": project.name,
+            "OS_PROJECT_DOMAIN_ID": project.domain_id,
+        }
         self.file.touch(0o600, exist_ok=False)
         try:
             self.file.write_text(clouds_file.text(self.cluster, variables))
@@ -101,9 +105,10 @@ def rows(cloud: Cloud) -> list[dict[str, Any]]:
     found = cloud.identity.users(domain_id=naming.DEFAULT)
     return [
         {
-            "name": user.name, "id": user.id,
+            "name": user.name,
+            "id": user.id,
             "projects": sorted(each.name for each in cloud.identity.user_projects(user)),
         }
         for user in sorted(found, key=lambda each: each.name)
         if not is_service(user.name)
-    ]  # fmt: skip
+    ]

@@ -110,9 +110,14 @@ def files_for(
         )
     )
     nomad = nomad_config.nomad_config(
-        cluster, node, servers, secrets,
-        limits=limits, bootstrap=bootstrap, own_address=own_address,
-    )  # fmt: skip
+        cluster,
+        node,
+        servers,
+        secrets,
+        limits=limits,
+        bootstrap=bootstrap,
+        own_address=own_address,
+    )
     own = AgentConfig.of(cluster, node, servers, secrets)
     return (
         *consul,

@@ -246,9 +246,10 @@ def keep_house(consul: Consul, leader: Leader) -> None:
     keys = [*consul.kv.keys(TASKS), *consul.kv.keys(PAYLOADS)]
     unfinished = {key.removeprefix(OPERATIONS) for key in consul.kv.keys(OPERATIONS)}
     lost = [
-        key for key in keys
+        key
+        for key in keys
         if (match := OF_AN_OPERATION.fullmatch(key)) and match[1] not in unfinished
-    ]  # fmt: skip
+    ]
     for first in range(0, len(lost), AT_ONCE):
         txn = consul.txn()
         for key in lost[first : first + AT_ONCE]:

@@ -90,10 +90,13 @@ class Container:
         self._mount_root()
         with (self.dir / "console.log").open("ab") as console:
             self.process = subprocess.Popen(
-                self._command(), stdin=subprocess.DEVNULL, stdout=console, stderr=console,
+                self._command(),
+                stdin=subprocess.DEVNULL,
+                stdout=console,
+                stderr=console,
                 start_new_session=True,
                 env=os.environ | _NSPAWN_SETTINGS,
-            )  # fmt: skip
+            )
         (self.dir / "host.pid").write_text(str(self.process.pid))
 
     def kill(self) -> None:
@@ -169,8 +172,9 @@ class Container:
         host = self.host
         if not Path("/run/netns", host.netns).exists():
             return
-        moves = [f"link set {nic.name} netns {host.switch_netns} name {nic.parked}"
-                 for nic in host.nics]  # fmt: skip
+        moves = [
+            f"link set {nic.name} netns {host.switch_netns} name {nic.parked}" for nic in host.nics
+        ]
         # A host may have renamed or removed a NIC: what does not move is made anew at power on.
         run("ip", "-n", host.netns, "-force", "-batch", "-", text="\n".join(moves), check=False)
         run("ip", "netns", "del", host.netns, check=False)

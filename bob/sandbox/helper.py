@@ -24,9 +24,12 @@ def start(
     with log.open("ab") as output:
         subprocess.Popen(
             [*in_cgroups([cgroup]), *note, *command],
-            stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True,
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=output,
+            start_new_session=True,
             env=dict(environment),
-        )  # fmt: skip
+        )
 
 
 def pid(pid_file: Path, argument: str) -> int | None:

@@ -117,9 +117,14 @@ def _fetch(address: str, target: Path) -> None:
     temporary = target.with_suffix(".new")
     temporary.unlink(missing_ok=True)
     ended = attempt(
-        _APT_HELPER, "-oAPT::Sandbox::User=root", "download-file", address, str(temporary),
-        seconds=FETCH_SECONDS, one_stream=True,
-    )  # fmt: skip
+        _APT_HELPER,
+        "-oAPT::Sandbox::User=root",
+        "download-file",
+        address,
+        str(temporary),
+        seconds=FETCH_SECONDS,
+        one_stream=True,
+    )
     if ended.code == 0:
         temporary.rename(target)
     elif re.search(r"\b(404|File not found)\b", ended.output):

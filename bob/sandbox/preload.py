@@ -23,9 +23,12 @@ PACKAGES = (
 )  # fmt: skip
 # Bob does this only when it installs the packages itself.
 MASKED = (
-    "ceph-crash.service", "influxdb.service", "ipmievd.service", "nvmf-autoconnect.service",
+    "ceph-crash.service",
+    "influxdb.service",
+    "ipmievd.service",
+    "nvmf-autoconnect.service",
     "smartmontools.service",
-)  # fmt: skip
+)
 DISABLED = ("libvirt-guests.service",)
 COMPUTE = "compute"
 COMPUTE_ROOTS, ROOT_NAME_LENGTH = "var/lib/bob/compute/root", 40  # see jobs/compute/unpack.sh

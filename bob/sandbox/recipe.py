@@ -24,9 +24,12 @@ BARE_DISABLED = ("systemd-resolved.service",)
 
 # Installed, but not running on a host without a cluster.
 DISABLED = (
-    "docker-registry.service", "haproxy.service", "keepalived.service",
-    "openvswitch-switch.service", "ovs-record-hostname.service",
-)  # fmt: skip
+    "docker-registry.service",
+    "haproxy.service",
+    "keepalived.service",
+    "openvswitch-switch.service",
+    "ovs-record-hostname.service",
+)
 
 # Units that only cost time in a container: hardware, consoles, housekeeping of long-lived machines.
 MASKED = (
@@ -100,9 +103,14 @@ FILES: dict[str, str] = {
 # Left by the installation: a host makes or gets its own. logind is started when it is asked for.
 REMOVED = (
     "lib/systemd/system/multi-user.target.wants/systemd-logind.service",
-    "etc/hostname", "etc/machine-id", "etc/resolv.conf", "var/lib/dbus/machine-id",
-    "etc/ssh/ssh_host_*", "var/cache/apt/archives/*.deb", "var/lib/apt/lists/*_*",
-)  # fmt: skip
+    "etc/hostname",
+    "etc/machine-id",
+    "etc/resolv.conf",
+    "var/lib/dbus/machine-id",
+    "etc/ssh/ssh_host_*",
+    "var/cache/apt/archives/*.deb",
+    "var/lib/apt/lists/*_*",
+)
 
 LINKS: dict[str, str] = {
     "etc/systemd/system/sysinit.target.wants/sandbox-cgroups.service": (

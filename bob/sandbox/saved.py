@@ -26,9 +26,16 @@ from bob.sandbox.record import Sandbox
 
 SANDBOX, CLUSTER, RECORD = "sandbox", "cluster", "sandbox.json"
 KEPT = (
-    RECORD, "*.yaml", "ssh", "shared", "nodes/*/upper", "nodes/*/docker", "nodes/*/drives",
-    "nodes/*/host.json", "nodes/*/bmc/password",
-)  # fmt: skip
+    RECORD,
+    "*.yaml",
+    "ssh",
+    "shared",
+    "nodes/*/upper",
+    "nodes/*/docker",
+    "nodes/*/drives",
+    "nodes/*/host.json",
+    "nodes/*/bmc/password",
+)
 ROOM_CURE = "Free some disk space, then run the command again."
 
 

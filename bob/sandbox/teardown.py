@@ -60,9 +60,12 @@ def _discard(folder: Path) -> None:
     # What is still mounted there is not of the sandbox.
     remove = ["setsid", "--fork", "nice", "-n", "19", "rm", "-rf", "--one-file-system"]
     subprocess.run(
-        [*remove, *removed.iterdir()], check=False,
-        stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
-    )  # fmt: skip
+        [*remove, *removed.iterdir()],
+        check=False,
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.DEVNULL,
+    )
 
 
 def undo(sandbox: Sandbox, before: Sandbox | None) -> None:

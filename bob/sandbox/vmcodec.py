@@ -16,10 +16,16 @@ POWER_OFF, RESET, SHUTDOWN = 0x03, 0x04, 0x09
 
 _VERSION, _CAPABILITIES = 0xFF, 0x08
 _CAN_POWER, _CAN_RESET, _CAN_SHUTDOWN = 0x01, 0x02, 0x20
-GREETING = bytes((
-    _VERSION, 1, COMMAND_END,
-    _CAPABILITIES, _CAN_POWER | _CAN_RESET | _CAN_SHUTDOWN, COMMAND_END,
-))  # fmt: skip
+GREETING = bytes(
+    (
+        _VERSION,
+        1,
+        COMMAND_END,
+        _CAPABILITIES,
+        _CAN_POWER | _CAN_RESET | _CAN_SHUTDOWN,
+        COMMAND_END,
+    )
+)
 
 
 class Decoder:

@@ -206,9 +206,11 @@ def _after_stop(nomad: Nomad, job: Job) -> Draft:
     nomad.jobs.deregister(name)
     wait_for(
         lambda: all(each.over for each in nomad.state.allocations(name)),
-        what=f"all instances of {name} have stopped", deadline=STOP_SECONDS,
-        interval=LOOK_SECONDS, late=Temporary,
-    )  # fmt: skip
+        what=f"all instances of {name} have stopped",
+        deadline=STOP_SECONDS,
+        interval=LOOK_SECONDS,
+        late=Temporary,
+    )
     return Draft(job, nomad.jobs.plan(job))
 
 

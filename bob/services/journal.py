@@ -41,9 +41,11 @@ def _journaled(service: str, task: dict[str, Any]) -> dict[str, Any]:
         changed: dict[str, Any] = {"logging": [{"type": "journald", "config": [{"tag": name}]}]}
     elif task.get("Driver") == "raw_exec":
         options = [
-            f"--identifier={name}", f"--priority={PRIORITIES[STDOUT]}",
-            f"--stderr-priority={PRIORITIES[STDERR]}", "--level-prefix=false",
-        ]  # fmt: skip
+            f"--identifier={name}",
+            f"--priority={PRIORITIES[STDOUT]}",
+            f"--stderr-priority={PRIORITIES[STDERR]}",
+            "--level-prefix=false",
+        ]
         words = [*options, "--", config["command"], *config.get("args", ())]
         changed = {"command": "systemd-cat", "args": words}
     else:

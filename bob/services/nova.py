@@ -106,8 +106,13 @@ class NovaReader:
 def _server(found: Mapping[str, Any]) -> Server:
     flavor = found.get("flavor") or {}
     return Server(
-        found["id"], found.get("name", ""), host_name(found.get("OS-EXT-SRV-ATTR:host")),
-        flavor.get("vcpus", 0), flavor.get("ram", 0), flavor.get("disk", 0),
-        found.get("OS-EXT-STS:vm_state") or "", found.get("OS-EXT-STS:task_state") or "",
+        found["id"],
+        found.get("name", ""),
+        host_name(found.get("OS-EXT-SRV-ATTR:host")),
+        flavor.get("vcpus", 0),
+        flavor.get("ram", 0),
+        flavor.get("disk", 0),
+        found.get("OS-EXT-STS:vm_state") or "",
+        found.get("OS-EXT-STS:task_state") or "",
         datetime.fromisoformat(found["updated"]).timestamp() if found.get("updated") else 0.0,
-    )  # fmt: skip
+    )

@@ -263,9 +263,14 @@ class RunJobs(Step[OperationContext]):
         back = mine and service.update.revert and revertible(known)
         try:
             await_serving(
-                context.nomad, context.consul, name, deadline, context.say,
-                settled=False, strict=back,
-            )  # fmt: skip
+                context.nomad,
+                context.consul,
+                name,
+                deadline,
+                context.say,
+                settled=False,
+                strict=back,
+            )
         except Permanent as error:
             if known is None or not back or not take_back(context, name, known):
                 raise

@@ -52,9 +52,16 @@ def wanted_files(
     issued = _certificates(consul, records, cluster, known, authorities, server=node in servers)
     facts = _facts(consul, node)
     return files_for(
-        cluster, known, servers, records.secrets(), authorities, issued, facts.resolver,
-        bootstrap=False, own_address=facts.own_address,
-    )  # fmt: skip
+        cluster,
+        known,
+        servers,
+        records.secrets(),
+        authorities,
+        issued,
+        facts.resolver,
+        bootstrap=False,
+        own_address=facts.own_address,
+    )
 
 
 def remember_host(records: ClusterRecords, report: HostReport) -> None:

@@ -123,17 +123,19 @@ class ClusterView:
     def servers(self) -> tuple[str, ...]:
         """Names of the nodes that should be servers, in the order of the inventory."""
         return tuple(
-            n.name for n in self.cluster.nodes
+            n.name
+            for n in self.cluster.nodes
             if n.name in self.specs and self.specs[n.name].role == SERVER
-        )  # fmt: skip
+        )
 
     @property
     def clients(self) -> tuple[str, ...]:
         """Names of the members that should be no servers."""
         return tuple(
-            n.name for n in self.cluster.nodes
+            n.name
+            for n in self.cluster.nodes
             if n.name in self.specs and self.specs[n.name].role == CLIENT
-        )  # fmt: skip
+        )
 
     @property
     def quorums(self) -> Mapping[str, Quorum]:

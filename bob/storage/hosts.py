@@ -88,8 +88,10 @@ class Rest(Step[OperationContext]):
             lambda: accepted or osds.agrees(ceph, osds.OK_TO_STOP, numbers),
             what=f"the OSDs of {context.target} ok to stop",
             meanwhile=lambda: context.say("waiting until its OSDs are ok to stop"),
-            deadline=deadline, interval=LOOK_SECONDS, late=Temporary,
-        )  # fmt: skip
+            deadline=deadline,
+            interval=LOOK_SECONDS,
+            late=Temporary,
+        )
         ceph.ask(Ask("osd set-group", {"flags": NOOUT, "who": [context.target]}))
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:

@@ -108,8 +108,10 @@ class Monitors(Step[OperationContext]):
         context.tasks.run(node, step, CEPH, deadline, args, json.dumps(payload).encode())
         wait_for(
             lambda: node in monitors(context)[0],
-            what=f"the monitor on {node}", deadline=deadline, interval=LOOK_SECONDS,
-        )  # fmt: skip
+            what=f"the monitor on {node}",
+            deadline=deadline,
+            interval=LOOK_SECONDS,
+        )
 
 
 def _note(context: OperationContext, names: Sequence[str]) -> None:

@@ -147,9 +147,13 @@ def await_consent(
         context.say(f"backfilling to other disks, {part:.0%} to go")
 
     wait_for(
-        lambda: agrees(ceph, question, numbers), what="their data backfilled to other disks",
-        meanwhile=tell, deadline=deadline, interval=POLL_SECONDS, late=Temporary,
-    )  # fmt: skip
+        lambda: agrees(ceph, question, numbers),
+        what="their data backfilled to other disks",
+        meanwhile=tell,
+        deadline=deadline,
+        interval=POLL_SECONDS,
+        late=Temporary,
+    )
 
 
 def retire(

@@ -107,9 +107,12 @@ def plan(
 def osd_on(node: str, disk: Disk, inventory_name: str = "") -> Osd:
     """A new OSD."""
     return Osd(
-        node=node, disk=disk.alias, size=disk.size, identity=disk.identity,
+        node=node,
+        disk=disk.alias,
+        size=disk.size,
+        identity=disk.identity,
         inventory_name=inventory_name,
-    )  # fmt: skip
+    )
 
 
 def _renamed(key: str, osd: Osd, found: Sequence[Disk]) -> Osd:

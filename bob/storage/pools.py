@@ -172,11 +172,16 @@ class Pools(Step[OperationContext]):
         copies = replicas(known.copies, devices, stored)
         layouts = {
             name: layout(
-                name, classes.get(name, ""), devices, _domain(pools.get(name)), stored,
-                small=small, copies=copies,
+                name,
+                classes.get(name, ""),
+                devices,
+                _domain(pools.get(name)),
+                stored,
+                small=small,
+                copies=copies,
             )
             for name in POOLS
-        }  # fmt: skip
+        }
         return layouts, classes
 
 

@@ -15,9 +15,11 @@ from bob.storage.record import Storage
 from bob.storage.report import FULL, DiskFacts, Report
 
 IO = {
-    "reads_per_s": "read_op_per_sec", "writes_per_s": "write_op_per_sec",
-    "read_bytes_per_s": "read_bytes_sec", "write_bytes_per_s": "write_bytes_sec",
-}  # fmt: skip
+    "reads_per_s": "read_op_per_sec",
+    "writes_per_s": "write_op_per_sec",
+    "read_bytes_per_s": "read_bytes_sec",
+    "write_bytes_per_s": "write_bytes_sec",
+}
 
 
 def look(ceph: Ceph, storage: Storage, now: float) -> Report:

@@ -29,9 +29,14 @@ from computeha import ceph as compute_ha
 
 CONFIGURE, PACKAGES = "configure", "packages"  # tasks of agents
 NAMES = (
-    "ceph-mon", "ceph-mgr", "ceph-osd", "ceph-common", "python3-rbd", "qemu-block-extra",
+    "ceph-mon",
+    "ceph-mgr",
+    "ceph-osd",
+    "ceph-common",
+    "python3-rbd",
+    "qemu-block-extra",
     "qemu-utils",
-)  # fmt: skip
+)
 # They come along: one fails at each boot, the other one calls a power cut a crash for two weeks.
 MASKED = ("nvmf-autoconnect.service", "ceph-crash.service")
 INSTALL_SECONDS = 3600.0
@@ -208,6 +213,15 @@ def choosing(*, wipe: bool) -> tuple[Step[OperationContext], ...]:
 
 
 DEPLOYING: tuple[Step[OperationContext], ...] = (
-    Install(), Configure(), Monitors(), Managers(), StartOsds(), Pools(), Ready(),
-    RaiseMinSize(), Capabilities(), Clients(), PurgeSchedule(),
-)  # fmt: skip
+    Install(),
+    Configure(),
+    Monitors(),
+    Managers(),
+    StartOsds(),
+    Pools(),
+    Ready(),
+    RaiseMinSize(),
+    Capabilities(),
+    Clients(),
+    PurgeSchedule(),
+)

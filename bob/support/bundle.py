@@ -22,15 +22,33 @@ from sidecars.runtime.files import replacing
 LOG_LINES = 20_000
 # Not configurations or catalogues: operators' own templates can hold anything.
 RECORDS = (
-    keys.CLUSTER_KEY, keys.NODES, keys.SERVICES, keys.RELEASE_KEY, keys.OPERATIONS, keys.HISTORY,
-    keys.STORAGE, keys.BACKUPS, keys.GALERA, keys.HEALTH, keys.HA_KEYS, keys.ALERT_MESSAGES,
-    keys.MONITORING_PROGRESS, keys.INCIDENTS,
-)  # fmt: skip
+    keys.CLUSTER_KEY,
+    keys.NODES,
+    keys.SERVICES,
+    keys.RELEASE_KEY,
+    keys.OPERATIONS,
+    keys.HISTORY,
+    keys.STORAGE,
+    keys.BACKUPS,
+    keys.GALERA,
+    keys.HEALTH,
+    keys.HA_KEYS,
+    keys.ALERT_MESSAGES,
+    keys.MONITORING_PROGRESS,
+    keys.INCIDENTS,
+)
 COMMANDS = (
-    "uname -a", "cat /etc/debian_version", "uptime", "free -m", "df -hl -x tmpfs -x overlay",
-    "ip -brief address", "ip route", "systemctl --failed --no-pager",
-    "ps -eo pid,pcpu,rss,etime,comm --sort=-pcpu", "dpkg-query -W",
-)  # fmt: skip
+    "uname -a",
+    "cat /etc/debian_version",
+    "uptime",
+    "free -m",
+    "df -hl -x tmpfs -x overlay",
+    "ip -brief address",
+    "ip route",
+    "systemctl --failed --no-pager",
+    "ps -eo pid,pcpu,rss,etime,comm --sort=-pcpu",
+    "dpkg-query -W",
+)
 
 
 def write(context: Context, fleet: Fleet, path: Path, since: float) -> list[str]:

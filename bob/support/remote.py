@@ -18,8 +18,13 @@ from bob.machine.programs import attempt
 
 LOGIN_SECONDS, SIGNAL_SECONDS = 120, 20
 SIGNALS = (
-    signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2,
-)  # fmt: skip
+    signal.SIGHUP,
+    signal.SIGINT,
+    signal.SIGQUIT,
+    signal.SIGTERM,
+    signal.SIGUSR1,
+    signal.SIGUSR2,
+)
 
 # SSH's client forwards no signal, and without a terminal sshd leaves the command running when the
 # connection ends. sshd closes our standard error then.
@@ -98,9 +103,12 @@ def run(connection: Connection, argv: Sequence[str], *, terminal: bool) -> int:
     def forward(number: int, _: object) -> None:
         with suppress(subprocess.TimeoutExpired):
             subprocess.run(
-                connection.python(KILL, pid_file, signal.Signals(number).name), check=False,
-                stdin=subprocess.DEVNULL, capture_output=True, timeout=SIGNAL_SECONDS,
-            )  # fmt: skip
+                connection.python(KILL, pid_file, signal.Signals(number).name),
+                check=False,
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                timeout=SIGNAL_SECONDS,
+            )
 
     before = {number: signal.signal(number, forward) for number in SIGNALS}
     try:

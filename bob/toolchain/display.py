@@ -25,10 +25,15 @@ class Display:
         self._tasks: dict[str, TaskID] = {}
         self._spoken: dict[str, float] = {}
         self._bars = Bars(
-            SpinnerColumn(), TextColumn("[bold]{task.fields[tool]}"),
-            TextColumn("{task.description}"), BarColumn(20), TextColumn("{task.fields[amount]}"),
-            TimeElapsedColumn(), console=console, transient=True,
-        )  # fmt: skip
+            SpinnerColumn(),
+            TextColumn("[bold]{task.fields[tool]}"),
+            TextColumn("{task.description}"),
+            BarColumn(20),
+            TextColumn("{task.fields[amount]}"),
+            TimeElapsedColumn(),
+            console=console,
+            transient=True,
+        )
 
     def __enter__(self) -> Self:
         if self._console.is_terminal:
@@ -36,9 +41,11 @@ class Display:
         return self
 
     def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None,
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
         trace: TracebackType | None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         if self._console.is_terminal:
             self._bars.stop()
 

@@ -74,19 +74,25 @@ TOOLS = {
     spec.name: spec
     for spec in (
         ToolSpec(
-            "consul", "1.22.3", "version",
+            "consul",
+            "1.22.3",
+            "version",
             module=GoModule("github.com/hashicorp/consul", SANDBOX_CONSUL),
         ),
         ToolSpec(
-            "nomad", "1.11.3", "version",
+            "nomad",
+            "1.11.3",
+            "version",
             conda=CondaPackage("1.11.3", "amd64", "h7c397b8_0", _NOMAD_SHA256),
         ),
         ToolSpec(
-            "consul-template", "0.42.1", "-version",
+            "consul-template",
+            "0.42.1",
+            "-version",
             module=GoModule("github.com/hashicorp/consul-template", "0.42.1"),
         ),
     )
-}  # fmt: skip
+}
 
 
 def spec_of(name: str) -> ToolSpec:

@@ -65,8 +65,10 @@ class Managers:
         try:
             return load_managers(reveal(self._variables, self._service, SECRET))
         except ValueError as error:
-            raise Permanent(str(error), cure="To remove all managers: bob config set tunnel "
-                "--secret managers, and type []") from None  # fmt: skip
+            raise Permanent(
+                str(error),
+                cure="To remove all managers: bob config set tunnel --secret managers, and type []",
+            ) from None
 
     def add(self, invitation: Invitation) -> Manager:
         """Accept an invitation; a cluster that joins again keeps its key."""

@@ -264,11 +264,14 @@ def look(end: End, now: float) -> dict[str, Any]:
     cure = f"In the cluster: bob tunnel status. Here: {end.log}"
     rows = [
         {
-            "name": name, "public": cluster.public, "state": clusters.state(cluster, now),
-            "broken": broken, "cure": cure if broken else "",
+            "name": name,
+            "public": cluster.public,
+            "state": clusters.state(cluster, now),
+            "broken": broken,
+            "cure": cure if broken else "",
         }
         for (name, cluster), broken in zip(known.items(), said, strict=True)
-    ]  # fmt: skip
+    ]
     return {
         "address": f"{settings.address}:{settings.port}",
         "clusters": rows,

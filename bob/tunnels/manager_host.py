@@ -169,9 +169,11 @@ def start_unit(settings: Settings, folder: Path, user: str, *, anew: bool) -> No
     run("systemctl", "restart" if anew else "start", UNIT.name)
     ports = (settings.port, settings.web_port)
     wait_for(
-        lambda: all(map(taken, ports)), what=f"ports {ports[0]} and {ports[1]} are open",
-        deadline=START_SECONDS, cure=f"See: journalctl -u {UNIT.stem}",
-    )  # fmt: skip
+        lambda: all(map(taken, ports)),
+        what=f"ports {ports[0]} and {ports[1]} are open",
+        deadline=START_SECONDS,
+        cure=f"See: journalctl -u {UNIT.stem}",
+    )
 
 
 def end_unit() -> None:

@@ -52,12 +52,15 @@ def vm_of(server: Json, group: Json) -> Vm:
         f"its status is {status}": status not in ("ACTIVE", "PAUSED", "MIGRATING"),
     }
     return Vm(
-        server["id"], server["name"], host_name(server["OS-EXT-SRV-ATTR:host"]),
-        Load(flavor["ram"], flavor["vcpus"]), running=server["OS-EXT-STS:power_state"] in ON,
+        server["id"],
+        server["name"],
+        host_name(server["OS-EXT-SRV-ATTR:host"]),
+        Load(flavor["ram"], flavor["vcpus"]),
+        running=server["OS-EXT-STS:power_state"] in ON,
         obstacle=next((reason for reason, holds in obstacles.items() if holds), ""),
         apart=group["id"] if group.get("policy") == "anti-affinity" else "",
         pinned=server["metadata"].get("balance", "").lower() in NO,
-    )  # fmt: skip
+    )
 
 
 def pending(consul: Consul) -> dict[str, Pending]:

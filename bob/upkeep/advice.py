@@ -54,30 +54,39 @@ def decide(found: Security, now: datetime) -> Iterator[Finding]:
     if found.own_until and found.own_until - now < (timedelta() if found.acme else WARN_BEFORE):
         over = found.own_until < now
         yield Finding(
-            Level.CRITICAL if over else Level.WARNING, "HTTPS certificate",
+            Level.CRITICAL if over else Level.WARNING,
+            "HTTPS certificate",
             f"{'expired' if over else 'expires'} on {found.own_until:%F}",
             "Install a renewed one: bob certificate set FILE --key FILE",
-        )  # fmt: skip
+        )
     if found.without_tls:
         yield Finding(
-            Level.NOTE, "TLS", f"not used yet by {', '.join(found.without_tls)}",
+            Level.NOTE,
+            "TLS",
+            f"not used yet by {', '.join(found.without_tls)}",
             f"bob deploy {' '.join(found.without_tls)}",
-        )  # fmt: skip
+        )
     elif found.plain_http:
         yield Finding(
-            Level.NOTE, "plain HTTP", "port 8080 accepts passwords and tokens unencrypted",
+            Level.NOTE,
+            "plain HTTP",
+            "port 8080 accepts passwords and tokens unencrypted",
             "When your scripts use HTTPS: bob config set haproxy plain_http=false",
-        )  # fmt: skip
+        )
     if found.policy is None:
         return
     if not found.policy.enabled:
         yield Finding(
-            Level.NOTE, "firewall", "is disabled, so internal ports are open to everyone",
+            Level.NOTE,
+            "firewall",
+            "is disabled, so internal ports are open to everyone",
             "Remove `enabled: false` from cluster.yaml, then: bob apply",
-        )  # fmt: skip
+        )
     elif stores := found.policy.legacy:
         yield Finding(
-            Level.NOTE, "firewall", f"anyone can try to log in to {', '.join(stores)}",
+            Level.NOTE,
+            "firewall",
+            f"anyone can try to log in to {', '.join(stores)}",
             "List their outside clients in cluster.yaml, like "
             "`firewall: {clients: trusted, trusted: [10.0.0.5]}`, then: bob apply",
-        )  # fmt: skip
+        )

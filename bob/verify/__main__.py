@@ -52,9 +52,13 @@ def host() -> dict[str, Any]:
 
 
 def networks(
-    token: str, own: str, peers: Sequence[str], addresses: Mapping[str, str],
-    vlans: Mapping[str, int], mtu: int,
-) -> dict[str, Any]:  # fmt: skip
+    token: str,
+    own: str,
+    peers: Sequence[str],
+    addresses: Mapping[str, str],
+    vlans: Mapping[str, int],
+    mtu: int,
+) -> dict[str, Any]:
     """Exchange frames on the host's networks, and on those of the VMs, whose MTU is `mtu`."""
     links = uplink.links()
     lanes = [

@@ -51,10 +51,15 @@ class Guest:
     def run(self, command: str) -> str:
         """Return a command's output. Raises `BobError`."""
         ended = attempt(
-            *guest_ssh.SSH, *openssh.proxy_options(routes.proxy()), "-i", str(self.key.file),
+            *guest_ssh.SSH,
+            *openssh.proxy_options(routes.proxy()),
+            "-i",
+            str(self.key.file),
             f"-oUserKnownHostsFile={self.directory / 'known_hosts'}",
-            guest_ssh.destination(self.machine), command, seconds=COMMAND_SECONDS,
-        )  # fmt: skip
+            guest_ssh.destination(self.machine),
+            command,
+            seconds=COMMAND_SECONDS,
+        )
         if ended.code:
             raise Permanent(f"SSH to the VM failed: {ended.errors.strip()[-200:]}")
         return ended.output.strip()
@@ -77,9 +82,13 @@ def launched(
     with TemporaryDirectory() as home:
         key = own_key(None, Path(home), lambda _: None, agent=False)
         request = LaunchRequest(
-            (name,), SIZE, (Nic(network),), key, on_ceph=session.on_ceph,
+            (name,),
+            SIZE,
+            (Nic(network),),
+            key,
+            on_ceph=session.on_ceph,
             software_checksums=session.networks([network.id])[1],
-        )  # fmt: skip
+        )
         life = LIFE_SECONDS + HOST_SECONDS * hosts
         new, address = workstation.describe(session, name, request, [""], life), ""
         workstation.store(management, new)
@@ -95,9 +104,12 @@ def launched(
                 machines.forget(address)
             session.say(f"deleting {name}")
             wait_for(
-                lambda: record.read(management, name, new.id) is None, what=f"{name} deleted",
-                deadline=HOST_SECONDS, interval=1.0, cure="The robot keeps trying: bob env ls",
-            )  # fmt: skip
+                lambda: record.read(management, name, new.id) is None,
+                what=f"{name} deleted",
+                deadline=HOST_SECONDS,
+                interval=1.0,
+                cure="The robot keeps trying: bob env ls",
+            )
 
 
 def write_seconds(guest: Guest) -> float:
@@ -119,9 +131,12 @@ def migrations(guest: Guest, hosts: Sequence[str]) -> Iterator[Result]:
         try:
             actions.move(session, server, target, cold=False)
             wait_for(
-                guest.answers, what=f"SSH to the VM on {target}", deadline=ANSWER_SECONDS,
-                interval=2.0, cure=f"Check that the switch carries the VMs' network to {target}.",
-            )  # fmt: skip
+                guest.answers,
+                what=f"SSH to the VM on {target}",
+                deadline=ANSWER_SECONDS,
+                interval=2.0,
+                cure=f"Check that the switch carries the VMs' network to {target}.",
+            )
         except BobError as error:
             outcome = Status.FAIL, error.message, error.cure
         else:

@@ -46,9 +46,12 @@ def hosts(fleet: Fleet, names: Sequence[str]) -> tuple[Answers, dict[str, BobErr
 
 
 def networks(
-    fleet: Fleet, cluster: Cluster, names: Sequence[str], vlans: Mapping[str, int],
+    fleet: Fleet,
+    cluster: Cluster,
+    names: Sequence[str],
+    vlans: Mapping[str, int],
     compute: Mapping[str, Mapping[str, Any]],
-) -> list[Answers]:  # fmt: skip
+) -> list[Answers]:
     """Probe in groups, each with the first host. `vlans` are the VMs' networks, 0 for the flat one.
 
     Raises `BobError` when a host does not answer.
@@ -60,11 +63,15 @@ def networks(
         def one(host: Host) -> dict[str, Any]:
             own, addresses = compute.get(host.name, {}), cluster.node(host.name).addresses
             return ask(
-                host, "networks", token=token, own=host.name, mtu=own.get("mtu", 0),
+                host,
+                "networks",
+                token=token,
+                own=host.name,
+                mtu=own.get("mtu", 0),
                 peers=[name for name in group if name != host.name],
                 addresses={network.value: str(each) for network, each in addresses.items()},
                 vlans={name: n or own.get("lan_vlan", 0) for name, n in vlans.items() if own},
-            )  # fmt: skip
+            )
 
         return fleet.each(one, group)
 

@@ -45,9 +45,13 @@ def settled(session: Session, server: Any, doing: str, leaving: str = "") -> Any
 
     session.say(f"{doing} {server.name}")
     return wait_for(
-        idle, what=f"the end of {doing} {server.name}", deadline=SECONDS, interval=0.4, longest=3,
+        idle,
+        what=f"the end of {doing} {server.name}",
+        deadline=SECONDS,
+        interval=0.4,
+        longest=3,
         cure=f"Nova continues with it. See: bob vm show {server.name}",
-    )  # fmt: skip
+    )
 
 
 def failure(session: Session, server: Any, doing: str, answer: Any) -> Permanent | None:

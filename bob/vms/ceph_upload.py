@@ -86,10 +86,13 @@ class Server:
         location = {"url": f"rbd://{self._fsid}/{name}/snap", "metadata": {"store": "ceph"}}
         try:
             token = service_token(cloud, glance.name, password)
-            raise_from_response(cloud.image.patch(
-                f"/images/{image.id}", headers={"Content-Type": PATCH, "X-Service-Token": token},
-                json=[{"op": "add", "path": "/locations/-", "value": location}],
-            ))  # fmt: skip
+            raise_from_response(
+                cloud.image.patch(
+                    f"/images/{image.id}",
+                    headers={"Content-Type": PATCH, "X-Service-Token": token},
+                    json=[{"op": "add", "path": "/locations/-", "value": location}],
+                )
+            )
         except BaseException:
             attempt(*self._ssh, openssh.python_as_root(REMOVE, (name,)), seconds=STALL_SECONDS)
             raise
@@ -98,9 +101,12 @@ class Server:
         stall = Deadline(STALL_SECONDS)
         with tempfile.TemporaryFile() as said:
             process = subprocess.Popen(
-                [*self._ssh, command], stdin=subprocess.PIPE, stdout=said, stderr=said,
+                [*self._ssh, command],
+                stdin=subprocess.PIPE,
+                stdout=said,
+                stderr=said,
                 start_new_session=True,
-            )  # fmt: skip
+            )
             pipe: IO[bytes] = process.stdin  # type: ignore[assignment]
             threading.Thread(target=_watch, args=(process, stall), daemon=True).start()
             with suppress(BrokenPipeError), process:

@@ -82,12 +82,18 @@ def _describe(session: Session, server: Any, image: Any) -> Appliance:
     macs = (each["OS-EXT-IPS-MAC:mac_addr"] for own in server.addresses.values() for each in own)
     specs = server.flavor.get("extra_specs") or {}
     return Appliance(
-        name=server.name, disks=(), cores=size.cores, memory=size.memory,
-        macs=tuple(dict.fromkeys(macs)), system=known.get("os_type", known.get("os_distro", "")),
-        firmware=known.get("hw_firmware_type", "bios"), tpm=machines.TPM in server.metadata,
+        name=server.name,
+        disks=(),
+        cores=size.cores,
+        memory=size.memory,
+        macs=tuple(dict.fromkeys(macs)),
+        system=known.get("os_type", known.get("os_distro", "")),
+        firmware=known.get("hw_firmware_type", "bios"),
+        tpm=machines.TPM in server.metadata,
         secure_boot="required" in (known.get("os_secure_boot"), specs.get("os:secure_boot")),
-        bus=known.get("hw_disk_bus", "virtio"), nic=known.get("hw_vif_model", "virtio"),
-    )  # fmt: skip
+        bus=known.get("hw_disk_bus", "virtio"),
+        nic=known.get("hw_vif_model", "virtio"),
+    )
 
 
 @contextmanager

@@ -131,10 +131,13 @@ def send_file(session: Session, file: File, kind: str, name: str, fields: Mappin
 
     cloud, direct = session.cloud, kind in ("iso", "raw")
     with _queued(cloud, name, kind, fields) as image:
-        raise_from_response(cloud.image.put(
-            f"/images/{image.id}/{'file' if direct else 'stage'}", data=chunks(),
-            headers={"Content-Type": "application/octet-stream"},
-        ))  # fmt: skip
+        raise_from_response(
+            cloud.image.put(
+                f"/images/{image.id}/{'file' if direct else 'stage'}",
+                data=chunks(),
+                headers={"Content-Type": "application/octet-stream"},
+            )
+        )
         if not direct:
             cloud.image.import_image(image, method=defaults.IMPORT)
         longer = fields.get("min_disk", 0) * 2**30 / SLOWEST
@@ -158,10 +161,14 @@ def rows(cloud: Cloud) -> list[dict[str, Any]]:
     """For `bob images ls`. `size` is in bytes."""
     return [
         {
-            "name": each.name or "", "id": each.id, "status": each.status,
-            "format": each.disk_format, "size": each.virtual_size or each.size or 0,
+            "name": each.name or "",
+            "id": each.id,
+            "status": each.status,
+            "format": each.disk_format,
+            "size": each.virtual_size or each.size or 0,
             "firmware": machines.properties(each).get("hw_firmware_type", "bios"),
-            "user": machines.user_of(each), "snapshot_of": each.instance_uuid,
+            "user": machines.user_of(each),
+            "snapshot_of": each.instance_uuid,
         }
         for each in cloud.image.images(sort="name:asc")
-    ]  # fmt: skip
+    ]

@@ -20,9 +20,12 @@ HARDWARE = ("hw_", "os_type", "os_secure_boot", "architecture")
 
 
 def install(
-    session: Session, request: launch.LaunchRequest, iso: str, chosen: hardware.Choices,
+    session: Session,
+    request: launch.LaunchRequest,
+    iso: str,
+    chosen: hardware.Choices,
     work: Workspace,
-) -> list[Launched]:  # fmt: skip
+) -> list[Launched]:
     """`iso` is a file, a URL, or an image in Glance."""
     cloud = session.cloud
     access.require(cloud, access.VOLUMES, "a CD drive")

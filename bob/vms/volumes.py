@@ -35,10 +35,14 @@ class Drive:
 def mapping(source: str, size: int, ident: str = "", **more: Any) -> dict[str, Any]:
     """A new volume in Nova's request for a VM. `source` is blank, image or snapshot."""
     return {
-        "source_type": source, "destination_type": "volume", "volume_size": size,
-        "delete_on_termination": True, "boot_index": -1, **({"uuid": ident} if ident else {}),
+        "source_type": source,
+        "destination_type": "volume",
+        "volume_size": size,
+        "delete_on_termination": True,
+        "boot_index": -1,
+        **({"uuid": ident} if ident else {}),
         **more,
-    }  # fmt: skip
+    }
 
 
 def attached(cloud: Cloud, server: Any) -> list[Drive]:

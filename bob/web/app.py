@@ -26,11 +26,14 @@ KEEP_ALIVE_SECONDS = 75  # longer than the load balancer keeps a connection
 def create(site: Site) -> FastAPI:
     """With every route."""
     app = FastAPI(
-        title="Bob", version=bob.__version__, openapi_url=None, redirect_slashes=False,
+        title="Bob",
+        version=bob.__version__,
+        openapi_url=None,
+        redirect_slashes=False,
         responses={"default": {"model": failures.Problem, "description": "Refused, or failed"}},
         telemetry={"tracing": False, "metrics": False, "logs": False, "auto_configure": False},
         generate_unique_id_function=lambda route: route.name,
-    )  # fmt: skip
+    )
     app.state.sources = State(site)
     app.state.logins = Logins(app.state.sources)
     app.state.actions, app.state.slots = Limiter(60.0), Slots(12)
@@ -45,10 +48,18 @@ def create(site: Site) -> FastAPI:
 def server(site: Site, tls: ssl.SSLContext) -> uvicorn.Server:
     """Only the nodes, where the load balancer runs, may name another client address."""
     config = uvicorn.Config(
-        Protection(create(site)), ssl_context_factory=lambda *_: tls, http="h11", ws="none",
-        loop="asyncio", lifespan="off", log_config=None, access_log=False, server_header=False,
+        Protection(create(site)),
+        ssl_context_factory=lambda *_: tls,
+        http="h11",
+        ws="none",
+        loop="asyncio",
+        lifespan="off",
+        log_config=None,
+        access_log=False,
+        server_header=False,
         forwarded_allow_ips=[str(n.addresses[NetworkName.MGMT]) for n in site.context.nodes],
-        limit_concurrency=CONNECTIONS, timeout_keep_alive=KEEP_ALIVE_SECONDS,
+        limit_concurrency=CONNECTIONS,
+        timeout_keep_alive=KEEP_ALIVE_SECONDS,
         timeout_graceful_shutdown=1,
-    )  # fmt: skip
+    )
     return uvicorn.Server(config)

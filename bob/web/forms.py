@@ -49,10 +49,17 @@ def form(visit: Visit, name: str, given: Mapping[str, str]) -> Form:
     for key, field in ACTIONS[name].model_fields.items():
         default = "" if field.is_required() or not field.default else str(field.default)
         kind = "select" if field.title and key in choices else _type(field)
-        inputs.append(Input(
-            key, field.title or "", kind, given.get(key, default), (field.examples or [""])[0],
-            field.is_required(), choices.get(key, ()),
-        ))  # fmt: skip
+        inputs.append(
+            Input(
+                key,
+                field.title or "",
+                kind,
+                given.get(key, default),
+                (field.examples or [""])[0],
+                field.is_required(),
+                choices.get(key, ()),
+            )
+        )
     return Form(name, inputs)
 
 

@@ -26,9 +26,11 @@ from sidecars.runtime.influx import (
 Kind = enum.StrEnum("Kind", ["host", "vm", "ceph", "services"])
 Period = enum.StrEnum("Period", ["hour", "day", "month", "year"])
 PERIODS = {
-    Period.hour: (RAW, "1h", "1m"), Period.day: (RAW, "24h", "10m"),
-    Period.month: (HOURLY, "30d", "4h"), Period.year: (HOURLY, "365d", "2d"),
-}  # fmt: skip
+    Period.hour: (RAW, "1h", "1m"),
+    Period.day: (RAW, "24h", "10m"),
+    Period.month: (HOURLY, "30d", "4h"),
+    Period.year: (HOURLY, "365d", "2d"),
+}
 DISK = "Disk", "B/s", {"read_bytes_per_s": "read", "write_bytes_per_s": "write"}
 MACHINE = (
     ("CPU", "%", {"cpu_percent": "used"}),

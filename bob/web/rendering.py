@@ -57,13 +57,22 @@ def months(chosen: str) -> list[str]:
 @cache
 def _environment() -> Environment:
     made = Environment(
-        loader=FileSystemLoader(STATIC.with_name("templates")), autoescape=True, auto_reload=False,
-        undefined=StrictUndefined, trim_blocks=True, lstrip_blocks=True,
-    )  # fmt: skip
+        loader=FileSystemLoader(STATIC.with_name("templates")),
+        autoescape=True,
+        auto_reload=False,
+        undefined=StrictUndefined,
+        trim_blocks=True,
+        lstrip_blocks=True,
+    )
     made.filters.update(
-        size=size, mib=lambda number: size(number * 2**20), age=age, timestamp=timestamp,
-        duration=rounded, tone=lambda word: TONE_OF.get(word, "plain"), vms=count_vms,
-    )  # fmt: skip
+        size=size,
+        mib=lambda number: size(number * 2**20),
+        age=age,
+        timestamp=timestamp,
+        duration=rounded,
+        tone=lambda word: TONE_OF.get(word, "plain"),
+        vms=count_vms,
+    )
     files = (each.read_bytes() for each in sorted(STATIC.rglob("*.*")))
     made.globals.update(
         assets=zlib.crc32(b"".join(files)), actions=ACTIONS, months=months, LOADING=LOADING
@@ -77,11 +86,22 @@ def render(request: Request, template: str, data: Any, status: int = HTTPStatus.
     live = "HX-Request" in request.headers
     servers = [links.url(each) for each in links.server_hosts(site.context)] if visit else []
     handover = request.app.state.logins.seal.code(visit.session) if visit else ""
-    text = _environment().get_template(f"{template}.html").render(
-        d=data, visit=visit, user=visit and visit.user, url=request.url, servers=servers,
-        query=request.query_params, cluster=site.context.cluster, node=site.node,
-        layout="live.html" if live else "layout.html", handover=handover,
-    )  # fmt: skip
+    text = (
+        _environment()
+        .get_template(f"{template}.html")
+        .render(
+            d=data,
+            visit=visit,
+            user=visit and visit.user,
+            url=request.url,
+            servers=servers,
+            query=request.query_params,
+            cluster=site.context.cluster,
+            node=site.node,
+            layout="live.html" if live else "layout.html",
+            handover=handover,
+        )
+    )
     of_vm = visit and not live and "vm" in request.path_params
     frames = (request.app.state.sources.consoles.get(1.0) if of_vm else None) or ["'none'"]
     headers = {

@@ -205,11 +205,15 @@ class Site:
         newest = (store.message(consul, each) for each in store.numbers(consul)[-MESSAGES:])
         prices = documents.read(consul, keys.PRICES_KEY)
         return Records(
-            overview.overview(consul, time.time()), list(filter(None, newest)), pending(consul),
-            approvals.read_all(consul), Prices(**prices) if prices else None,
+            overview.overview(consul, time.time()),
+            list(filter(None, newest)),
+            pending(consul),
+            approvals.read_all(consul),
+            Prices(**prices) if prices else None,
             list(Shelf(Record, keys.HA_HISTORY).read(consul.kv.list(keys.HA_HISTORY)).values()),
-            crashes.history(consul), vm_pauses.read_all(consul),
-        )  # fmt: skip
+            crashes.history(consul),
+            vm_pauses.read_all(consul),
+        )
 
     def backups(self) -> dict[str, tuple[str, Backup]]:
         """The newest of each subject, with its target; the oldest first."""

@@ -31,9 +31,12 @@ class Source(Generic[T]):
     """Reads every `seconds`, and when `trigger` changes. A failed read keeps the last `value`."""
 
     def __init__(
-        self, what: str, read: Callable[[], T], seconds: float,
+        self,
+        what: str,
+        read: Callable[[], T],
+        seconds: float,
         trigger: Callable[[], object] = lambda: None,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self.value: T | None = None
         self._what, self._read, self._seconds, self._trigger = what, read, seconds, trigger
         self._lock, self._tried = threading.Lock(), threading.Event()

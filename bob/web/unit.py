@@ -59,9 +59,10 @@ class WebUnit:
         records, now = ClusterRecords(self._consul), datetime.now(UTC)
         address = records.cluster().addresses(NetworkName.MGMT)[self._node]
         config: dict[str, Any] = {
-            "node": self._node, "program": str(PROGRAM.resolve()),
+            "node": self._node,
+            "program": str(PROGRAM.resolve()),
             "cluster": NodeContext.on_server(records).pack(),
-        }  # fmt: skip
+        }
         for name, request in (
             (endpoint.PUBLIC_CA, LeafRequest((self._node,), (address,))),
             (endpoint.INTERNAL_CA, LeafRequest((INTERNAL_NAME,))),

@@ -49,9 +49,14 @@ class Visit:
         return value
 
     def source(
-        self, what: str, key: Hashable, read: Callable[[], T], seconds: float,
-        *, after_tasks: bool = True,
-    ) -> Source[T]:  # fmt: skip
+        self,
+        what: str,
+        key: Hashable,
+        read: Callable[[], T],
+        seconds: float,
+        *,
+        after_tasks: bool = True,
+    ) -> Source[T]:
         """One for a VM or a project. `after_tasks`: also read it again when one has finished."""
         new = Source(what, read, seconds, self.state.on("finished") if after_tasks else lambda: 0)
         return self.state.keyed((what, key), "" if self.user.admin else self.user.project, new)

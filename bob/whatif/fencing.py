@@ -47,15 +47,22 @@ def simulate(
         blocked = {address: now for each in records.values() for address in each.blocked}
         ceph = Blocklist(now, frozenset(blocked), blocked)
         snapshot = Snapshot(
-            now, after.now + now, hosts, after.servers, records,
-            _leases(after, healing, records, now), _sightings(after, now),
-            read=dict.fromkeys(networks, now), away=away,
+            now,
+            after.now + now,
+            hosts,
+            after.servers,
+            records,
+            _leases(after, healing, records, now),
+            _sightings(after, now),
+            read=dict.fromkeys(networks, now),
+            away=away,
             readings={
                 host: Reading(Power.OFF, now, own=True)
-                for host in off if scenario.power or records.get(host, Record(host)).switched_off
+                for host in off
+                if scenario.power or records.get(host, Record(host)).switched_off
             },
             blocklist=Blocklist() if wanted.ceph_keyring == "none" else ceph,
-        )  # fmt: skip
+        )
         situations, memory = evaluate(snapshot, rules, memory)
         for host in scenario.hosts & situations.keys():
             if (each := situations[host]).record.stage is not Stage.EVACUATING:

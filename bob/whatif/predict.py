@@ -93,11 +93,15 @@ def predict(facts: Facts, target: str) -> Prediction:
     steps = _steps(scenario, records) if moved or facts.unknown else ()
     harmed = stopped or not quorum or any(counts[each] for each in BAD)
     return Prediction(
-        target, f"If {scenario.title}: {'; '.join(parts)}.",
+        target,
+        f"If {scenario.title}: {'; '.join(parts)}.",
         False if harmed else None if facts.unknown or not view.nomad_known else True,
         [*steps, *services.robot(view, scenario, paused=healing.robot_paused)],
-        moved, fates, last, dict(healing.rehearsal),
-    )  # fmt: skip
+        moved,
+        fates,
+        last,
+        dict(healing.rehearsal),
+    )
 
 
 def _of_services(fates: list[ServiceFate]) -> str:

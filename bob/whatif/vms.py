@@ -85,9 +85,14 @@ def unfit(vm: Vm, facts: Facts) -> str:
 
 
 def fates(
-    facts: Facts, after: ClusterView, scenario: Scenario, records: Mapping[str, Record],
-    obstacle: str, *, storage_stops: bool,
-) -> Iterator[VmFate]:  # fmt: skip
+    facts: Facts,
+    after: ClusterView,
+    scenario: Scenario,
+    records: Mapping[str, Record],
+    obstacle: str,
+    *,
+    storage_stops: bool,
+) -> Iterator[VmFate]:
     """Of those that are affected. `obstacle` is why none can be moved."""
     scheduler = Scheduler(facts, after)
     for host, vms in sorted(facts.vms.by_host.items()):

@@ -32,9 +32,14 @@ TIMEOUT = 0xFFFF  # the library's own code, where a BMC's is a byte
 # The BMC lets us in later: packets of the login were lost, or others have its few sessions. A child
 # that had to be killed keeps its own for a minute.
 LATER = (
-    "timeout", "Session no longer connected", "No available login slots",
-    rmcp_codes[0x01], rmcp_codes[0x02], rmcp_codes[0x08], rmcp_codes[0x0B],
-)  # fmt: skip
+    "timeout",
+    "Session no longer connected",
+    "No available login slots",
+    rmcp_codes[0x01],
+    rmcp_codes[0x02],
+    rmcp_codes[0x08],
+    rmcp_codes[0x0B],
+)
 
 CHASSIS, APPLICATION = 0, 6
 QUESTIONS = {

@@ -232,10 +232,12 @@ class Findings:
         """Hosts whose BMCs have not been looked at for long."""
         faulty, now = self.faults(), self._now()
         return [
-            host for host, account in dict(self._accounts).items()
-            if (found := self._found.get(host)) is None or found.account != account
+            host
+            for host, account in dict(self._accounts).items()
+            if (found := self._found.get(host)) is None
+            or found.account != account
             or now - found.moment >= (FAULTY_SECONDS if host in faulty else SOUND_SECONDS)
-        ]  # fmt: skip
+        ]
 
     def _note(self, host: str, found: Found) -> None:
         before = self._found.get(host)

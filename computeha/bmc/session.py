@@ -61,9 +61,12 @@ class Session:
         self._account: Account | None = None
         try:
             self._child = subprocess.Popen(
-                argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True,
+                argv,
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                start_new_session=True,
                 bufsize=0,
-            )  # fmt: skip
+            )
         except OSError as error:
             raise Temporary(f"cannot start {argv[0]}: {error}") from error
 

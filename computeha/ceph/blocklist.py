@@ -44,9 +44,10 @@ def noted(before: Blocklist, wish: Shutout, answer: Answer, asked: float) -> Blo
         if (answer.refused if address in answer.told else address in before.refused)
     }
     freed = {
-        address: moment for address, moment in before.freed.items()
+        address: moment
+        for address, moment in before.freed.items()
         if address not in answer.addresses and address not in wish.block
-    }  # fmt: skip
+    }
     freed |= {address: asked for address in wish.free if address not in answer.addresses}
     return Blocklist(asked, answer.addresses, refused, freed)
 
@@ -146,10 +147,16 @@ class CephStorage:
     def _answer(self, wish: Shutout) -> tuple[Answer, str]:
         """The answer, and what was said besides."""
         question = {
-            "config": str(self._files[0]), "keyring": str(self._files[1]), "user": USER,
-            "namespace": NAMESPACE, "block": wish.block, "free": wish.free, "down": wish.down,
-            "seconds": LASTING_SECONDS, "wait": WAIT_SECONDS,
-        }  # fmt: skip
+            "config": str(self._files[0]),
+            "keyring": str(self._files[1]),
+            "user": USER,
+            "namespace": NAMESPACE,
+            "block": wish.block,
+            "free": wish.free,
+            "down": wish.down,
+            "seconds": LASTING_SECONDS,
+            "wait": WAIT_SECONDS,
+        }
         ended = attempt(*self._argv, text=json.dumps(question), seconds=ANSWER_SECONDS)
         said = (ended.errors.strip().splitlines() or ["no reason given"])[-1]
         if ended.code:

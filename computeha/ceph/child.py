@@ -31,9 +31,12 @@ def main() -> None:
     asked = json.load(sys.stdin)
     seconds = str(asked["wait"])
     settings = {
-        "keyring": asked["keyring"], "rados_mon_op_timeout": seconds,
-        "rados_osd_op_timeout": seconds, "log_to_stderr": "false", "log_to_file": "false",
-    }  # fmt: skip
+        "keyring": asked["keyring"],
+        "rados_mon_op_timeout": seconds,
+        "rados_osd_op_timeout": seconds,
+        "log_to_stderr": "false",
+        "log_to_file": "false",
+    }
     try:
         cluster = rados.Rados(conffile=asked["config"], name=asked["user"], conf=settings)
         cluster.connect(timeout=asked["wait"])

@@ -170,9 +170,10 @@ class NovaApi:
             if answer.status == HTTPStatus.OK:
                 found[missing] = answer.json()["server"]
         return [
-            each for each in found.values()
+            each
+            for each in found.values()
             if each["OS-EXT-SRV-ATTR:host"] == host and each["OS-EXT-STS:vm_state"] != SOFT_DELETED
-        ]  # fmt: skip
+        ]
 
     def _listed(self, host: str) -> list[Mapping[str, Any]]:
         found: list[Mapping[str, Any]] = []
@@ -188,9 +189,11 @@ class NovaApi:
         """Ids of the VMs there, as far as its hypervisor has our name of the host, too."""
         name = host_name(host)
         answer = self._ask(
-            "GET", "/os-hypervisors", accept=(HTTPStatus.NOT_FOUND,),
+            "GET",
+            "/os-hypervisors",
+            accept=(HTTPStatus.NOT_FOUND,),
             params={"hypervisor_hostname_pattern": name, "with_servers": "true"},
-        )  # fmt: skip
+        )
         if answer.status == HTTPStatus.NOT_FOUND:
             return set()
         return {

@@ -127,9 +127,14 @@ def evacuate(
     if held:
         said += f"; {held} wait for proof that the host is dead: they may have local disks"
     new = replace(
-        progress, tries=tries, left=left, done=not (waiting or locks),
-        unplaced=0 < waiting == placeless, said=said, restart=tuple(dict.fromkeys(restart)),
-    )  # fmt: skip
+        progress,
+        tries=tries,
+        left=left,
+        done=not (waiting or locks),
+        unplaced=0 < waiting == placeless,
+        said=said,
+        restart=tuple(dict.fromkeys(restart)),
+    )
     calls = (call for each in due[: max(0, AT_ONCE - moving)] for call in _calls(each))
     return Next(new, (*locks, *calls))
 
@@ -271,9 +276,11 @@ def _await_starts(found: Next, there: Iterable[VmEvacuation]) -> Next:
     starting = [
         each.vm.id
         for each in there
-        if each.tried and each.tried.count and each.waited < ANSWER_SECONDS
+        if each.tried
+        and each.tried.count
+        and each.waited < ANSWER_SECONDS
         and (each.vm.task.startswith(REBOOTING) or each.vm.state is VmState.ERROR)
-    ]  # fmt: skip
+    ]
     if not starting:
         return found
     progress = found.progress
@@ -326,9 +333,12 @@ def _start(progress: Progress, due: Sequence[VmEvacuation]) -> Next:
     due = [each for each in due if each not in hopeless]
     said = f"{len(due)} VMs left to start" if due else "the host is back in service"
     new = replace(
-        progress, restart=tuple(each.vm.id for each in due), done=not due, said=said,
+        progress,
+        restart=tuple(each.vm.id for each in due),
+        done=not due,
+        said=said,
         left={**progress.left, **left},
-    )  # fmt: skip
+    )
     first = [each for each in due if not each.rests][:STARTS_AT_ONCE]
     return Next(new, tuple(call for each in first for call in _starting(each)))
 

@@ -159,8 +159,10 @@ class Entrance:
         if self._refusal and began - self._refused < LOCKOUT_SECONDS:
             raise self._refusal
         user = {
-            "name": login.username, "password": login.password, "domain": _domain(login.user_domain)
-        }  # fmt: skip
+            "name": login.username,
+            "password": login.password,
+            "domain": _domain(login.user_domain),
+        }
         scope = {"project": {"name": login.project, "domain": _domain(login.project_domain)}}
         identity = {"methods": ["password"], "password": {"user": user}}
         base = login.auth_url.rstrip("/").removesuffix("/v3")  # other clients find the version
@@ -172,9 +174,10 @@ class Entrance:
             )
         except Refused as error:
             refusal = Refused(
-                f"Keystone rejected the user {login.username}: {error}", status=error.status,
+                f"Keystone rejected the user {login.username}: {error}",
+                status=error.status,
                 cure="Store working credentials: bob ha nova",
-            )  # fmt: skip
+            )
             if error.status == HTTPStatus.UNAUTHORIZED:
                 self._refusal, self._refused = refusal, began
             raise refusal from error

@@ -128,9 +128,10 @@ class VmEvacuation:
         if not (self.tried and last and self._has_failed and last.target):
             return ""
         hosts = sorted(
-            host for host, lease in self.others.leases.items()
+            host
+            for host, lease in self.others.leases.items()
             if lease.compute and host != last.target and host not in self.others.dead
-        )  # fmt: skip
+        )
         if not hosts or failed.count(last.target) < REPEATED:
             return ""
         return hosts[self.tried.count // 2 % len(hosts)]  # every second try names a host
@@ -216,9 +217,10 @@ class VmEvacuation:
         """Evacuations that may still come to something."""
         over = self.tried.over if self.tried else 0
         return [
-            move for move in self.moves
+            move
+            for move in self.moves
             if not move.live and move.id > over and move.state in OPEN and not self._is_lost(move)
-        ]  # fmt: skip
+        ]
 
     @property
     def _taken(self) -> Move | None:

@@ -293,9 +293,15 @@ def _order(situation: Situation, stage: Stage, reason: str) -> Record:
     number = 1 + max(record.number, lease.number if lease else 0)
     boot_id = lease.boot_id if lease else record.boot_id
     return replace(
-        record, stage=stage, number=number, boot_id=boot_id, reason=reason, proof="",
-        confirmed="", unheard=False,
-    )  # fmt: skip
+        record,
+        stage=stage,
+        number=number,
+        boot_id=boot_id,
+        reason=reason,
+        proof="",
+        confirmed="",
+        unheard=False,
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -352,10 +358,11 @@ def shutout(situation: Situation, blocklist: Blocklist, now: float) -> Shutout |
         return Shutout(free=record.blocked)
     since = max(situation.ordered, now - RENEW_SECONDS)
     due = tuple(
-        address for address in record.blocked
+        address
+        for address in record.blocked
         if address not in blocklist.addresses
         or blocklist.refused.get(address, float("-inf")) < since
-    )  # fmt: skip
+    )
     if due:
         return Shutout(block=due, down=due if situation.is_silent(now) else ())
     settled = record.stage is Stage.FENCED and (record.manual or not situation.waits_for_us)

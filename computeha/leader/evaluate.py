@@ -87,14 +87,19 @@ def evaluate(
         link_states = links_of(host, snapshot, network_states)
         since = began(host, snapshot)
         host_states[host] = host_state(
-            link_states, rules.matrix, since, memory.host_states.get(host),
-            _uplink(host, snapshot), faults.get(host, ()),
-        )  # fmt: skip
+            link_states,
+            rules.matrix,
+            since,
+            memory.host_states.get(host),
+            _uplink(host, snapshot),
+            faults.get(host, ()),
+        )
         entered[host] = Entered.of(record, memory.entered.get(host), snapshot.now)
     lost = dict.fromkeys(  # in an order that stays the same, and quick to look into
-        host for host in sorted(records)
+        host
+        for host in sorted(records)
         if is_lost(records[host], snapshot, host_states[host], rules, entered[host])
-    )  # fmt: skip
+    )
     read = tuple(snapshot.read.get(name, float("-inf")) for name in rules.matrix.networks)
     situations = {}
     for host, record in records.items():
@@ -181,9 +186,11 @@ def in_question(snapshot: Snapshot, network_states: Mapping[str, NetworkState]) 
     return [
         host
         for host in snapshot.hosts
-        if host not in calm or (last := heard.get(host)) is None or not last.calm
+        if host not in calm
+        or (last := heard.get(host)) is None
+        or not last.calm
         or last.moment < since
-    ]  # fmt: skip
+    ]
 
 
 def is_lost(

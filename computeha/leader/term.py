@@ -98,9 +98,11 @@ class LeaderLoop:
                 _tell(situation.record, record)
                 same = record.number == situation.record.number
                 situations[host] = replace(
-                    situation, record=record, proof=situation.proof if same else "",
+                    situation,
+                    record=record,
+                    proof=situation.proof if same else "",
                     cut_off=situation.cut_off if same else "",
-                )  # fmt: skip
+                )
         if entered:
             self._memory = replace(self._memory, entered={**self._memory.entered, **entered})
         self.situations, self._away = situations, site.away
@@ -192,9 +194,10 @@ class LeaderLoop:
         records = self._store.records()
         self.progress = self._store.progress()
         latest = {  # what was done for the latest order of each host
-            host: found for host, record in records.items()
+            host: found
+            for host, record in records.items()
             if (found := self.progress.get(host)) and found.is_for(record)
-        }  # fmt: skip
+        }
         return Snapshot(
             now=self._now(),
             at=self._at(),
@@ -210,7 +213,7 @@ class LeaderLoop:
             away=site.away,
             asked=self._store.asked(),
             blocklist=self._storage.blocklist() if self._storage else Blocklist(),
-        )  # fmt: skip
+        )
 
     def _tell_only(self, before: Record, after: Record) -> None:
         """Say once what would be done if we acted."""
@@ -310,6 +313,10 @@ def _obeyed(situation: Situation, order: Order) -> bool:
 def _tell(before: Record, after: Record) -> None:
     if (before.stage, before.number) != (after.stage, after.number):
         logs.get().warning(
-            "host", host=after.node, stage=after.stage, number=after.number,
-            reason=after.reason, proof=after.proof,
-        )  # fmt: skip
+            "host",
+            host=after.node,
+            stage=after.stage,
+            number=after.number,
+            reason=after.reason,
+            proof=after.proof,
+        )

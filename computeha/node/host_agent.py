@@ -76,9 +76,11 @@ class HostAgent:
         self._vms = HostVms(run_dir, config.compute_unit, now)
         self._roster = Roster(config.compute_unit, now, self._vms_changed)
         self._crashes = Crashes(
-            lambda: self._roster.seen[1], lambda: self._keeper.state.phase is Phase.OPEN, now,
+            lambda: self._roster.seen[1],
+            lambda: self._keeper.state.phase is Phase.OPEN,
+            now,
             self.tell,
-        )  # fmt: skip
+        )
         used = Kept(Used(), run_dir / "ceph")
         self._disks = Disks(Path(config.ceph_config), used, now, self.tell)
         wanted = Promise(config.watchdog, config.times.watchdog, self._isolation)

@@ -277,9 +277,10 @@ class Roster:
             self._all, due = began, pids
         else:
             due = [
-                pid for pid, born in self._born.items()
+                pid
+                for pid, born in self._born.items()
                 if began - born < YOUNG_SECONDS or pid in self._names
-            ]  # fmt: skip
+            ]
         names = {
             pid: self._names.get(pid) or ending(self._processes.vm_id(pid))
             for pid in due

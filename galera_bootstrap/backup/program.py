@@ -404,9 +404,14 @@ def _last(log: IO[bytes]) -> str:
 
 
 WORK: dict[str, Callable[[dict[str, Any], Path], dict[str, Any]]] = {
-    "send": send, "hand": hand, "keep": keep, "unfold": unfold, "clear": clear,
-    "swap": swap, "back": back,
-}  # fmt: skip
+    "send": send,
+    "hand": hand,
+    "keep": keep,
+    "unfold": unfold,
+    "clear": clear,
+    "swap": swap,
+    "back": back,
+}
 
 
 def main() -> None:

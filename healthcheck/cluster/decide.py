@@ -52,10 +52,11 @@ def _judge_nodes(facts: ClusterFacts) -> Iterator[Finding]:
         yield from _quorum("Consul", facts.consul.leader, facts.consul.voters, facts)
         if not facts.consul.robot:
             yield Finding(
-                Level.WARNING, "robot",
+                Level.WARNING,
+                "robot",
                 "no leader: nothing is repaired, and operations are stalled",
                 "On the servers: systemctl status bob-agent",
-            )  # fmt: skip
+            )
     if facts.nomad is not None:
         yield from _quorum("Nomad", facts.nomad.leader, facts.nomad.voters, facts)
     if facts.consul is not None:
@@ -71,9 +72,11 @@ def _quorum(
     subject = f"{part} servers"
     if not leader:
         yield Finding(
-            Level.CRITICAL, subject, "no leader: nothing can be changed",
+            Level.CRITICAL,
+            subject,
+            "no leader: nothing can be changed",
             "Bring the servers back (bob status); if they are lost for good: bob recover-quorum",
-        )  # fmt: skip
+        )
         return
     here = voters & _alive(facts, MGMT) if facts.pools is not None else voters
     lost = ", ".join(sorted(voters - here))
@@ -83,18 +86,22 @@ def _quorum(
         if spare < 0:
             more = "the quorum is lost"
         yield Finding(
-            Level.CRITICAL if spare < 0 else Level.WARNING, subject, f"{lost} is down; {more}",
+            Level.CRITICAL if spare < 0 else Level.WARNING,
+            subject,
+            f"{lost} is down; {more}",
             "Bring it back; otherwise the robot promotes another node (bob status).",
             _parts(voters - here, MGMT),
-        )  # fmt: skip
+        )
         return
     desired = _servers(facts)
     if missing := sorted(desired - voters):
         yield Finding(
-            Level.WARNING, subject, f"{', '.join(missing)} is not a voter",
+            Level.WARNING,
+            subject,
+            f"{', '.join(missing)} is not a voter",
             f"bob op ls; on that node: journalctl -u {part.lower()}{'-mgmt' * (part == 'Consul')}",
             _parts(missing, MGMT if part == "Consul" else "nomad"),
-        )  # fmt: skip
+        )
     else:
         yield ok(subject, f"{len(voters)} of {len(voters)} are online")
 
@@ -104,10 +111,13 @@ def _presence(facts: ClusterFacts, consul: ConsulFacts) -> Iterator[Finding]:
     for network in facts.pools or {}:
         if missing := sorted(wanted - _alive(facts, network)):
             yield Finding(
-                Level.WARNING, network, f"{', '.join(missing)} is missing",
+                Level.WARNING,
+                network,
+                f"{', '.join(missing)} is missing",
                 "Is it powered on, and is its NIC connected? bob doctor shows the node's own "
-                "findings. If it is gone for good: bob remove-node", _parts(missing, network),
-            )  # fmt: skip
+                "findings. If it is gone for good: bob remove-node",
+                _parts(missing, network),
+            )
         elif wanted:
             yield ok(network, f"all {len(wanted)} nodes are alive")
 
@@ -117,17 +127,22 @@ def _ready(consul: ConsulFacts, nomad: NomadFacts) -> Iterator[Finding]:
     wanted = {name for name, spec in consul.specs.items() if spec.state in (MEMBER, MAINTENANCE)}
     if away := sorted(wanted - ready):
         yield Finding(
-            Level.WARNING, "Nomad nodes", f"{', '.join(away)} is not ready",
-            "On that node: systemctl status nomad; journalctl -u nomad", _parts(away, "nomad"),
-        )  # fmt: skip
+            Level.WARNING,
+            "Nomad nodes",
+            f"{', '.join(away)} is not ready",
+            "On that node: systemctl status nomad; journalctl -u nomad",
+            _parts(away, "nomad"),
+        )
     elif wanted:
         yield ok("Nomad nodes", f"all {len(wanted)} are ready")
     resting = sorted(name for name, spec in consul.specs.items() if spec.state == MAINTENANCE)
     if resting:
         yield Finding(
-            Level.NOTE, "maintenance", f"{', '.join(resting)}: no service is placed there",
+            Level.NOTE,
+            "maintenance",
+            f"{', '.join(resting)}: no service is placed there",
             f"When the work is done: bob maintain {resting[0]} --off",
-        )  # fmt: skip
+        )
 
 
 def _nodechecks(facts: ClusterFacts, consul: ConsulFacts) -> Iterator[Finding]:
@@ -140,9 +155,12 @@ def _nodechecks(facts: ClusterFacts, consul: ConsulFacts) -> Iterator[Finding]:
     )
     if quiet:
         yield Finding(
-            Level.WARNING, NODECHECK, f"{', '.join(quiet)} sends no health report",
-            "On that node: systemctl status healthcheck", _parts(quiet, "healthcheck"),
-        )  # fmt: skip
+            Level.WARNING,
+            NODECHECK,
+            f"{', '.join(quiet)} sends no health report",
+            "On that node: systemctl status healthcheck",
+            _parts(quiet, "healthcheck"),
+        )
     for name in sorted(members & alive - set(quiet)):
         if not told[name].passing:
             level = Level.CRITICAL if told[name].status == "critical" else Level.WARNING
@@ -251,12 +269,13 @@ def _catalog(facts: ClusterFacts, consul: ConsulFacts) -> Iterator[Finding]:
         told = _leader_report(each for checks in instances.values() for each in checks)
         where = told if told and len(nodes) == 1 and not dead else f"not on {', '.join(nodes)}"
         yield Finding(
-            Level.WARNING if good else Level.CRITICAL, subject,
+            Level.WARNING if good else Level.CRITICAL,
+            subject,
             f"{good} of {len(instances)} passing; {where}",
             TELLS.get(name.partition("-")[0])
             or f"See the check's output in the Consul UI, service {name}.",
             _parts(nodes, INSTANCES),
-        )  # fmt: skip
+        )
 
 
 def _leader_report(checks: Iterable[Check]) -> str:
@@ -288,9 +307,11 @@ def _roles(consul: ConsulFacts) -> Iterator[Finding]:
             yield Finding(Level.WARNING, f"service {name}", what, cure)
         else:
             yield Finding(
-                Level.CRITICAL, f"service {name}", "no instance has this role",
+                Level.CRITICAL,
+                f"service {name}",
+                "no instance has this role",
                 "A failover takes seconds; if it does not happen, see: bob service logs",
-            )  # fmt: skip
+            )
 
 
 def _answers(facts: ClusterFacts) -> Iterator[Finding]:
@@ -302,11 +323,12 @@ def _answers(facts: ClusterFacts) -> Iterator[Finding]:
             yield ok(service, f"{len(asked)} of {len(asked)} respond")
             continue
         yield Finding(
-            Level.WARNING if len(bad) < len(asked) else Level.CRITICAL, service,
+            Level.WARNING if len(bad) < len(asked) else Level.CRITICAL,
+            service,
             "; ".join(f"{answer.node}: {answer.error}" for answer in bad),
             TELLS.get(service, f"See why: bob service logs {service}"),
             _parts({answer.node for answer in bad}, INSTANCES),
-        )  # fmt: skip
+        )
 
 
 def _ceph(ceph: Ceph) -> Iterator[Finding]:

@@ -92,9 +92,11 @@ class ClusterSensor:
     def _view_of(self, server: Member, network: OwnNetwork) -> list[tuple[Member, ...]]:
         """What another server sees on a network; nothing when it does not answer."""
         consul = Consul(
-            f"https://{server.address}:{network.https_port}", self._config.token,
-            Path(self._config.consul_ca), CALL_SECONDS,
-        )  # fmt: skip
+            f"https://{server.address}:{network.https_port}",
+            self._config.token,
+            Path(self._config.consul_ca),
+            CALL_SECONDS,
+        )
         try:
             return [consul.agent.members()]
         except BobError as error:

@@ -111,11 +111,15 @@ def parse_report(report: Mapping[str, Any]) -> Ceph:
     """What the robot found, see `bob.storage.report`."""
     found = tuple(
         Complaint(
-            one["what"], one["cure"] or "bob storage status", one["host"], one.get("code", ""),
-            one.get("critical", False), tuple(one.get("members", ())),
+            one["what"],
+            one["cure"] or "bob storage status",
+            one["host"],
+            one.get("code", ""),
+            one.get("critical", False),
+            tuple(one.get("members", ())),
         )
         for one in report["troubles"]
-    )  # fmt: skip
+    )
     stopped = report["silent"] or any("active" not in state for state in report["states"])
     stopped = stopped or any(one.critical for one in found)
     return Ceph("HEALTH_ERR" if stopped else "HEALTH_WARN" if found else "HEALTH_OK", found)
@@ -127,9 +131,11 @@ def parse_ceph(document: Mapping[str, Any]) -> Ceph:
         str(document.get("status", "")),
         tuple(
             Complaint(
-                check["summary"]["message"], f"ceph health detail {name}", code=name,
+                check["summary"]["message"],
+                f"ceph health detail {name}",
+                code=name,
                 critical=check.get("severity") == "HEALTH_ERR",
             )
             for name, check in (document.get("checks") or {}).items()
         ),
-    )  # fmt: skip
+    )

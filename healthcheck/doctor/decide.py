@@ -99,33 +99,40 @@ def _cluster(seen: Observation) -> Iterator[Finding]:
     if told is None:
         back = "Bring the servers back first; if they are lost for good: bob recover-quorum"
         yield Finding(
-            Level.CRITICAL, CONSUL, f"cannot be queried: {seen.why}",
+            Level.CRITICAL,
+            CONSUL,
+            f"cannot be queried: {seen.why}",
             "The other findings were observed from this workstation, without the nodes' own "
-            "reports. "
-            + (RENEW if OUTDATED in seen.why else back),
+            "reports. " + (RENEW if OUTDATED in seen.why else back),
             tuple(_silent_servers(seen)) or (CONSUL,),
-        )  # fmt: skip
+        )
         if OUTDATED in seen.why:
             yield Finding(
-                Level.CRITICAL, CERTIFICATES, "of the servers have expired, or a clock is wrong",
+                Level.CRITICAL,
+                CERTIFICATES,
+                "of the servers have expired, or a clock is wrong",
                 RENEW,
-            )  # fmt: skip
+            )
         yield from _status(seen)
         return
     for service, last in told.late.items():
         what = f"the last good one is from {last}" if last else "there is none"
         yield Finding(
-            Level.WARNING, f"backup of {service}", what,
+            Level.WARNING,
+            f"backup of {service}",
+            what,
             "bob op ls shows why the robot makes none; bob db backup makes one now.",
-        )  # fmt: skip
+        )
     yield from (*told.cloud, *told.reports)
     heard = _heard(told, CLUSTERCHECK)
     if told.cluster is None or not heard:
         yield Finding(
-            Level.WARNING, CLUSTERCHECK, "no server monitors the cluster",
+            Level.WARNING,
+            CLUSTERCHECK,
+            "no server monitors the cluster",
             f"On the servers: {START}. Until then, these findings come from the servers one by "
             "one.",
-        )  # fmt: skip
+        )
         yield from _status(seen)
         return
     if not told.cluster.speaks:
@@ -164,16 +171,20 @@ def _node(seen: Observation, node: str) -> Iterator[Finding]:
     if told is None:
         if answers and seen.answering is not None:
             yield Finding(
-                Level.NOTE, NODECHECK, "the host is up, but its findings are unavailable",
+                Level.NOTE,
+                NODECHECK,
+                "the host is up, but its findings are unavailable",
                 "On it: systemctl status healthcheck shows a summary.",
-            )  # fmt: skip
+            )
         return
     record = told.nodes.get(node)
     if not _heard(told, NODECHECK, node):
         yield Finding(
-            Level.WARNING, NODECHECK, "sends no health report",
+            Level.WARNING,
+            NODECHECK,
+            "sends no health report",
             f"Is it powered on (BMC)? If so, run there: {START}",
-        )  # fmt: skip
+        )
         yield from _last_words(record)
         return
     if record is None:

@@ -53,32 +53,46 @@ def _together(
 ) -> Iterator[Line]:
     """Several hosts are seldom lost one by one at the same time."""
     if len(silent) == len(nodes) >= SEVERAL:
-        yield Line(CLUSTER, Finding(
-            Level.CRITICAL, HOSTS, "none responds",
-            "Do they have power? Is the mgmt switch on, and can this workstation reach it? A "
-            "firewall on the path must allow UDP port 8592.",
-        ))  # fmt: skip
+        yield Line(
+            CLUSTER,
+            Finding(
+                Level.CRITICAL,
+                HOSTS,
+                "none responds",
+                "Do they have power? Is the mgmt switch on, and can this workstation reach it? A "
+                "firewall on the path must allow UDP port 8592.",
+            ),
+        )
         return
     for zone in sorted({zones.get(host, "") for host in silent} - {""}):
         hosts = [host for host in nodes if zones.get(host) == zone]
         if len(hosts) >= SEVERAL and set(hosts) <= set(silent):
-            yield Line(CLUSTER, Finding(
-                Level.CRITICAL, f"{ZONE}{zone}", "all of its hosts are down",
-                f"{', '.join(hosts)}: look for what they share, like power and switches.",
-            ))  # fmt: skip
+            yield Line(
+                CLUSTER,
+                Finding(
+                    Level.CRITICAL,
+                    f"{ZONE}{zone}",
+                    "all of its hosts are down",
+                    f"{', '.join(hosts)}: look for what they share, like power and switches.",
+                ),
+            )
 
 
 def _host(node: str, told: Told, answering: Collection[str]) -> Finding:
     if node in told.outdated:
         return Finding(
-            Level.WARNING, CERTIFICATES, "expired while it was down",
+            Level.WARNING,
+            CERTIFICATES,
+            "expired while it was down",
             "Bring it back, then: bob init -f cluster.yaml",
-        )  # fmt: skip
+        )
     if node in answering:
         return Finding(
-            Level.WARNING, f"{AGENT}{MGMT}", "no Consul agent responds, although the host does",
+            Level.WARNING,
+            f"{AGENT}{MGMT}",
+            "no Consul agent responds, although the host does",
             f"On it: systemctl status {AGENT}{MGMT}; journalctl -u {AGENT}{MGMT}",
-        )  # fmt: skip
+        )
     return Finding(Level.WARNING, HOST, "is down on every network", GONE)
 
 
@@ -90,10 +104,15 @@ def _networks(
         away = [n.name for n in nodes if n.networks.get(network) is AgentState.FAILED]
         # Without its switch a server still sees itself.
         if len(away) >= SEVERAL and 2 * len(away) > len(nodes):
-            yield Line(CLUSTER, Finding(
-                Level.CRITICAL, f"{NETWORK}{network.value}", "most hosts cannot reach each other",
-                f"Check the {network.value} switch.",
-            ))  # fmt: skip
+            yield Line(
+                CLUSTER,
+                Finding(
+                    Level.CRITICAL,
+                    f"{NETWORK}{network.value}",
+                    "most hosts cannot reach each other",
+                    f"Check the {network.value} switch.",
+                ),
+            )
             continue
         for node in away:
             if not _tells(told, node, network.value):
@@ -115,10 +134,14 @@ def _cut_off(network: str, answers: bool) -> Finding:
     if answers and network == MGMT:
         unit = f"{AGENT}{network}"
         return Finding(
-            Level.CRITICAL, unit, "does not respond, although the host does",
+            Level.CRITICAL,
+            unit,
+            "does not respond, although the host does",
             f"On it: systemctl status {unit}; journalctl -u {unit}",
-        )  # fmt: skip
+        )
     return Finding(
-        Level.CRITICAL, network, "the host is unreachable on this network only",
+        Level.CRITICAL,
+        network,
+        "the host is unreachable on this network only",
         f"Check its {network} NIC, the cable and the switch port.",
-    )  # fmt: skip
+    )

@@ -36,9 +36,12 @@ class Collector:
     def step(self, login: bytes, facts: NodeFacts | None) -> None:
         """Sample once. `login` is the stored `Endpoint`. Raises `OSError` if sending fails."""
         sources = {
-            "host": host.collect(facts), "daemons": daemons.own(), "haproxy": daemons.haproxy(),
-            "VMs": self._vms.stats(), "guests": self._vms.filesystems(),
-        }  # fmt: skip
+            "host": host.collect(facts),
+            "daemons": daemons.own(),
+            "haproxy": daemons.haproxy(),
+            "VMs": self._vms.stats(),
+            "guests": self._vms.filesystems(),
+        }
         if self._hardware.passed():
             self._hardware = Deadline(HARDWARE_SECONDS)
             sources["SMART"] = hardware.smart(self._children)

@@ -19,9 +19,13 @@ PORTS = {
 }
 HAPROXY_SOCKET = "/run/bob/haproxy/admin.sock"
 HAPROXY_FIELDS = {
-    "act": "servers_up", "scur": "sessions", "qcur": "queued", "rtime": "response_ms",
-    "stot": "+requests_per_s", "hrsp_5xx": "+errors_per_s",
-}  # fmt: skip
+    "act": "servers_up",
+    "scur": "sessions",
+    "qcur": "queued",
+    "rtime": "response_ms",
+    "stot": "+requests_per_s",
+    "hrsp_5xx": "+errors_per_s",
+}
 TIMEOUT = 3.0
 
 

@@ -71,10 +71,17 @@ def _disks() -> Iterator[Metric]:
         _, _, name, *words = line.split()
         if _is_device("block", name):
             reads, _, read, _, writes, _, written, _, _, busy = map(int, words[:10])
-            yield Metric("disk", {
-                "+reads_per_s": reads, "+writes_per_s": writes, "+busy_percent": busy / 10,
-                "+read_bytes_per_s": read * SECTOR, "+write_bytes_per_s": written * SECTOR,
-            }, {"disk": name})  # fmt: skip
+            yield Metric(
+                "disk",
+                {
+                    "+reads_per_s": reads,
+                    "+writes_per_s": writes,
+                    "+busy_percent": busy / 10,
+                    "+read_bytes_per_s": read * SECTOR,
+                    "+write_bytes_per_s": written * SECTOR,
+                },
+                {"disk": name},
+            )
 
 
 def _nics(used: Collection[str]) -> Iterator[Metric]:
@@ -82,7 +89,13 @@ def _nics(used: Collection[str]) -> Iterator[Metric]:
         name, _, rest = line.strip().partition(":")
         if name in used or _is_device("net", name):
             n = [int(word) for word in rest.split()]
-            yield Metric("nic", {
-                "+rx_bytes_per_s": n[0], "+tx_bytes_per_s": n[8],
-                "+errors_per_s": n[2] + n[10], "+drops_per_s": n[3] + n[11],
-            }, {"nic": name})  # fmt: skip
+            yield Metric(
+                "nic",
+                {
+                    "+rx_bytes_per_s": n[0],
+                    "+tx_bytes_per_s": n[8],
+                    "+errors_per_s": n[2] + n[10],
+                    "+drops_per_s": n[3] + n[11],
+                },
+                {"nic": name},
+            )

@@ -35,10 +35,13 @@ PARALLEL = 4
 MOUNTS, MOUNT_LENGTH = 32, 128
 ALWAYS_FULL = ("squashfs", "iso9660", "udf", "CDFS", "UDF")
 COUNTERS = {
-    "block.rd.bytes": "+read_bytes_per_s", "block.wr.bytes": "+write_bytes_per_s",
-    "block.rd.reqs": "+reads_per_s", "block.wr.reqs": "+writes_per_s",
-    "net.rx.bytes": "+rx_bytes_per_s", "net.tx.bytes": "+tx_bytes_per_s",
-}  # fmt: skip
+    "block.rd.bytes": "+read_bytes_per_s",
+    "block.wr.bytes": "+write_bytes_per_s",
+    "block.rd.reqs": "+reads_per_s",
+    "block.wr.reqs": "+writes_per_s",
+    "net.rx.bytes": "+rx_bytes_per_s",
+    "net.tx.bytes": "+tx_bytes_per_s",
+}
 
 
 @dataclass(frozen=True)

@@ -23,6 +23,8 @@ def _blind(facts: NodeFacts) -> Iterator[Finding]:
     """What could not be looked at is not in order by that."""
     for probe, why in facts.missing.items():
         yield Finding(
-            Level.WARNING, probe, f"cannot be checked: {why}",
+            Level.WARNING,
+            probe,
+            f"cannot be checked: {why}",
             "See journalctl -u healthcheck on this node.",
-        )  # fmt: skip
+        )

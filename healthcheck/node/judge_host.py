@@ -26,10 +26,11 @@ def judge(facts: NodeFacts) -> Iterator[Finding]:
         yield from _memory(facts.memory, facts.recent.get(("killed", ""), 0))
     if facts.saturated:
         yield Finding(
-            Level.NOTE, SATURATED_CPU,
+            Level.NOTE,
+            SATURATED_CPU,
             "is saturated: services start one at a time, and slow ones are not restarted",
             "See what uses it: systemd-cgtop",
-        )  # fmt: skip
+        )
     yield from _clock(facts, facts.clock)
     yield from _names(facts)
     if facts.connections and facts.connections.limit:
@@ -46,11 +47,12 @@ def judge(facts: NodeFacts) -> Iterator[Finding]:
     for unit in facts.units or ():
         if facts.lost_python and unit.name == ROBOT and unit.state != ACTIVE:
             yield Finding(
-                Level.CRITICAL, unit.name,
+                Level.CRITICAL,
+                unit.name,
                 f"cannot run: it was built for Python {facts.lost_python}, which is no longer "
                 "installed",
                 "bob init -f cluster.yaml",
-            )  # fmt: skip
+            )
         else:
             yield from _unit(unit, facts.recent.get(("restarts", unit.name), 0))
 
@@ -60,10 +62,12 @@ def _memory(memory: Memory, killed: int) -> Iterator[Finding]:
     cure = "See what uses it: ps aux --sort -rss | head. Move services away or add memory."
     if killed:
         yield Finding(
-            Level.WARNING, "memory", "the kernel's OOM killer has killed processes",
+            Level.WARNING,
+            "memory",
+            "the kernel's OOM killer has killed processes",
             "journalctl -k | grep -i 'killed process': a line with 'Memory cgroup' means that a "
             f"service hit its own limit, any other that the host ran out. {cure}",
-        )  # fmt: skip
+        )
     if share < LOW_MEMORY:
         level = Level.CRITICAL if share < LAST_MEMORY else Level.WARNING
         yield Finding(level, "memory", f"less than {LOW_MEMORY:.0%} is free", cure)
@@ -84,8 +88,9 @@ def _connections(table: Connections) -> Iterator[Finding]:
 
 def _clock(facts: NodeFacts, clock: Clock | None) -> Iterator[Finding]:
     cure = "Synchronise it with chrony or systemd-timesyncd: timedatectl status; chronyc makestep"
-    near = {who: echo.ahead for who, echo in (facts.echoes or {}).items()
-            if echo.took <= NEAR_SECONDS}  # fmt: skip
+    near = {
+        who: echo.ahead for who, echo in (facts.echoes or {}).items() if echo.took <= NEAR_SECONDS
+    }
     off = abs(_median(near.values())) if near else 0.0
     neighbours = len({name for _, name in near})
     # With one neighbour it cannot be told whose clock is wrong.
@@ -108,10 +113,12 @@ def _names(facts: NodeFacts) -> Iterator[Finding]:
         yield ok("names", "*.consul resolves")
     else:
         yield Finding(
-            Level.WARNING, "names", "*.consul does not resolve",
+            Level.WARNING,
+            "names",
+            "*.consul does not resolve",
             "The first nameserver in /etc/resolv.conf must be 127.0.0.1. Bob restores that within "
             "seconds, unless it cannot: lsattr /etc/resolv.conf; journalctl -u bob-agent",
-        )  # fmt: skip
+        )
 
 
 def _median(values: Collection[float]) -> float:
@@ -128,9 +135,11 @@ def _unit(unit: Unit, restarts: int) -> Iterator[Finding]:
     elif unit.state != ACTIVE:
         why = f" ({unit.result})" if unit.result not in ("", "success") else ""
         yield Finding(
-            Level.CRITICAL, unit.name, f"is not running: {unit.state or 'unknown'}{why}",
+            Level.CRITICAL,
+            unit.name,
+            f"is not running: {unit.state or 'unknown'}{why}",
             f"{journal}; systemctl restart {unit.name}",
-        )  # fmt: skip
+        )
     elif restarts >= RESTARTS:
         yield Finding(Level.WARNING, unit.name, "keeps restarting", journal)
     else:

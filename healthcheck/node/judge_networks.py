@@ -37,19 +37,23 @@ def _one_switch(facts: NodeFacts) -> Iterator[Finding]:
     switches = frozenset[str]().union(*behind.values())
     if len(facts.addresses) > 1 and len(switches) == 1 and all(map(behind.get, facts.addresses)):
         yield Finding(
-            Level.NOTE, "networks", f"all of them use one switch: {', '.join(switches)}",
+            Level.NOTE,
+            "networks",
+            f"all of them use one switch: {', '.join(switches)}",
             "Give one network its own switch. When this one restarts, hosts cannot tell that from "
             "their own failure, and compute HA kills their VMs.",
-        )  # fmt: skip
+        )
 
 
 def _link(facts: NodeFacts, network: str, nic: Nic | None) -> Iterator[Finding]:
     address = facts.addresses[network]
     if nic is None:
         yield Finding(
-            Level.CRITICAL, network, f"no NIC has the address {address}",
+            Level.CRITICAL,
+            network,
+            f"no NIC has the address {address}",
             f"Restore it on the {network} NIC (ip address show). Was the NIC replaced?",
-        )  # fmt: skip
+        )
     elif not nic.on:
         yield Finding(
             Level.CRITICAL,
@@ -59,31 +63,39 @@ def _link(facts: NodeFacts, network: str, nic: Nic | None) -> Iterator[Finding]:
         )
     elif not nic.carrier:
         yield Finding(
-            Level.CRITICAL, network, f"{nic.name} has no link",
+            Level.CRITICAL,
+            network,
+            f"{nic.name} has no link",
             f"Check the cable of {nic.name} and its switch port.",
-        )  # fmt: skip
+        )
     else:
         if dead := [leg.name for leg in nic.legs if not leg.carrier]:
             yield Finding(
-                Level.WARNING, network,
+                Level.WARNING,
+                network,
                 f"{nic.name} runs on {len(nic.legs) - len(dead)} of {len(nic.legs)} NICs: "
                 f"{', '.join(dead)} has no link",
                 f"Check the cable of {dead[0]} and its switch port.",
-            )  # fmt: skip
+            )
         if facts.recent.get(("link", network), 0) >= FLAPS:
             yield Finding(
-                Level.WARNING, network, f"the link of {nic.name} is flapping",
+                Level.WARNING,
+                network,
+                f"the link of {nic.name} is flapping",
                 f"Replace the cable of {nic.name}, then try another switch port.",
-            )  # fmt: skip
+            )
 
 
 def _agent(facts: NodeFacts, network: str) -> Iterator[Finding]:
     if facts.pools and facts.pools[network].error:
         unit = f"consul-{network}"
         yield Finding(
-            Level.CRITICAL, network, "this node's Consul agent is not responding",
-            f"systemctl status {unit}; journalctl -u {unit}", (f"{facts.node}/{unit}",),
-        )  # fmt: skip
+            Level.CRITICAL,
+            network,
+            "this node's Consul agent is not responding",
+            f"systemctl status {unit}; journalctl -u {unit}",
+            (f"{facts.node}/{unit}",),
+        )
 
 
 def _neighbours(facts: NodeFacts, network: str) -> Iterator[Finding]:
@@ -96,10 +108,12 @@ def _neighbours(facts: NodeFacts, network: str) -> Iterator[Finding]:
     failed = [other for other in others if other.status in GONE]
     if not heard and len(failed) == len(others):
         yield Finding(
-            Level.CRITICAL, network, f"none of {_count(len(others))} can be reached",
+            Level.CRITICAL,
+            network,
+            f"none of {_count(len(others))} can be reached",
             f"{_nic_name(facts, network)} has a link: check its switch port (VLAN, filters), then "
             "whether the other hosts are up.",
-        )  # fmt: skip
+        )
         return
     agents = [o.name for o in failed if o in heard]
     silent = [o.name for o in failed if o not in heard]
@@ -107,31 +121,39 @@ def _neighbours(facts: NodeFacts, network: str) -> Iterator[Finding]:
     deaf = [o.name for o in others if o not in failed and o.name not in echoes and _heard(facts, o)]
     if silent:
         yield Finding(
-            Level.WARNING, network, f"{_names(silent)}: unreachable",
+            Level.WARNING,
+            network,
+            f"{_names(silent)}: unreachable",
             f"Is the host up (BMC)? If so, check its {network} NIC and switch port.",
             _parts(silent, network),
-        )  # fmt: skip
+        )
     if agents:
         yield Finding(
-            Level.WARNING, network,
+            Level.WARNING,
+            network,
             f"{_names(agents)}: the host responds, but its Consul agent is down",
-            f"On that host: systemctl status consul-{network}", _parts(agents, network),
-        )  # fmt: skip
+            f"On that host: systemctl status consul-{network}",
+            _parts(agents, network),
+        )
     if deaf:
         yield Finding(
-            Level.WARNING, network, f"{_names(deaf)}: alive in gossip, but our probes get no reply",
+            Level.WARNING,
+            network,
+            f"{_names(deaf)}: alive in gossip, but our probes get no reply",
             f"Packets are lost on the path: check filters, the switch and the MTU of {network}.",
             _parts(deaf, network),
-        )  # fmt: skip
+        )
     if not (silent or agents or deaf):
         name = _nic_name(facts, network)
         late = [other for other in heard if echoes[other.name].took >= SLOW_SECONDS]
         if 2 * len(late) > len(heard):
             yield Finding(
-                Level.NOTE, network, "is slow: most round trips take 100 ms or more",
+                Level.NOTE,
+                network,
+                "is slow: most round trips take 100 ms or more",
                 f"Every disk write of a VM waits as long. Check the load and the errors of {name} "
                 "(ip -s link) and of its switch.",
-            )  # fmt: skip
+            )
             return
         yield ok(network, f"{name} is up, {_count(len(others))} reachable")
 

@@ -49,22 +49,28 @@ def _faults(space: Space) -> Iterator[Finding]:
     place, mount = space.mount.place, space.mount
     if mount.readonly and not mount.wants_readonly:
         yield Finding(
-            Level.CRITICAL, place, "is read-only: the kernel does that after an error",
+            Level.CRITICAL,
+            place,
+            "is read-only: the kernel does that after an error",
             f"Check dmesg and the disk, then: mount -o remount,rw {place}",
-        )  # fmt: skip
+        )
     if space.size and (level := _level(space)):
         much = "nearly full" if level is Level.WARNING else "full"
         yield Finding(
-            level, place, f"is {much}",
+            level,
+            place,
+            f"is {much}",
             # Not with -a: it would take images that no registry has, and the next failover needs.
             f"Free some space: du -xh -d 2 {place} | sort -h | tail; docker image prune",
-        )  # fmt: skip
+        )
     if space.inodes and (level := _inode_level(space)):
         much = "few" if level is Level.WARNING else "no"
         yield Finding(
-            level, place, f"has {much} inodes left",
+            level,
+            place,
+            f"has {much} inodes left",
             f"Remove small files: du --inodes -xd 2 {place} | sort -n | tail",
-        )  # fmt: skip
+        )
 
 
 def _level(space: Space) -> Level | None:
@@ -88,10 +94,12 @@ def _disk(disk: Disk) -> Iterator[Finding]:
     why = f": {disk.detail}" if disk.detail else ""
     if disk.passed is False:
         yield Finding(
-            Level.CRITICAL, subject, f"reports that it is failing{why}",
+            Level.CRITICAL,
+            subject,
+            f"reports that it is failing{why}",
             f"Replace it: with `bob disk replace NODE:{disk.name}` if Ceph uses it, otherwise "
             f"after `bob maintain NODE`. See smartctl -a /dev/{disk.name}",
-        )  # fmt: skip
+        )
     elif disk.detail:
         yield Finding(
             Level.WARNING, subject, disk.detail, f"smartctl -a /dev/{disk.name}; plan to replace it"

@@ -109,11 +109,17 @@ def judge(paused: dict[str, str], resets: dict[str, float]) -> Iterator[Finding]
     for vm in sorted({*paused, *resets}):
         if paused.get(vm) == IO_ERROR:
             yield Finding(
-                Level.CRITICAL, f"VM {vm}", "is paused by an I/O error",
-                "Free space on its storage. Bob resumes it then.", code=IO_ERROR,
-            )  # fmt: skip
+                Level.CRITICAL,
+                f"VM {vm}",
+                "is paused by an I/O error",
+                "Free space on its storage. Bob resumes it then.",
+                code=IO_ERROR,
+            )
         else:
             yield Finding(
-                Level.WARNING, f"VM {vm}", "its guest has hung or panicked, so Bob resets it",
-                f"See its kernel's last messages: bob vm console {vm}", code=WATCHDOG,
-            )  # fmt: skip
+                Level.WARNING,
+                f"VM {vm}",
+                "its guest has hung or panicked, so Bob resets it",
+                f"See its kernel's last messages: bob vm console {vm}",
+                code=WATCHDOG,
+            )

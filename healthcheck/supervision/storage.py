@@ -63,10 +63,12 @@ def judge(storage: Storage) -> Finding | None:
     if storage.answer not in HANGS:
         return Finding(Level.WARNING, STORAGE, f"cannot be checked: {storage.answer}", "ceph -s")
     return Finding(
-        Level.CRITICAL, STORAGE, "hangs on this host",
+        Level.CRITICAL,
+        STORAGE,
+        "hangs on this host",
         "See bob storage status. If other hosts are fine, check this host's storage network: MTU, "
         "firewall rules, the switch port.",
-    )  # fmt: skip
+    )
 
 
 class Client:
@@ -84,10 +86,14 @@ class Client:
             return ""
         if self._child is None:
             self._child = subprocess.Popen(
-                (*self._argv, str(self._config), str(TIMEOUT_SECONDS)), text=True, bufsize=1,
-                stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,
+                (*self._argv, str(self._config), str(TIMEOUT_SECONDS)),
+                text=True,
+                bufsize=1,
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.DEVNULL,
                 start_new_session=True,
-            )  # fmt: skip
+            )
         answer, requests, answers = "", self._child.stdin, self._child.stdout
         if requests and answers:
             with suppress(BrokenPipeError):  # it may have answered with an error already

@@ -42,10 +42,14 @@ def answer(text: str) -> None:
 def main(config: str, seconds: str) -> None:
     """Serve until the parent is gone."""
     settings = {
-        "client_mount_timeout": seconds, "rados_mon_op_timeout": seconds,
-        "mon_client_ping_interval": "10", "mon_client_ping_timeout": "30",
-        "ms_async_op_threads": "1", "log_to_stderr": "false", "log_to_file": "false",
-    }  # fmt: skip
+        "client_mount_timeout": seconds,
+        "rados_mon_op_timeout": seconds,
+        "mon_client_ping_interval": "10",
+        "mon_client_ping_timeout": "30",
+        "ms_async_op_threads": "1",
+        "log_to_stderr": "false",
+        "log_to_file": "false",
+    }
     try:
         import rados
     except ImportError:

@@ -271,12 +271,18 @@ class ComputeHost(Daemon):
         self._ceph = (self._secrets / CEPH).read_text()
         node = self._records.node(name)
         self._host = Host(
-            name, address.rpartition(":")[0], node.get("vm_nic") or "", kvm=can_kvm(),
+            name,
+            address.rpartition(":")[0],
+            node.get("vm_nic") or "",
+            kvm=can_kvm(),
             lan_vlan=node.get("vm_nic_vlan") or 0,
-            datapath=datapath(), gateway=gateway(), resolvers=resolvers(),
+            datapath=datapath(),
+            gateway=gateway(),
+            resolvers=resolvers(),
             tenant=node.get("addresses", {}).get("tenant", ""),
-            mtu=int((self._task / "mtu").read_text()), tpm=can_tpm(root),
-        )  # fmt: skip
+            mtu=int((self._task / "mtu").read_text()),
+            tpm=can_tpm(root),
+        )
         self._addresses = list(node.get("addresses", {}).values())
         self._inventory_index = 0
         self._capacity = json.loads((self._task / "capacity.json").read_text())

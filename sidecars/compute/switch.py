@@ -48,8 +48,11 @@ class Responder:
             self._ports[number] = port["port_id"]
             self._bridge.install_apply_actions(
                 [parser.OFPActionOutput(protocol.OFPP_CONTROLLER, protocol.OFPCML_NO_BUFFER)],
-                table_id=TABLE, priority=PRIORITY, in_port=number, **REQUESTS,
-            )  # fmt: skip
+                table_id=TABLE,
+                priority=PRIORITY,
+                in_port=number,
+                **REQUESTS,
+            )
 
     def delete_port(self, context: Any, port: Mapping[str, Any]) -> None:
         for number in [n for n, ident in self._ports.items() if ident == port["port_id"]]:
@@ -88,11 +91,15 @@ class Responder:
             / ipv4.ipv4(src=str(lease.server), dst="255.255.255.255", proto=17)
             / udp.udp(src_port=67, dst_port=68)
             / dhcp.dhcp(
-                dhcp.DHCP_BOOT_REPLY, request.chaddr, listed, xid=request.xid,
-                flags=request.flags, yiaddr=str(given),
+                dhcp.DHCP_BOOT_REPLY,
+                request.chaddr,
+                listed,
+                xid=request.xid,
+                flags=request.flags,
+                yiaddr=str(given),
             )
             / bytes(BOOTP_OPTIONS)
-        )  # fmt: skip
+        )
         self._app.packet_out(event.msg.datapath, number, reply)
 
 

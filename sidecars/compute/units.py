@@ -201,9 +201,15 @@ def units(
         return VERSION.format(place=STARTED, version=digest, unit=unit)
 
     def daemon(
-        unit: str, title: str, after: str, program: str, kind: str,
-        *, alone: bool = False, emulated: bool = False,
-    ) -> str:  # fmt: skip
+        unit: str,
+        title: str,
+        after: str,
+        program: str,
+        kind: str,
+        *,
+        alone: bool = False,
+        emulated: bool = False,
+    ) -> str:
         files = [name for name in sorted(config) if name.startswith(kind)]
         words = [f"/usr/bin/{program}", *(f"--config-file /etc/bob/{name}" for name in files)]
         place = ALONE if alone else INSIDE.format(root=root, config=CONFIG)
@@ -220,9 +226,14 @@ def units(
             files.append(EMULATED)
         texts = (config[name] for name in files)
         return DAEMON.format(
-            title=title, after=after, ca=CA, command=" ".join(words), place=place, program=program,
+            title=title,
+            after=after,
+            ca=CA,
+            command=" ".join(words),
+            place=place,
+            program=program,
             version=version(unit, str(root), program, *texts),
-        )  # fmt: skip
+        )
 
     wire = config["wire.py"]
     routing = {
@@ -233,15 +244,22 @@ def units(
     return {
         WIRE: ONESHOT.format(home=HOME, wire=host.wire, version=version(WIRE, wire, host.wire)),
         SWITCH: daemon(
-            SWITCH, "Neutron Open vSwitch agent", f"{WIRE}.service",
-            "neutron-openvswitch-agent", "neutron",
+            SWITCH,
+            "Neutron Open vSwitch agent",
+            f"{WIRE}.service",
+            "neutron-openvswitch-agent",
+            "neutron",
         ),
         COMPUTE: daemon(
-            COMPUTE, "OpenStack Compute", f"{SWITCH}.service libvirtd.service",
-            "nova-compute", "nova", emulated=not host.kvm,
+            COMPUTE,
+            "OpenStack Compute",
+            f"{SWITCH}.service libvirtd.service",
+            "nova-compute",
+            "nova",
+            emulated=not host.kvm,
         ),
         **routing,
-    }  # fmt: skip
+    }
 
 
 def version_of(text: str) -> str:

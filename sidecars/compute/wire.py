@@ -74,9 +74,19 @@ def filters(
     """
     ours, theirs, by_us = match(TO, own), match(TO, vms), match(FROM, own)
     switches = [
-        "match", "u16", "0x0806", "0xffff", "at", "-2",
-        "match", "u32", hex(int(tunnel.network[0])), hex(int(tunnel.netmask)), "at", "24",
-    ]  # fmt: skip
+        "match",
+        "u16",
+        "0x0806",
+        "0xffff",
+        "at",
+        "-2",
+        "match",
+        "u32",
+        hex(int(tunnel.network[0])),
+        hex(int(tunnel.netmask)),
+        "at",
+        "24",
+    ]
     table: list[tuple[str, str, list[str]]] = [
         (nic, "ingress", [*ours, "flowid", "1:1"]),
         (nic, "ingress", [*theirs, *mirred("egress", "redirect", wire)]),

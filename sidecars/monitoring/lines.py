@@ -7,9 +7,15 @@ import re
 from sidecars.runtime.influx import NANOSECONDS
 
 PRECISIONS = {
-    "n": 1, "ns": 1, "u": 10**3, "us": 10**3, "ms": 10**6, "s": NANOSECONDS,
-    "m": 60 * NANOSECONDS, "h": 3600 * NANOSECONDS,
-}  # fmt: skip
+    "n": 1,
+    "ns": 1,
+    "u": 10**3,
+    "us": 10**3,
+    "ms": 10**6,
+    "s": NANOSECONDS,
+    "m": 60 * NANOSECONDS,
+    "h": 3600 * NANOSECONDS,
+}
 LINE_BYTES = 65535
 AHEAD = 86400 * NANOSECONDS  # points far in the future would each create a shard
 
@@ -22,9 +28,18 @@ _VALUE = (
 )
 _FIELD = _NAME + b"=" + _VALUE
 _POINT = re.compile(
-    b"(" + _MEASUREMENT + b"(?:," + _NAME + b"=" + _NAME + b")* +" + _FIELD + b"(?:," + _FIELD
+    b"("
+    + _MEASUREMENT
+    + b"(?:,"
+    + _NAME
+    + b"="
+    + _NAME
+    + b")* +"
+    + _FIELD
+    + b"(?:,"
+    + _FIELD
     + rb")*)(?: +(\d{1,19}))? *\r?\n"
-)  # fmt: skip
+)
 _SKIPPED = re.compile(rb"\s+|#[^\n]*")
 
 

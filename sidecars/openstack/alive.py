@@ -49,11 +49,19 @@ def ages(service: str, config: configparser.RawConfigParser) -> Mapping[str, int
     """Read the age of each worker's last heartbeat."""
     url = urlsplit(config["database"]["connection"])
     ca = dict(parse_qsl(url.query)).get("ssl_ca")
-    with pymysql.connect(
-        host=url.hostname, port=url.port or 3306, user=url.username, password=url.password or "",
-        database=url.path.lstrip("/"), connect_timeout=TIMEOUT, read_timeout=TIMEOUT,
-        ssl={"ca": ca} if ca else None,
-    ) as connection, connection.cursor() as cursor:  # fmt: skip
+    with (
+        pymysql.connect(
+            host=url.hostname,
+            port=url.port or 3306,
+            user=url.username,
+            password=url.password or "",
+            database=url.path.lstrip("/"),
+            connect_timeout=TIMEOUT,
+            read_timeout=TIMEOUT,
+            ssl={"ca": ca} if ca else None,
+        ) as connection,
+        connection.cursor() as cursor,
+    ):
         cursor.execute(QUERY.format(TABLES.get(service, "services")), (config["DEFAULT"]["host"],))
         return dict(cursor.fetchall())
 

@@ -6,9 +6,11 @@ from sidecars.openstack.login import configuration, connect
 
 NAME = "metal"
 WHOLE_NODE = {
-    "resources:CUSTOM_METAL": "1", "resources:VCPU": "0", "resources:MEMORY_MB": "0",
+    "resources:CUSTOM_METAL": "1",
+    "resources:VCPU": "0",
+    "resources:MEMORY_MB": "0",
     "resources:DISK_GB": "0",
-}  # fmt: skip
+}
 
 
 def main() -> None:

@@ -9,8 +9,13 @@ from typing import Any
 import openstack
 
 OPTIONS = (
-    "auth_url", "username", "password", "project_name", "user_domain_id", "project_domain_id",
-)  # fmt: skip
+    "auth_url",
+    "username",
+    "password",
+    "project_name",
+    "user_domain_id",
+    "project_domain_id",
+)
 
 
 def configuration(service: str) -> configparser.RawConfigParser:

@@ -38,9 +38,14 @@ def connect(host: str, port: int, user: str, password: str, name: str) -> pymysq
     while True:
         try:
             return pymysql.connect(
-                host=host, port=port, user=user, password=password, database=name, autocommit=True,
+                host=host,
+                port=port,
+                user=user,
+                password=password,
+                database=name,
+                autocommit=True,
                 ssl={"ca": ca} if (ca := os.environ.get("DB_CA")) else None,
-            )  # fmt: skip
+            )
         except pymysql.OperationalError:
             if time.monotonic() > deadline:
                 raise

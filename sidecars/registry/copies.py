@@ -89,9 +89,13 @@ class Place:
 
     @contextmanager
     def ask(
-        self, method: str, path: str, body: bytes | IO[bytes] | None = None,
-        headers: Mapping[str, str] | None = None, accept: tuple[int, ...] = (),
-    ) -> Iterator[http.client.HTTPResponse]:  # fmt: skip
+        self,
+        method: str,
+        path: str,
+        body: bytes | IO[bytes] | None = None,
+        headers: Mapping[str, str] | None = None,
+        accept: tuple[int, ...] = (),
+    ) -> Iterator[http.client.HTTPResponse]:
         """The answer to one request. Raises `Refused` for an error that is not in `accept`."""
         host, _, port = self.address.rpartition(":")
         connection = http.client.HTTPSConnection(

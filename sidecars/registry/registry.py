@@ -201,11 +201,15 @@ class Registry(Daemon):
         self._tls = credentials(trust)
         self._servers = [
             Server(
-                data, address, peers.with_name(f"{name}.json"), trust, self.health_address,
+                data,
+                address,
+                peers.with_name(f"{name}.json"),
+                trust,
+                self.health_address,
                 pushes=name == "push",
             )
             for name, address in (("pull", self._pull), ("push", self._push))
-        ]  # fmt: skip
+        ]
 
     def start(self) -> None:
         self._data.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -58,9 +58,11 @@ class Order(Once):
         context.records.put(ACME_CHALLENGE_KEY, None)
         if context.request.params.get("renewal") and not _is_withdrawn(context):
             finding = Finding(
-                Level.WARNING, "HTTPS certificate", "its renewal by ACME fails",
+                Level.WARNING,
+                "HTTPS certificate",
+                "its renewal by ACME fails",
                 f"Bob keeps trying. See why: bob op show {context.operation.id}",
-            )  # fmt: skip
+            )
             documents.report(context.consul, settings.NAME, finding)
 
 
@@ -96,10 +98,12 @@ def _await_port(context: OperationContext, thumbprint: str) -> None:
         return False
 
     wait_for(
-        lambda: all(map(answers, addresses)), what="the load balancer on port 80",
-        deadline=Deadline(RELOAD_SECONDS, context.clock), interval=1.0,
+        lambda: all(map(answers, addresses)),
+        what="the load balancer on port 80",
+        deadline=Deadline(RELOAD_SECONDS, context.clock),
+        interval=1.0,
         cure="Another program on its host may use that port. If not, update it: bob deploy haproxy",
-    )  # fmt: skip
+    )
 
 
 def _install(context: OperationContext, wanted: Acme, pair: KeyPair) -> None:

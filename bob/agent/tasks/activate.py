@@ -104,9 +104,11 @@ def _await_trial(work: Work) -> None:
     """An agent that keeps crashing can still finish a task before it is rolled back."""
     units = Units(work.machine, work.deadline)
     wait_for(
-        lambda: not units.active(TRIAL_UNIT), what=f"the new {BOB_UNIT} stays up",
-        deadline=work.deadline, interval=0.5,
-    )  # fmt: skip
+        lambda: not units.active(TRIAL_UNIT),
+        what=f"the new {BOB_UNIT} stays up",
+        deadline=work.deadline,
+        interval=0.5,
+    )
 
 
 def _looked(work: Work, changed: Sequence[str]) -> dict[str, Any]:

@@ -60,10 +60,13 @@ def _forget_key(work: Work, user: str) -> None:
         files.replace(
             work.machine,
             NodeFile(
-                str(place), "".join(kept).encode(), found.st_mode & 0o7777, keys.owner(),
+                str(place),
+                "".join(kept).encode(),
+                found.st_mode & 0o7777,
+                keys.owner(),
                 keys.group(),
             ),
-        )  # fmt: skip
+        )
 
 
 def _start(work: Work) -> None:

@@ -114,9 +114,11 @@ class _Recreation:
     def params(self, backup: Backup, description: Json | None) -> Json:
         """Return the parameters of a backup's restore."""
         found = {
-            "backup": backup.id, "subject": backup.subject, "name": backup.name,
+            "backup": backup.id,
+            "subject": backup.subject,
+            "name": backup.name,
             "project": self._project(backup.project),
-        }  # fmt: skip
+        }
         if description is None:
             return found
         groups = self._groups(backup.project)

@@ -44,15 +44,18 @@ class Restore(StoreStep):
         api = (admin := Api(context)).in_project(params.get("project", backup.project)) or admin
         if not _made(context, api):
             new = {
-                "name": params["name"], "description": label(context),
+                "name": params["name"],
+                "description": label(context),
                 "size": -(-part.size // 2**30),
                 "metadata": {ORIGIN: backup.subject} if "project" in params else {},
-            }  # fmt: skip
+            }
             api.ask(VOLUME, "POST", "/volumes", {"volume": new})
         volume = wait_for(
             lambda: [each for each in _made(context, api) if each["status"] != "creating"],
-            what="the new volume", deadline=Deadline(600.0, context.clock), interval=1.0,
-        )[0]  # fmt: skip
+            what="the new volume",
+            deadline=Deadline(600.0, context.clock),
+            interval=1.0,
+        )[0]
         if volume["status"] != "available":
             raise Permanent(f"the new volume is {volume['status']}: see bob service logs cinder")
         store.rbd.remove(f"{image}-old")

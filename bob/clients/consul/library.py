@@ -65,23 +65,35 @@ class Transport:
         return self._request("GET", callback, path, params)
 
     def put(
-        self, callback: Callable[[Any], Any], path: str, params: Any = None,
-        data: str | bytes = b"", **_: object,
-    ) -> Any:  # fmt: skip
+        self,
+        callback: Callable[[Any], Any],
+        path: str,
+        params: Any = None,
+        data: str | bytes = b"",
+        **_: object,
+    ) -> Any:
         """Change something."""
         return self._request("PUT", callback, path, params, data)
 
     def post(
-        self, callback: Callable[[Any], Any], path: str, params: Any = None,
-        data: str | bytes = b"", **_: object,
-    ) -> Any:  # fmt: skip
+        self,
+        callback: Callable[[Any], Any],
+        path: str,
+        params: Any = None,
+        data: str | bytes = b"",
+        **_: object,
+    ) -> Any:
         """Change something."""
         return self._request("POST", callback, path, params, data)
 
     def delete(
-        self, callback: Callable[[Any], Any], path: str, params: Any = None,
-        data: str | bytes = b"", **_: object,
-    ) -> Any:  # fmt: skip
+        self,
+        callback: Callable[[Any], Any],
+        path: str,
+        params: Any = None,
+        data: str | bytes = b"",
+        **_: object,
+    ) -> Any:
         """Take something away."""
         return self._request("DELETE", callback, path, params, data)
 

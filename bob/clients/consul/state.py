@@ -99,8 +99,12 @@ class Agent(Calls):
         `service` may have a `port` and `tags`.
         """
         check = {
-            "CheckID": name, "Name": name, "Notes": notes, "TTL": f"{ttl}s", "Status": status,
-        }  # fmt: skip
+            "CheckID": name,
+            "Name": name,
+            "Notes": notes,
+            "TTL": f"{ttl}s",
+            "Status": status,
+        }
         self._consul.agent.service.register(name, service_id=name, check=check, **service)
 
     def deregister_service(self, service_id: str) -> None:

@@ -133,8 +133,10 @@ class Jobs(Calls):
         if stopped.evaluation:
             wait_for(
                 lambda: self._is_over(stopped.evaluation),
-                what=f"Nomad has stopped {job}", deadline=STOP_SECONDS, interval=0.05,
-            )  # fmt: skip
+                what=f"Nomad has stopped {job}",
+                deadline=STOP_SECONDS,
+                interval=0.05,
+            )
         return _registration(self._nomad.job.deregister_job(name(job), purge=True))
 
     def _is_over(self, evaluation: str) -> bool:

@@ -54,62 +54,111 @@ class DeployCloud(Kind):
         preparation: list[Step[OperationContext] | bool] = [
             plan.ceph and Phase("disks", "Choose empty disks for Ceph", *choice, after=()),
             Phase(
-                "settings", "Set the VIP and generate secrets", *files, RecordRelease(),
-                SetVip(self._catalogue, plan.vip), ProvideSecrets(self._catalogue, plan.services),
+                "settings",
+                "Set the VIP and generate secrets",
+                *files,
+                RecordRelease(),
+                SetVip(self._catalogue, plan.vip),
+                ProvideSecrets(self._catalogue, plan.services),
                 after=("disks",),
             ),
             Phase(
-                "packages", "Install the load balancer and the registry on the hosts",
+                "packages",
+                "Install the load balancer and the registry on the hosts",
                 InstallPackages("early", self._catalogue, (*early, *EARLY[1:])),
                 after=("settings",),
             ),
             Phase(
-                "hypervisor", f"Install the hypervisor{' and Ceph' * plan.ceph} on the hosts",
+                "hypervisor",
+                f"Install the hypervisor{' and Ceph' * plan.ceph} on the hosts",
                 InstallPackages("late", self._catalogue, plan.services, with_ceph=plan.ceph),
                 after=("packages",),
             ),
             plan.ceph and Phase("ceph", "Start Ceph", *ceph.DEPLOYING, after=("hypervisor",)),
-            plan.registry and Phase(
-                "registry", "Start the image registry", *start(REGISTRY_SERVICE),
+            plan.registry
+            and Phase(
+                "registry",
+                "Start the image registry",
+                *start(REGISTRY_SERVICE),
                 after=("packages",),
             ),
-            bool(plan.build) and Phase(
-                "images", "Upload or build the images", AwaitUpload(plan.upload),
-                BuildImages(self._catalogue, plan.build), after=("packages", "registry"),
+            bool(plan.build)
+            and Phase(
+                "images",
+                "Upload or build the images",
+                AwaitUpload(plan.upload),
+                BuildImages(self._catalogue, plan.build),
+                after=("packages", "registry"),
             ),
-        ]  # fmt: skip
+        ]
         ready = ("packages", "registry", "images")
         first_deployment = [
-            Phase("pull", "Pull the compute image on every host",
-                  UnpackCompute(self._catalogue, everything), after=ready),
-            Phase("balancer", "Start the load balancer and the VIP",
-                  *start("haproxy"), *start("keepalived"), after=("packages",)),
+            Phase(
+                "pull",
+                "Pull the compute image on every host",
+                UnpackCompute(self._catalogue, everything),
+                after=ready,
+            ),
+            Phase(
+                "balancer",
+                "Start the load balancer and the VIP",
+                *start("haproxy"),
+                *start("keepalived"),
+                after=("packages",),
+            ),
             Phase("mariadb", "Start MariaDB", *start("mariadb"), after=ready),
             Phase("rabbitmq", "Start RabbitMQ", *start("rabbitmq"), after=ready),
             Phase("keystone", "Start Keystone", *start("keystone"), after=("mariadb", "balancer")),
-            Phase("placement", "Start Placement", *start("placement"),
-                  after=("mariadb", "balancer")),
-            Phase("neutron", "Start Neutron", *start("neutron"),
-                  after=("mariadb", "balancer", "rabbitmq")),
-            Phase("glance", "Start Glance", *start("glance"),
-                  after=("mariadb", "balancer", "ceph")),
-            Phase("nova", "Start Nova", *start("nova"),
-                  after=("keystone", "placement", "rabbitmq")),
-            Phase("ha", "Store the Nova credentials for compute HA", HaLogin(self._catalogue),
-                  after=("nova",)),
-            Phase("compute", "Start the compute service on every host", *start(COMPUTE),
-                  after=("ha", "neutron", "glance", "hypervisor", "pull")),
-            Phase("redundancy", "Start the remaining services and instances",
-                  *self._roll_out(partial(self._grown, everything), together=True),
-                  after=("ha", "neutron", "glance", "hypervisor")),
-            Phase("settled", "Wait until every instance is healthy", Settle(everything),
-                  after=("compute", "redundancy")),
-        ]  # fmt: skip
+            Phase(
+                "placement", "Start Placement", *start("placement"), after=("mariadb", "balancer")
+            ),
+            Phase(
+                "neutron",
+                "Start Neutron",
+                *start("neutron"),
+                after=("mariadb", "balancer", "rabbitmq"),
+            ),
+            Phase(
+                "glance", "Start Glance", *start("glance"), after=("mariadb", "balancer", "ceph")
+            ),
+            Phase(
+                "nova", "Start Nova", *start("nova"), after=("keystone", "placement", "rabbitmq")
+            ),
+            Phase(
+                "ha",
+                "Store the Nova credentials for compute HA",
+                HaLogin(self._catalogue),
+                after=("nova",),
+            ),
+            Phase(
+                "compute",
+                "Start the compute service on every host",
+                *start(COMPUTE),
+                after=("ha", "neutron", "glance", "hypervisor", "pull"),
+            ),
+            Phase(
+                "redundancy",
+                "Start the remaining services and instances",
+                *self._roll_out(partial(self._grown, everything), together=True),
+                after=("ha", "neutron", "glance", "hypervisor"),
+            ),
+            Phase(
+                "settled",
+                "Wait until every instance is healthy",
+                Settle(everything),
+                after=("compute", "redundancy"),
+            ),
+        ]
         update = [
-            Phase("services", "Update the services, one at a time", *self._roll_out(everything),
-                  Settle(everything), after=(*ready, "hypervisor", "ceph")),
+            Phase(
+                "services",
+                "Update the services, one at a time",
+                *self._roll_out(everything),
+                Settle(everything),
+                after=(*ready, "hypervisor", "ceph"),
+            ),
             Phase("ha", "Store the Nova credentials for compute HA", HaLogin(self._catalogue)),
-        ]  # fmt: skip
+        ]
         phases = (*preparation, *(first_deployment if plan.first else update))
         return tuple(phase for phase in phases if not isinstance(phase, bool))
 

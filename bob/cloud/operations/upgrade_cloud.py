@@ -40,12 +40,19 @@ class UpgradeCloud(Kind):
         if plan.patches:
             return (*first, Backup(*both), switching.RollOut(*both), switching.Commit(*both))
         return (
-            *first, PauseHa(*both), StopApis(*both), Backup(*both),
+            *first,
+            PauseHa(*both),
+            StopApis(*both),
+            Backup(*both),
             *(Migrate(*both, version) for version in (*plan.hops, target.version)),
-            switching.Commit(*both), switching.RecreateQueues(*both), switching.StartApis(*both),
-            ResumeHa(*both), switching.UpgradeRest(*both), switching.Reload(*both),
+            switching.Commit(*both),
+            switching.RecreateQueues(*both),
+            switching.StartApis(*both),
+            ResumeHa(*both),
+            switching.UpgradeRest(*both),
+            switching.Reload(*both),
             Check(*both, "verify", "Finish the online migrations, and run the checks again"),
-        )  # fmt: skip
+        )
 
     def scopes(self, request: Request, view: ClusterView) -> tuple[str, ...]:
         services = (f"service/{name}" for name in UpgradePlan.of(request).services)

@@ -20,14 +20,17 @@ def decide(record: ReleaseRecord | None, now: datetime) -> Iterator[Finding]:
     if release.upgrade:
         ended = f"reached its end of life on {release.end_of_life}"
         yield Finding(
-            Level.NOTE, "OpenStack",
+            Level.NOTE,
+            "OpenStack",
             f"{release.title} {ended if release.end_of_life else 'is not the latest release'}",
             f"Upgrade to {releases.named(release.upgrade.to).title}: bob upgrade cloud",
-        )  # fmt: skip
+        )
     age = now - datetime.fromtimestamp(record.built, UTC) if record.built else None
     if age is None or age > OLD:
         old = f"{age.days} days old" if age else "of unknown age"
         yield Finding(
-            Level.NOTE, "service images", f"are {old} and may lack security fixes",
+            Level.NOTE,
+            "service images",
+            f"are {old} and may lack security fixes",
             "Rebuild them and roll them out: bob upgrade cloud --patches",
-        )  # fmt: skip
+        )

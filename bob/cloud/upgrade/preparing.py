@@ -40,8 +40,9 @@ class Images(Stage):
         plan = self.plan
         hops = {*map(releases.migration_recipe, plan.hops)} - {*plan.hop_images}
         for release, recipes in (
-            (plan.release, plan.build), (plan.source, {name: name for name in hops})
-        ):  # fmt: skip
+            (plan.release, plan.build),
+            (plan.source, {name: name for name in hops}),
+        ):
             step = BuildImages(self._own, recipes, fresh=plan.fresh)
             about = context.about(context.target, {"release": release})
             if recipes and (plan.fresh or step.probe(about).need is Need.NEEDED):

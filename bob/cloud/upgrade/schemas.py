@@ -60,8 +60,12 @@ def restore(context: OperationContext, deadline: Deadline) -> None:
         raise Permanent(f"the backup {name} is no longer recorded", cure="See: bob db backups")
     context.say(f"restoring the backup {name}")
     steps = (
-        db_restore.Unfold(), db_restore.StopServers(), db_restore.Swap(), db_restore.Commit(),
-        db_restore.StartServers(), db_restore.Follow(),
-    )  # fmt: skip
+        db_restore.Unfold(),
+        db_restore.StopServers(),
+        db_restore.Swap(),
+        db_restore.Commit(),
+        db_restore.StartServers(),
+        db_restore.Follow(),
+    )
     about = context.about(MARIADB, {"backup": name, "node": backup.node})
     Phase("restore", "Restore the database", *steps).apply(about, deadline)

@@ -50,16 +50,24 @@ class MakeBackup(Step[OperationContext]):
         parts = (
             Part(source, "send", {"to": to, "label": label}, SERVER),
             Part(
-                keeper, "keep", {"at": to, "backup": name, "others": others},
-                {**BACKUPS, **RESTORED}, TRY_MEMORY,
+                keeper,
+                "keep",
+                {"at": to, "backup": name, "others": others},
+                {**BACKUPS, **RESTORED},
+                TRY_MEMORY,
             ),
-        )  # fmt: skip
+        )
         context.say(f"{source} copies the database to {keeper}")
         done = work.carry_out(parts, deadline, context.say)["keep"]
         made = Backup(
-            id=name, node=done["node"], source=done["label"]["node"], made=time_of(name),
-            bytes=done["bytes"], tables=done["tables"], release=label["release"],
-        )  # fmt: skip
+            id=name,
+            node=done["node"],
+            source=done["label"]["node"],
+            made=time_of(name),
+            bytes=done["bytes"],
+            tables=done["tables"],
+            release=label["release"],
+        )
         kept = max(known.kept, 1)
         backups.change(
             context.records,

@@ -90,9 +90,11 @@ class Unfold(Step[OperationContext]):
         part = Part(node, "unfold", {"backup": backup}, COPIES, TRY_MEMORY)
         done = _do(context, "unfold", (part,), deadline)["unfold"]
         made = Restored(
-            operation=context.operation.id, node=done["node"], cluster=done["cluster"],
+            operation=context.operation.id,
+            node=done["node"],
+            cluster=done["cluster"],
             number=done["number"],
-        )  # fmt: skip
+        )
         note(context, made)
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
@@ -103,9 +105,14 @@ class Unfold(Step[OperationContext]):
             note(context, None)
 
     def _carry(
-        self, context: OperationContext, deadline: Deadline, view: ClusterView,
-        backup: str, keeper: str, node: str,
-    ) -> None:  # fmt: skip
+        self,
+        context: OperationContext,
+        deadline: Deadline,
+        view: ClusterView,
+        backup: str,
+        keeper: str,
+        node: str,
+    ) -> None:
         at = f"{address(view.cluster.nodes, node)}:{PORT}"
         others = [each.id for each in backups.read(context.consul, SERVICE).backups]
         parts = (
@@ -273,9 +280,15 @@ class Restore(Kind):
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
         return (
-            Unfold(), vms.HoldCompute(), StopServers(), Swap(), Commit(), StartServers(),
-            vms.ReconcileVms(), Follow(),
-        )  # fmt: skip
+            Unfold(),
+            vms.HoldCompute(),
+            StopServers(),
+            Swap(),
+            Commit(),
+            StartServers(),
+            vms.ReconcileVms(),
+            Follow(),
+        )
 
 
 def place(database: Database, ready: Collection[str], keeper: str) -> str:

@@ -48,10 +48,12 @@ class LostNodes:
         if len(silent) > max(1, LARGEST_SHARE * len(view.specs)):
             return (Say(f"{names} left to Nomad: {len(silent)} nodes are down at once"),)
         return [
-            Do(f"reschedule the instances of {node.name}, which is down on every network",
-               partial(_forget, node))
+            Do(
+                f"reschedule the instances of {node.name}, which is down on every network",
+                partial(_forget, node),
+            )
             for node in lost
-        ]  # fmt: skip
+        ]
 
 
 def _forget(node: Node, context: LeaderContext) -> None:

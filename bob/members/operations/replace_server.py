@@ -63,9 +63,15 @@ class ReplaceServer(Kind):
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
         new, old = new_server(request), request.target
         return (
-            Snapshot(), RecordServer(new), Join(new), Vote(new),
-            RecordClient(old), Retire(old), Settle(old), Refresh(old),
-        )  # fmt: skip
+            Snapshot(),
+            RecordServer(new),
+            Join(new),
+            Vote(new),
+            RecordClient(old),
+            Retire(old),
+            Settle(old),
+            Refresh(old),
+        )
 
 
 def new_server(request: Request) -> str:

@@ -189,8 +189,12 @@ class Forget(Step[OperationContext]):
                 context.say(str(error))
                 return False
 
-        wait_for(gone, what=f"{context.target} purged everywhere", deadline=deadline,
-                 interval=LOOK_SECONDS)  # fmt: skip
+        wait_for(
+            gone,
+            what=f"{context.target} purged everywhere",
+            deadline=deadline,
+            interval=LOOK_SECONDS,
+        )
 
 
 def _before(context: OperationContext) -> str:

@@ -23,8 +23,10 @@ def acts(view: ClusterView, node: str) -> bool:
     """The node is in a raft, or it is alive and runs as a server on some network."""
     if any(peer.name == node for raft in _rafts(view) for peer in raft.peers):
         return True
-    return any(node in seen and seen[node].server and view.alive(node, network)
-               for network, seen in view.members.items())  # fmt: skip
+    return any(
+        node in seen and seen[node].server and view.alive(node, network)
+        for network, seen in view.members.items()
+    )
 
 
 def stranded(view: ClusterView, node: str) -> bool:
@@ -180,9 +182,10 @@ def crowded(view: ClusterView, node: str) -> str:
     zones = view.zones()
     here = zones[view.specs[node].zone] + (node not in view.servers)
     others = [
-        name for name in view.clients
+        name
+        for name in view.clients
         if name != node and zones[view.specs[name].zone] <= here - 2 and not unfit(view, name)
-    ]  # fmt: skip
+    ]
     return min(others, key=lambda name: zones[view.specs[name].zone], default="")
 
 

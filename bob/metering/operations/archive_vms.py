@@ -53,9 +53,11 @@ class Purge(Once):
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
         Commands(context, self.name).end([NOVA])
         finding = Finding(
-            Level.WARNING, "Nova's database", "the weekly purge of deleted VMs has failed",
+            Level.WARNING,
+            "Nova's database",
+            "the weekly purge of deleted VMs has failed",
             f"Bob tries again in a week. See why: bob op show {context.operation.id}",
-        )  # fmt: skip
+        )
         documents.report(context.consul, NAME, finding)
 
 

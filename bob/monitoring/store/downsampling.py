@@ -48,8 +48,9 @@ def _compute(store: Client, database: str, measurement: str, fields: list[str], 
     try:
         store.query(
             f"SELECT {means} INTO {HOURLY}.{name} FROM {RAW}.{name} WHERE time >= {start}s "
-            f"AND time < {start + HOUR}s GROUP BY time(1h), * fill(none)", database,
-        )  # fmt: skip
+            f"AND time < {start + HOUR}s GROUP BY time(1h), * fill(none)",
+            database,
+        )
     except Failed as error:
         if error.status != 400:
             raise

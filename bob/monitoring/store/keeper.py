@@ -185,9 +185,11 @@ class Keeper:
 
     def _start_copy(self, copy: Copy, settings: Settings, source: str, admin: Client) -> None:
         arguments = {
-            "source": asdict(settings.store(source)), "target": asdict(admin.endpoint),
-            "since": copy.since, "raw_days": settings.raw_days,
-        }  # fmt: skip
+            "source": asdict(settings.store(source)),
+            "target": asdict(admin.endpoint),
+            "since": copy.since,
+            "raw_days": settings.raw_days,
+        }
         child = programs.start(programs.own_module("bob.monitoring.store.copy"))
         self._copying = _Copying(copy, child, Deadline(COPY_SECONDS))
         if child.stdin:

@@ -50,9 +50,12 @@ def _regardless(context: OperationContext) -> Iterator[None]:
 
 
 def _tell(
-    context: OperationContext, action: str, seconds: float, only: Collection[str] | None = None,
+    context: OperationContext,
+    action: str,
+    seconds: float,
+    only: Collection[str] | None = None,
     **args: Any,
-) -> dict[str, dict[str, Any]]:  # fmt: skip
+) -> dict[str, dict[str, Any]]:
     """The results of the hosts that have answered."""
     boots, results = recall(context, "boots") or {}, {}
     hosts = [host for host in _alive(context) if only is None or host in only]

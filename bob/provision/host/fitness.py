@@ -73,11 +73,13 @@ def judge_packages(
     )
     findings = [
         Finding(
-            name, str(error).removeprefix(f"{name}: "), error.cure,
+            name,
+            str(error).removeprefix(f"{name}: "),
+            error.cure,
             fatal=not REQUIRED.isdisjoint(facts[name].lacks),
         )
         for name, error in errors.items()
-    ]  # fmt: skip
+    ]
     stuck = {name: replace(facts[name], lacks=()) for name in errors}
     return {**facts, **stuck}, [*unfit, *findings], offers
 
@@ -153,10 +155,11 @@ def judge_host(
         )
     elif facts.arch != OURS:
         yield Finding(
-            name, f"has the architecture {facts.arch}, but the binaries are for {OURS}",
+            name,
+            f"has the architecture {facts.arch}, but the binaries are for {OURS}",
             f"run Bob on an {facts.arch} machine, such as one of the hosts; all hosts of a cluster "
             "need the same architecture",
-        )  # fmt: skip
+        )
     if facts.pid1 != "systemd":
         yield Finding(name, f"PID 1 is {facts.pid1}", "boot it with systemd")
     brought = {"ip"} if "iproute2" in facts.lacks else set[str]()
@@ -177,9 +180,10 @@ def judge_host(
         yield Finding(name, "Docker is not running", "systemctl enable --now docker", False)
     if facts.names_fixed and not facts.resolver.resolved:
         yield Finding(
-            name, "its /etc/resolv.conf is not writable",
+            name,
+            "its /etc/resolv.conf is not writable",
             "chattr -i /etc/resolv.conf, or mount it writable",
-        )  # fmt: skip
+        )
     yield from _disks(name, facts)
     yield from _addresses(node, facts)
     yield from judge_vm_nic(node, facts)
@@ -196,9 +200,11 @@ def _for_vms(node: Node, facts: HostReport) -> Iterator[Finding]:
         yield Finding(node.name, "has no KVM, so its VMs would be emulated", KVM_CURE, fatal=False)
     if MIN_FREE["/var/lib"] <= (free := facts.disks.get("/var/lib", 0)) < CLOUD_FREE:
         yield Finding(
-            node.name, f"/var/lib has {free / 1e9:.1f} GB free",
-            f"bob deploy cloud needs up to {CLOUD_FREE / 1e9:g} GB", fatal=False,
-        )  # fmt: skip
+            node.name,
+            f"/var/lib has {free / 1e9:.1f} GB free",
+            f"bob deploy cloud needs up to {CLOUD_FREE / 1e9:g} GB",
+            fatal=False,
+        )
 
 
 def _vm_vlan(cluster: Cluster, facts: Mapping[str, HostReport]) -> Iterator[Finding]:
@@ -213,14 +219,18 @@ def _vm_vlan(cluster: Cluster, facts: Mapping[str, HostReport]) -> Iterator[Find
         used = {report.vlans[nic] for nic, lower in parents.items() if lower == trunk}
         if trunk in report.vlans:
             yield Finding(
-                node.name, f"{trunk} is a VLAN interface, and cannot carry the VMs' VLAN",
-                "set vm_nic to an unused NIC or bond", fatal=not report.claim,
-            )  # fmt: skip
+                node.name,
+                f"{trunk} is a VLAN interface, and cannot carry the VMs' VLAN",
+                "set vm_nic to an unused NIC or bond",
+                fatal=not report.claim,
+            )
         elif cluster.vm_network.vlan in (*used, node.vm_nic_vlan):
             yield Finding(
-                node.name, f"uses VLAN {cluster.vm_network.vlan} on {trunk} itself",
-                "choose another VLAN for the VMs", fatal=not report.claim,
-            )  # fmt: skip
+                node.name,
+                f"uses VLAN {cluster.vm_network.vlan} on {trunk} itself",
+                "choose another VLAN for the VMs",
+                fatal=not report.claim,
+            )
 
 
 def _taken(name: str, holder: str, ours: str) -> Finding:
@@ -255,19 +265,21 @@ def _disks(name: str, facts: HostReport) -> Iterator[Finding]:
 
     for folder, place in facts.noexec:
         yield Finding(
-            name, f"binaries in {folder} cannot run: {place} is mounted noexec",
+            name,
+            f"binaries in {folder} cannot run: {place} is mounted noexec",
             f"mount -o remount,exec {place}, and remove noexec from its line in /etc/fstab",
             fatal=not facts.claim,
-        )  # fmt: skip
+        )
 
 
 def _addresses(node: Node, facts: HostReport) -> Iterator[Finding]:
     for network, address in node.addresses.items():
         if address not in facts.nics:
             yield Finding(
-                node.name, f"has no NIC with its {network} address {address}",
+                node.name,
+                f"has no NIC with its {network} address {address}",
                 "configure the address on the host or correct the inventory",
-            )  # fmt: skip
+            )
 
 
 def judge_vm_nic(node: Node, facts: HostReport) -> Iterator[Finding]:
@@ -303,8 +315,9 @@ def _one_cable(cluster: Cluster, facts: Mapping[str, HostReport]) -> Iterator[Fi
             f"all its networks use {nics}{others}: when that link or its switch restarts, hosts "
             "cannot tell this from their own failure, and compute HA kills their VMs",
             "give one network its own NICs and switch, or with Ceph set compute_ha: {isolation: "
-            "keep, confirm: 35}", fatal=False,
-        )  # fmt: skip
+            "keep, confirm: 35}",
+            fatal=False,
+        )
 
 
 def _carriers(report: HostReport, nic: str) -> frozenset[str]:
@@ -353,9 +366,11 @@ def _clocks(facts: Mapping[str, HostReport]) -> Iterator[Finding]:
             yield Finding(name, problem, "synchronize it: chronyc makestep", fatal=False)
         elif fact.unsynchronized and "chrony" not in fact.lacks:
             yield Finding(
-                name, "its clock is not synchronized",
-                "allow NTP, or apt install chrony: it then follows the cluster's servers", False,
-            )  # fmt: skip
+                name,
+                "its clock is not synchronized",
+                "allow NTP, or apt install chrony: it then follows the cluster's servers",
+                False,
+            )
 
 
 def judge_clock(name: str, skew: float) -> Iterator[Finding]:
@@ -371,6 +386,7 @@ def _twins(facts: Mapping[str, HostReport]) -> Iterator[Finding]:
         twin = seen.setdefault(fact.machine_id, name)
         if fact.machine_id and twin != name:
             yield Finding(
-                name, f"has the same /etc/machine-id as {twin}: a cloned disk",
+                name,
+                f"has the same /etc/machine-id as {twin}: a cloned disk",
                 "rm /etc/machine-id; systemd-machine-id-setup",
-            )  # fmt: skip
+            )

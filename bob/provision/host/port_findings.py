@@ -98,10 +98,11 @@ def _narrow(who: str, found: Mapping[Endpoint, str]) -> Iterator[Finding]:
             lost[endpoint.network].append(endpoint.host)
     for network, hosts in lost.items():
         yield Finding(
-            who, f"its large packets do not reach {', '.join(hosts)} on the {network} network",
+            who,
+            f"its large packets do not reach {', '.join(hosts)} on the {network} network",
             "a switch or tunnel on the path has a smaller MTU than the NICs: set that MTU on all "
             "hosts, like ip link set NIC mtu 1400, and make it persistent",
-        )  # fmt: skip
+        )
 
 
 def _where(places: Mapping[str, Iterable[Endpoint]]) -> str:

@@ -61,9 +61,13 @@ def table_name(fault_id: str) -> str:
 
 
 def filter_frames(
-    sandbox: Sandbox, fault_id: str, *,
-    entering: Iterable[str] = (), forwarded: Iterable[str] = (), leaving: Iterable[str] = (),
-) -> None:  # fmt: skip
+    sandbox: Sandbox,
+    fault_id: str,
+    *,
+    entering: Iterable[str] = (),
+    forwarded: Iterable[str] = (),
+    leaving: Iterable[str] = (),
+) -> None:
     """Replace the fault's table of rules for frames that enter, pass or leave the bridges."""
     name = table_name(fault_id)
     chains = {

@@ -214,9 +214,15 @@ def _faults() -> tuple[type[Exception], ...]:
     from jinja2 import TemplateError
 
     return (
-        TemplateError, BobError, ArithmeticError, AttributeError, LookupError, RecursionError,
-        TypeError, ValueError,
-    )  # fmt: skip
+        TemplateError,
+        BobError,
+        ArithmeticError,
+        AttributeError,
+        LookupError,
+        RecursionError,
+        TypeError,
+        ValueError,
+    )
 
 
 def _told(error: Exception, where: str) -> Permanent:
@@ -262,13 +268,16 @@ def _environment(catalogue: Catalogue) -> Environment:
         undefined=StrictUndefined,
         autoescape=False,  # no HTML is made here
         # `{{` belongs to consul-template; these are the marks of nomad-pack.
-        variable_start_string="[[", variable_end_string="]]",
-        block_start_string="[%", block_end_string="%]",
-        comment_start_string="[#", comment_end_string="#]",
+        variable_start_string="[[",
+        variable_end_string="]]",
+        block_start_string="[%",
+        block_end_string="%]",
+        comment_start_string="[#",
+        comment_end_string="#]",
         keep_trailing_newline=True,
         trim_blocks=True,
         lstrip_blocks=True,
-    )  # fmt: skip
+    )
     environment.filters["hcl"] = as_hcl
     environment.filters["uncommented"] = scripts.uncommented
     return environment

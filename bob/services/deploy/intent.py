@@ -122,8 +122,9 @@ def look_at_hosts(
     catalogue: Catalogue, services: Sequence[Service], fleet: Fleet
 ) -> tuple[dict[str, Lack], dict[str, BobError], dict[str, Image]]:
     """What each host lacks, the hosts that do not answer, and the images that are loaded by SSH."""
-    images = {s.name: build_image(s.image, catalogue.files(s.name, "image"))
-              for s in services if s.image}  # fmt: skip
+    images = {
+        s.name: build_image(s.image, catalogue.files(s.name, "image")) for s in services if s.image
+    }
     packages = tuple(dict.fromkeys(p for service in services for p in service.packages))
     found, errors = fleet.attempt(lambda host: look(host, packages, images.values()))
     for error in errors.values():

@@ -247,9 +247,12 @@ def await_serving(
 
     try:
         return wait_for(
-            serving, what=f"{service} healthy", deadline=deadline, interval=LOOK_SECONDS,
+            serving,
+            what=f"{service} healthy",
+            deadline=deadline,
+            interval=LOOK_SECONDS,
             longest=SLOW_LOOK_SECONDS,
-        )  # fmt: skip
+        )
     except DeadlinePassed as error:
         raise DeadlinePassed(
             f"{error}; {last}{why_not_serving(nomad, service)}",

@@ -81,10 +81,11 @@ def ask(
     replies: dict[str, Reply] = {}
     said: dict[str, str] = {}
     entries = [
-        f"{https_url(each.address, tls.port)}/{service}" if tls
+        f"{https_url(each.address, tls.port)}/{service}"
+        if tls
         else f"http://{each.address}:{each.port}/{service}"
         for each in routers
-    ]  # fmt: skip
+    ]
 
     def all_answered() -> bool:
         for entry in entries:

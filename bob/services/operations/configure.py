@@ -200,8 +200,11 @@ def _too_much(before: Generation, made: Generation) -> str:
     """Why Consul would not take the new generation in one piece, or "". See `store.write`."""
     names = {*before.values, *made.values}
     differing = [name for name in names if before.values.get(name) != made.values.get(name)]
-    files = [file for file in {*before.texts, *made.texts}
-             if before.texts.get(file) != made.texts.get(file)]  # fmt: skip
+    files = [
+        file
+        for file in {*before.texts, *made.texts}
+        if before.texts.get(file) != made.texts.get(file)
+    ]
     beside = 3  # the number, twice, and the whole generation as JSON
     return too_much_at_once(
         beside + len(made.values) + len(differing) + len(files),
@@ -229,8 +232,7 @@ def _judged(
     """
     service = catalogue.service(name)
     values: dict[str, str | None] = {}
-    faults = [f"{each}: unknown secret" for each in change.secrets
-              if each not in service.secrets]  # fmt: skip
+    faults = [f"{each}: unknown secret" for each in change.secrets if each not in service.secrets]
     for each, text in sorted(change.values.items()):
         try:
             values[each] = _stored(service, each, text)

@@ -81,10 +81,15 @@ class Deploy(ServiceOperation):
             return ""
         known = {name: parse_spec(document) for name, document in view.services.items()}
         for name, wanted in wanted_services(
-            catalogue, _services(request), _images(request), known, lambda: places_of(view),
-            view.generations, release=request.params.get("release", ""),
+            catalogue,
+            _services(request),
+            _images(request),
+            known,
+            lambda: places_of(view),
+            view.generations,
+            release=request.params.get("release", ""),
             size=HostSize.of(request.params),
-        ).items():  # fmt: skip
+        ).items():
             spec, job = known.get(name), view.jobs.get(name)
             if spec is None or spec.spec != wanted or spec.job_version is None:
                 return ""

@@ -122,9 +122,16 @@ class RecoverStorage(Kind):
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
         return (
-            Install(), Configure(), Rebuild(), Monitors(), Managers(),
-            osds.StartOsds(stale_map=True), Pools(), Ready(), Clients(),
-        )  # fmt: skip
+            Install(),
+            Configure(),
+            Rebuild(),
+            Monitors(),
+            Managers(),
+            osds.StartOsds(stale_map=True),
+            Pools(),
+            Ready(),
+            Clients(),
+        )
 
 
 KIND = RecoverStorage()

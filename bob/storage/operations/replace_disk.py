@@ -103,9 +103,13 @@ class AwaitNew(Step[OperationContext]):
         )
         waiting = f"waiting for {wanted} in {node}, to replace {old.disk}"
         disk = wait_for(
-            find, what=f"a new disk in {node}", cure="Insert it, then: bob op retry",
-            meanwhile=lambda: context.say(waiting), deadline=deadline, interval=LOOK_SECONDS,
-        )  # fmt: skip
+            find,
+            what=f"a new disk in {node}",
+            cure="Insert it, then: bob op retry",
+            meanwhile=lambda: context.say(waiting),
+            deadline=deadline,
+            interval=LOOK_SECONDS,
+        )
         new = {_next(context.request): osd_on(node, disk, old.inventory_name or old.disk)}
         context.tasks.run(node, self.name, DISKS, deadline, {"light": disk.alias, "on": False})
         context.records.change_cluster(lambda now: _with_disk(now, old, disk.alias))

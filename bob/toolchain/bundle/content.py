@@ -24,9 +24,18 @@ from bob.errors import Permanent
 from bob.toolchain.children import ChildFailed, Children
 
 OWN = (
-    "bob", "computeha", "galera_bootstrap", "healthcheck", "images", "inventory", "jobs",
-    "releases", "sidecars", "templates", "tunnel",
-)  # fmt: skip
+    "bob",
+    "computeha",
+    "galera_bootstrap",
+    "healthcheck",
+    "images",
+    "inventory",
+    "jobs",
+    "releases",
+    "sidecars",
+    "templates",
+    "tunnel",
+)
 # What people use on their own machine: the command line, and emulated hosts.
 NOT_ON_NODES = (
     "bob/__main__.py",
@@ -63,10 +72,19 @@ NOT_ON_NODES = (
 # takes 3 MB of memory; `pycparser` is for those who compile with cffi; `pip` fetches programs and
 # libraries for hosts; `pyvmomi` imports VMs; `pbr` needs `setuptools` only to build packages; the
 # tests alone ask urllib3 for `pysocks`.
-UNUSED_LIBRARIES = frozenset({
-    "rich", "typer", "charset-normalizer", "pip", "pycparser", "pyvmomi", "setuptools", "tzdata",
-    "pysocks",
-})  # fmt: skip
+UNUSED_LIBRARIES = frozenset(
+    {
+        "rich",
+        "typer",
+        "charset-normalizer",
+        "pip",
+        "pycparser",
+        "pyvmomi",
+        "setuptools",
+        "tzdata",
+        "pysocks",
+    }
+)
 UNUSED_FILES = re.compile(
     r"(^|/)(tests?|testing|__pycache__)/|\.(pyi|pyx|pxd|c|h|js|typed|completion|dist-info/.*)$"
     r"|^zstandard/(_cffi|backend_cffi)"  # the backend in C is the one that is used

@@ -242,10 +242,12 @@ def replace_missing(nomad: Nomad) -> int:
     """
     found = nomad.http.request("GET", "/v1/allocations", params={"namespace": "*"}).json()
     missing = [
-        one for one in found
-        if one["DesiredStatus"] == "run" and one["ClientStatus"] in AT_WORK
+        one
+        for one in found
+        if one["DesiredStatus"] == "run"
+        and one["ClientStatus"] in AT_WORK
         and _unknown(nomad, one["ID"], one["Namespace"])
-    ]  # fmt: skip
+    ]
     for one in missing:
         path, params = f"/v1/allocation/{one['ID']}/stop", {"namespace": one["Namespace"]}
         nomad.http.request("PUT", path, params=params)
@@ -255,7 +257,9 @@ def replace_missing(nomad: Nomad) -> int:
 def _unknown(nomad: Nomad, identity: str, namespace: str) -> bool:
     """The client says so itself; one that cannot be asked is left to Nomad's own judgement."""
     answer = nomad.http.request(
-        "GET", f"/v1/client/allocation/{identity}/stats", params={"namespace": namespace},
+        "GET",
+        f"/v1/client/allocation/{identity}/stats",
+        params={"namespace": namespace},
         accept=(HTTPStatus.NOT_FOUND,),
-    )  # fmt: skip
+    )
     return answer.status == HTTPStatus.NOT_FOUND and UNKNOWN in answer.body

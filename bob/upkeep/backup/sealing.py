@@ -68,8 +68,15 @@ def unseal(source: BinaryIO, sink: BinaryIO, name: str, passphrase: bytes) -> La
     into `sink` by then counts only when this returns.
     """
     label, header, lines = _header(source, name)
-    cipher = AESGCM(_key(passphrase, base64.b64decode(header["salt"]),
-                         n=header["n"], r=header["r"], p=header["p"]))  # fmt: skip
+    cipher = AESGCM(
+        _key(
+            passphrase,
+            base64.b64decode(header["salt"]),
+            n=header["n"],
+            r=header["r"],
+            p=header["p"],
+        )
+    )
     for number, (sealed, last) in enumerate(_pieces(source, name)):
         try:
             sink.write(cipher.decrypt(_nonce(number, last=last), sealed, lines))

@@ -115,8 +115,9 @@ def _left(context: OperationContext) -> Iterator[str]:
     for network, consul in context.networks.items():
         if consul.kv.keys(HA_KEYS):
             yield f"records on {network.value}"
-        useless = [access.surplus(cluster, network, node.name, servers, secrets)
-                   for node in cluster.nodes]  # fmt: skip
+        useless = [
+            access.surplus(cluster, network, node.name, servers, secrets) for node in cluster.nodes
+        ]
         if consul.acl.accessors().intersection(frozenset().union(*useless)):
             yield f"tokens on {network.value}"
     if context.consul.kv.keys(HA_SECRETS):

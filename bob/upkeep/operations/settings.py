@@ -31,9 +31,18 @@ COMPUTE_HA = "compute_ha"
 FREE_ADDRESSES = "free_addresses"
 VM_NETWORK = "vm_network"
 FIELDS = (
-    "servers", "five_servers_from", "server_grace", "single_server", "registry", COMPUTE_HA,
-    FREE_ADDRESSES, "storage", "firewall", VM_NETWORK, "size",
-)  # fmt: skip
+    "servers",
+    "five_servers_from",
+    "server_grace",
+    "single_server",
+    "registry",
+    COMPUTE_HA,
+    FREE_ADDRESSES,
+    "storage",
+    "firewall",
+    VM_NETWORK,
+    "size",
+)
 HARDWARE = "hardware"
 """Of nodes by name: their disks, VM NIC and BMC."""
 

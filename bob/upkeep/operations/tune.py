@@ -33,9 +33,10 @@ class Tune(Kind):
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
         return (
-            WriteSettings(request.target), RestartServers(),
+            WriteSettings(request.target),
+            RestartServers(),
             NoteSettings(request.target),
-        )  # fmt: skip
+        )
 
 
 KIND = Tune()

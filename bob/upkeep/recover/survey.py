@@ -52,9 +52,10 @@ class Survey:
     def survivors(self) -> tuple[str, ...]:
         """The hosts that hold every broken raft and were voters of it."""
         return tuple(
-            host for host, units in self.holders.items()
+            host
+            for host, units in self.holders.items()
             if all(raft.unit in units and host in raft.voters for raft in self.broken)
-        )  # fmt: skip
+        )
 
     @property
     def lost(self) -> tuple[str, ...]:

@@ -134,8 +134,11 @@ class RemoveOld(Step[OperationContext]):
         pools, members = _pools(context), _members(context)
         wait_for(
             lambda: all(pool.keyring.ring().nodes >= members[pool.name] for pool in pools),
-            what="every agent in its pool", deadline=deadline, interval=LOOK_SECONDS, cure=CURE,
-        )  # fmt: skip
+            what="every agent in its pool",
+            deadline=deadline,
+            interval=LOOK_SECONDS,
+            cure=CURE,
+        )
         for pool in pools:
             ring = pool.keyring.ring()
             if not ring.uses(pool.wanted):

@@ -68,8 +68,11 @@ def register(app: FastAPI) -> None:
     """Add them."""
     for name, kind in ACTIONS.items():
         app.post(
-            f"{API}/actions/{name}", name=name, tags=["actions"], summary=kind.label,
+            f"{API}/actions/{name}",
+            name=name,
+            tags=["actions"],
+            summary=kind.label,
             description=f"For the roles: {', '.join(kind.roles)}.",
-        )(_route(kind))  # fmt: skip
+        )(_route(kind))
     app.post(f"{API}/vms/{{vm}}/console", tags=["actions"])(open_console)
     app.get("/actions/{name}", include_in_schema=False)(form)

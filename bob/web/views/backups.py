@@ -53,9 +53,15 @@ class Backups:
 
 def _row(target: str, backup: Backup, status: records.Status | None) -> BackupRow:
     return BackupRow(
-        backup.id, target, backup.kind, backup.subject, backup.name, backup.time,
-        sum(each.size for each in backup.parts), bool(status and backup.id in status.damaged),
-    )  # fmt: skip
+        backup.id,
+        target,
+        backup.kind,
+        backup.subject,
+        backup.name,
+        backup.time,
+        sum(each.size for each in backup.parts),
+        bool(status and backup.id in status.damaged),
+    )
 
 
 def history_of(visit: Visit, subject: str, *, required: bool = False) -> list[BackupRow] | None:
@@ -80,12 +86,19 @@ def backups(visit: AsMember, q: Search = "", page: Number = 1) -> Backups:
     found, paging = cut(search(newest, q, lambda e: f"{e[1].name} {e[1].kind} {e[0]}"), page)
     targets = [
         TargetRow(
-            name, each.url, describe(each.period, each.offset, each.zone) if each.period else "",
-            each.complete, each.drill, dict(each.errors), each.copy_of, each.read_only,
+            name,
+            each.url,
+            describe(each.period, each.offset, each.zone) if each.period else "",
+            each.complete,
+            each.drill,
+            dict(each.errors),
+            each.copy_of,
+            each.read_only,
             each.append_only,
         )
-        for name, each in known.items() if visit.user.admin
-    ]  # fmt: skip
+        for name, each in known.items()
+        if visit.user.admin
+    ]
     return Backups(targets, [_row(*each, known.get(each[0])) for each in found], paging)
 
 

@@ -79,8 +79,10 @@ def what_if(visit: AsAdmin, target: Target = "", page: Number = 1) -> WhatIf:
     return WhatIf(
         [each.name for each in view.cluster.nodes if each.name in view.specs],
         sorted({each.zone for each in view.specs.values()}),
-        [each.value for each in view.cluster.network_names()], replace(found, vms=vms), paging,
-    )  # fmt: skip
+        [each.value for each in view.cluster.network_names()],
+        replace(found, vms=vms),
+        paging,
+    )
 
 
 def timelines(visit: Visit, failures: Sequence[Failure]) -> list[Timeline]:
@@ -98,20 +100,27 @@ def incidents(visit: AsAdmin, page: Number = 1) -> Incidents:
     records = visit.read(visit.state.records) or Records()
     crashes = [
         CrashedVm(
-            each.at, each.name or each.vm, each.host,
-            round(each.back - each.at, 1) if each.recovery is Recovery.RUNNING else None, each.why,
+            each.at,
+            each.name or each.vm,
+            each.host,
+            round(each.back - each.at, 1) if each.recovery is Recovery.RUNNING else None,
+            each.why,
         )
         for each in records.crashes
-    ]  # fmt: skip
+    ]
     vms = visit.state.vms.get() if records.pauses else None
     names = {each.id: each.name for each in vms.ordered} if vms else {}
     crashes += (
         CrashedVm(
-            each.at, names.get(each.vm, each.vm), host, round(each.back - each.at, 1), "",
+            each.at,
+            names.get(each.vm, each.vm),
+            host,
+            round(each.back - each.at, 1),
+            "",
             PAUSED.get(each.reason, each.reason),
         )
         for host, known in records.pauses.items()
         for each in known.pauses
-    )  # fmt: skip
+    )
     crashes.sort(key=lambda each: -each.at)
     return Incidents(timelines(visit, found), paging, crashes)

@@ -83,16 +83,23 @@ def cards(visit: Visit) -> list[HostCard]:
         capacity = offered.capacities.get(name) if offered and known else None
         used = (load or {}).get(name, {}) if how != "down" else {}
         pending = records.updates.get(name) if records else None
-        found.append(HostCard(
-            name, node.zone, node.server, how, {n.value: s.value for n, s in node.networks.items()},
-            [up and how != "down" for up in disks[name]],
-            used.get("cpu_percent"), used.get("memory_percent"),
-            100 * sum(vm.memory for vm in own) / max(capacity.memory, 1) if capacity else None,
-            len(own) if known else counted,
-            [vm.name for vm in own[:NAMED_VMS]] if visit.user.admin else [],
-            len(pending.packages) if pending and not pending.error else None,
-            bool(pending and pending.disruption),
-        ))  # fmt: skip
+        found.append(
+            HostCard(
+                name,
+                node.zone,
+                node.server,
+                how,
+                {n.value: s.value for n, s in node.networks.items()},
+                [up and how != "down" for up in disks[name]],
+                used.get("cpu_percent"),
+                used.get("memory_percent"),
+                100 * sum(vm.memory for vm in own) / max(capacity.memory, 1) if capacity else None,
+                len(own) if known else counted,
+                [vm.name for vm in own[:NAMED_VMS]] if visit.user.admin else [],
+                len(pending.packages) if pending and not pending.error else None,
+                bool(pending and pending.disruption),
+            )
+        )
     return sorted(found, key=lambda each: (each.state != "down", each.state == "up"))
 
 

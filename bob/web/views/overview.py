@@ -73,21 +73,25 @@ def _causes(health: Health, records: Records, lasting: list[Failure]) -> Iterato
         n for n, e in enumerate(diagnosis.lines) if e.finding.bad and n not in diagnosis.causes
     ]
     effects = [
-        n for n in roots
-        if failed and diagnosis.lines[n].place not in failed
+        n
+        for n in roots
+        if failed
+        and diagnosis.lines[n].place not in failed
         and not diagnosis.lines[n].finding.subject.startswith(ZONE)
         and findings.is_side_effect(diagnosis.lines[n], failed)
         and findings.id_of(diagnosis.lines[n]) not in alerted
-    ]  # fmt: skip
+    ]
     roots = [n for n in roots if n not in effects] or roots
     roots.sort(key=lambda number: diagnosis.lines[number].place not in failed)
     for number in roots[:CAUSES]:
         line = diagnosis.lines[number]
         yield Cause(
-            line.finding.level.word, findings.sentence(line), line.finding.cure,
+            line.finding.level.word,
+            findings.sentence(line),
+            line.finding.cure,
             failed.get(line.place) or since.get(findings.id_of(line)),
             [findings.sentence(each) for each in diagnosis.following(number)[:SYMPTOMS]],
-        )  # fmt: skip
+        )
     for failure in health.status.failures if not roots else ():
         yield Cause("warning", failure, "Retry or abort it under Tasks.", None, [])
 
@@ -160,10 +164,16 @@ def overview(visit: AsAdmin) -> Overview:
     certain = level == "ok" or (spare and spare.needed)
     detail = _story(lasting) + (outlook(spare, facts) if certain else "")
     return Overview(
-        level, f"{headline}.", detail.strip(),
-        causes, _figures(visit, cards), cards, failures.timelines(visit, lasting[-INCIDENTS:]),
-        tasks.recent(visit, TASKS), sum(each.state == PENDING for each in records.requests),
-    )  # fmt: skip
+        level,
+        f"{headline}.",
+        detail.strip(),
+        causes,
+        _figures(visit, cards),
+        cards,
+        failures.timelines(visit, lasting[-INCIDENTS:]),
+        tasks.recent(visit, TASKS),
+        sum(each.state == PENDING for each in records.requests),
+    )
 
 
 def wall(visit: AsWall) -> Overview:

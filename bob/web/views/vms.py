@@ -66,12 +66,22 @@ def rows(visit: Visit, found: Iterable[Vm]) -> list[VmRow]:
     names, lost = _names(visit), visit.state.lost()
     return [
         VmRow(
-            vm.id, vm.name, state_of(vm, lost), vm.ha.task.replace("_", " "),
-            vm.host if visit.user.admin else "", names.get(vm.project, ""), vm.project, vm.address,
-            vm.image, vm.user, vm.cores, vm.memory, vm.disk,
+            vm.id,
+            vm.name,
+            state_of(vm, lost),
+            vm.ha.task.replace("_", " "),
+            vm.host if visit.user.admin else "",
+            names.get(vm.project, ""),
+            vm.project,
+            vm.address,
+            vm.image,
+            vm.user,
+            vm.cores,
+            vm.memory,
+            vm.disk,
         )
         for vm in found
-    ]  # fmt: skip
+    ]
 
 
 def vms(visit: AsMember, q: Search = "", page: Number = 1) -> VmList:
@@ -95,6 +105,9 @@ def vm(visit: AsMember, vm: str) -> VmPage:
         "Snapshots", vm, lambda: projects.snapshots(state.cloud().api, found.project, vm), 15
     )
     return VmPage(
-        rows(visit, [found])[0], found.fault if visit.user.admin else "", visit.read(snapshots),
-        backups.history_of(visit, vm), tasks.recent(visit, TASKS, vm),
-    )  # fmt: skip
+        rows(visit, [found])[0],
+        found.fault if visit.user.admin else "",
+        visit.read(snapshots),
+        backups.history_of(visit, vm),
+        tasks.recent(visit, TASKS, vm),
+    )

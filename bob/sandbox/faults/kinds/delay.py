@@ -83,9 +83,12 @@ class Delay(NicFault):
 def _start(command: list[str]) -> None:
     """Start the wire in the background and return when it copies."""
     process = subprocess.Popen(
-        command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+        command,
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
         start_new_session=True,
-    )  # fmt: skip
+    )
     assert process.stdout is not None  # noqa: S101 (it is a pipe)
     with process.stdout as output:
         spoke, _, _ = select.select([output], [], [], START_SECONDS)
