@@ -129,6 +129,10 @@ class Catalogue:
         """Content of all files below a folder of a service, by path ("www/health")."""
         return self._source(service).files(service, folder)
 
+    def is_own(self, service: str) -> bool:
+        """Return whether a service comes with Bob, and not from an operator."""
+        return self._source(service) is self._sources[-1]
+
     def _source(self, name: str) -> Source:
         for source in self._sources:
             if name in source.names():

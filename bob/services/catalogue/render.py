@@ -6,6 +6,7 @@ The library behind it is loaded at the first text: an idle bob-agent has no use 
 from __future__ import annotations
 
 import json
+import re
 import traceback
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -241,6 +242,14 @@ class _Told(Permanent):
     """Names file and line."""
 
 
+def _hide_comments(template: str) -> str:
+    """Replace comment lines with empty Jinja comments, which keep the line numbers.
+
+    A comment that reached the job would restart the service whenever it is edited.
+    """
+    return re.sub(r"(?m)^ *# .*$", "[# #]", template)
+
+
 @lru_cache(maxsize=KEPT)
 def _environment(catalogue: Catalogue) -> Environment:
     """Keeps compiled templates: that takes longer than all the rest, and is needed often.
@@ -259,9 +268,10 @@ def _environment(catalogue: Catalogue) -> Environment:
 
     def load(name: str) -> tuple[str, str, None]:
         service, of_service, file = name.partition(OF)
-        if of_service:
-            return catalogue.text(service, file), str(catalogue.where(service, file)), None
-        return catalogue.shared(name.removeprefix(SHARED)), f"jobs/{name}", None
+        if not of_service:
+            return _hide_comments(catalogue.shared(name.removeprefix(SHARED))), f"jobs/{name}", None
+        text, where = catalogue.text(service, file), str(catalogue.where(service, file))
+        return _hide_comments(text) if catalogue.is_own(service) else text, where, None
 
     environment = Jobs(
         loader=FunctionLoader(load),
