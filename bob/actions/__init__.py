@@ -1,1 +1,1 @@
-"""What users of the web console can ask for, who may, and the record of who did."""
+"""The web console's actions, their authorization and the audit log."""

@@ -1,4 +1,4 @@
-"""Who did what in the web console."""
+"""The audit log of the web console."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ KEPT, LOG_LINES, LINE_LENGTH = 500, 30, 300
 
 @dataclass(frozen=True)
 class Entry:
-    """Its `id` is a ULID, which holds the time."""
+    """One audited action. `id` is a ULID, so it includes the timestamp."""
 
     id: str
     user: str
@@ -29,7 +29,7 @@ class Entry:
 
 
 def add(consul: Consul, entry: Entry) -> None:
-    """The journal keeps what Consul drops."""
+    """Record an entry in Consul, which keeps only the newest, and in the systemd journal."""
     consul.kv.put(AUDIT + entry.id, codec.dump(entry))
     logs.get().info("action", id=entry.id, user=entry.user, title=entry.title, line=entry.command)
     for old in consul.kv.keys(AUDIT)[:-KEPT]:
@@ -37,16 +37,16 @@ def add(consul: Consul, entry: Entry) -> None:
 
 
 def link(consul: Consul, ident: str, operation: str) -> None:
-    """Name the operation that carries it out."""
+    """Link an entry to the operation that carries out its action."""
     documents.edit(consul, AUDIT + ident, lambda known: known.update(operation=operation))
 
 
 def set_log(consul: Consul, ident: str, lines: Sequence[str]) -> None:
-    """Keeps the last lines."""
+    """Store the last lines of an action's output in its entry."""
     log = [line[:LINE_LENGTH] for line in lines[-LOG_LINES:]]
     documents.edit(consul, AUDIT + ident, lambda known: known.update(log=log))
 
 
 def read_all(consul: Consul, ident: str = "") -> list[Entry]:
-    """Oldest first; or only the one of an id."""
+    """Return all entries, oldest first, or only the one with the id `ident`."""
     return list(codec.Shelf(Entry, AUDIT).read(consul.kv.list(AUDIT + ident)).values())

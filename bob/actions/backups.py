@@ -16,7 +16,7 @@ from bob.durations import timestamp
 from bob.errors import ScopeHeld
 from bob.operations.record import Request
 
-MOST_RESTORES = 3  # beside which a member can start no other
+MOST_RESTORES = 3  # a member cannot start a restore while this many are running
 
 
 class OnTarget(Action):
@@ -57,7 +57,7 @@ class Drill(OnTarget):
 
 
 class OfBackup(Action):
-    """A member reaches the backups of the project, also those of deleted VMs."""
+    """An action on one backup. Members can use their project's, even those of deleted VMs."""
 
     roles = Role.ADMIN, Role.MEMBER
 
@@ -66,14 +66,17 @@ class OfBackup(Action):
     backup: Key
 
     def find(self, scene: Scene, *kinds: str) -> Backup:
-        """Raises `NotFound`."""
+        """Return the backup, or raise `NotFound` if it is missing or hidden from the user."""
         for each in records.history_of(scene.consul, self.target, self.subject):
             if each.id == self.backup and each.kind in kinds and scene.user.sees(each.project):
                 return each
         raise NotFound("there is no such backup")
 
     def limited(self, scene: Scene, request: Request) -> Request:
-        """Mark a member's request. Raises `ScopeHeld`: restores take workers and space in Ceph."""
+        """Apply the restore limit to a member's request, and flag it as a member's.
+
+        Raises `ScopeHeld` at the limit, because restores use up workers and space in Ceph.
+        """
         if scene.user.admin:
             return request
         if sum(each.startswith(RESTORES) for each in scene.view().held) >= MOST_RESTORES:

@@ -1,4 +1,4 @@
-"""The robot runs `bob.actions.worker` as a child, so that openstacksdk stays out of its memory."""
+"""Runs `bob.actions.worker` as a child process, to keep openstacksdk out of the robot's memory."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ WORKER = (
 
 
 class RunWorker(Once):
-    """What would create a second VM, disk or snapshot is never started twice."""
+    """A step that runs the worker. A call that creates a VM, disk or snapshot is never rerun."""
 
     name = "call"
     timeout = 7200.0
@@ -81,7 +81,7 @@ def _call(context: OperationContext, given: dict[str, Any], deadline: Deadline) 
 
 
 def _relay(context: OperationContext, log: int) -> Callable[[float], None]:
-    """A sleep that first publishes the worker's new lines."""
+    """Return a sleep function that first publishes the worker's new log lines."""
     told: list[str] = []
 
     def sleep(seconds: float) -> None:
@@ -101,7 +101,11 @@ def _explain(errors: str) -> BobError:
 
 
 class OpenStackCall(Kind):
-    """One that fails ends, and holds nothing: a member's mistake does not degrade the cluster."""
+    """An operation that makes one worker call.
+
+    On failure it rolls back and releases its scopes, so a member's mistake does not degrade the
+    cluster.
+    """
 
     rolls_back = True
 

@@ -54,7 +54,7 @@ class CheckUpdates(Action):
     node: Key | None = Field(None, description="Default: all.")
 
     def request(self, kind: str, scene: Scene) -> Request:
-        """For its hosts."""
+        """Build a request for the selected host, or for all hosts."""
         cluster = scene.view().cluster
         hosts = [self.node] if self.node else [each.name for each in cluster.nodes]
         return Request(kind, cluster.name, {"hosts": hosts})

@@ -1,4 +1,4 @@
-"""An action is a validated input that plans what its CLI command would do."""
+"""Base types of actions: validated inputs that plan the same work as a CLI command."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ Key = Annotated[str, Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$")]
 
 @dataclass(frozen=True)
 class Scene:
-    """What an action is planned with. The callables raise `BobError` if their source is down."""
+    """The context for planning an action. Callables raise `BobError` if their source is down."""
 
     user: User
     consul: Consul
@@ -31,12 +31,12 @@ class Scene:
     vms: Callable[[], Vms]
     projects: Callable[[], Mapping[str, Project]]
     node: str = ""
-    """The server whose console asks."""
+    """The server whose web console received the request."""
 
 
 @dataclass(frozen=True)
 class Call:
-    """A function of `bob.actions.worker`. Only a `repeatable` one is resumed by a new leader."""
+    """A call to `bob.actions.worker`. A new leader resumes it only if it is `repeatable`."""
 
     kind: str
     target: str
@@ -45,12 +45,16 @@ class Call:
     arguments: Mapping[str, Any]
     repeatable: bool = True
     grants: str = ""
-    """The quota request that is pending again if the call fails."""
+    """The id of the quota request to reopen if the call fails."""
 
 
 @dataclass(frozen=True)
 class Plan:
-    """`project` and `vm` say who else may see it. `first` runs before `work`, and may refuse it."""
+    """What an action will do.
+
+    `project` and `vm` determine which other users can see it. `first` runs before `work`, and may
+    raise to prevent it.
+    """
 
     title: str
     command: str
@@ -63,7 +67,7 @@ class Plan:
 
 
 class Action(BaseModel):
-    """A form shows the fields that have a title. The others name what it is about."""
+    """The base of all actions. Fields with a title appear in the form; others name the target."""
 
     model_config = ConfigDict(frozen=True, extra="forbid")
 
@@ -73,11 +77,11 @@ class Action(BaseModel):
 
     @abstractmethod
     def plan(self, scene: Scene) -> Plan:
-        """Changes nothing. Raises `UsageError`."""
+        """Plan the action without side effects. Raises `UsageError`."""
 
 
 def command(*words: str, **options: object) -> str:
-    """A line for a shell, without empty words and unset options."""
+    """Build a shell-quoted `bob` command line, omitting empty words and unset options."""
     line = ["bob", *filter(None, words)]
     for name, value in options.items():
         if value is not False and value not in (None, ""):

@@ -40,13 +40,13 @@ class Limits(Action):
     addresses: Count | None = Field(None, title="Floating IPs")
 
     def limits(self) -> dict[str, int]:
-        """Those that were given."""
+        """Return the limits that were given. Raises `UsageError` if there are none."""
         if found := values.quota(self.cores, self.memory, self.disk, self.addresses):
             return found
         raise UsageError("no quota was given", cure="Give at least one new limit.")
 
     def line(self, project: Project) -> str:
-        """The command that sets them."""
+        """Return the CLI command that sets these limits."""
         options = self.model_dump(include=set(Limits.model_fields))
         return command("project", "set", project.name, department=project.department, **options)
 
@@ -96,7 +96,7 @@ class RefuseQuota(Action):
     comment: Text = Field("", title="Comment")
 
     def deciding(self, scene: Scene, found: approvals.QuotaRequest, state: str) -> Plan:
-        """Records the decision."""
+        """Return a plan that records the decision on a quota request."""
         return Plan(
             f"{self.label} the request of {found.project_name}",
             command("project", self.label.lower(), found.id, comment=self.comment),

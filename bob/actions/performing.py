@@ -1,4 +1,4 @@
-"""Previews an action, or records it with its user and submits its operation."""
+"""Previews an action, or writes it to the audit log and submits its operation."""
 
 from __future__ import annotations
 
@@ -20,7 +20,10 @@ from bob.operations.record import ConsulStore, Request, State, new_id
 
 @dataclass(frozen=True)
 class Result:
-    """Each of `checks` has to be accepted by its name. `done` says why there is nothing to do."""
+    """The preview or outcome of an action.
+
+    Each of `checks` must be accepted by name. `done` says why there is nothing to do.
+    """
 
     title: str
     command: str
@@ -33,7 +36,10 @@ class Result:
 
 
 def perform(action: Action, scene: Scene, accepted: Sequence[str] = (), *, dry_run: bool) -> Result:
-    """Raises what the CLI would. Nothing is recorded when it is refused."""
+    """Authorize and plan an action, then carry it out unless `dry_run` is set.
+
+    Raises the same errors as the CLI. A refused action is not recorded.
+    """
     if scene.user.role not in action.roles:
         raise Forbidden(f"the role {scene.user.role} may not do this")
     plan, ident = action.plan(scene), new_id()
@@ -91,7 +97,7 @@ def _commit(plan: Plan, entry: audit.Entry, request: Request | None, scene: Scen
             undo.callback(kv.delete, ACTION_INPUTS + entry.id)
         try:
             made = request and submit(store, request, scene.view(), f"{user.name} (web)").operation
-        except Unreachable:  # it may have been recorded
+        except Unreachable:  # the operation may have been recorded anyway
             undo.pop_all()
             raise
         undo.pop_all()

@@ -1,4 +1,4 @@
-"""Who is logged in, and what that user may see."""
+"""Web console users and their permissions."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 class Role(enum.StrEnum):
-    """`wall` sees the wall display and nothing else."""
+    """A user's role. `wall` can see only the wall display."""
 
     ADMIN = "admin"
     MEMBER = "member"
@@ -21,16 +21,16 @@ class Role(enum.StrEnum):
 
 
 class NotFound(UsageError):
-    """Also for what belongs to another project."""
+    """The object does not exist, or belongs to another project."""
 
 
 class Forbidden(UsageError):
-    """The role does not allow it."""
+    """The user's role does not allow the action."""
 
 
 @dataclass(frozen=True)
 class User:
-    """`project` is an id, and `token` is Keystone's; a login link has neither."""
+    """A logged-in user, with a project id and a Keystone token. A login link provides neither."""
 
     name: str
     role: Role
@@ -39,15 +39,15 @@ class User:
 
     @property
     def admin(self) -> bool:
-        """Of the whole cloud."""
+        """Whether the user administers the whole cloud."""
         return self.role is Role.ADMIN
 
     def sees(self, project: str) -> bool:
-        """Whether it may see and change what a project has."""
+        """Return whether the user may view and change a project's resources."""
         return self.admin or (self.role is Role.MEMBER and project == self.project != "")
 
     def vm(self, vms: Vms, ident: str) -> Vm:
-        """Raises `NotFound`."""
+        """Return a VM by id, or raise `NotFound` if it is missing or hidden from the user."""
         if (found := vms.by_id.get(ident)) and self.sees(found.project):
             return found
         raise NotFound("there is no such VM", cure="It may have been deleted.")

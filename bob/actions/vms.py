@@ -24,7 +24,7 @@ Cores = Annotated[int, Field(ge=1, le=512)]
 
 
 def handle(scene: Scene, vm: Vm) -> str:
-    """What a command calls it: its name if that is plain and unique, else its id."""
+    """Return the VM's CLI argument: its name if that is valid and unique, otherwise its id."""
     same = sum(e.name == vm.name and scene.user.sees(e.project) for e in scene.vms().ordered)
     return vm.name if same == 1 and launch.NAME.fullmatch(vm.name) else vm.id
 
@@ -35,7 +35,7 @@ def _new_name(scene: Scene, name: str) -> str:
 
 
 def open_console(scene: Scene, api: Client, ident: str) -> tuple[str, str]:
-    """The URL of noVNC, and the equivalent command."""
+    """Open a VM's console, and return the noVNC URL and the equivalent CLI command."""
     vm = scene.user.vm(scene.vms(), ident)
     body = {"remote_console": {"protocol": "vnc", "type": "novnc"}}
     answer = api.ask(COMPUTE, "POST", f"/servers/{vm.id}/remote-consoles", body, accept=(409,))
@@ -95,7 +95,7 @@ class Launch(Action):
 
 
 class OnVm(Action):
-    """`function` is that of the worker, and by default the command's verb."""
+    """An action on one VM. `function` names the worker function and, by default, the CLI verb."""
 
     roles: ClassVar[tuple[Role, ...]] = EVERYONE
     function: ClassVar[str]
@@ -104,11 +104,11 @@ class OnVm(Action):
     vm: Key = Field(description="The VM's id.")
 
     def arguments(self) -> dict[str, Any]:
-        """For the worker."""
+        """Return the arguments of the worker function."""
         return self.model_dump()
 
     def line(self, vm: str) -> str:
-        """The equivalent command."""
+        """Return the equivalent CLI command."""
         return command("vm", self.function, vm, **self.model_dump(exclude={"vm"}))
 
     def plan(self, scene: Scene) -> Plan:

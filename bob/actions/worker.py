@@ -1,6 +1,7 @@
-"""Calls the functions behind `bob launch`, `bob vm` and `bob project set`.
+"""The process that calls the functions behind `bob launch`, `bob vm` and `bob project set`.
 
-It reads one call as JSON from stdin, prints its progress, and ends stderr with its error.
+Reads one call as JSON from stdin and prints progress to stdout. On failure, the last line of stderr
+is the error.
 """
 
 from __future__ import annotations
@@ -84,7 +85,7 @@ WITHOUT_WRITES = ("stop", "password", "quota")
 
 
 def call(session: Session, function: str, arguments: dict[str, Any]) -> None:
-    """Raises `BobError`, or an error of openstacksdk."""
+    """Dispatch a call by function name. Raises `BobError` or an openstacksdk error."""
     cloud = session.cloud
     if function == "launch":
         _launch(session, arguments)
@@ -120,7 +121,7 @@ def _login(context: NodeContext, member: Mapping[str, str] | None) -> dict[str, 
 
 
 def main() -> None:
-    """Exits with 1 after an error."""
+    """Run the call given on stdin. Exits with status 1 on error."""
     given, last = json.load(sys.stdin), ""
 
     def say(text: str) -> None:

@@ -1,4 +1,4 @@
-"""The admin's login to OpenStack."""
+"""OpenStack admin credentials."""
 
 from __future__ import annotations
 
@@ -12,9 +12,10 @@ from bob.services.tls import endpoint
 
 
 def login(consul: Consul, nomad: Nomad, *, inside: bool) -> dict[str, str]:
-    """For a `Client` on a node, or on the workstation; empty without a cloud.
+    """Return the credentials for a `Client` on a node (`inside`) or on the workstation.
 
-    Compute HA may have one for an OpenStack that Bob has not deployed. `consul` must read secrets.
+    If Bob has deployed no cloud, return compute HA's credentials for an external OpenStack, or an
+    empty dict. `consul` must be allowed to read secrets.
     """
     if consul.kv.get(f"{SERVICES}nova") is None:
         return documents.read(consul, HA_NOVA_LOGIN_KEY)

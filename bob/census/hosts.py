@@ -1,4 +1,4 @@
-"""What the compute hosts offer, and the server groups that restrict their VMs."""
+"""Compute host capacities, and the server groups that constrain VM placement."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from bob.updates.sensing import usable
 
 @dataclass(frozen=True)
 class Hosts:
-    """`capacities` has those that accept VMs. `groups` has Nova's server groups by VM."""
+    """The capacities of the hosts that accept VMs, and Nova's server groups by VM id."""
 
     capacities: Mapping[str, Load] = field(default_factory=dict)
     groups: Mapping[str, Json] = field(default_factory=dict)
 
     def free(self, vms: Vms) -> dict[str, Load]:
-        """What each has left."""
+        """Return the unallocated memory and cores of each host."""
         found = {}
         for host, (memory, cores) in self.capacities.items():
             own = vms.by_host.get(host, ())
@@ -30,12 +30,12 @@ class Hosts:
         return found
 
     def spare_memory(self, vms: Vms, lost: Collection[str]) -> int:
-        """The MiB that are left when the largest host has failed and its VMs have restarted."""
+        """Return the MiB that would be free after evacuating the largest host."""
         offered = sorted(e.memory for host, e in self.capacities.items() if host not in lost)[:-1]
         return sum(offered) - sum(each.memory for each in vms.ordered if each.host)
 
 
 def read(api: Client, nova: NovaReader) -> Hosts:
-    """It takes one request for each host."""
+    """Fetch the capacities and server groups. Costs one request per host."""
     groups = api.listed(COMPUTE, "/os-server-groups", "server_groups", all_projects=1)
     return Hosts(usable(nova.capacities()), {vm: each for each in groups for vm in each["members"]})

@@ -12,7 +12,7 @@ from bob.projects.naming import DEFAULT
 
 @dataclass(frozen=True)
 class Project:
-    """`department` is empty for Keystone's default domain."""
+    """A Keystone project. `department` is its domain, or empty for the default domain."""
 
     id: str
     name: str
@@ -22,7 +22,7 @@ class Project:
 
 @dataclass(frozen=True)
 class Quota:
-    """Of cores, memory (MiB), disk (GB) and addresses. A limit of -1 is none."""
+    """Usage and limits of cores, memory (MiB), disk (GB) and addresses. -1 means unlimited."""
 
     used: dict[str, int]
     limits: dict[str, int]
@@ -30,7 +30,7 @@ class Quota:
 
 @dataclass(frozen=True)
 class Snapshot:
-    """Of a VM; `created` is in ISO 8601."""
+    """A VM snapshot. `created` is in ISO 8601 format."""
 
     id: str
     name: str
@@ -39,7 +39,7 @@ class Snapshot:
 
 
 def read(api: Client) -> dict[str, Project]:
-    """By id, ordered by name; without OpenStack's own."""
+    """Return all projects except `service`, keyed by id and sorted by name."""
     domains = {each["id"]: each["name"] for each in api.listed(IDENTITY, "/domains", "domains")}
     members = defaultdict(set)
     for each in api.listed(IDENTITY, "/role_assignments", "role_assignments", include_names=1):
@@ -54,7 +54,7 @@ def read(api: Client) -> dict[str, Project]:
 
 
 def quota(api: Client, project: str, vms: Vms, *, volumes: bool) -> Quota:
-    """As `bob project ls` counts it: root disks, too."""
+    """Return a project's quota. Disk usage includes root disks, as in `bob project ls`."""
     path, own = f"/os-quota-sets/{project}", [vm for vm in vms.ordered if vm.project == project]
     nova = api.ask(COMPUTE, "GET", f"{path}/detail")["quota_set"]
     disk = {"in_use": 0, "limit": -1}
@@ -68,7 +68,7 @@ def quota(api: Client, project: str, vms: Vms, *, volumes: bool) -> Quota:
 
 
 def launchable(api: Client, project: str) -> dict[str, list[str]]:
-    """The names of the images and networks that a project can use."""
+    """Return the names of the images and networks that a project can use."""
     images = (
         each
         for query in ({"visibility": "public"}, {"owner": project})
@@ -84,7 +84,10 @@ def launchable(api: Client, project: str) -> dict[str, list[str]]:
 
 
 def snapshots(api: Client, project: str, vm: str) -> list[Snapshot]:
-    """Newest first. Any project could put the VM's id on an image of its own."""
+    """List a VM's snapshots, newest first.
+
+    Filters by owner, because any project could tag its own image with the VM's id.
+    """
     return [
         Snapshot(e["id"], (e["name"] or "").rpartition("@")[2], e["created_at"], e["status"])
         for e in api.listed(IMAGE, "/images", "images", owner=project, instance_uuid=vm)

@@ -1,4 +1,4 @@
-"""All VMs: listed once, then kept current by Nova's `changes-since`."""
+"""A cache of all VMs, kept current with Nova's `changes-since` filter."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from computeha.evacuation import facts, nova
 
 STATES = {"ACTIVE": "running", "BUILD": "building", "SHUTOFF": "stopped", "ERROR": "failed"}
 GONE = ("DELETED", "SOFT_DELETED")
-OVERLAP_SECONDS = 5.0  # for the clocks of the hosts, and transactions that commit late
+OVERLAP_SECONDS = 5.0  # allows for clock skew and for transactions that commit late
 RELIST_SECONDS, RELIST_SECONDS_PER_VM = 60.0, 0.2
 REPEAT_SECONDS = 20.0
 PAGE = 200
@@ -25,7 +25,10 @@ PAGE = 200
 
 @dataclass(frozen=True, slots=True)
 class Vm:
-    """`project` is an id, `memory` in MiB and `disk` in GB. `ha` is as if its disks were shared."""
+    """A summary of a Nova server.
+
+    `project` is an id, `memory` is in MiB and `disk` in GB. `ha` assumes shared disks.
+    """
 
     id: str
     name: str
@@ -42,17 +45,17 @@ class Vm:
     from_volume: bool
     backed_up: bool
     obstacle: str
-    """Why it cannot be live-migrated or evacuated to just any host, like a PCI device."""
+    """Why the VM cannot be live-migrated or evacuated to an arbitrary host, e.g. a PCI device."""
     ha: facts.Vm
 
     @property
     def load(self) -> Load:
-        """What it takes of a host."""
+        """The memory and cores that the VM occupies on its host."""
         return Load(self.memory, self.cores)
 
 
 def read(server: Json) -> Vm:
-    """From Nova's document. Pure."""
+    """Convert Nova's server document to a `Vm`, without I/O."""
     flavor, metadata = server["flavor"], server["metadata"]
     addresses = [each for network in server["addresses"].values() for each in network]
     pci = any("pci_passthrough" in each for each in flavor.get("extra_specs") or ())
@@ -77,19 +80,19 @@ def read(server: Json) -> Vm:
 
 
 class Vms:
-    """At one moment."""
+    """A point-in-time view of all VMs."""
 
     def __init__(self, vms: Iterable[Vm] = ()) -> None:
         self.by_id: Mapping[str, Vm] = {each.id: each for each in vms}
 
     @cached_property
     def ordered(self) -> list[Vm]:
-        """By name."""
+        """The VMs, sorted by name."""
         return sorted(self.by_id.values(), key=lambda each: (machines.natural(each.name), each.id))
 
     @cached_property
     def by_host(self) -> Mapping[str, list[Vm]]:
-        """Each host's, by name."""
+        """The VMs of each host, sorted by name."""
         found = defaultdict(list)
         for each in self.ordered:
             found[each.host].append(each)
@@ -98,16 +101,17 @@ class Vms:
 
 @dataclass
 class _Listing:
-    """A list of all VMs that is under way. `unseen` are known ones that it has not had yet."""
+    """A full listing in progress. `unseen` holds the known VMs that no page has included yet."""
 
     pages: Iterator[tuple[list[Json], bool]]
     unseen: set[str]
 
 
 class Tracker:
-    """Lists all again now and then: Nova does not count a new floating IP as a change.
+    """Tracks all VMs by polling Nova for changes.
 
-    Such a list takes one page for each read, so that changes keep coming in a large cloud.
+    Nova does not count a new floating IP as a change, so all VMs are also relisted periodically.
+    Relisting fetches one page per read, so that changes keep arriving in a large cloud.
     """
 
     def __init__(self) -> None:
@@ -115,12 +119,16 @@ class Tracker:
         self._since: float | None = None
         self._listed = float("-inf")
         self._listing: _Listing | None = None
-        self._repeat: tuple[float, float] | None = None  # when, and the changes since when
+        self._repeat: tuple[float, float] | None = None  # (due time, `changes-since` time)
 
     def read(self, api: Client, *, changed: bool = False) -> Vms:
-        """The same object as before if all is the same. `changed`: list all, if that is cheap."""
+        """Return the current VMs; the previous object if nothing has changed.
+
+        With `changed`, relist all VMs early if that is cheap.
+        """
         began, known = time.time(), self._vms.by_id
-        found, listing, self._listing = dict(known), self._listing, None  # an error ends it
+        # An error aborts the listing.
+        found, listing, self._listing = dict(known), self._listing, None
         pause = max(0 if changed else RELIST_SECONDS, RELIST_SECONDS_PER_VM * len(known))
         is_new = listing is None and time.monotonic() - self._listed >= pause
         if is_new:
@@ -135,7 +143,7 @@ class Tracker:
         return self._vms
 
     def _poll(self, api: Client, since: float, found: dict[str, Vm], *, repeat: bool) -> None:
-        """Apply the changes. Each is read once more later: a new VM gets its floating IP then."""
+        """Apply changes to `found`, and reread them later to catch a new VM's floating IP."""
         earliest = since
         if self._repeat and (repeat or time.monotonic() >= self._repeat[0]):
             earliest = self._repeat[1]
@@ -158,14 +166,17 @@ def _apply(servers: Iterable[Json], found: dict[str, Vm]) -> None:
 
 
 def _advance(api: Client, listing: _Listing, found: dict[str, Vm], *, to_the_end: bool) -> bool:
-    """Apply the next page, or all. After the last, drop the VMs that were on none; True then."""
+    """Apply the next page, or all pages, and return whether the listing is complete.
+
+    On completion, drop the VMs that were on no page.
+    """
     for servers, more in listing.pages:
         _apply(servers, found)
         listing.unseen -= {server["id"] for server in servers}
         if more and not to_the_end:
             return False
     if vanished := listing.unseen & found.keys():
-        # Without its database, Nova's list is silently empty, but this fails.
+        # If Nova's database is down, the listing is silently empty, but this request fails.
         answer = api.ask(COMPUTE, "GET", f"/servers/{min(vanished)}", accept=(404,))
         if answer and answer["server"]["status"] not in GONE:
             raise Temporary("Nova's list of VMs is incomplete")
@@ -175,7 +186,7 @@ def _advance(api: Client, listing: _Listing, found: dict[str, Vm], *, to_the_end
 
 
 def _pages(api: Client, query: dict[str, str | int]) -> Iterator[tuple[list[Json], bool]]:
-    """Yield each page, and whether more follow. The documents of 10,000 VMs would take 100 MB."""
+    """Yield each page, and whether more follow. Holding 10,000 VMs at once would take 100 MB."""
     query |= {"all_tenants": 1, "limit": PAGE}
     while True:
         page = api.ask(COMPUTE, "GET", "/servers/detail", query=query)

@@ -1,4 +1,5 @@
-"""One file per verb, with a function of its name; a group of verbs has `register(app)` instead.
+"""CLI commands, one module per verb.
 
-Heavy imports happen inside the functions.
+A module defines a function of the same name, or `register(app)` for a command group. Heavy imports
+happen inside the functions.
 """

@@ -1,4 +1,4 @@
-"""`bob backups import` and `prune`: the backups of a cloud that is elsewhere."""
+"""`bob backups import` and `prune`: commands for the backups of a cloud at another site."""
 
 from __future__ import annotations
 

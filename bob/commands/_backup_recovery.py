@@ -1,4 +1,4 @@
-"""`bob backups recover`: the whole cloud on new hosts."""
+"""`bob backups recover`: rebuild the whole cloud on new hosts."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ def recover(
     finally:
         if not state.done:
             state.close()
-    with console.out.capture():  # its advice to deploy a cloud would mislead
+    with console.out.capture():  # hide init's advice to deploy a cloud, which would mislead here
         state.once("init", lambda: init(file=file, accept=["inventory-change"], yes=True))
     _rebuild(context := Context.load(name), cluster, state, target, params)
     state.close()
@@ -107,7 +107,10 @@ def _show_disks(state: Recovery, skipped: Collection[str]) -> None:
 def _rebuild(
     context: Context, cluster: Cluster, state: Recovery, target: Target, params: Mapping[str, Any]
 ) -> None:
-    """The disks come before the database, because Nova then starts the VMs."""
+    """Restore the cluster state, disks, services and database.
+
+    The disks come before the database, because Nova starts the VMs once the database is back.
+    """
     from bob.backups import recovery
     from bob.backups.cloud_state import CLUSTER, DATABASE
     from bob.commands import _reinstall, db

@@ -23,7 +23,7 @@ SECONDS = {"off": 0, "hourly": 3600, "daily": 86400, "weekly": 7 * 86400, "month
 
 
 class Every(enum.StrEnum):
-    """How often. `default` ends the schedule of a VM or project."""
+    """The backup frequency. `default` removes a VM's or project's own schedule."""
 
     HOURLY = "hourly"
     DAILY = "daily"
@@ -99,7 +99,7 @@ def schedule(
         parallel,
         time_zone,
     )
-    changed(records.Status(), change, 0.0)  # refuses bad input without a cluster
+    changed(records.Status(), change, 0.0)  # validate the input before contacting the cluster
     context, name = chosen(cluster, target)
     key, label = _subject(context, records.read_all(context.consul())[name], vm, project)
 
@@ -124,7 +124,7 @@ def schedule(
 
 
 def _subject(context: Context, status: Status, vm: str, project: str) -> tuple[str, str]:
-    """The key and the name of a policy. Its VM or project may have been deleted."""
+    """Return the key and name of a VM's or project's policy, even if its subject is deleted."""
     from bob.cloud.machines import find
     from bob.projects import naming
 

@@ -1,4 +1,4 @@
-"""`bob backups target`, and how a command gets a target's secrets."""
+"""`bob backups target`, and helpers that read a target's credentials and recovery key."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ app = typer.Typer(no_args_is_help=True, help="Where backups go.")
 
 
 def chosen(cluster: str | None, target: str) -> tuple[Context, str]:
-    """The cluster and the target's name."""
+    """Return the cluster's context and the name of the selected backup target."""
     from bob.backups import records
 
     context = load_context(cluster)
@@ -64,7 +64,7 @@ def chosen(cluster: str | None, target: str) -> tuple[Context, str]:
 
 
 def text_of(file: Path) -> str:
-    """Of a small file. Raises `UsageError`."""
+    """Read a small text file, such as a key or certificate. Raises `UsageError`."""
     try:
         with file.open(encoding="utf-8-sig") as source:
             text = source.read(MOST_BYTES)
@@ -77,7 +77,7 @@ def text_of(file: Path) -> str:
 
 
 def login(url: str, sftp_key: Path | None, ca: Path | None) -> Target:
-    """A target without its recovery key. Raises `UsageError`."""
+    """Build a target with its credentials but no recovery key. Raises `UsageError`."""
     from bob.backups.target import Target, checked_url
     from bob.machine.programs import attempt
 
@@ -112,7 +112,10 @@ def keyed(target: Target, file: Path | None) -> Target:
 
 
 def recovery_key(file: Path | None, url: str) -> str:
-    """The one in `file`, or a new one that the operator has stored. Raises `UsageError`."""
+    """Read the recovery key from `file`, or generate one and have the operator store it.
+
+    Raises `UsageError`.
+    """
     from bob.backups.target import new_key
     from bob.provision.host_report import CLAIM_FILE
 

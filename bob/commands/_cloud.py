@@ -1,4 +1,4 @@
-"""How the commands for VMs log in: as the cluster's operator, or by a member's clouds.yaml."""
+"""OpenStack sessions for the VM commands, as the operator or from a member's clouds.yaml."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ CloudOption = Annotated[
 
 
 def login(context: Context) -> dict[str, str]:
-    """Of OpenStack's user admin. Raises `UsageError` when there is no cloud."""
+    """Return the OpenStack admin's credentials. Raises `UsageError` if there is no cloud."""
     try:
         return openstack_environment(context)
     except UsageError as error:
@@ -46,18 +46,21 @@ def login(context: Context) -> dict[str, str]:
 
 
 def warn(text: str) -> None:
-    """On stderr."""
+    """Print a warning on stderr."""
     console.err.print(f"[yellow]warning:[/] {escape(printable(text))}")
 
 
 def tell(text: str) -> None:
-    """One line on stdout. Other projects choose some of its words."""
+    """Print a line on stdout, sanitized because it may contain names set by other projects."""
     console.out.print(printable(text), markup=False, emoji=False)
 
 
 @contextmanager
 def spinner() -> Iterator[Say]:
-    """It appears with its first text, so that a question can come before."""
+    """Yield a function that sets a spinner's text.
+
+    The spinner starts on the first call, so the caller can prompt before that.
+    """
     status = console.err.status("")
 
     def say(text: str) -> None:
@@ -74,7 +77,10 @@ def spinner() -> Iterator[Say]:
 def connect(
     cluster: str | Context | None, *, writes: bool = False, say: Say | None = None
 ) -> Iterator[Session]:
-    """With a context, always as the operator. `writes`: refuse while Ceph is full."""
+    """Open an OpenStack session. Given a `Context`, always log in as the operator.
+
+    With `writes`, an operator's session is refused while Ceph is full.
+    """
     from bob.cloud import tokens
     from bob.cloud.connection import connected
     from bob.projects import clouds_file
@@ -112,7 +118,7 @@ def read_vms(cluster: str | None, read: Callable[[Reader], T]) -> T:
 
 @contextmanager
 def vm_of(cluster: str | None, name: str, *, writes: bool = True) -> Iterator[tuple[Session, Any]]:
-    """A VM, and a session; one that `writes` is in the VM's own project."""
+    """Yield a session and the named VM. With `writes`, the session is in the VM's project."""
     from bob.cloud.machines import find
 
     with connect(cluster, writes=writes) as session:

@@ -1,6 +1,6 @@
-"""How every command chooses the cluster it talks to, reads inventories, and knows services.
+"""Shared helpers that select the cluster, load inventories and build the service catalogue.
 
-Services are Bob's own, those of the operator's folder, and those that the cluster keeps.
+Services are built in, come from the operator's directory, or are stored in the cluster.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ DEFAULT_FILE = Path("cluster.yaml")
 
 
 def load_context(cluster: str | None) -> Context:
-    """The cluster as this machine knows it, brought up to date first. Raises `UsageError`."""
+    """Load and refresh the workstation's context for a cluster. Raises `UsageError`."""
     from bob.state.operator_context import Context
     from bob.state.operator_refresh import refresh
 
@@ -47,9 +47,9 @@ def load_context(cluster: str | None) -> Context:
 
 
 def catalogue_of(consul: Consul | None, folder: Path | None = None) -> Catalogue:
-    """Bob's own services with those in `folder`, else with those that the cluster keeps.
+    """Return the built-in services plus those in `folder` or, without one, in the cluster.
 
-    Without a cluster (`consul` is None) it is what this machine knows.
+    If `consul` is None, only local definitions are used.
     """
     from bob.state.cluster_records import stored_catalogue
 
@@ -57,7 +57,7 @@ def catalogue_of(consul: Consul | None, folder: Path | None = None) -> Catalogue
 
 
 def openstack_environment(context: Context) -> dict[str, str]:
-    """How this machine logs in to the OpenStack of the cluster. Raises `UsageError` without one."""
+    """Return the `OS_*` variables for the cluster's OpenStack. Raises `UsageError` without one."""
     from bob.services.openstack import environment
 
     consul = context.consul()
@@ -65,7 +65,7 @@ def openstack_environment(context: Context) -> dict[str, str]:
 
 
 def catalogue_with(stored: Mapping[str, str], folder: Path | None) -> Catalogue:
-    """Bob's own services with those in `folder`, else with the texts that a cluster keeps."""
+    """Return the built-in services plus those in `folder` or, without one, in `stored`."""
     from bob.services.catalogue import own_catalogue
     from bob.services.catalogue.catalogue import with_folder
 
@@ -74,7 +74,7 @@ def catalogue_with(stored: Mapping[str, str], folder: Path | None) -> Catalogue:
 
 
 def find_service(cluster: str | None, name: str) -> tuple[Context, Catalogue, Service]:
-    """A service that the cluster knows, and where it was found. Raises `UsageError`."""
+    """Look up a service, and return it with its context and catalogue. Raises `UsageError`."""
     context = load_context(cluster)
     catalogue = catalogue_of(context.consul())
     return context, catalogue, catalogue.service(name)
@@ -83,9 +83,9 @@ def find_service(cluster: str | None, name: str) -> tuple[Context, Catalogue, Se
 def brought_along(
     consul: Consul, services: Iterable[Service], folder: Path | None
 ) -> Mapping[str, object]:
-    """The texts of those services in the operator's folder that the cluster keeps otherwise.
+    """Return the files of the services in `folder` that differ from the cluster's copies.
 
-    Raises `UsageError` when they are too large.
+    Raises `UsageError` if they are too large.
     """
     from bob.services.catalogue.catalogue import texts
     from bob.services.operations.deploy import refuse_large
@@ -105,7 +105,7 @@ def brought_along(
 
 
 def load_cluster(path: Path) -> Cluster:
-    """The cluster of an inventory file. Raises `UsageError` that lists every violation."""
+    """Load an inventory file. Raises a `UsageError` that lists every violation."""
     from inventory.loading import load
     from inventory.names import InventoryError
 
@@ -118,7 +118,7 @@ def load_cluster(path: Path) -> Cluster:
 
 
 def refusal(path: Path, error: InventoryError) -> UsageError:
-    """The error of a command that was given a bad inventory."""
+    """Build the usage error for an invalid inventory."""
     lines = "\n".join(f"  {violation}" for violation in error.violations)
     return UsageError(
         f"the inventory {path} cannot be used:\n{lines}",
@@ -128,7 +128,7 @@ def refusal(path: Path, error: InventoryError) -> UsageError:
 
 
 def print_warnings(warnings: Iterable[Violation]) -> None:
-    """One line each, on stderr. What holds for many nodes is told of the first one."""
+    """Print inventory warnings on stderr, collapsing identical messages into one line."""
     from rich.markup import escape
 
     told = tuple(warnings)

@@ -1,4 +1,4 @@
-"""How the database is told: as JSON, and drawn for people."""
+"""JSON views and text output of `bob db`."""
 
 from __future__ import annotations
 
@@ -20,7 +20,10 @@ SILENT = "silent"
 
 
 def status_view(cluster: str, database: Database, known: Backups, now: float) -> dict[str, Any]:
-    """The view of `bob db status`. `losses`: what happens if a node fails now, "" for nothing."""
+    """Build the view of `bob db status`.
+
+    `losses` gives the consequence of each node failing now, or "" if there is none.
+    """
     last = known.find("last")
     complaints = [*database.complaints()]
     if known.late(now):
@@ -40,7 +43,7 @@ def status_view(cluster: str, database: Database, known: Backups, now: float) ->
 
 
 def draw_status(view: dict[str, Any]) -> None:
-    """Verdict, sentence, nodes, and what is wrong."""
+    """Print the database's health, summary, node table and problems."""
     verdict = "[bold green]healthy[/]" if view["healthy"] else "[bold red]degraded[/]"
     console.out.print(f"[bold]Database of {escape(view['cluster'])}[/]: {verdict}")
     console.out.print(escape(view["sentence"]))
@@ -59,7 +62,7 @@ def draw_status(view: dict[str, Any]) -> None:
 
 
 def explanation(cluster: str, database: Database) -> dict[str, Any]:
-    """The view of `bob db explain`: the records as they are, and what each node makes of them."""
+    """Build the view of `bob db explain`: the raw records and each node's decision."""
     now = database.now
     return {
         "schema": EXPLAIN_SCHEMA,
@@ -80,7 +83,7 @@ def explanation(cluster: str, database: Database) -> dict[str, Any]:
 
 
 def draw_explanation(view: dict[str, Any]) -> None:
-    """History, a table of all facts, then a decision for each node."""
+    """Print the history, a table of node facts, and each node's decision."""
     if view["single"]:
         console.out.print(_single(view["single"]))
         return
@@ -118,7 +121,7 @@ def draw_explanation(view: dict[str, Any]) -> None:
 
 
 def backups_view(cluster: str, known: Backups) -> dict[str, Any]:
-    """The view of `bob db backups`, the newest first."""
+    """Build the view of `bob db backups`, newest first."""
     return {
         "schema": BACKUPS_SCHEMA,
         "cluster": cluster,
@@ -130,7 +133,7 @@ def backups_view(cluster: str, known: Backups) -> dict[str, Any]:
 
 
 def draw_backups(view: dict[str, Any]) -> None:
-    """A line for each, and how often there is one."""
+    """Print the backups and their schedule."""
     if view["backups"]:
         table = console.table(
             "BACKUP", "CREATED", "NODE", "SOURCE", "SIZE", "TABLES", overflow="fold"
@@ -156,7 +159,7 @@ def draw_backups(view: dict[str, Any]) -> None:
 
 
 def _sentence(database: Database) -> str:
-    """Who takes writes, and what may fail now."""
+    """Summarize which node is the writer and which failures are tolerated."""
     if database.plain:
         return _single(database.plain)
     if not database.writer:
@@ -177,7 +180,7 @@ def _single(nodes: tuple[str, ...] | list[str]) -> str:
 
 
 def _node(name: str, database: Database) -> dict[str, Any]:
-    """One node. `holds` says in words how much of the data it has."""
+    """Build the view of one node. `holds` describes how current its data is."""
     node = database.now.nodes.get(name)
     decision = database.decisions.get(name)
     behind = database.behind(name)
@@ -198,7 +201,7 @@ def _holds(node: NodeFacts, behind: int | None) -> str:
         return node.data.value
     if behind == 0:
         return "all"
-    if node.server is Server.PRIMARY:  # it was asked a moment before the others
+    if node.server is Server.PRIMARY:  # only appears behind because it was sampled earlier
         return "in sync"
     return f"{behind} transactions behind"
 

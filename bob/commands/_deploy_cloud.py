@@ -1,4 +1,4 @@
-"""The part of `bob deploy` for the cloud: request its operation, watch it, boot a test VM."""
+"""The cloud part of `bob deploy`: submit the operation, watch it and boot a test VM."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from bob.state.operator_context import Context
 
 KIND = "deploy-cloud"
-REGISTRY_SECONDS = 3600.0  # its package may have to wait for another user of apt
+REGISTRY_SECONDS = 3600.0  # installing the registry's package may wait for the apt lock
 
 
 def left_out(without: Sequence[str], *, reduced: bool) -> set[str]:
@@ -36,9 +36,9 @@ def left_out(without: Sequence[str], *, reduced: bool) -> set[str]:
 
 
 def wants_ceph(consul: Consul) -> bool:
-    """Whether Ceph comes with the cloud: VMs from before it would stay on their host's disk.
+    """Return whether to deploy Ceph with the cloud: VMs that predate Ceph stay on local disks.
 
-    Raises `UsageError` when the inventory has no addresses for VMs.
+    Raises `UsageError` if the inventory has no addresses for VMs.
     """
     from bob.cloud.defaults import site_of
     from bob.cloud.plan import can_have_ceph, has_ceph
@@ -59,7 +59,10 @@ def wants_ceph(consul: Consul) -> bool:
 
 
 def check_disk_space(consul: Consul, fleet: Fleet, found: Found, accepted: Sequence[str]) -> None:
-    """Raise `GuardRefused` if a host has too little. A cloud that is begun has taken its part."""
+    """Raise `GuardRefused` if a host has too little disk space for a cloud.
+
+    Skipped once a deployment has started, because it already occupies some of that space.
+    """
     from bob.cloud import disk_space
     from bob.keys import ACTIVE, SERVICES
     from bob.operations.kind import refuse_guarded
@@ -69,7 +72,7 @@ def check_disk_space(consul: Consul, fleet: Fleet, found: Found, accepted: Seque
 
 
 def ceph_lines(wipe: Mapping[str, Sequence[str]]) -> list[str]:
-    """Ceph's lines in the plan."""
+    """Return the plan's lines about Ceph, including the disks to erase."""
     erased = [f"{host}: ERASE {disk}" for host, disks in wipe.items() for disk in disks]
     return ["ceph: use the empty disks listed in the inventory", *erased]
 
@@ -77,7 +80,7 @@ def ceph_lines(wipe: Mapping[str, Sequence[str]]) -> list[str]:
 def plan_of(
     context: Context, asked: tuple[str, ...], intent: Intent, found: Found, **known: Any
 ) -> CloudPlan:
-    """The plan for what was found on the hosts and in the registry; `known` are further fields."""
+    """Build the cloud plan from the state of the hosts and registry. `known` sets more fields."""
     from bob.cloud.plan import COMPUTE, CloudPlan, lacks_ha_login
     from bob.services.catalogue import own_catalogue
     from bob.state.cluster_records import ClusterRecords, stored_catalogue
@@ -100,9 +103,10 @@ def plan_of(
 
 
 def run(context: Context, plan: CloudPlan, found: Found) -> str | None:
-    """Have the robot deploy the cloud, or continue doing so; the operation, if there was work.
+    """Start or resume the cloud deployment, and wait for it.
 
-    Raises what it ended with, or `Unfinished` after Ctrl-C: the robot finishes it alone.
+    Returns the operation's id, or None if there was nothing to do. Raises the operation's error, or
+    `Unfinished` after Ctrl-C, in which case the robot continues.
     """
     from bob.cloud.first_use import preparing
     from bob.cloud.upload import uploading
@@ -134,7 +138,7 @@ def run(context: Context, plan: CloudPlan, found: Found) -> str | None:
 
 
 def _unfinished(context: Context) -> CloudPlan | None:
-    """The plan of the deployment that is under way, or has failed."""
+    """Return the plan of the running or failed deployment, if any."""
     from bob.cloud.plan import CloudPlan
     from bob.operations.record import ConsulStore
 
@@ -147,7 +151,7 @@ def _send(context: Context, found: Found, say: Callable[[str], None]) -> None:
     from bob.waiting import wait_for
 
     def sent() -> bool:
-        with suppress(Temporary):  # an overloaded cluster: what has arrived is not sent again
+        with suppress(Temporary):  # retry if the cluster is overloaded; the upload resumes
             if answering_registry(context):
                 send_found(context, found, say)
                 return True
@@ -157,7 +161,10 @@ def _send(context: Context, found: Found, say: Callable[[str], None]) -> None:
 
 
 def _explained(context: Context, operation: str, error: BobError) -> BobError:
-    """An older robot does not know the operation, which would hold its scopes for nothing."""
+    """Return `error`, or an upgrade hint if the robot is too old to know the operation.
+
+    In that case, also abort the operation to release its scopes.
+    """
     from bob.operations.orders import Order, give
     from bob.operations.record import ConsulStore
 
@@ -171,7 +178,7 @@ def _explained(context: Context, operation: str, error: BobError) -> BobError:
 
 
 def boot_test_vm(context: Context, say: Callable[[str], None]) -> None:
-    """A cloud is ready when a login to a VM has worked."""
+    """Verify the cloud by booting a VM, logging in to it and deleting it."""
     from bob.cloud.first_use import try_one
     from bob.commands._cloud import login
 
@@ -180,7 +187,7 @@ def boot_test_vm(context: Context, say: Callable[[str], None]) -> None:
 
 
 def prepare_for_vms(context: Context, say: Callable[[str], None]) -> None:
-    """Do all that `boot_test_vm` does before it boots the VM."""
+    """Run the setup of `boot_test_vm` without booting a VM."""
     from bob.cloud.first_use import prepare
     from bob.commands._cloud import connect
 

@@ -1,4 +1,4 @@
-"""The talk of `bob init HOST…`: what the hosts have, one question, and the file for it."""
+"""The interactive part of `bob init HOST…`: inspect the hosts, prompt, write the inventory."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ NONE, NO_KVM = "none", "no-kvm"
 
 @dataclass(frozen=True)
 class InitOptions:
-    """What an operator may say besides the hosts."""
+    """The options of `bob init`, other than the hosts."""
 
     name: str | None = None
     key: Path | None = None
@@ -44,10 +44,10 @@ class InitOptions:
 def cluster_of(
     hosts: Sequence[str], file: Path, options: InitOptions, *, yes: bool
 ) -> tuple[Cluster, Look | None]:
-    """The cluster of these hosts: as the file says if it is about them, else as they are found.
+    """Load the hosts' inventory from `file` if it exists; otherwise discover and write it.
 
-    Then the file is written, and what was found out about the hosts comes along. Raises
-    `UsageError` or `PreflightRefused`, and has changed nothing.
+    After a discovery, the preflight results are returned as well. Raises `UsageError` or
+    `PreflightRefused` before changing anything.
     """
     from bob.discovery import targets
 
@@ -70,7 +70,7 @@ def cluster_of(
 
 
 def _known(file: Path, found: Sequence[Target], options: InitOptions) -> Cluster:
-    """The cluster of a file that is there. Raises `UsageError` when it has other hosts."""
+    """Load an existing inventory. Raises `UsageError` if its hosts or settings do not match."""
     from inventory import NetworkName
 
     cluster, name = load_cluster(file), options.name
@@ -180,7 +180,7 @@ def _refuse_without_kvm(proposal: Proposal, accepted: Sequence[str]) -> None:
 
 
 def _in_zones(proposal: Proposal, words: Sequence[str], *, yes: bool) -> Proposal:
-    """Assign the zones of `--zone`; for many hosts, ask for them."""
+    """Assign zones from `--zone`, or prompt for them if there are many hosts."""
     from bob.discovery.zones import ASKED_FROM, EXAMPLE, assign
 
     if words or len(proposal.places) < ASKED_FROM:
@@ -197,7 +197,7 @@ def _in_zones(proposal: Proposal, words: Sequence[str], *, yes: bool) -> Proposa
 
 
 def _refuse_own(claims: Mapping[str, str]) -> None:
-    """Hosts of a cluster that this machine made need its file, not a new one."""
+    """Reject hosts of a cluster created from this workstation: they need its inventory."""
     from bob.state.operator_context import CLUSTER_ID_FILE, INVENTORY_FILE
 
     for claim in sorted(set(filter(None, claims.values()))):
@@ -222,7 +222,7 @@ def _refuse_own(claims: Mapping[str, str]) -> None:
 
 
 def _new_name(wish: str | None) -> str:
-    """The wanted name, else c1 or the next one that this machine does not know."""
+    """Validate the requested cluster name, or pick the first locally unused of c1, c2, …."""
     from pydantic import TypeAdapter, ValidationError
 
     from bob.state.operator_context import CONTEXT_FILE
@@ -278,7 +278,7 @@ def _row(place: Place) -> tuple[str, ...]:
 
 
 def _ask(fleet: Fleet, proposal: Proposal, free: AddressRange | None) -> AddressRange | None:
-    """The range that the operator chooses; asked again until it can be one."""
+    """Prompt for an address range until it is valid and unused, or the answer is `none`."""
     from bob.discovery.addresses import MOST, answering
     from inventory.rules import range_faults
     from inventory.values import AddressRange

@@ -1,7 +1,7 @@
-"""From what is seen of a host to what is done about it, and what comes next.
+"""`bob ha explain`: a host's observations, the verdict, the action taken and the next steps.
 
-What stands in the KV tells no time, and a dead host's last words stay: so `listen` finds out who
-speaks right now. `chain` judges all of it, and is pure; `draw_chain` prints it.
+Heartbeats in the KV store have no timestamps and outlive a dead host, so `listen` polls to see
+which are still being updated. `chain` builds the view without I/O, and `draw_chain` prints it.
 """
 
 from __future__ import annotations
@@ -41,18 +41,19 @@ if TYPE_CHECKING:
 
 SCHEMA = "bob/ha-host/1"
 SHOWN_EVENTS = 6
-LISTEN_SECONDS = 3.5  # a host speaks every second, an observer every two
+LISTEN_SECONDS = 3.5  # hosts send a heartbeat every second, observers every two
 LOOK_SECONDS = 0.3
-BLIND = {Own.CUT: "has no link", Own.SILENT: "sees no peers"}  # why an observer does not count
-NOT_HEARD = "[dim]no heartbeat[/]"  # "silent" is what a host says of a network without an answer
+BLIND = {Own.CUT: "has no link", Own.SILENT: "sees no peers"}  # why an observer is ignored
+NOT_HEARD = "[dim]no heartbeat[/]"  # not "silent": hosts use that for an unresponsive network
 
 
 @dataclass(frozen=True)
 class Voices:
-    """What a host and the observers say.
+    """The latest reports from a host and from the observers.
 
-    `orders` are those that stand for the host, by network; `mute` networks do not answer us, and
-    why. `spoke` are observers who said something while we listened, `renews` tells it of the host.
+    `orders` has the host's current order on each network, and `mute` the error of each unreachable
+    network. `spoke` names the observers that reported during `listen`, and `renews` says whether
+    the host renewed its lease in that time.
     """
 
     lease: Lease | None = None
@@ -66,10 +67,12 @@ class Voices:
 def listen(
     networks: Mapping[str, Consul], host: str, seconds: float, clock: Clock = SYSTEM_CLOCK
 ) -> Voices:
-    """Listen until all have spoken, so many seconds at most. Raises `BobError` when mgmt does not
-    answer."""
+    """Poll until the host and all observers have reported, for at most `seconds`.
+
+    Raises `BobError` if Consul on mgmt does not respond.
+    """
     first = _read(networks, host)
-    deadline = Deadline(seconds, clock)  # from now on: a dead network has cost its own time
+    deadline = Deadline(seconds, clock)  # excludes the time lost on dead networks above
     answering = {name: consul for name, consul in networks.items() if name not in first.mute}
     while True:
         last = deadline.passed()
@@ -87,7 +90,7 @@ def listen(
 
 
 def _read(networks: Mapping[str, Consul], host: str) -> Voices:
-    """The newest lease of all networks: a host renews it wherever it gets an answer."""
+    """Read all networks once. The newest lease wins: a host renews on any network it reaches."""
     leases, orders, mute = list[Lease](), dict[str, Order](), dict[str, str]()
     for name, consul in networks.items():
         try:
@@ -110,7 +113,7 @@ def _place(lease: Lease | None) -> tuple[str, int]:
 
 
 def chain(host: str, state: HaState, voices: Voices) -> dict[str, Any]:
-    """The view of `bob ha explain`: observation, verdict, action, and what is still to come."""
+    """Build the view of `bob ha explain`: observations, verdict, action and next steps."""
     found = host_view(host, state)
     record, lease, settings = state.record(host), voices.lease, state.settings
     return {
@@ -165,7 +168,7 @@ def chain(host: str, state: HaState, voices: Voices) -> dict[str, Any]:
 
 
 def event(record: Record) -> dict[str, Any]:
-    """A record as it was when its stage changed; it was evacuated because there was a proof."""
+    """Build the view of a stage change. An evacuation's reason is the proof of fencing."""
     return {
         "at": record.at,
         "host": record.node,
@@ -176,7 +179,7 @@ def event(record: Record) -> dict[str, Any]:
 
 
 def _order(record: Record, voices: Voices) -> dict[str, Any] | None:
-    """The last order, where it stands, and whether the host has obeyed it."""
+    """Describe the last order, the networks it is published on, and whether the host obeyed."""
     if not record.number:
         return None
     lease = voices.lease
@@ -192,7 +195,7 @@ def _order(record: Record, voices: Voices) -> dict[str, Any] | None:
 
 
 def _vms(host: str, state: HaState) -> dict[str, Any]:
-    """What became of the VMs for the last order."""
+    """Describe the evacuation progress for the last order."""
     said, progress, record = state.said.get(host, {}), state.progress.get(host), state.record(host)
     old = record.stage is Stage.IN_SERVICE and progress and not progress.tries
     if progress is None or old or not progress.is_for(record):
@@ -206,13 +209,16 @@ def _vms(host: str, state: HaState) -> dict[str, Any]:
 
 
 def _confirm(host: str, state: HaState) -> float:
-    """How many seconds a loss has to last; a certain one only until others could tell of theirs."""
+    """Return how many seconds a failure must persist before the leader acts.
+
+    A definite failure waits only long enough for other hosts to report theirs.
+    """
     certain = state.said.get(host, {}).get("certain")
     return Patience().gather if certain else state.settings.confirm
 
 
 def _waits_for(found: dict[str, Any], record: Record, state: HaState) -> str:
-    """What has to happen before anything goes on, "" when nothing has to."""
+    """Describe what the host's handling is waiting for, or return "" if nothing."""
     if not state.leader:
         return "a leader"
     if record.held:
@@ -227,7 +233,7 @@ def _waits_for(found: dict[str, Any], record: Record, state: HaState) -> str:
 
 
 def _proofs(found: dict[str, Any], lease: Lease | None, state: HaState) -> Iterator[str]:
-    """What could show that its VMs are dead; one of them is enough."""
+    """Yield the possible proofs that the host's VMs are dead. Any one is enough."""
     yield f"{found['host']} confirms that it has killed them, or reboots"
     if found["bmc"] == OWN:
         yield f"its BMC reports power off: it is powered off after {Patience().kill:g} s"
@@ -240,7 +246,7 @@ def _proofs(found: dict[str, Any], lease: Lease | None, state: HaState) -> Itera
 
 
 def _you_can(found: dict[str, Any], record: Record, state: HaState) -> Iterator[str]:
-    """What a person can do about it."""
+    """Yield suggestions for the operator."""
     host = record.node
     if not state.leader:
         yield "check the servers: bob status"
@@ -265,12 +271,12 @@ def _you_can(found: dict[str, Any], record: Record, state: HaState) -> Iterator[
 
 
 def _waits_for_a_person(record: Record, state: HaState) -> bool:
-    """Else it is opened as soon as it is well."""
+    """Return whether the host needs a manual unfence even after it is healthy again."""
     return record.manual or len(record.fences) >= state.settings.fences
 
 
 def draw_chain(view: dict[str, Any]) -> None:
-    """Everything from the first sight to what a person can do."""
+    """Print the view of `bob ha explain`."""
     since = f" since {moment(view['since'])} ({ago(view['since'])})" if view["since"] else ""
     console.out.print(f"[bold]{escape(view['host'])}[/]: {view['stage']}{since}")
     _head("seen")
@@ -299,7 +305,7 @@ def draw_chain(view: dict[str, Any]) -> None:
 
 
 def draw_events(events: list[dict[str, Any]]) -> None:
-    """A line for each change of a stage."""
+    """Print one line per stage change."""
     if not events:
         console.out.print("No action has been taken yet.")
     for each in events:
@@ -307,12 +313,12 @@ def draw_events(events: list[dict[str, Any]]) -> None:
 
 
 def moment(at: float) -> str:
-    """A Unix time for people, in UTC."""
+    """Format a Unix timestamp in UTC."""
     return f"{datetime.datetime.fromtimestamp(at, datetime.UTC):%Y-%m-%d %H:%M:%S}"
 
 
 def ago(at: float) -> str:
-    """How long ago it was, in the unit that tells most."""
+    """Format the time elapsed since `at` in a suitable unit."""
     seconds = max(0.0, time.time() - at)
     for unit, size in (("d", 86400), ("h", 3600), ("min", 60)):
         if seconds >= 2 * size:
@@ -334,7 +340,7 @@ def _lines(lines: list[str]) -> None:
 
 
 def _seen(view: dict[str, Any]) -> Table:
-    """A row for each network, a column for each observer; the host itself is the last one."""
+    """Build a table with a row per network, and a column per observer and for the host itself."""
     networks = view["seen"]
     observers = list(next(iter(networks.values()))["observers"])
     titles = ("NETWORK", *observers, f"{view['host']} ITSELF", "VERDICT")
@@ -351,7 +357,7 @@ def _seen(view: dict[str, Any]) -> Table:
 
 
 def _sight(sight: dict[str, Any]) -> str:
-    """What one observer sees; it has no say where it is not well itself."""
+    """Format one observer's sighting, which counts only if its own link is healthy."""
     if not sight["speaks"]:
         return NOT_HEARD
     if sight["is"] != Own.WELL:

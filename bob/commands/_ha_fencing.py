@@ -1,6 +1,6 @@
-"""To fence a host, or to open it again, because a person wants it.
+"""Checks and progress output for manually fencing or unfencing a host.
 
-Refuses what makes no sense, and looks on while the leader does it; Ctrl-C leaves it to the leader.
+The compute HA leader does the work, and continues after Ctrl-C.
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ from computeha.model import Record, Stage
 if TYPE_CHECKING:
     from bob.clients.consul import Consul
 
-LONGEST = 24 * 3600.0  # beyond any evacuation
-LOOK_SECONDS = 1.0  # so soon is seen what Nova does, or that the leader has gone
+LONGEST = 24 * 3600.0  # longer than any evacuation
+LOOK_SECONDS = 1.0  # poll interval for evacuation progress and loss of the leader
 RETRY_SECONDS = 0.5
 NOBODY = "there is no leader; it continues once one is elected"
 STAY_DOWN = "vms-stay-down"
-NOVA = "Nova"  # what the leader misses and names so keeps VMs from starting elsewhere
+NOVA = "Nova"  # a problem reported by the leader blocks evacuation if it contains this word
 BUSY = {
     Stage.FENCING: "there is no proof yet that its VMs are dead",
     Stage.EVACUATING: "its VMs are being evacuated",
@@ -39,15 +39,15 @@ BUSY = {
 
 
 def fence_done(host: str, state: HaState) -> str:
-    """Why there is nothing to fence, "" when there is."""
+    """Return why fencing is unnecessary, or "" if it is needed."""
     record = state.record(host)
     return f"{host} is already fenced" if record.stage is Stage.FENCED and record.manual else ""
 
 
 def fence_guards(host: str, state: HaState) -> Iterator[SafetyCheck]:
-    """What speaks against it.
+    """Yield the safety checks that fencing the host would fail.
 
-    Raises `PreflightRefused` when it would never be done.
+    Raises `PreflightRefused` in observe mode, where the request would never be carried out.
     """
     if state.settings.mode == "observe":
         raise PreflightRefused(
@@ -61,8 +61,11 @@ def fence_guards(host: str, state: HaState) -> Iterator[SafetyCheck]:
 
 
 def unfence_done(host: str, state: HaState) -> str:
-    """Why there is nothing to open, "" when there is. Raises `GuardRefused`: in the middle of an
-    evacuation nobody may start the VMs of the host a second time."""
+    """Return why unfencing is unnecessary, or "" if it is needed.
+
+    Raises `GuardRefused` during fencing or evacuation, when the host's VMs could end up running
+    twice.
+    """
     stage = state.record(host).stage
     if stage in BUSY:
         raise GuardRefused(
@@ -73,9 +76,9 @@ def unfence_done(host: str, state: HaState) -> str:
 
 
 def outcome(fence: bool, record: Record, was_manual: bool) -> str | None:
-    """How it ended: "" well, else why it did not; None while it goes on.
+    """Return "" if the request succeeded, the reason if it failed, or None while in progress.
 
-    `was_manual`: the leader had taken the request up before.
+    `was_manual` means that the leader had already picked up the request.
     """
     if fence:
         if record.manual:
@@ -87,8 +90,9 @@ def outcome(fence: bool, record: Record, was_manual: bool) -> str | None:
 
 
 def _nowhere(host: str, state: HaState) -> str:
-    """Why the VMs of a host would have no place to go, "" when they have."""
-    missing = (one for one in state.missing if one != state.paused)  # that may name Nova, too
+    """Return why the host's VMs could not be evacuated, or "" if they could."""
+    # Skip the pause notice, whose free-text reason may also mention Nova.
+    missing = (one for one in state.missing if one != state.paused)
     if trouble := next((one for one in missing if NOVA in one), ""):
         return trouble
     others = set(state.hosts) - {host} - state.away
@@ -100,10 +104,10 @@ def _nowhere(host: str, state: HaState) -> str:
 
 
 def follow(consul: Consul, host: str, *, fence: bool, timeout: float | None = None) -> Record:
-    """Tell what happens until it is done; the host's record then.
+    """Print progress until the request is complete, then return the host's record.
 
-    Raises `Permanent` when it came to nothing, `Unfinished` when the person leaves, and
-    `DeadlinePassed` after `timeout` seconds; the leader goes on then.
+    Raises `Permanent` if the request fails, `Unfinished` on Ctrl-C, and `DeadlinePassed` after
+    `timeout` seconds. In the last two cases the leader continues.
     """
     deadline = Deadline(LONGEST if timeout is None else timeout)
     index, told, taken_up = 0, "", False
@@ -134,7 +138,7 @@ def follow(consul: Consul, host: str, *, fence: bool, timeout: float | None = No
 
 
 def unfinished(host: str) -> Unfinished:
-    """The end of a command whose request is recorded, and not done yet."""
+    """Build the error for a request that is recorded but not yet complete."""
     return Unfinished(
         f"the request for {host} is recorded but not finished; the leader continues",
         cure=f"Check again with: bob ha explain {host}",
@@ -142,7 +146,7 @@ def unfinished(host: str) -> Unfinished:
 
 
 def _look(consul: Consul, host: str, index: int, deadline: Deadline) -> tuple[Record, str, int]:
-    """The record when it has changed, or after a moment; and what happens, for people."""
+    """Long-poll the host's record, and return it with a status line and the Consul index."""
     wait = max(0.01, min(LOOK_SECONDS, deadline.left()))
     read = consul.kv.read(HA_HOSTS + host, index=index, wait=wait)
     record = records([read.value] if read.value else []).get(host, Record(host))

@@ -1,7 +1,7 @@
-"""The login with which the server that leads compute HA speaks to Nova: a secret in Consul's KV.
+"""`bob ha nova`: manage the Nova credentials of the compute HA leader.
 
-Only servers may read it there. It is written with the management token of this machine, like all
-that people put below `bob/secret/`.
+They are stored in Consul's KV store, readable only by servers. Like everything that operators put
+under `bob/secret/`, they are written with the workstation's management token.
 """
 
 from __future__ import annotations
@@ -93,7 +93,7 @@ def nova(
         )
         try:
             _try(context, login)
-        except Unreachable as error:  # servers may reach what this machine does not
+        except Unreachable as error:  # servers may reach what the workstation cannot
             console.err.print(f"[yellow]warning:[/] not tested: {escape(error.message)}")
         secrets.put(HA_NOVA_LOGIN_KEY, json.dumps(login, indent=2))
         soon = f"the leader picks them up within {SECRET_SECONDS:.0f} s"
@@ -101,7 +101,7 @@ def nova(
 
 
 def _environment(context: Context) -> dict[str, str]:
-    """How this machine logs in to that OpenStack. Raises `UsageError` when there is none."""
+    """Return the `OS_*` variables for Bob's OpenStack. Raises `UsageError` without one."""
     try:
         return openstack_environment(context)
     except UsageError as error:
@@ -112,9 +112,10 @@ def _environment(context: Context) -> dict[str, str]:
 
 
 def _try(context: Context, login: dict[str, Any]) -> None:
-    """Log in and ask for hosts. Raises `Refused` when it is wrong, `Unreachable` if not known.
+    """Test credentials by logging in and querying Nova's hosts.
 
-    From here other addresses lead to the OpenStack of the cluster than from its servers.
+    Raises `Refused` if they are wrong, and `Unreachable` if they cannot be tested. The cluster's
+    internal endpoint is replaced with the public one, which the workstation can reach.
     """
     from bob.services.openstack import INSIDE, INSIDE_PLAIN
     from computeha.evacuation.nova import NovaApi
@@ -123,11 +124,11 @@ def _try(context: Context, login: dict[str, Any]) -> None:
         found = _environment(context)
         ca = Path(found["OS_CACERT"]).read_text(encoding="utf-8") if "OS_CACERT" in found else ""
         login = {**login, "auth_url": found["OS_AUTH_URL"], "interface": "public", "ca": ca}
-    NovaApi(login).look("")  # only who has the role admin gets an answer
+    NovaApi(login).look("")  # requires the admin role
 
 
 def _password(file: Path | None) -> str:
-    """Read now, and never an argument: others can read the command line."""
+    """Read the password from a file, the environment or stdin; other users can see arguments."""
     if file is not None:
         return _text(file)
     if found := os.environ.get(VARIABLE):
@@ -148,7 +149,7 @@ def _text(file: Path) -> str:
 
 
 def _say(context: Context, login: dict[str, Any] | None, sentence: str, output: Format) -> None:
-    """Everything but the password."""
+    """Print the result, omitting the password."""
     shown = {key: value for key, value in login.items() if key != "password"} if login else None
     view = {"schema": SCHEMA, "cluster": context.cluster, "login": shown, "done": sentence}
     console.emit(view, output, lambda: console.out.print(escape(f"{sentence}.")))

@@ -1,6 +1,6 @@
-"""What people want of compute HA: hosts fenced or opened, and the whole at rest.
+"""`bob ha fence`, `unfence`, `pause` and `resume`.
 
-They are written into Consul's KV; the server that leads compute HA does them.
+Requests are written to Consul's KV store, and the compute HA leader carries them out.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ HostArgument = Annotated[str, typer.Argument(metavar="HOST", help="A compute hos
 
 
 def look_at(cluster: str | None) -> tuple[Context, HaState]:
-    """A cluster and all that is known of its compute HA. Raises `UsageError` when it has none."""
+    """Return a cluster's context and compute HA state. Raises `UsageError` if HA is disabled."""
     from bob.commands._ha_status import look
 
     context = load_context(cluster)
@@ -146,7 +146,7 @@ def resume(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) ->
 def _ask(
     context: Context, host: str, request: Asked, *, detach: bool, timeout: float | None
 ) -> None:
-    """Record the request, and look on until it is done."""
+    """Record the request and, unless `detach` is set, wait for it to complete."""
     from bob.commands._ha_fencing import follow, unfinished
     from bob.daemon.codec import dump
     from bob.keys import HA_ASKED

@@ -1,6 +1,6 @@
-"""Compute HA as Consul's KV has it, read in one look, and every compute host on one screen.
+"""Reads the compute HA state from Consul's KV store, and renders `bob ha status`.
 
-All of it does without the library behind the options, which takes longer than the look.
+Avoids importing Typer, which takes longer than reading the state.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from inventory.model import ComputeHa
 
 SCHEMA = "bob/ha/1"
-NEVER_HEARD = "never heard"  # `computeha.report` says so in place of a phase
+NEVER_HEARD = "never heard"  # `computeha.report` uses this in place of a phase
 BMCS = {
     OWN: "[green]proven[/]",
     NO_BMC: "[yellow]none[/]",
@@ -58,11 +58,11 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class HaState:
-    """What was read of the cluster with this name.
+    """A snapshot of a cluster's compute HA state.
 
-    `section` is `compute_ha` of its inventory, and `networks` are in the order of the matrix.
-    `leader` is "" when nobody leads, `paused` when nobody paused it. `said` is what the leader says
-    of each host (`computeha.report`), `missing` what it says the whole lacks.
+    `section` is the inventory's `compute_ha`, and `networks` is in decision matrix order. `leader`
+    is "" without a leader, and `paused` is "" unless paused. `said` is the leader's report on each
+    host (`computeha.report`), and `missing` lists the cluster-wide problems it reports.
     """
 
     cluster: str
@@ -78,21 +78,21 @@ class HaState:
     progress: Mapping[str, Progress] = field(default_factory=dict)
     asked: Mapping[str, Asked] = field(default_factory=dict)
     history: tuple[Record, ...] = ()
-    """What happened, the oldest first."""
+    """Stage changes, oldest first."""
 
     @cached_property
     def settings(self) -> ComputeHa:
-        """The section as the inventory has it. Its model takes longer to import than a look."""
+        """The parsed `section`. Lazy, because the import is slower than reading the state."""
         from inventory.model import ComputeHa
 
         return ComputeHa.model_validate(self.section)
 
     def record(self, host: str) -> Record:
-        """What was decided about a host last."""
+        """Return the latest decision about a host."""
         return self.records.get(host) or Record(host)
 
     def known(self, host: str) -> str:
-        """The name of a compute host. Raises `UsageError` when there is none like that."""
+        """Return `host`, or raise `UsageError` if it is not a compute host."""
         if host in self.hosts:
             return host
         names = ", ".join(self.hosts) or "none; give some nodes the compute role"
@@ -101,7 +101,7 @@ class HaState:
 
 
 def look(consul: Consul) -> HaState:
-    """Three reads. Raises `UsageError` for a cluster without compute HA."""
+    """Read the state in three requests. Raises `UsageError` if compute HA is disabled."""
     description = consul.kv.get(CLUSTER_KEY)
     if description is None:
         raise Permanent(f"Consul has no {CLUSTER_KEY}", cure="Write it again with: bob init")
@@ -135,12 +135,12 @@ def look(consul: Consul) -> HaState:
 
 
 def below(kind: type[T], prefix: str, entries: Iterable[KvEntry]) -> dict[str, T]:
-    """The entries below a prefix, by the rest of their keys, without those that cannot be read."""
+    """Decode the entries under a prefix, keyed by suffix, skipping unreadable ones."""
     return Shelf(kind, prefix).read(_those(prefix, entries))
 
 
 def records(entries: Iterable[KvEntry]) -> dict[str, Record]:
-    """What was decided about each host; one that cannot be read is fenced for the leader, too."""
+    """Decode the hosts' records. An unreadable one counts as fenced, as it does for the leader."""
     return Shelf(Record, HA_HOSTS, unknown_record).read(_those(HA_HOSTS, entries))
 
 
@@ -149,13 +149,13 @@ def _those(prefix: str, entries: Iterable[KvEntry]) -> list[KvEntry]:
 
 
 def _report(entry: KvEntry | None) -> dict[str, Any]:
-    """What the leader says; nothing when it has not spoken yet."""
+    """Decode the leader's report, which is empty until one is published."""
     found: dict[str, Any] = json.loads(entry.value) if entry else {}
     return found
 
 
 def show(cluster: str | None, output: Format) -> None:
-    """Print it. Raises `Degraded` when something needs attention."""
+    """Print the compute HA status. Raises `Degraded` if something needs attention."""
     context = refresh(Context.load(cluster))
     view = overview(look(context.consul()))
     console.emit(view, output, lambda: draw_overview(view))
@@ -169,7 +169,7 @@ def show(cluster: str | None, output: Format) -> None:
 
 
 def overview(state: HaState) -> dict[str, Any]:
-    """The view of `bob ha status`."""
+    """Build the view of `bob ha status`."""
     hosts = [host_view(host, state) for host in state.hosts]
     troubled = [f"{each['host']}: {each['complaint']}" for each in hosts if each["complaint"]]
     return {
@@ -184,9 +184,9 @@ def overview(state: HaState) -> dict[str, Any]:
 
 
 def host_view(host: str, state: HaState) -> dict[str, Any]:
-    """One host as JSON: what was decided, and what the leader says of it besides.
+    """Build the view of one host from its record and the leader's report.
 
-    `complaint`: why it needs a person, "" when it does not. `notes` are worth knowing.
+    `complaint` says why the host needs attention, or is "". `notes` are informational.
     """
     record, said = state.record(host), state.said.get(host, {})
     found = {
@@ -211,7 +211,7 @@ def host_view(host: str, state: HaState) -> dict[str, Any]:
 
 
 def draw_overview(view: dict[str, Any]) -> None:
-    """Verdict, leader, hosts, and what the whole lacks."""
+    """Print the overall health, leader, host table and problems."""
     from rich.markup import escape
 
     verdict = "[bold red]degraded[/]" if view["complaints"] else "[bold green]healthy[/]"
@@ -227,7 +227,7 @@ def draw_overview(view: dict[str, Any]) -> None:
 
 
 def _lacks(state: HaState) -> list[str]:
-    """What is wrong with the whole. The leader names a pause, too, but not how it ends."""
+    """List cluster-wide problems, replacing the leader's pause notice with one on how to resume."""
     lacks = [one for one in state.missing if one != state.paused]
     if not state.leader:
         lacks.insert(0, "no leader: failed hosts are not evacuated until one is elected")
@@ -239,7 +239,7 @@ def _lacks(state: HaState) -> list[str]:
 
 
 def _complaint(host: dict[str, Any], record: Record, said: Mapping[str, Any]) -> str:
-    """Why a host needs attention, "" when it does not."""
+    """Return why a host needs attention, or "" if it does not."""
     if not said:
         return "no leader has reported on it yet"
     if host["phase"] == NEVER_HEARD:

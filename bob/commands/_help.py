@@ -49,7 +49,7 @@ class BySubject(TyperGroup):
 
 
 def _hide_flag_types() -> None:
-    """Newer typer prints `<bool>` after each flag, its own included, and has no setting for it."""
+    """Hide the `<bool>` that newer Typer prints after every flag, with no setting to disable it."""
     if shown := getattr(TyperOption, "display_type_rich", None):
         TyperOption.display_type_rich = (  # type: ignore[method-assign]
             lambda self, ctx: None if self.is_flag else shown(self, ctx)

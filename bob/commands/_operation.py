@@ -1,7 +1,7 @@
-"""How a verb has the robot do something: judge the request, ask, record it, look on.
+"""The shared flow of commands that request an operation: check, confirm, submit and watch.
 
-Exit codes: 0 done or nothing to do, 1 it failed, 2 to 6 refused and nothing recorded, 7 the time
-to look on is over, 8 left while the robot goes on (`--detach`, Ctrl-C).
+Exit codes: 0 done or nothing to do, 1 failed, 2 to 6 refused with nothing recorded, 7 timed out
+waiting, 8 detached while the robot continues (`--detach`, Ctrl-C).
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ Verb = Callable[..., None]
 
 @dataclass(frozen=True, kw_only=True)
 class Options:
-    """The options that all verbs that request an operation share, in the order of `--help`."""
+    """The options shared by all commands that request an operation, in `--help` order."""
 
     accept: AcceptOption = None
     cluster: ClusterOption = None
@@ -61,11 +61,12 @@ class Options:
         params: Mapping[str, Any] | None = None,
         prepare: Callable[[], object] | None = None,
     ) -> None:
-        """Have the robot do `kind` with `target`; returns when it is done, or was done already.
+        """Request the operation `kind` on `target`, and wait unless there is nothing to do.
 
-        `question` is asked before anything is recorded; without one it is made of kind and target.
-        `params` are JSON values and nothing secret. `prepare` is done right before the request is
-        recorded, for what its record may not hold. Raises as the module says.
+        `question` is the confirmation prompt, shown before anything is recorded; it defaults to the
+        kind and target. `params` must be JSON values without secrets. `prepare` runs just before
+        the request is recorded, to store data that the record must not contain. Errors map to the
+        exit codes in the module docstring.
         """
         from bob.operations.record import Request
 
@@ -83,9 +84,9 @@ class Options:
 
 
 def operation(*, cluster_first: bool = False) -> Callable[[Verb], Verb]:
-    """Give a command the shared options: its parameter `options` stands for all of `Options`.
+    """Return a decorator that expands a command's `options` parameter into the shared options.
 
-    `--help` lists them where that parameter is; with `cluster_first`, `--cluster` leads.
+    `--help` lists them at that parameter's position, `--cluster` first if `cluster_first` is set.
     """
     shared = list(inspect.signature(Options, eval_str=True).parameters.values())
     if cluster_first:
@@ -115,7 +116,10 @@ def record(
     prepare: Callable[[], object] | None = None,
     show: bool = True,
 ) -> Submitted | str:
-    """Judge, ask and record; or why there is nothing to do. `show`: list its steps first."""
+    """Check, confirm and submit a request, or return why there is nothing to do.
+
+    With `show`, print its steps before prompting.
+    """
     from bob.operations.kind import kind_of, refuse_guarded, refuse_held, under_way
     from bob.operations.patience import once_fit
     from bob.operations.record import ConsulStore
@@ -132,10 +136,10 @@ def record(
     if prepare is None and under_way(store, request, scopes):
         return _submit(store, request, view)
     if reason := kind.done(request, view):
-        refuse_held(store, scopes, request.target)  # what holds it may be about to change that
+        refuse_held(store, scopes, request.target)  # the scope's holder may be about to change that
         return reason
     view = once_fit(kind, request, view, look, lambda text: console.err.print(escape(text)))
-    if reason := kind.done(request, view):  # Nomad may have given no answer before
+    if reason := kind.done(request, view):  # Nomad may not have responded the first time
         return reason
     guards = tuple(kind.guards(request, view))
     refuse_guarded(guards, request.accepted)
@@ -149,7 +153,7 @@ def record(
 
 
 def _submit(store: ConsulStore, request: Request, view: ClusterView) -> Submitted:
-    """Record the request. One that has failed goes on: whoever repeats a command wants that."""
+    """Submit the request. Repeating the command of a failed operation retries that operation."""
     from bob.operations.kind import submit
     from bob.operations.orders import Order, give
     from bob.operations.record import State
@@ -177,7 +181,7 @@ def _say_done(context: Context, reason: str, output: Format) -> None:
 
 
 def _show(kind: Kind, request: Request, view: ClusterView) -> None:
-    """What would happen, before it is asked for."""
+    """Print the operation's steps, warnings and accepted safety checks."""
     what = escape(f"{request.kind} {request.target}")
     console.err.print(f"[bold]{what}[/], cluster {escape(view.cluster.name)}")
     for number, step in enumerate(kind.steps(request), start=1):
@@ -190,9 +194,9 @@ def _show(kind: Kind, request: Request, view: ClusterView) -> None:
 
 
 def follow(context: Context, request: Request) -> str | None:
-    """Record a request and wait for its end; the operation, or None when nothing was to be done.
+    """Submit a request and wait. Return the operation's id, or None if there was nothing to do.
 
-    Nothing is asked: the command has done so, before it changed anything itself.
+    Does not prompt: the calling command has already done so, before making its own changes.
     """
     from bob.operations.watch import failure
 
@@ -205,7 +209,7 @@ def follow(context: Context, request: Request) -> str | None:
 
 
 def quietly(context: Context, request: Request, doing: str) -> None:
-    """The same behind a spinner, for an operation that only looks."""
+    """Run a read-only operation like `follow`, but show only a spinner."""
     from bob.operations import watch
 
     with console.err.status(doing):

@@ -1,4 +1,4 @@
-"""Where a passphrase comes from: never from the command line itself, which others can read."""
+"""Reads passphrases and secrets, never from the command line, which other users can see."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ PassphraseOption = Annotated[
 
 
 def passphrase(file: Path | None, *, twice: bool) -> bytes:
-    """The passphrase, read now; `twice` has it typed twice. Raises `UsageError`."""
+    """Read the passphrase from `file` or a prompt, confirmed if `twice`. Raises `UsageError`."""
     if file is not None:
         try:
             found = file.read_bytes().rstrip(b"\r\n")
@@ -51,7 +51,7 @@ def passphrase(file: Path | None, *, twice: bool) -> bytes:
 
 
 def ask_secret(name: str, *, twice: bool = True) -> str:
-    """A secret is typed, or the next line of standard input; never an argument."""
+    """Prompt for a secret, or read it from the next line of stdin if there is no terminal."""
     if sys.stdin.isatty():
         text: str = typer.prompt(name, hide_input=True, confirmation_prompt=twice, err=True)
         return text

@@ -1,4 +1,4 @@
-"""What lies between an inventory file and the cluster, as operations. Pure."""
+"""Computes the operations that reconcile the cluster with an inventory file. No I/O."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ PASSWORD = {"bmc": {"password"}}
 
 
 def differences(wanted: Cluster, view: ClusterView) -> tuple[Request, ...]:
-    """The operations that make the cluster as wanted, in an order that is safe.
+    """Return the operations that bring the cluster to the desired state, in a safe order.
 
-    Nodes are added before others go, so that instances and votes have a place to move to. The
-    number of servers is a setting: the robot then promotes and demotes by itself. The parameters
-    of `add-node` hold the node; what the host itself has to tell is asked when it is added.
+    Nodes are added before others are removed, so that instances and Raft votes have somewhere to
+    move. The number of servers is only a setting: the robot promotes and demotes nodes to match. An
+    `add-node` request carries the node's inventory entry; the host is inspected when it is added.
     """
     return (
         *_added(wanted, view),
@@ -34,17 +34,17 @@ def differences(wanted: Cluster, view: ClusterView) -> tuple[Request, ...]:
 
 
 def by_hand(wanted: Cluster, view: ClusterView) -> tuple[str, ...]:
-    """Differences that no operation makes, each with what to do."""
+    """Describe the differences that no operation can apply, with advice for each."""
     return tuple(_by_hand(wanted, view))
 
 
 def following(wanted: Cluster, view: ClusterView, catalogue: Catalogue) -> tuple[str, ...]:
-    """How many instances the robot will run of services whose number follows the cluster."""
+    """Describe the instance count changes of services that scale with the cluster."""
     return tuple(_following(wanted, view, catalogue.extended(view.catalogue)))
 
 
 def sentence(request: Request) -> str:
-    """An operation of a plan, for people."""
+    """Describe a planned operation in one line."""
     if request.kind == settings.NAME:
         values = ", ".join(_setting(name, value) for name, value in request.params.items())
         return f"set {values}"
@@ -67,7 +67,7 @@ def _added(wanted: Cluster, view: ClusterView) -> Iterator[Request]:
 
 
 def _removed(wanted: Cluster, view: ClusterView) -> Iterator[Request]:
-    """Clients before servers: a client that stays may have to take the place of a server."""
+    """Yield removals, clients first, so that only a client that stays can replace a server."""
     kept = {node.name for node in wanted.nodes} | set(_taken(wanted, view).values())
     for name in (*view.clients, *view.servers):
         if name not in kept:
@@ -75,7 +75,7 @@ def _removed(wanted: Cluster, view: ClusterView) -> Iterator[Request]:
 
 
 def _taken(wanted: Cluster, view: ClusterView) -> Mapping[str, str]:
-    """New names with an address that a member has: a rename, or another host in its place."""
+    """Map each new node that reuses a member's address to that member (renamed or replaced)."""
     owners = {
         address: node.name
         for node in view.cluster.nodes
@@ -137,7 +137,7 @@ def _by_hand(wanted: Cluster, view: ClusterView) -> Iterator[str]:
 
 
 def _changed(before: Node, after: Node) -> list[str]:
-    """What differs of a node, and cannot be changed."""
+    """Return the names of the node's immutable fields that differ."""
     differs = {
         "zone": before.zone != after.zone,
         "addresses": before.addresses != after.addresses,
@@ -148,7 +148,7 @@ def _changed(before: Node, after: Node) -> list[str]:
 
 def _setting(name: str, value: object) -> str:
     if name == settings.COMPUTE_HA:
-        # Only what is not by default: the rest would hide it.
+        # Omit the defaults, which would bury the chosen values.
         chosen = ComputeHa.model_validate(value).model_dump(exclude_defaults=True) if value else {}
         return f"{name} {json.dumps(chosen)}" if value else f"{name} off"
     if name == settings.HARDWARE and isinstance(value, dict):

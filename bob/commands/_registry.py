@@ -1,4 +1,4 @@
-"""The cluster's own registry as commands use it: what it lacks for a deployment is sent there."""
+"""Finds the images for a deployment, and pushes missing ones to the cluster's registry."""
 
 from __future__ import annotations
 
@@ -27,9 +27,10 @@ def find_images(
     lost: bool = False,
     release: str | None = None,
 ) -> Found:
-    """Where the image of each service comes from. Raises `UsageError` for those without any.
+    """Find the source of each service's image. Raises `UsageError` if a service has none.
 
-    `lost`: the images that the services ran are gone. `release`: default is the cluster's.
+    With `lost`, ignore the images that the services have run so far. `release` defaults to the
+    cluster's.
     """
     from bob.images import building, store
     from bob.images.recipes import Recipes
@@ -70,7 +71,7 @@ def find_images(
 
 
 def planned(found: Found) -> dict[str, str]:
-    """What hosts are going to pull for each service; of an image to be built only its name."""
+    """Return each service's image reference: by digest, or by tag if it is not built yet."""
     from bob.images import pushing
     from bob.images.recipes import Recipes
     from bob.provision.agents import REGISTRY
@@ -88,7 +89,7 @@ def planned(found: Found) -> dict[str, str]:
 
 
 def built_at(found: Found) -> float:
-    """When the oldest of the images took its packages, as far as this machine knows (Unix time)."""
+    """Return the Unix build time of the oldest local layer, which dates the images' packages."""
     import time
 
     from bob.images import store
@@ -102,14 +103,14 @@ def built_at(found: Found) -> float:
 def send(
     context: Context, recipes: Recipes, names: Iterable[str], say: Callable[[str], None]
 ) -> list[Pushed]:
-    """Send images to the cluster's registry, and wait until each of its instances has them."""
+    """Push images to the cluster's registry, and wait until every instance has them."""
     from bob.images import pushing
     from bob.services.deploy.images import COPY_SECONDS, await_copies, trust_of_operator
     from bob.waiting import Deadline
 
     wanted = tuple(names) or recipes.names()
     for name in wanted:
-        pushing.image(recipes, name)  # what is not built is told before all else
+        pushing.image(recipes, name)  # fail early if an image is not built
     done = pushing.push(recipes, wanted, own_registry(context), say)
     say("waiting until every registry instance has them")
     pinned = [each.pinned for each in done]
@@ -118,9 +119,9 @@ def send(
 
 
 def send_found(context: Context, found: Found, say: Callable[[str], None]) -> None:
-    """Send the images that this machine has, or can build quickly, to the cluster's registry.
+    """Push the images that the workstation has, or can build quickly, to the cluster's registry.
 
-    What it gets no packages for is left to a host to build.
+    If the local build fails, for example for lack of packages, a host builds those images.
     """
     from bob.images import building
     from bob.images.recipes import Recipes
@@ -138,7 +139,7 @@ def send_found(context: Context, found: Found, say: Callable[[str], None]) -> No
 
 
 def own_registry(context: Context) -> Registry:
-    """The cluster's own registry. Raises `UsageError` when it does not run."""
+    """Return the cluster's registry. Raises `UsageError` if it is not reachable."""
     found = answering_registry(context)
     if found is None:
         raise UsageError(
@@ -150,7 +151,7 @@ def own_registry(context: Context) -> Registry:
 
 
 def answering_registry(context: Context) -> Registry | None:
-    """The cluster's own registry; None while there is none that answers."""
+    """Return the cluster's registry, or None if it is not deployed or not responding."""
     from bob.provision.agents import REGISTRY_SERVICE
     from bob.services.deploy import images
 

@@ -18,9 +18,9 @@ REGISTRY_SECONDS = 300.0
 
 
 def reinstall(context: Context) -> bool:
-    """Give the hosts and the registry what the recorded services lack; whether they lacked any.
+    """Reinstall the recorded services' packages and images. Return whether any were missing.
 
-    It does not wait for the services: most need their data first.
+    Does not wait for the services to start, because most need their data first.
     """
     from bob.commands._cluster import catalogue_of
     from bob.commands._operation import follow
@@ -66,8 +66,10 @@ def _send_lost(
     specs: Mapping[str, RecordedSpec],
     say: Callable[[str], None],
 ) -> dict[str, str]:
-    """The recipes of the services whose image the registry has lost. What this machine has of them
-    is sent."""
+    """Push local copies of the images that the registry has lost.
+
+    Returns the recipe of every service whose image was lost.
+    """
     from bob.commands._registry import answering_registry, find_images, send_found
     from bob.services.deploy.images import is_lost, is_own
     from bob.waiting import wait_for

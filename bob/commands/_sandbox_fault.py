@@ -1,7 +1,7 @@
-"""`bob sandbox fault`: break parts of a sandbox and mend them.
+"""`bob sandbox fault`: inject faults into a sandbox, and clear them.
 
-The commands that break something are not written here: each kind of fault becomes one, its
-parameters become arguments (see `bob.sandbox.faults.base`).
+The injection commands are generated: each fault class becomes a command, and its fields become the
+arguments (see `bob.sandbox.faults.base`).
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ DEFAULT_NAME = "sandbox"
 
 
 class _LazyGroup(TyperGroup):
-    """The kinds of fault are imported only when somebody asks for `bob sandbox fault`."""
+    """A command group that imports the fault classes only when `bob sandbox fault` is used."""
 
     def list_commands(self, ctx: Any) -> list[str]:
         return [*super().list_commands(ctx), *_kind_commands().list_commands(ctx)]
@@ -88,7 +88,7 @@ def _kind_commands() -> TyperGroup:
 
 
 def _injector(fault: type[Fault]) -> Any:
-    """A command function whose parameters are the fields of the fault, and `--name`."""
+    """Build a command function whose parameters are the fault's fields plus `--name`."""
 
     def inject(name: str, **arguments: Any) -> None:
         from bob.sandbox.faults import actions, registry
@@ -125,7 +125,7 @@ def _typer_words(metadata: list[Any]) -> list[Any]:
 
 
 def _draw(rows: list[dict[str, Any]]) -> None:
-    """One line per fault, the id first, so that it can be copied."""
+    """Print one line per fault, with the id first for easy copying."""
     if not rows:
         console.out.print("No fault is active.")
         return

@@ -1,6 +1,6 @@
-"""Services, their plans and their configuration for people: the rows, and how they are drawn.
+"""JSON views and text output for services, their plans and their configuration.
 
-No secret comes in here.
+Secret values are never passed to this module.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ from bob.state.view import ClusterView
 if TYPE_CHECKING:
     from bob.services.plans import ServicePlan
 
-OWN, ADDED, GONE = "bob", "operator", "nobody"  # who brought a service along
+OWN, ADDED, GONE = "bob", "operator", "nobody"  # where a service's definition comes from
 
 
 def offered(catalogue: Catalogue, name: str, *, deployed: bool | None) -> dict[str, Any]:
-    """The row of a service of which only the catalogue tells.
+    """Build a service's row from the catalogue alone.
 
-    `deployed` is None when nobody knows: there is a cluster, and it does not answer.
+    `deployed` is None if it is unknown because the cluster is not responding.
     """
     service = catalogue.service(name)
     return {
@@ -48,10 +48,11 @@ def offered(catalogue: Catalogue, name: str, *, deployed: bool | None) -> dict[s
 def row(
     catalogue: Catalogue, view: ClusterView, checks: Iterable[Check], name: str
 ) -> dict[str, Any]:
-    """`checks` are all of Consul's. `instances` is None for a service that is not deployed.
+    """Build a service's row from the cluster state and all of Consul's `checks`.
 
-    `generation` is the configuration that is rolled out, `newest_generation` the one written last:
-    they differ for a service that is pinned, or that takes live parameters over by itself.
+    `instances` is None if the service is not deployed. `generation` is the rolled-out
+    configuration, and `newest_generation` the latest written. They differ if the service is pinned
+    or applies live parameters itself.
     """
     service = catalogue.service(name) if name in catalogue.names() else None
     document = view.services.get(name)
@@ -95,9 +96,9 @@ def _nodes(view: ClusterView, name: str) -> list[str]:
 def parameters(
     service: Service, configuration: Generation, known_secrets: Collection[str] | None
 ) -> list[dict[str, Any]]:
-    """One row for each parameter of a service. A secret is told to be set or not.
+    """Build one row per service parameter. For a secret, show only whether it is set.
 
-    `known_secrets` is None when nothing may be known of them.
+    `known_secrets` is None if the caller has no access to the secrets.
     """
     rows = []
     for name, parameter in service.parameters.items():
@@ -133,7 +134,7 @@ def _secret(parameter: Parameter, is_set: bool, known: bool) -> str:
 
 
 def allowed(parameter: Parameter) -> str:
-    """Which values a parameter takes, in a few words."""
+    """Describe the values that a parameter accepts."""
     parts: list[str] = [parameter.type]
     if parameter.choices:
         parts = [f"one of {', '.join(parameter.choices)}"]
@@ -151,7 +152,7 @@ def allowed(parameter: Parameter) -> str:
 
 
 def changes(service: Service, kept: Iterable[Generation]) -> list[dict[str, Any]]:
-    """What each generation changed, newest first. `kept` is in their order."""
+    """List the changes in each generation, newest first. `kept` must be oldest first."""
     rows, before = [], Generation()
     for each in kept:
         lines = difference(service, before, each) if each.number == before.number + 1 else ()
@@ -169,7 +170,7 @@ def changes(service: Service, kept: Iterable[Generation]) -> list[dict[str, Any]
 
 
 def draw_list(rows: list[dict[str, Any]]) -> None:
-    """A line for each service."""
+    """Print one line per service."""
     for each in rows:
         found = each["instances"]
         unknown = "?" if each["deployed"] is None else "-"
@@ -178,7 +179,7 @@ def draw_list(rows: list[dict[str, Any]]) -> None:
 
 
 def draw_service(found: dict[str, Any], model: dict[str, Any] | None) -> None:
-    """One service; `model` is what the catalogue says, None when it is no longer there."""
+    """Print one service. `model` is its catalogue entry, or None if that was removed."""
     console.out.print(f"[bold]{found['name']}[/]: {escape(found['title'])}")
     running = found["instances"]
     if running:
@@ -204,7 +205,7 @@ def draw_service(found: dict[str, Any], model: dict[str, Any] | None) -> None:
 
 
 def draw_plans(plans: tuple[ServicePlan, ...], size: str) -> None:
-    """A line for each change, and for each reason why there is no place."""
+    """Print each planned change and placement failure, then the sizing."""
     for each in plans:
         if each.error:
             console.out.print(f"[red]{each.service}[/]: {escape(each.error)}")
@@ -223,7 +224,7 @@ def draw_plans(plans: tuple[ServicePlan, ...], size: str) -> None:
 
 
 def draw_parameters(view: dict[str, Any]) -> None:
-    """The parameters and templates of a service, with the values that they may have."""
+    """Print a service's parameters with their allowed values, and its templates."""
     console.out.print(
         f"[bold]{view['service']}[/], configuration {view['generation']} ({view['config_update']})"
     )

@@ -1,4 +1,4 @@
-"""The cluster on one screen: read, judged and printed, without the library behind the options."""
+"""Reads, evaluates and prints `bob status`, without importing Typer."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ NEUTRAL = frozenset({AgentState.UNKNOWN, NomadState.UNKNOWN, NomadState.MAINTENA
 
 
 def show(cluster: str | None, output: Format) -> None:
-    """Print it. Raises `Degraded` when something in it needs attention."""
+    """Print the cluster status. Raises `Degraded` if something needs attention."""
     found = look(cluster)
     console.emit(found.as_json(), output, lambda: render(found, console.out))
     if not found.healthy:
@@ -34,7 +34,7 @@ def show(cluster: str | None, output: Format) -> None:
 
 
 def look(cluster: str | None) -> ClusterStatus:
-    """The cluster as it is now; what is kept of it here is brought up to date."""
+    """Return the current cluster status, and refresh the workstation's context."""
     from concurrent.futures import ThreadPoolExecutor
 
     from bob.state.operator_context import Context
@@ -44,7 +44,7 @@ def look(cluster: str | None) -> ClusterStatus:
 
     known = Context.load(cluster)
     before = known, known.tokens(), known.trusted()
-    with ThreadPoolExecutor(1) as pool:  # a dead cluster must not cost its time limit twice
+    with ThreadPoolExecutor(1) as pool:  # in parallel, so a dead cluster costs only one timeout
         refreshed = pool.submit(refresh, known)
         seen = sense(known)
         context = refreshed.result()
@@ -54,18 +54,18 @@ def look(cluster: str | None) -> ClusterStatus:
 
 
 def _least(service: str, count: int) -> int:
-    """How many of its instances have to run where their data is. Operators' own: one."""
+    """Return how many instances must run on a node with their data; 1 for custom services."""
     from importlib import resources
 
     if not (resources.files("jobs") / service).is_dir():
-        return 1  # without the catalogue, which takes longer than all the rest
+        return 1  # skip loading the catalogue, which takes longer than everything else
     from bob.services.catalogue import own_catalogue
 
     return own_catalogue().service(service).least(count)
 
 
 def render(status: ClusterStatus, screen: Console) -> None:
-    """Print verdict, leaders, nodes, services and reasons."""
+    """Print the overall health, leaders, nodes, services and problems."""
     from rich.markup import escape
 
     verdict = "[bold green]healthy[/]" if status.healthy else "[bold red]degraded[/]"
@@ -123,7 +123,7 @@ def _cells(node: NodeStatus, networks: list[NetworkName]) -> list[str]:
 
 
 def _votes(node: NodeStatus) -> str:
-    """Where the node votes; a server should vote in both."""
+    """Format the node's voter status. A server should vote in both Consul and Nomad."""
     if node.consul_voter is None or node.nomad_voter is None:
         return "[yellow]unknown[/]"
     votes = [

@@ -1,4 +1,4 @@
-"""Tables whose cells stay text, whatever users have named things."""
+"""Tables that render user-supplied names safely, as plain text."""
 
 from __future__ import annotations
 
@@ -28,12 +28,12 @@ TableOption = Annotated[
 
 
 def printable(text: str) -> str:
-    """With spaces in place of control characters."""
+    """Replace control characters with spaces."""
     return "".join(each if each.isprintable() else " " for each in text)
 
 
 def table(titles: Sequence[str], rows: Iterable[Iterable[object]]) -> Table:
-    """Without markup or control characters."""
+    """Build a table that ignores Rich markup and blanks out control characters."""
     from rich.text import Text
 
     def cell(value: object) -> Text:

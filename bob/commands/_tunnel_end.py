@@ -1,4 +1,4 @@
-"""The manager's end of `bob tunnel`: one host, or a cluster with the service `tunnel-end`."""
+"""The manager side of `bob tunnel`: a single host, or a cluster that runs `tunnel-end`."""
 
 from __future__ import annotations
 
@@ -108,8 +108,10 @@ def _read(file: Path) -> bytes:
 
 
 def _end(folder: Path, cluster: str | None) -> End:
-    """The manager's end: of the cluster that was named, else of this host, else of the cluster
-    that is managed here. Raises `UsageError` when there is none."""
+    """Find the manager: the named cluster, otherwise this host, otherwise the default cluster.
+
+    Raises `UsageError` if there is none.
+    """
     from bob.tunnels.manager import Folder, is_end
 
     if not cluster and is_end(folder):
@@ -123,7 +125,10 @@ def _end(folder: Path, cluster: str | None) -> End:
 
 
 def around(folder: Path, cluster: str | None) -> tuple[Context | None, End | None]:
-    """The cluster, and the manager's end as `_end` finds it. Raises `UsageError` for neither."""
+    """Return the cluster's context and the manager (see `_end`).
+
+    Either may be None. Raises `UsageError` if neither exists.
+    """
     from bob.tunnels.manager import Folder, Hosts, is_end
 
     here = Folder(folder) if is_end(folder) else None

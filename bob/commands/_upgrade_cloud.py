@@ -22,7 +22,7 @@ KIND = "upgrade-cloud"
 
 
 def run(options: Options, *, patches: bool, build: bool, given: Mapping[str, str]) -> None:
-    """Upgrade the cloud, or continue doing so. `patches` keeps its release."""
+    """Start or resume a cloud upgrade. With `patches`, stay on the current release."""
     context = load_context(options.cluster)
     uploads: Sequence[Found] = ()
     plan = _unfinished(context)
@@ -59,7 +59,7 @@ def _unfinished(context: Context) -> UpgradePlan | None:
 def _plan(
     context: Context, *, patches: bool, build: bool, given: Mapping[str, str]
 ) -> tuple[UpgradePlan, Sequence[Found]]:
-    """The plan, and the images that this workstation uploads first."""
+    """Return the upgrade plan, and the images that the workstation must upload first."""
     from bob.cloud.upgrade.plan import UpgradePlan
     from bob.services.release import recorded
 
@@ -93,7 +93,7 @@ def _plan(
 
 
 def _services(context: Context, given: Mapping[str, str], *, moves: bool) -> list[Service]:
-    """The deployed services that run Bob's images, or get one of the operator's."""
+    """Return the deployed services that run Bob's images or are given one with `--image`."""
     from bob.images.recipes import Recipes
     from bob.services.deploy.images import NAMESPACE
     from bob.services.specs import read_specs
@@ -122,7 +122,7 @@ def _services(context: Context, given: Mapping[str, str], *, moves: bool) -> lis
 
 
 def _refuse_unbuilt(context: Context, found: Found, *, build: bool) -> None:
-    """Images that no registry has need the cluster's own."""
+    """Raise `UsageError` if missing images cannot be built and pushed to the cluster's registry."""
     lacking = sorted({*(found.nearly | found.missing | found.here).values()})
     if lacking and not (build and answering_registry(context)):
         words = f"--release {found.release} {' '.join(lacking)}"

@@ -1,4 +1,4 @@
-"""URLs that may hold secrets, as arguments."""
+"""Command-line arguments for URLs that may contain secrets."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ OffOption = Annotated[bool, typer.Option("--off", help="Turn it off.")]
 
 
 def read_url(given: str) -> str:
-    """The argument, or a line of stdin for "-"."""
+    """Return the argument or, if it is "-", a line from stdin."""
     if given != "-":
         return given
     return (getpass.getpass("URL: ") if sys.stdin.isatty() else sys.stdin.readline(8192)).strip()
 
 
 def webhook_url(given: str | None, off: bool) -> str:
-    """A checked HTTP URL, or "" for --off."""
+    """Return a validated HTTP URL, or "" for `--off`."""
     from bob.monitoring import webhooks
 
     if (given is not None) == off:

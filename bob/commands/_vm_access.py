@@ -1,4 +1,4 @@
-"""Ways into a VM: `bob vm ssh`, `cp`, `console` and `password`."""
+"""Access to a VM: `bob vm ssh`, `cp`, `console` and `password`."""
 
 from __future__ import annotations
 

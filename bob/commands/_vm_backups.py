@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 
 def find_backup(context: Context, target: str, name: str, at: str, *kinds: str) -> Backup:
-    """Raises `UsageError`."""
+    """Find the backup of `name` as of `at`, among the given kinds. Raises `UsageError`."""
     from bob.backups import decide, records
 
     known = decide.named(records.index(context.consul(), target).backups, name)
@@ -110,7 +110,10 @@ def restore(
 
 
 def _open(context: Context, target: str, backup: Backup) -> tuple[list[str], bool]:
-    """The SSH command to the server that has the backup open, and whether it had to open it."""
+    """Open a backup for file access on a server, unless it is already open.
+
+    Returns the SSH command for that server, and whether this call opened the backup.
+    """
     from bob.backups import files
     from bob.operations.record import Request
 

@@ -41,7 +41,7 @@ def add(
     from bob.vms import images
 
     name, chosen = name or sources.name_of(source), options.choices(firmware, secure_boot, tpm, bus)
-    if download.is_url(source):  # before the download
+    if download.is_url(source):  # check the name before downloading
         with connect(cluster, writes=True) as session:
             images.check_name(session.cloud, name)
     with spinner() as say, files.workspace(values.parse_limit(max_unpacked), say) as work:
@@ -82,7 +82,7 @@ def rm(names: options.NamesArgument, cluster: CloudOption = None, yes: YesOption
 
 
 def listed(cluster: str | None) -> list[dict[str, Any]]:
-    """Their rows."""
+    """Return one row per VM image."""
     from bob.vms.images import rows
 
     with connect(cluster) as session:
@@ -90,7 +90,10 @@ def listed(cluster: str | None) -> list[dict[str, Any]]:
 
 
 def listed_if_served(cluster: str | None) -> list[dict[str, Any]] | None:
-    """None without a cloud that is up: the service images are needed before there is one."""
+    """List the VM images, or return None if no cloud is up.
+
+    That is not an error, because service images must be listable before a cloud exists.
+    """
     from bob.state.operator_context import Context
 
     try:
@@ -105,7 +108,7 @@ def listed_if_served(cluster: str | None) -> list[dict[str, Any]] | None:
 
 
 def draw(rows: list[dict[str, Any]]) -> None:
-    """As a table."""
+    """Print the VM images as a table."""
     cells = (
         (r["name"], r["format"], console.size(r["size"]), r["firmware"], r["user"], r["status"])
         for r in rows

@@ -104,7 +104,7 @@ def import_(
                 if not (entry := place.vm_among(entries)):
                     _list(entries, output)
                     return
-                with connect(cluster, writes=True, say=say) as session:  # before the download
+                with connect(cluster, writes=True, say=say) as session:  # fail before downloading
                     session.free_names(name or importing.vm_name(entry.path.rpartition("/")[2]))
                     session.networks(settings.networks)
                 guests = [server.export(entry, snapshot, work)]
@@ -124,7 +124,7 @@ def import_(
 def _report(
     guests: Sequence[Appliance], made: Sequence[tuple[Machine, dict[str, str]]], output: Format
 ) -> None:
-    """In JSON, the first VM's hardware also stands at the top level."""
+    """Print the imported VMs. JSON output repeats the first VM's hardware at the top level."""
     hardware = [
         {
             "firmware": properties.get("hw_firmware_type", "bios"),

@@ -1,4 +1,4 @@
-"""`bob vm ls`, which `bob.__main__` can run without building the command line."""
+"""`bob vm ls`, which `bob.__main__` can run without building the Typer app."""
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ def parse_network(
     dns: Sequence[str] = (),
     prefix: str = "--",
 ) -> VmNetwork:
-    """Raises `UsageError`. `prefix` is how the names of the options begin."""
+    """Build a VM network from options whose names start with `prefix`. Raises `UsageError`."""
     from pydantic import ValidationError
 
     from inventory import vm_networks

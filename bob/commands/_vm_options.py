@@ -1,4 +1,4 @@
-"""Options that several commands for VMs share, and their values as people write them."""
+"""Options shared by the VM commands, and helpers that convert their values."""
 
 from __future__ import annotations
 
@@ -59,19 +59,19 @@ SumOption = Annotated[
 
 
 def choices(firmware: str | None, secure_boot: bool, tpm: bool, bus: str | None) -> Choices:
-    """The four options for hardware."""
+    """Combine the virtual hardware options into `Choices`."""
     from bob.diskimages.hardware import Choices
 
     return Choices(str(firmware or ""), secure_boot, tpm, str(bus or ""))
 
 
 def ssh_key(file: Path | None) -> Key:
-    """Of --key."""
+    """Return the SSH key given by `--key`, or the user's default key, created if missing."""
     from bob.cloud.ssh_key import own_key
 
     return own_key(file, Path.home(), lambda text: console.err.print(text, markup=False))
 
 
 def remote_command(words: Sequence[str]) -> str:
-    """Several words stay as they are; a single one is a line for the guest's shell."""
+    """Build the guest's command line. Several words are quoted; a single one is shell code."""
     return words[0] if len(words) == 1 else shlex.join(words)

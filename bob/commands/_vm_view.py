@@ -15,28 +15,28 @@ if TYPE_CHECKING:
     from bob.cloud.machines import Machine
 
 SCHEMA = "bob/vm/1"
-STATES = {"runs": "running", "starts": "building", "is off": "stopped"}  # JSON keeps the keys
+STATES = {"runs": "running", "starts": "building", "is off": "stopped"}  # for text output only
 
 
 def state(machine: Machine) -> str:
-    """For people."""
+    """Return the VM's state as shown in text output."""
     return STATES.get(machine.state, machine.state)
 
 
 def row(machine: Machine) -> dict[str, Any]:
-    """For programs."""
+    """Return the VM as a flat dict for JSON output."""
     fields = asdict(machine)
     size = fields.pop("size")
     return {**fields, **size}
 
 
 def on_host(machine: Machine) -> str:
-    """Members are not told the host."""
+    """Return " on HOST", or "" if the host is hidden, as it is from members."""
     return f" on {machine.host}" if machine.host else ""
 
 
 def report(found: Sequence[Machine], output: Format, **more: Any) -> None:
-    """The result of a change."""
+    """Print the state of VMs after a change."""
 
     def draw() -> None:
         for each in found:
@@ -49,7 +49,7 @@ def report(found: Sequence[Machine], output: Format, **more: Any) -> None:
 
 
 def draw_table(found: Sequence[Machine], projects: Mapping[str, str] | None = None) -> None:
-    """With the names of `projects`, it has a column for them."""
+    """Print a table of VMs, with a project column if `projects` provides the names."""
     titles = ["NAME", "STATE", "HOST", "ADDRESS", "SIZE", "IMAGE", *(["PROJECT"] * bool(projects))]
     rows = (
         (m.name, state(m), m.host, m.address, m.size, m.image, (projects or {}).get(m.project))

@@ -1,4 +1,4 @@
-"""Operations on the terminal: many, one with its steps, or one that is watched until it is over."""
+"""Terminal output for operations: lists, details and live progress."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from bob.operations.watch import Sight
     from bob.state.operator_context import Context
 
-WATCH_SECONDS = 24 * 3600.0  # beyond any operation; the robot has deadlines of its own
+WATCH_SECONDS = 24 * 3600.0  # longer than any operation; the robot enforces its own deadlines
 
 TimeoutOption = Annotated[
     float | None,
@@ -43,7 +43,7 @@ COLOURS = {"done": "green", "failed": "red", "paused": "yellow", "aborted": "dim
 
 
 def attend(context: Context, operation_id: str, timeout: float | None = None) -> Operation:
-    """Like `watch`, and bring what this machine knows of the cluster up to date afterwards."""
+    """Watch an operation, then refresh the workstation's context."""
     from bob.state.operator_refresh import refresh
 
     def renew() -> Consul | None:
@@ -64,10 +64,10 @@ def watch(
     renew: Callable[[], Consul | None] = lambda: None,
     through: str = "",
 ) -> Operation:
-    """Show an operation on stderr until it, or the step `through`, is over; Ctrl-C leaves.
+    """Show an operation's progress on stderr until it, or the step `through`, finishes.
 
-    When Consul refuses the token, `renew` may give a client with another one. Raises `Unfinished`
-    when the operator leaves, `DeadlinePassed` after `timeout` seconds; the robot goes on then.
+    If Consul rejects the token, `renew` may return a client with a new one. Raises `Unfinished` on
+    Ctrl-C and `DeadlinePassed` after `timeout` seconds; the robot continues in both cases.
     """
     from bob.clients.http import Refused, Untrusted
     from bob.operations.watch import follow
@@ -95,7 +95,7 @@ def watch(
 
 
 def unfinished(operation_id: str) -> Unfinished:
-    """The end of a command whose operation goes on without it."""
+    """Build the error for a command that exits while its operation continues."""
     return Unfinished(
         f"operation {operation_id} is recorded but not finished; the robot continues",
         cure=f"Follow it with: bob op watch {operation_id}",
@@ -103,7 +103,7 @@ def unfinished(operation_id: str) -> Unfinished:
 
 
 def finish(operation: Operation, output: Format, **more: Any) -> None:
-    """Print how an operation ended, and raise the error that its end is, if it is one."""
+    """Print an operation's result, and raise its error if it did not succeed."""
     from bob.operations.watch import failure
 
     print_operation(operation, output, **more)
@@ -112,7 +112,7 @@ def finish(operation: Operation, output: Format, **more: Any) -> None:
 
 
 class _Plain:
-    """Lines that tell what changed."""
+    """Progress output without a terminal: one line per change."""
 
     def __init__(self) -> None:
         from bob.operations.watch import Repeats
@@ -127,7 +127,7 @@ class _Plain:
         pass
 
     def show(self, sight: Sight) -> None:
-        """Print what is new."""
+        """Print the changes since the last call."""
         from bob.operations.watch import lines
 
         for line in lines(self._last, sight, time.time(), self._repeats):
@@ -136,7 +136,7 @@ class _Plain:
 
 
 class _Live:
-    """One line for each step, redrawn; beneath them what the robot says."""
+    """Progress output redrawn in place: one line per step, then the robot's status."""
 
     def __init__(self) -> None:
         from rich.live import Live
@@ -153,7 +153,7 @@ class _Live:
         self._live.stop()
 
     def show(self, sight: Sight) -> None:
-        """Draw this from now on."""
+        """Update the display."""
         self._sight = sight
         self._live.start(refresh=True)
 
@@ -162,14 +162,14 @@ class _Live:
 
 
 def print_operation(operation: Operation, output: Format, **more: Any) -> None:
-    """One operation on stdout: a document, or a sentence."""
+    """Print an operation on stdout, as JSON or a one-line summary."""
     sentence = f"{operation.kind} {operation.target}: {operation.state}  ({operation.id})"
     view = {"schema": SCHEMA, **more, "operation": operation.model_dump(mode="json")}
     console.emit(view, output, lambda: console.out.print(escape(sentence)))
 
 
 def screen(sight: Sight, now: float) -> RenderableType:
-    """A watched operation at `now` (Unix time): its steps, and beneath what the robot says."""
+    """Render an operation's steps and the robot's status as of `now` (Unix time)."""
     from bob.operations.watch import note
 
     said = note(sight, now)
@@ -180,7 +180,7 @@ def screen(sight: Sight, now: float) -> RenderableType:
 
 
 def draw_record(operation: Operation) -> None:
-    """Everything that is recorded of one operation."""
+    """Print an operation's full record."""
     facts = {
         "requested by": operation.requested_by,
         "begun": f"{_begun(operation):%Y-%m-%d %H:%M:%S} UTC",
@@ -199,7 +199,7 @@ def draw_record(operation: Operation) -> None:
 
 
 def draw_list(operations: Sequence[Operation], left_out: int) -> None:
-    """A line for each operation."""
+    """Print a table of operations."""
     if not operations:
         console.out.print("No operations yet.")
         return
@@ -247,7 +247,7 @@ def _cells(operation: Operation) -> list[str]:
 
 
 def _now(operation: Operation) -> str:
-    """What an operation waits for, or failed with; "" when it is over."""
+    """Return what an operation is waiting for or failed with, or "" if it has finished."""
     waiting = operation.waiting_for
     if waiting is None or operation.state in ("done", "aborted"):
         return ""
@@ -263,7 +263,7 @@ def _state(operation: Operation) -> str:
 
 
 def _begun(operation: Operation) -> datetime.datetime:
-    """When it was requested: the id says so."""
+    """Return the request time, which is encoded in the operation's ULID."""
     from ulid import ULID
 
     return ULID.from_str(operation.id).datetime.astimezone(datetime.UTC)

@@ -1,6 +1,6 @@
-"""`bob add-node`: bare hosts become members, or come back after they were installed anew.
+"""`bob add-node`: join bare hosts to the cluster, or rejoin reinstalled ones.
 
-An operator names them by blocks of an inventory, or by options.
+The nodes are described by inventory entries or by options.
 """
 
 from __future__ import annotations
@@ -84,9 +84,9 @@ def add_node(
 def sort_out(
     context: Context, view: ClusterView, nodes: Sequence[Node]
 ) -> tuple[dict[str, str], dict[str, Operation], list[Node]]:
-    """Nodes with nothing to do and why, those that are joining now, and the others.
+    """Split nodes into those with nothing to do (and why), those joining, and new ones.
 
-    Raises `UsageError` or `PreflightRefused` when one of the others cannot join.
+    Raises `UsageError` or `PreflightRefused` if a new one cannot join.
     """
     from bob.members import joining
 
@@ -103,13 +103,14 @@ def sort_out(
             console.err.print(f"{node.name} is already joining, in operation {same.id}.")
             begun[node.name] = same
         else:
-            joining.refuse_member(view, node, again=True)  # the host will say whether it is so
+            # A reinstall is verified on the host later.
+            joining.refuse_member(view, node, again=True)
             new.append(node)
     return done, begun, new
 
 
 def _under_way(context: Context, view: ClusterView, node: Node) -> Operation | None:
-    """The operation that brings this very node in."""
+    """Return the unfinished operation that adds this node with the same addresses, if any."""
     from bob.members.joining import Wanted
     from bob.operations.kind import refuse_held
     from bob.operations.record import ConsulStore, Request
@@ -120,7 +121,7 @@ def _under_way(context: Context, view: ClusterView, node: Node) -> Operation | N
     store = ConsulStore(context.consul())
     try:
         found, _ = store.read(holder)
-    except KeyError:  # it has just ended
+    except KeyError:  # the operation has just finished
         return None
     if found.kind == KIND:
         wanted = Wanted.of(Request(found.kind, found.target, found.params))
@@ -133,7 +134,7 @@ def _under_way(context: Context, view: ClusterView, node: Node) -> Operation | N
 def bring_in(
     context: Context, view: ClusterView, nodes: Sequence[Node], ssh: Ssh, *, yes: bool
 ) -> dict[str, Operation]:
-    """Look at the hosts, ask, let the robot's key in, and record an operation for each."""
+    """Inspect the hosts, confirm, install the robot's SSH key, and submit one operation each."""
     from bob.clients.ssh import make_fleet
     from bob.members import joining
     from bob.offline import loading
@@ -220,7 +221,7 @@ def _raise_first(operations: Any) -> None:
 
 @dataclass(frozen=True)
 class Options:
-    """A node as given by options."""
+    """A node described by command-line options."""
 
     address: Sequence[str] = ()
     zone: str | None = None
@@ -230,14 +231,14 @@ class Options:
 
     @property
     def given(self) -> bool:
-        """Whether any of them was used."""
+        """Whether any of these options was given."""
         return any((self.address, self.zone, self.role, self.bmc, self.bmc_password_file))
 
 
 def new_nodes(
     context: Context, names: Sequence[str], file: Path | None, options: Options
 ) -> tuple[tuple[Node, ...], Ssh]:
-    """The nodes, and how their hosts are reached. Raises `UsageError`."""
+    """Return the nodes to add and their SSH settings. Raises `UsageError`."""
     if len(set(names)) < len(names):
         raise UsageError("a node is listed twice", cure="List each node once.")
     if file is not None and options.given:
@@ -259,7 +260,7 @@ def new_nodes(
 
 
 def block(node: Node) -> str:
-    """The node as it is written in an inventory."""
+    """Format the node as a YAML inventory entry, without its BMC password."""
     import yaml
 
     content = node.model_dump(mode="json", exclude_defaults=True, exclude={"bmc": {"password"}})

@@ -1,4 +1,4 @@
-"""`bob alert`: targets, rules, silences, and what was sent."""
+"""`bob alert`: targets, rules, silences and message history."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`bob apply`: make the cluster as the inventory file says, one operation after the other."""
+"""`bob apply`: reconcile the cluster with the inventory file, one operation at a time."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from inventory import Cluster
 
 SCHEMA = "bob/apply/1"
-HELD_SECONDS = 900.0  # the robot makes several servers one after another
+HELD_SECONDS = 900.0  # the robot may be promoting several servers in sequence
 LOOK_SECONDS = 2.0
 
 
@@ -68,8 +68,10 @@ def apply_plan(
 
 
 def new_logins(context: Context, wanted: Cluster) -> Mapping[str, Account]:
-    """What compute HA does not know of BMCs yet. They are in no plan: only who applies it may see
-    what the cluster has."""
+    """Return the BMC credentials that compute HA does not have yet.
+
+    They are not part of a plan, because only a user who can apply it may read the stored ones.
+    """
     from bob.state import bmc_accounts as accounts
 
     return accounts.new(context, wanted.nodes) if wanted.compute_ha else {}
@@ -84,7 +86,7 @@ def _bring(context: Context, logins: Mapping[str, Account]) -> None:
 
 
 def _parts(requests: Sequence[Request], accept: Sequence[str]) -> Iterator[list[Request]]:
-    """What is done at once: all nodes that join, then each other operation alone."""
+    """Split the requests into batches: all node joins together, then each other one alone."""
     from bob.commands._plan import ADD
 
     if joining := [request for request in requests if request.kind == ADD]:
@@ -95,7 +97,7 @@ def _parts(requests: Sequence[Request], accept: Sequence[str]) -> Iterator[list[
 
 
 def _carry_out(context: Context, file: Path, part: list[Request]) -> list[Operation]:
-    """Record the operations and look on to their end, whatever it is."""
+    """Submit a batch of operations, and wait until each has succeeded or failed."""
     from bob.commands._plan import ADD, REMOVE, UPGRADE
     from bob.commands._watch import attend
     from bob.commands.upgrade import staged
@@ -117,7 +119,7 @@ def _carry_out(context: Context, file: Path, part: list[Request]) -> list[Operat
 def _left(
     left: Sequence[Request], part: Sequence[Request], ended: Sequence[Operation]
 ) -> list[Request]:
-    """What is still to do after a part; what needed no operation is done too."""
+    """Return the requests left after a batch. One that needed no operation counts as done."""
     failed = {operation.target for operation in _failed(ended)}
     targets = [(request.kind, request.target) for request in part if request.target not in failed]
     return [request for request in left if (request.kind, request.target) not in targets]
@@ -138,7 +140,7 @@ def _raise_first_failure(ended: Sequence[Operation]) -> None:
 
 
 def _record(context: Context, request: Request) -> list[Operation]:
-    """Wait for what is in the way: the robot's own work may follow from the part before."""
+    """Submit a request, waiting for held scopes: the last batch may have triggered robot work."""
     from bob.commands._operation import record
 
     deadline, told = Deadline(HELD_SECONDS), False

@@ -59,7 +59,7 @@ def backup(
 
 
 def _left_out(context: Context) -> list[str]:
-    """The services of the cluster that keep data on their nodes."""
+    """Return the services with node-local data, which this backup does not include."""
     from bob.commands._cluster import catalogue_of
     from bob.keys import SERVICES, STORAGE
 

@@ -1,4 +1,4 @@
-"""`bob balance`: even the hosts out by live migration."""
+"""`bob balance`: even out the hosts' load by live migration."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from bob.console import Format
 
 
 class Switch(enum.StrEnum):
-    """Of a setting."""
+    """The value of an on/off option."""
 
     ON = "on"
     OFF = "off"

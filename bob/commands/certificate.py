@@ -1,4 +1,4 @@
-"""`bob certificate`: the certificate that the load balancer shows to users."""
+"""`bob certificate`: manage the load balancer's HTTPS certificate."""
 
 from __future__ import annotations
 
@@ -119,7 +119,7 @@ def acme(
 
 
 def _host(context: Context, name: str) -> str:
-    """The name that a certificate has to be valid for. Raises `UsageError`."""
+    """Return the host name that the certificate must be valid for. Raises `UsageError`."""
     from bob.services.tls import endpoint
 
     if endpoint.listeners(context.consul()).https_port is None:
@@ -128,7 +128,7 @@ def _host(context: Context, name: str) -> str:
 
 
 def _publish(context: Context, name: str) -> None:
-    """Make a name that was given the public URL."""
+    """Set the public URL to `name`, if one was given."""
     from bob.commands._operation import follow
     from bob.operations.record import Request
     from bob.services.tls import endpoint

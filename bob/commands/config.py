@@ -52,7 +52,7 @@ def get(
         return
     try:
         known = known_secrets(variables, found) if found.secrets else frozenset()
-    except Refused:  # the rest may be looked at all the same
+    except Refused:  # the other parameters can still be shown
         known = None
     configuration = newest(context.consul(), service)
     spec = read_spec(context.consul(), service)
@@ -127,7 +127,8 @@ def set_values(
         for name in names:
             set_secret(variables, found, name, secrets[name])
 
-    store(secrets.keys() - known)  # nothing runs with these yet, and a deployment may wait for them
+    # Store new secrets now: nothing uses them yet, and a deployment may be waiting for them.
+    store(secrets.keys() - known)
     options.run(
         "configure",
         service,

@@ -1,4 +1,4 @@
-"""`bob db`: how the database of the cloud services is, and a say in what its nodes do."""
+"""`bob db`: inspect, back up and recover the cloud's MariaDB Galera cluster."""
 
 from __future__ import annotations
 
@@ -162,7 +162,7 @@ def restore(
     context, database = _look(options.cluster)
     refuse_plain(database.plain)
     known, prepare, file = backups.read(context.consul(), SERVICE), None, Path(backup)
-    if file.is_file():  # sent even if it is on record: that copy may be lost or damaged
+    if file.is_file():  # upload even a known backup: the cluster's copy may be lost or damaged
         label, others = look_at(file), [each.id for each in known.backups]
         name, release = str(label["backup"]), label.get("release", UNRECORDED)
         node = next((n for n in database.running if n != database.writer), database.members[0])
@@ -184,7 +184,7 @@ def restore(
 
 
 def _look(cluster: str | None) -> tuple[Context, Database]:
-    """A cluster and its database. Raises `UsageError` when it has none."""
+    """Return a cluster's context and database state. Raises `UsageError` without a database."""
     from bob.database.state import look
 
     context = load_context(cluster)

@@ -1,4 +1,4 @@
-"""`bob demote`: a server becomes a client; another node takes its place when one is needed."""
+"""`bob demote`: turn a server into a client, promoting a replacement if needed."""
 
 from __future__ import annotations
 

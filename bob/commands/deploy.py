@@ -1,4 +1,4 @@
-"""`bob deploy`: services of the catalogue, with all they depend on, up to their first answers."""
+"""`bob deploy`: deploy catalogue services and their dependencies, and wait until they respond."""
 
 from __future__ import annotations
 
@@ -31,12 +31,12 @@ if TYPE_CHECKING:
 
 SCHEMA = "bob/deploy/2"
 DAY = 24 * 3600
-SHOWN = 200  # characters of an answer
+SHOWN = 200  # characters of a response to print
 KEEPALIVED, HAPROXY = "keepalived", "haproxy"
 CEPH, STORAGE = "ceph", "deploy-storage"
 CLOUD = "cloud"
 CINDER = "cinder"
-CLOUD_SERVICES = (KEEPALIVED, "compute", "horizon")  # with all that they depend on
+CLOUD_SERVICES = (KEEPALIVED, "compute", "horizon")  # their dependencies are deployed too
 
 CatalogueOption = Annotated[
     Path | None,
@@ -146,7 +146,7 @@ def deploy(
     try:
         context = load_context(cluster)
     except UsageError:
-        for name in set(services) - {CEPH, CLOUD}:  # a wrong name is told before all else
+        for name in set(services) - {CEPH, CLOUD}:  # report an unknown service first
             catalogue_of(None, catalogue).service(name)
         raise
     nomad, consul = context.nomad(), context.consul()
@@ -198,7 +198,7 @@ def deploy(
             console.confirm(f"Deploy {target} to the cluster {context.cluster}?", yes=yes)
         with console.err.status("") as status:
             for each in filter(None, (first, intent)):
-                # The robot installs the packages of a cloud, but only we can load an image.
+                # The robot installs a cloud's packages, but only the CLI can load an image.
                 if not cloud or any(lack.images for lack in each.lacks.values()):
                     prepare_hosts(each, nomad, fleet, _speaker(status))
     finally:
@@ -244,7 +244,7 @@ def deploy(
 
 
 def _disks(wipe: Sequence[str]) -> dict[str, list[str]]:
-    """The disks that may be erased, by host."""
+    """Parse the `--wipe` values into the disks to erase on each host."""
     from bob.commands.disk import host_and_disk
 
     disks: dict[str, list[str]] = {}
@@ -256,7 +256,7 @@ def _disks(wipe: Sequence[str]) -> dict[str, list[str]]:
 def _deploy_storage(
     cluster: str | None, disks: Mapping[str, list[str]], output: Format, *, yes: bool
 ) -> None:
-    """Storage is no service of Nomad: it has to be there before anything runs."""
+    """Deploy Ceph. It is not a Nomad job, because it must be up before any job runs."""
     from bob.commands._operation import Options
 
     options = Options(cluster=cluster, yes=yes, output=output)
@@ -265,9 +265,9 @@ def _deploy_storage(
 
 
 def _entry_address(consul: Consul) -> str:
-    """Where users will reach the services: the first of the cluster's free addresses.
+    """Choose the VIP: the first of the cluster's free addresses.
 
-    Empty when somebody has chosen one, or no address is known to be free.
+    Returns "" if a VIP is already configured, or no free address is known.
     """
     from bob.services.configuration.store import newest
     from bob.state.cluster_records import ClusterRecords
@@ -280,9 +280,9 @@ def _entry_address(consul: Consul) -> str:
 def _registry_for(
     context: Context, found: Found, known: Catalogue, nomad: Nomad, consul: Consul, fleet: Fleet
 ) -> Intent | None:
-    """What is to be done for the cluster's registry, when images have to go there first.
+    """Plan the deployment of the cluster's registry, if images must be pushed to it first.
 
-    One instance that answers is enough: the others may be on hosts that are down.
+    One responding instance is enough to skip this: the others may be on hosts that are down.
     """
     from bob.commands._registry import answering_registry
     from bob.services.deploy.intent import intend
@@ -294,7 +294,7 @@ def _registry_for(
 
 
 def _basis(consul: Consul, intent: Intent, found: Found) -> dict[str, Any]:
-    """The release and the host size as parameters, where the services depend on them."""
+    """Return the release and host size parameters, if the services depend on them."""
     from bob.commands._registry import built_at
     from bob.services.release import STATEFUL, recorded
 
@@ -303,7 +303,7 @@ def _basis(consul: Consul, intent: Intent, found: Found) -> dict[str, Any]:
     if any(service.pull for service in services):
         basis["release"] = found.release
     if any(service.name in STATEFUL for service in services):
-        known = recorded(consul)  # a rerun has to make the same request
+        known = recorded(consul)  # a rerun must produce an identical request
         basis["built"] = known.built if known else built_at(found) // DAY * DAY
     return basis
 
@@ -328,9 +328,9 @@ def _have_it_run(
     missing: Mapping[str, str] | None = None,
     **basis: Any,
 ) -> str | None:
-    """Have the robot do it; the id of the operation, or None when all is as it should be.
+    """Run the `deploy` operation, and return its id, or None if there was nothing to do.
 
-    Raises what the operation ended with, or `Unfinished` when the operator leaves.
+    Raises the operation's error, or `Unfinished` on Ctrl-C.
     """
     from bob.operations.record import Request
 

@@ -1,4 +1,4 @@
-"""`bob disk`: the disks of the hosts, and what the storage does with them."""
+"""`bob disk`: list the hosts' disks, and replace Ceph disks."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def replace(
 
 
 def _storage(context: Context) -> tuple[Storage, dict[int, bool]]:
-    """The record, empty without storage, and which OSDs are up."""
+    """Return the storage record (empty without Ceph), and whether each OSD is up."""
     from bob.storage.record import Storage
     from bob.storage.report import latest
 
@@ -84,7 +84,7 @@ def _storage(context: Context) -> tuple[Storage, dict[int, bool]]:
 
 
 def host_and_disk(text: str) -> tuple[str, str]:
-    """The parts of HOST:DISK. Raises `UsageError`."""
+    """Split HOST:DISK. Raises `UsageError`."""
     host, _, disk = text.partition(":")
     if not (host and disk):
         raise UsageError(f"{text}: expected HOST:DISK, like n2:sdb")
@@ -92,7 +92,10 @@ def host_and_disk(text: str) -> tuple[str, str]:
 
 
 def _look(context: Context, host: str | None) -> tuple[list[dict[str, Any]], dict[str, str]]:
-    """A row for each disk, and why hosts do not tell theirs: what the storage knows is there."""
+    """Return one row per disk, and the error of each host that could not be inspected.
+
+    The Ceph disks of such a host are still listed, from the storage record.
+    """
     from bob.clients.ssh import make_fleet
     from bob.discovery import hardware
     from bob.storage.disks import mark_shared

@@ -1,4 +1,4 @@
-"""`bob ha`: how virtual machines are kept alive when hosts or networks fail, and a say in it."""
+"""`bob ha`: inspect and control compute HA, which recovers VMs from host and network failures."""
 
 from __future__ import annotations
 

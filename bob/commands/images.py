@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from bob.images.registry import Registry
     from bob.state.operator_context import Context
 
-SANDBOX = "sandbox"  # the name of one that nobody named
+SANDBOX = "sandbox"  # the default sandbox name
 
 NamesArgument = Annotated[
     list[str] | None, typer.Argument(metavar="[IMAGE…]", help="The images. Default: all.")
@@ -128,7 +128,7 @@ def ls(
     try:
         place = _registry(registry, sandbox, cluster)
         found = own_registry(place) if isinstance(place, Context) else place
-    except UsageError:  # no cluster and no sandbox: there is still something to list
+    except UsageError:  # without a cluster or sandbox, still list the local images
         if registry or sandbox or cluster:
             raise
         found = None
@@ -137,7 +137,7 @@ def ls(
 
 
 def _release(cluster: str | None) -> str | None:
-    """The release of the current cluster; None without one that answers."""
+    """Return the cluster's OpenStack release, or None if no cluster is reachable."""
     from bob.errors import BobError
     from bob.services.release import release_of
     from bob.state.operator_context import Context
@@ -149,10 +149,10 @@ def _release(cluster: str | None) -> str | None:
 
 
 def _registry(address: str | None, sandbox: str | None, cluster: str | None) -> Registry | Context:
-    """The registry that is meant, or the cluster whose own one it is.
+    """Return the selected registry, or a cluster's context to mean its built-in registry.
 
-    Unless something is named it is that of the current cluster: the one in its inventory, else its
-    own. A machine without a cluster may have a sandbox. Raises `UsageError`.
+    The default is the registry in the current cluster's inventory, otherwise its built-in one.
+    Without a cluster, the default sandbox's is used. Raises `UsageError`.
     """
     from bob.errors import UsageError
     from bob.images.registry import Registry
@@ -186,7 +186,7 @@ def _show(
 
 
 def describe(recipes: Recipes, name: str, registry: Registry | None) -> dict[str, Any]:
-    """One image as the view shows it; sizes in bytes, `built` and `registry` null if it is not."""
+    """Build an image's row. Sizes are in bytes; `built` and `registry` are None if absent."""
     from bob.images import pushing, store
 
     chain = recipes.chain(name)
@@ -210,7 +210,7 @@ def describe(recipes: Recipes, name: str, registry: Registry | None) -> dict[str
 
 
 def _draw(view: dict[str, Any]) -> None:
-    """One line per image; size is that of all its layers, its own layer's in parentheses."""
+    """Print one line per image, with its total size and, in parentheses, its own layer's."""
     from rich.filesize import decimal
 
     for row in view["images"]:

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from bob.operations.record import StepRecord
     from inventory import Cluster
 
-LOOKING = "preflight"  # the step that every run has to do, and that changes nothing
+LOOKING = "preflight"  # the read-only step that runs every time
 
 
 def init(
@@ -137,7 +137,7 @@ def init(
 
 
 def _described(file: Path) -> Cluster:
-    """The cluster of a file; a newcomer has none."""
+    """Load the inventory, with a getting-started hint if the default file does not exist."""
     if file == DEFAULT_FILE and not file.exists():
         raise UsageError(
             f"{file} does not exist, and no host was given",
@@ -168,13 +168,13 @@ def _draw(context: InitContext, *, changed: bool, seconds: float) -> None:
 
 
 def duration(seconds: float) -> str:
-    """3 min 05 s."""
+    """Format a duration like `3 min 05 s`."""
     minutes, rest = divmod(round(seconds), 60)
     return f"{minutes} min {rest:02} s" if minutes else f"{rest} s"
 
 
 class StepProgress:
-    """One line for each step that had to be done, with the time it took; a spinner meanwhile."""
+    """Prints each step that runs and its duration, with a spinner while it is in progress."""
 
     def __init__(self) -> None:
         self.applied: list[str] = []
@@ -194,7 +194,7 @@ class StepProgress:
         self._status.start()
 
     def say(self, line: str) -> None:
-        """What a step waits for."""
+        """Print a progress line for the current step."""
         console.err.print(f"    {escape(line)}")
 
     def retrying(self, step: StepRecord, error: BobError, delay: float) -> None:

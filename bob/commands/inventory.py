@@ -1,4 +1,4 @@
-"""`bob inventory check | example | schema`: everything about the inventory file without a host."""
+"""`bob inventory check | example | schema`: inventory commands that contact no host."""
 
 from __future__ import annotations
 

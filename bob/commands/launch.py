@@ -1,4 +1,4 @@
-"""`bob launch`: a virtual machine, up to the line that logs in to it."""
+"""`bob launch`: boot a VM, and print the SSH command to log in to it."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from bob.vms.launching import Launched
 
 SCHEMA = "bob/launch/1"
-MOST = 50  # started by one command
+MOST = 50  # VMs per command
 
 
 def launch(

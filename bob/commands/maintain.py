@@ -1,4 +1,4 @@
-"""`bob maintain`: take a node out of service for work on it, and back."""
+"""`bob maintain`: drain a node for maintenance, or return it to service."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`bob on`: another host as if it were local."""
+"""`bob on`: run a command on a host, or forward its libvirt and Docker to the workstation."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def on(
 
     if directory and not forward:
         raise UsageError("--dir needs --forward", cure=f"bob on {node} --forward --dir PATH")
-    context = Context.load(cluster)  # it has to work while Consul is down
+    context = Context.load(cluster)  # no refresh: this must work while Consul is down
     if node not in (each.name for each in context.nodes):
         context = refresh(context)
     known = {each.name: each for each in logins(context.inventory(), context.folder)}
@@ -63,7 +63,7 @@ def on(
 
 
 def _locally(command: list[str], variables: dict[str, str]) -> int:
-    signal.signal(signal.SIGINT, lambda *_: None)  # the command gets Ctrl-C itself
+    signal.signal(signal.SIGINT, lambda *_: None)  # the child process handles Ctrl-C
     try:
         code = subprocess.call(command, env=os.environ | variables)
     except OSError as error:

@@ -1,4 +1,4 @@
-"""`bob op`: see operations, and tell a recorded one to pause, go on, try again or be taken back."""
+"""`bob op`: list, watch, pause, resume, retry and abort operations."""
 
 from __future__ import annotations
 
@@ -151,7 +151,7 @@ def abort(
     from bob.services.specs import recorded_by
 
     context, operation = _find(cluster, id)
-    ordered(operation, Order.ABORT)  # a refusal comes before the question
+    ordered(operation, Order.ABORT)  # refuse before prompting
     name = f"{operation.kind} {operation.target} ({operation.id})"
     console.confirm(f"Abort and roll back {name}?", yes=yes)
     _, operation = _give(context.cluster, operation.id, Order.ABORT, Format.TEXT, quiet=True)
@@ -161,7 +161,7 @@ def abort(
     made = attend(context, operation.id)
     if made.state is State.ABORTED:
         if made.kind == "add-node" and not made.params.get("again"):
-            forget_here(context, made.target)  # what was learnt of it while it was joining
+            forget_here(context, made.target)  # drop local state cached while the node was joining
         stay = sorted(recorded_by(context.consul(), made.id))
         print_operation(made, output, cluster=context.cluster, stay=stay)
         if stay:
@@ -189,7 +189,7 @@ def _find(cluster: str | None, text: str) -> tuple[Context, Operation]:
 def _give(
     cluster: str | None, text: str, order: Order, output: Format, *, quiet: bool = False
 ) -> tuple[Context, Operation]:
-    """Find the operation, change its state, and say what it is now."""
+    """Apply an order to an operation and, unless `quiet`, print its new state."""
     from bob.operations.orders import give
 
     context, found = _find(cluster, text)

@@ -1,4 +1,4 @@
-"""`bob pause`: the robot rests, so that people can work on the cluster by hand."""
+"""`bob pause`: suspend the robot, so that operators can work on the cluster manually."""
 
 from __future__ import annotations
 

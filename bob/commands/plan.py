@@ -1,4 +1,4 @@
-"""`bob plan`: what `bob apply` would do, to make the cluster as the inventory file says."""
+"""`bob plan`: show what `bob apply` would do to reconcile the cluster with the inventory."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def plan(file: FileOption = DEFAULT_FILE, output: OutputOption = Format.TEXT) ->
 def _compare_all(
     file: Path,
 ) -> tuple[Context, tuple[Request, ...], tuple[str, ...], tuple[str, ...]]:
-    """Like `compare`, with the jobs of services, and what the robot does by itself afterwards."""
+    """Diff the inventory and the cluster, including job drift and later automatic scaling."""
     from bob.commands._plan import by_hand, differences, following
     from bob.services.catalogue import Catalogue
 
@@ -64,7 +64,7 @@ def _compare_all(
 
 
 def _jobs(context: Context, view: ClusterView) -> Iterator[str]:
-    """Deployed services whose job is not what a deployment would make of it."""
+    """Describe how the deployed services' jobs differ from what `bob deploy` would submit."""
     from bob.services.catalogue import Catalogue
     from bob.services.plans import plan_services
 
@@ -76,7 +76,7 @@ def _jobs(context: Context, view: ClusterView) -> Iterator[str]:
 
 
 def compare(file: Path) -> tuple[Context, Cluster, tuple[Request, ...], tuple[str, ...]]:
-    """The cluster that a file names, the file, and what differs between them."""
+    """Return the context, the inventory, the operations to run and the manual changes."""
     from bob.commands._plan import by_hand, differences
 
     context, wanted, view = _look(file)
@@ -104,7 +104,7 @@ def _look(file: Path) -> tuple[Context, Cluster, ClusterView]:
 
 
 def draw_plan(requests: Sequence[Request], by_hand: Sequence[str]) -> None:
-    """A line for each operation, in their order; then what is not done by any."""
+    """Print the operations in order, then the differences that need manual action."""
     from bob.commands._plan import sentence
 
     for request in requests:
@@ -115,7 +115,7 @@ def draw_plan(requests: Sequence[Request], by_hand: Sequence[str]) -> None:
 
 
 def as_json(request: Request) -> dict[str, Any]:
-    """One operation of a plan."""
+    """Return the JSON view of a planned operation."""
     from bob.commands._plan import sentence
 
     return {

@@ -1,4 +1,4 @@
-"""`bob project`: who shares VMs, a network and a quota."""
+"""`bob project`: manage projects, whose members share VMs, a network and a quota."""
 
 from __future__ import annotations
 
@@ -109,7 +109,7 @@ for _each in _quota_requests.COMMANDS:
 def ensure(
     session: Session, name: str, department: str, limits: dict[str, int], network: str = ""
 ) -> Any:
-    """The project, set up."""
+    """Create the project or complete its setup, and return it."""
     from bob.projects import setup
 
     session.say(f"setting up the project {name}")

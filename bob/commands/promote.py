@@ -1,4 +1,4 @@
-"""`bob promote`: a client becomes a server."""
+"""`bob promote`: turn a client into a server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`bob recover-quorum`: when a majority of the servers is gone for good."""
+"""`bob recover-quorum`: recover from the permanent loss of a majority of the servers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`bob rehearse`: try a failure on purpose, and say what came through."""
+"""`bob rehearse`: fail a host on purpose, and report which services survived."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from bob.state.operator_context import Context
 
 SCHEMA = "bob/rehearse/1"
-LEAST_SECONDS, MOST_SECONDS = 10, 1800  # gossip needs 3 s for a loss, Nomad a few for the rest
+LEAST_SECONDS, MOST_SECONDS = 10, 1800  # gossip detects a failure in 3 s; Nomad needs a few more
 
 
 @operation()
@@ -80,10 +80,10 @@ def rehearse(
     try:
         submitted = record(context, request, yes=options.yes, question=question, prepare=prepare)
     except BobError:
-        if meters and login:  # somebody else was quicker, and nobody will use it
+        if meters and login:  # another request won the race, so withdraw the credentials
             _hand_over(context, key, None)
         raise
-    if isinstance(submitted, str):  # there is always something to do
+    if isinstance(submitted, str):  # not expected: a rehearsal always has work to do
         raise PreflightRefused(submitted)
     if options.detach:
         print_operation(submitted.operation, options.output, cluster=context.cluster)
@@ -97,7 +97,7 @@ def rehearse(
 
 
 def _refuse_paused(context: Context) -> None:
-    """A robot that rests would begin when nobody thinks of it, or not bring the host back."""
+    """Refuse while the robot is paused: it could start unattended later, or leave the host down."""
     from bob.keys import PAUSE_KEY
     from bob.state.pause import parse_pause
 
@@ -111,9 +111,9 @@ def _refuse_paused(context: Context) -> None:
 
 
 def _login(context: Context, host: str, *, needed: bool) -> Mapping[str, Any] | None:
-    """How to log in to the host's BMC, by the inventory on this machine, else by compute HA.
+    """Return the host's BMC credentials from the local inventory, or else from compute HA.
 
-    Raises `UsageError` when there is none and it is `needed`.
+    Raises `UsageError` if there are none and they are `needed`.
     """
     from bob.state import bmc_accounts
     from bob.state.operator_context import kept_inventory
@@ -140,9 +140,9 @@ def _login(context: Context, host: str, *, needed: bool) -> Mapping[str, Any] | 
 
 
 def _hand_over(context: Context, key: str, login: Mapping[str, Any] | None) -> None:
-    """To the robot: it switches the host on again, whatever becomes of this command.
+    """Store BMC credentials for the robot, or delete them if `login` is None.
 
-    None takes the login back.
+    With them, the robot powers the host back on even if this command dies.
     """
     from bob.keys import REHEARSALS
 
@@ -154,7 +154,7 @@ def _hand_over(context: Context, key: str, login: Mapping[str, Any] | None) -> N
 
 
 def _meter(context: Context) -> Meter:
-    """Measures every service that is deployed, from now on."""
+    """Start measuring the availability of every deployed service."""
     from bob.commands._cluster import catalogue_of
     from bob.keys import SERVICES
     from bob.services.outages import Meter, doors
@@ -180,9 +180,9 @@ def _report(
     over: float,
     options: Options,
 ) -> None:
-    """Print what came through; raise the operation's error, or `Degraded` when not everything did.
+    """Print the results, then raise the operation's error, or `Degraded` if recovery failed.
 
-    `over` is when the operation had ended, on the clock of the samples.
+    `over` is the time the operation finished, on the samples' clock.
     """
     from bob.members.rehearsal.evacuation import await_evacuation
     from bob.operations.watch import failure
@@ -220,7 +220,7 @@ def _report(
     }
     if not error:
         silent = {name: round(each.silent, 1) for name, each in found.items() if each.before}
-        with suppress(BobError):  # for bob what-if; the report matters more
+        with suppress(BobError):  # best effort: saved only for `bob what-if`
             result = {"host": ended.target, "at": time.time(), "services": silent}
             context.management().kv.put(REHEARSAL_KEY, json.dumps(result))
     console.emit(view, options.output, lambda: _draw(ended.target, found, doors))
@@ -247,7 +247,7 @@ def _report(
 
 
 def _draw(host: str, found: Mapping[str, Outage], doors: Mapping[str, ServiceEndpoint]) -> None:
-    """A line for each service."""
+    """Print each service's downtime and outcome."""
     from rich.table import Table
 
     table = Table(box=None, pad_edge=False, header_style="bold")

@@ -1,4 +1,4 @@
-"""`bob remove-node`: take a node out for good, alive or dead."""
+"""`bob remove-node`: permanently remove a live or dead node."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`bob reset`: take a whole cluster down."""
+"""`bob reset`: destroy a cluster and wipe its hosts."""
 
 from __future__ import annotations
 
@@ -100,7 +100,7 @@ def _known(name: str, file: Path | None) -> Cluster:
 
 
 def _confirm(cluster: Cluster, name: str | None) -> None:
-    """Only the name counts. Raises `UsageError`; nothing was changed then."""
+    """Require the cluster's name as confirmation, even with `--yes`. Raises `UsageError`."""
     hosts = ", ".join(node.name for node in cluster.nodes)
     console.err.print(
         f"[bold red]Everything[/] of the cluster {cluster.name} on {hosts} will be deleted: "

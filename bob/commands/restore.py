@@ -1,4 +1,4 @@
-"""`bob restore`: put a backup back into its cluster."""
+"""`bob restore`: restore a cluster's state from a backup file."""
 
 from __future__ import annotations
 

@@ -158,7 +158,7 @@ def save(
     sandbox = Sandbox.load(name)
     if wait and saved.running_hosts(sandbox):
         say(f"waiting for the hosts to power off after: bob shutdown --cluster {name}")
-        with suppress(DeadlinePassed):  # refused below
+        with suppress(DeadlinePassed):  # `saved.save` refuses if hosts are still running
             wait_for(lambda: not saved.running_hosts(sandbox), what="power-off", deadline=wait)
     console.out.print(f"{saved.save(sandbox, say)}")
 
@@ -206,7 +206,7 @@ def status(name: NameOption = "sandbox", output: OutputOption = Format.TEXT) -> 
 
 
 def describe(sandbox: Sandbox) -> dict[str, Any]:
-    """The view of a sandbox, schema "bob/sandbox/1"."""
+    """Build the JSON view of a sandbox (schema `bob/sandbox/1`)."""
     from bob.sandbox.faults.actions import in_force
 
     return {

@@ -1,4 +1,4 @@
-"""`bob scale`: more or fewer instances of a service."""
+"""`bob scale`: set a service's instance count."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def scale(
 
 
 def parse_count(text: str) -> int | str:
-    """A number of instances, or "auto". Raises `UsageError`."""
+    """Parse an instance count or "auto". Raises `UsageError`."""
     from bob.services.operations.scale import AUTO
 
     if text == AUTO:

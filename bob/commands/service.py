@@ -72,7 +72,7 @@ def show(
     found = _listed(cluster, catalogue)
     if service not in found.names:
         if found.trouble:
-            raise found.trouble  # the cluster may know it
+            raise found.trouble  # the service may be defined in the unreachable cluster
         found.catalogue.service(service)
     row, known = found.row(service), found.catalogue
     model = known.service(service).model_dump(mode="json") if service in known.names() else None
@@ -183,7 +183,10 @@ def logs(
 def with_storage(
     tell: Callable[[str], dict[str, Any]], seen: ClusterView | None, *, known: bool = True
 ) -> Callable[[str], dict[str, Any]]:
-    """`tell` that knows the storage, too, which is no job. `known`: somebody could be asked."""
+    """Extend the row builder `tell` to cover Ceph, which is not a Nomad job.
+
+    `known` is False if the cluster did not respond.
+    """
     from bob.storage.listing import service_row
 
     return lambda name: service_row(seen, known=known) if name == CEPH else tell(name)
@@ -191,8 +194,10 @@ def with_storage(
 
 @dataclass(frozen=True)
 class _Listed:
-    """What is known of services: `row` tells of each. `cluster` is None without one, and `trouble`
-    is why it does not answer."""
+    """The known services, and a function that builds the `row` of each.
+
+    `cluster` is None without a cluster. `trouble` is the error if the cluster is unreachable.
+    """
 
     cluster: str | None
     catalogue: Catalogue
@@ -202,8 +207,11 @@ class _Listed:
 
 
 def _listed(cluster: str | None, folder: Path | None, *, needed: bool = False) -> _Listed:
-    """The services of a cluster; without one, or when it does not answer, those of the catalogue
-    alone, unless the cluster is `needed`."""
+    """List a cluster's services.
+
+    Unless the cluster is `needed`, fall back to the local catalogue if there is no cluster or it is
+    unreachable.
+    """
     from bob.clients.http import Unreachable
     from bob.commands._service_view import offered, row
     from bob.state.operator_context import known_clusters
@@ -233,7 +241,7 @@ def _listed(cluster: str | None, folder: Path | None, *, needed: bool = False) -
 
 
 def _look(context: Context, folder: Path | None) -> tuple[Catalogue, ClusterView]:
-    """The services of a cluster; of its networks only the one that services use."""
+    """Return the catalogue and a cluster view limited to mgmt, the network that services use."""
     from bob.state.cluster_records import sense
     from inventory import NetworkName
 

@@ -1,4 +1,4 @@
-"""`bob shellenv`: the environment in which the stock consul, nomad and openstack programs work."""
+"""`bob shellenv`: environment variables for the stock consul, nomad and openstack CLIs."""
 
 from __future__ import annotations
 
@@ -50,7 +50,10 @@ def shellenv(
 
 
 def values(context: Context) -> dict[str, str]:
-    """What to export. Consul's token stays in a private file; nomad reads no such file."""
+    """Return the variables to export.
+
+    Consul's token is kept in a private file. Nomad's CLI has no such option.
+    """
     from bob.paths import write_private
 
     secrets = context.secrets()
@@ -91,7 +94,10 @@ def _clouds_yaml(context: Context) -> str:
 
 
 def _live(http: Http, ask: Callable[[], str]) -> str:
-    """The first server that answers; when none does, the first of all: the programs then say so."""
+    """Return the address of the first server that responds.
+
+    If none does, return the first one anyway, and let the stock CLI report the failure.
+    """
     try:
         ask()
     except BobError as error:
@@ -100,14 +106,14 @@ def _live(http: Http, ask: Callable[[], str]) -> str:
 
 
 def _missing_folders(context: Context) -> list[str]:
-    """Folders of Bob's own programs that are not on PATH yet."""
+    """Return the directories of Bob's toolchain binaries that are not on PATH yet."""
     from bob import toolchain
 
     known = os.environ.get("PATH", "").split(os.pathsep)
     try:
         wanted = context.inventory().versions
         versions = {"consul": wanted.consul, "nomad": wanted.nomad}
-    except UsageError:  # this machine does not have it: the defaults
+    except UsageError:  # no local inventory: use the default versions
         versions = None
     tools = toolchain.status(versions=versions).values()
     folders = (str(tool.path.parent) for tool in tools if tool is not None)

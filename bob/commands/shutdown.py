@@ -1,4 +1,4 @@
-"""`bob shutdown`: switch the whole site off."""
+"""`bob shutdown`: shut down and power off the whole site."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`bob startup`: switch the hosts on."""
+"""`bob startup`: power the hosts on."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`bob storage`: how the storage of the cluster is."""
+"""`bob storage`: inspect and repair Ceph."""
 
 from __future__ import annotations
 
@@ -98,7 +98,10 @@ def recover(*, options: Options) -> None:
 
 
 def _read(cluster: str | None) -> tuple[str, Storage, Report]:
-    """The cluster, its storage, and what was said of it last. Raises `UsageError` without one."""
+    """Return the cluster's name, storage record and latest Ceph report.
+
+    Raises `UsageError` without Ceph, and `NotYet` before its first report.
+    """
     from bob.errors import UsageError
     from bob.storage.report import latest
 

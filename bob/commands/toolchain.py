@@ -1,4 +1,4 @@
-"""`bob toolchain`: have the consul, nomad and consul-template binaries ready."""
+"""`bob toolchain`: fetch and cache the consul, nomad and consul-template binaries."""
 
 from __future__ import annotations
 
@@ -104,7 +104,7 @@ def _row(name: str, version: str, tool: Tool | None) -> dict[str, Any]:
 
 
 def _draw(rows: list[dict[str, Any]]) -> None:
-    """One line per tool; the path comes last and is never cut, so that it can be copied."""
+    """Print one line per tool, with the path last and untruncated for easy copying."""
     from rich.filesize import decimal
     from rich.markup import escape
 

@@ -1,4 +1,4 @@
-"""`bob tunnel`: a cluster behind NAT, reached from a manager outside; the verbs of both ends."""
+"""`bob tunnel`: reach a cluster behind NAT from an outside manager. Covers both sides."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ def join(
         with console.err.status("connecting") as status:
             way = await_way(consul, manager, status.update)
     except Permanent:
-        if manager.label not in known:  # nothing of it is left
+        if manager.label not in known:  # roll back a first join
             managers.remove(manager.label)
         raise
     if not settled:
@@ -118,12 +118,12 @@ def _ask() -> str:
 
 
 def _settled(public: str) -> str:
-    """As Keystone's parameter has it: plain HTTP is not said."""
+    """Convert a URL to Keystone's `public_address` format, which omits `http://`."""
     return public.removeprefix("http://")
 
 
 def _publish(context: Context, address: str | None) -> None:
-    """What OpenStack's catalogue calls the cluster; None: as without a manager."""
+    """Set the public address in OpenStack's service catalogue. None restores the default."""
     from bob.commands._operation import follow
     from bob.operations.record import Request
 

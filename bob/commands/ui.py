@@ -20,7 +20,7 @@ SCHEMA = "bob/ui/1"
 
 
 class Product(enum.StrEnum):
-    """What has a web interface."""
+    """A component with a web interface."""
 
     CONSUL = "consul"
     NOMAD = "nomad"

@@ -1,4 +1,4 @@
-"""`bob undeploy`: stop a service and forget that it was wanted."""
+"""`bob undeploy`: stop a service and remove it from the desired state."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`bob upgrade`: this Bob and the inventory's versions on every node; or the cloud."""
+"""`bob upgrade`: upgrade the nodes to this Bob and the inventory's versions, or the cloud."""
 
 from __future__ import annotations
 
@@ -76,9 +76,9 @@ def upgrade(
 
 
 def staged(context: Context, wanted: Cluster, accepted: Collection[str]) -> dict[str, Any]:
-    """Bring the programs to the hosts; the parameters of the operation that puts them to work.
+    """Copy the binaries to the hosts, and return the parameters of the upgrade operation.
 
-    Versions are judged first: half a gigabyte would travel for nothing.
+    Versions are checked first, to avoid transferring half a gigabyte for a refused upgrade.
     """
     from bob.clients.ssh import make_fleet
     from bob.operations.kind import refuse_guarded
@@ -103,7 +103,7 @@ def staged(context: Context, wanted: Cluster, accepted: Collection[str]) -> dict
     with Display(console.err) as display:
         tools = options_of(wanted).ensure(display)
     binaries = [Binary(tool.name, tool.sha256, packed(tool)) for tool in tools]
-    # Nodes may have joined that the operator's file lacks.
+    # Use the cluster's node list: the operator's file may lack nodes that joined later.
     fleet = make_fleet(cluster.model_copy(update={"ssh": wanted.ssh}), context.folder)
     try:
         with console.err.status("checking the hosts") as status:
@@ -116,9 +116,10 @@ def staged(context: Context, wanted: Cluster, accepted: Collection[str]) -> dict
 
 
 def _refuse_silent(context: Context, silent: Mapping[str, Exception]) -> None:
-    """A node that is away is left out; one that lives and cannot be reached would stop it midway.
+    """Raise `PreflightRefused` if a live node is unreachable by SSH; skip nodes that are down.
 
-    Raises `PreflightRefused`; nothing but copies has reached the others.
+    A live node without the binaries would stall the upgrade midway. At this point the other nodes
+    have only received copies.
     """
     from bob.clients.consul import MemberStatus
 

@@ -1,4 +1,4 @@
-"""`bob user`: logins for colleagues."""
+"""`bob user`: manage OpenStack users and their passwords."""
 
 from __future__ import annotations
 

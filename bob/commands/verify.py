@@ -73,7 +73,7 @@ def verify(
 
 
 def _follow(context: Context, request: Request) -> None:
-    """Follow an operation. After a first Ctrl-C, wait for it: its result has to be removed."""
+    """Follow an operation, even after a first Ctrl-C, so that its result can be cleaned up."""
     from bob.commands._operation import follow
 
     try:

@@ -1,1 +1,1 @@
-"""The record of host failures: the proof, what Bob did, and each VM's downtime."""
+"""Host failure records: the proof of fencing, Bob's actions, and each VM's downtime."""

@@ -1,4 +1,4 @@
-"""From the hosts that are down, and compute HA's records, to the next state of each failure."""
+"""Computes each failure's next state from the down hosts and compute HA's records."""
 
 from __future__ import annotations
 
@@ -18,7 +18,10 @@ def advance(
     noticed: Mapping[str, float],
     rehearsed: Collection[str] = (),
 ) -> dict[str, Failure]:
-    """The open failures by host, and those that end now. `noticed`: when gossip lost each. Pure."""
+    """Return the updated failures by host, both ongoing and just ended. No I/O.
+
+    `noticed` has the time at which gossip reported each host as failed.
+    """
     lost = hosts.failed(facts)
     before = {host: Incident(at) for host, at in noticed.items() if host in lost}
     before |= {host: each.incident for host, each in known.items()}
@@ -34,7 +37,8 @@ def advance(
         silent = f"it responds on no network ({', '.join(facts.networks)})"
         cause = silent if host in facts.down else record.reason
         failure = known.get(host) or Failure(host, cause, incident, host in rehearsed)
-        incident = replace(incident, proof=failure.incident.proof or incident.proof)  # the first
+        # Keep the first proof.
+        incident = replace(incident, proof=failure.incident.proof or incident.proof)
         acted = failure.fenced or host in fenced or record.at > incident.since
         serves = host not in lost and record.stage is Stage.IN_SERVICE
         over = serves or host not in facts.zones

@@ -1,4 +1,4 @@
-"""What Consul keeps of a host failure."""
+"""The record of a host failure in Consul."""
 
 from __future__ import annotations
 
@@ -12,7 +12,11 @@ from bob.keys import INCIDENTS
 
 @dataclass(frozen=True)
 class Failure:
-    """`fenced`: compute HA has taken the host out. `ended` is Unix time, 0 while it lasts."""
+    """One host failure.
+
+    `fenced` means that compute HA took the host out of service. `ended` is Unix time, or 0 while
+    the failure is ongoing.
+    """
 
     host: str
     cause: str
@@ -29,5 +33,5 @@ class Failure:
 
 
 def read_all(consul: Consul) -> dict[str, Failure]:
-    """By id, oldest first."""
+    """Return all recorded failures by id, oldest first."""
     return Shelf(Failure, INCIDENTS).read(consul.kv.list(INCIDENTS))

@@ -1,4 +1,4 @@
-"""The leader's loop that records host failures. At rest it makes two small reads."""
+"""The leader's loop that records host failures. An idle iteration costs two small reads."""
 
 from __future__ import annotations
 
@@ -21,7 +21,10 @@ KEPT = 200
 
 
 class Recorder:
-    """Every server notes when gossip lost a host, because that may have been the leader."""
+    """Records host failures while this server is the leader.
+
+    Every server tracks when gossip lost a host, because the failed host may have been the leader.
+    """
 
     def __init__(
         self, networks: Mapping[NetworkName, Consul], leads: Callable[[], bool], commit: Commit
@@ -35,7 +38,7 @@ class Recorder:
         self._due = 0.0
 
     def step(self) -> float:
-        """The seconds until the next one. Raises `BobError`."""
+        """Run one iteration, and return the seconds until the next. Raises `BobError`."""
         members, now, down = self._consul.agent.members(), time.time(), frozenset[str]()
         failed = [each.name for each in members if each.status is MemberStatus.FAILED]
         self._noticed = {host: self._noticed.get(host, now) for host in failed}
@@ -53,7 +56,7 @@ class Recorder:
         return pause
 
     def _record(self, down: frozenset[str]) -> float:
-        """The seconds until another look is due, even if no host changes."""
+        """Update the records. Return the seconds until a recheck is due even without changes."""
         from bob.alerts.facts import Facts
         from bob.alerts.sense import compute_ha
         from bob.incidents.decide import advance

@@ -25,7 +25,7 @@ STAGES = {
 
 @dataclass(frozen=True)
 class Event:
-    """`at` is Unix time."""
+    """An entry in a timeline. `at` is Unix time."""
 
     at: float
     text: str
@@ -33,7 +33,7 @@ class Event:
 
 @dataclass(frozen=True)
 class Downtime:
-    """From the detection of the failure until QEMU ran on `host`; None if that was not seen."""
+    """A VM's downtime, from failure detection until QEMU ran on `host`; None if not observed."""
 
     name: str
     host: str
@@ -42,7 +42,7 @@ class Downtime:
 
 @dataclass(frozen=True)
 class Timeline:
-    """`ended` is 0 while it lasts."""
+    """The events and VM downtimes of one failure. `ended` is 0 while it is ongoing."""
 
     host: str
     since: float
@@ -59,7 +59,10 @@ def timeline(
     operations: Iterable[Operation],
     names: Mapping[str, str],
 ) -> Timeline:
-    """`history` is that of compute HA, and `names` are those of VMs by the end of their ids."""
+    """Build a failure's timeline from compute HA's `history` and the robot's operations.
+
+    `names` maps VM id suffixes to names.
+    """
     host, incident = failure.host, failure.incident
     first, last = incident.since, failure.ended or float("inf")
     events = [

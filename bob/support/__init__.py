@@ -1,1 +1,1 @@
-"""The hosts' logs, and the support bundle."""
+"""Troubleshooting tools: host logs, remote commands and the support bundle."""

@@ -20,7 +20,7 @@ from healthcheck.doctor.sense import sense
 from sidecars.runtime.files import replacing
 
 LOG_LINES = 20_000
-# Not configurations or catalogues: operators' own templates can hold anything.
+# Configurations and catalogues are excluded: custom templates may contain secrets.
 RECORDS = (
     keys.CLUSTER_KEY,
     keys.NODES,
@@ -52,7 +52,7 @@ COMMANDS = (
 
 
 def write(context: Context, fleet: Fleet, path: Path, since: float) -> list[str]:
-    """Write the archive with mode 0600; what could not be collected."""
+    """Write the archive with mode 0600, and return what could not be collected."""
     missing: list[str] = []
     with replacing(path, 0o600) as file, tarfile.open(fileobj=file, mode="w:gz") as archive:
         redact = Redactor(_secrets(context, missing))
@@ -101,7 +101,7 @@ def _files(
 
 
 def _record(value: bytes) -> object:
-    """Without the parameters of operations, which include operators' templates."""
+    """Decode a KV value, dropping operation parameters, which may contain custom templates."""
     try:
         record = json.loads(value)
     except ValueError:

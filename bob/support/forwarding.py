@@ -1,6 +1,6 @@
-"""A host's libvirt and Docker sockets, and one of its directories, on the workstation.
+"""Forwards a host's libvirt and Docker sockets, and one directory, to the workstation.
 
-Each connection is an SSH session to a relay that runs as root. Unlike `ssh -L`, that also works for
+Each connection is an SSH session to a relay that runs as root. Unlike `ssh -L`, this also works for
 a sudo user and where sshd forbids forwarding.
 """
 
@@ -49,7 +49,11 @@ HOLD = "import sys; sys.stdin.read()"
 def forwarded(
     connection: Connection, directory: str
 ) -> Iterator[tuple[dict[str, str], subprocess.Popen[bytes]]]:
-    """The environment variables for local programs, and a process that ends with the connection."""
+    """Forward the sockets and, if given, mount `directory`.
+
+    Yields the environment variables for local programs, and a process that exits when the
+    connection is lost.
+    """
     with ExitStack() as stack:
         hold = subprocess.Popen(
             connection.python(HOLD), stdin=subprocess.PIPE, start_new_session=True
@@ -86,7 +90,10 @@ def _socket(connection: Connection, remote: str) -> Iterator[Path]:
 
 @contextmanager
 def _mounted(connection: Connection, directory: str) -> Iterator[Path]:
-    """The mount point is never removed recursively: that could delete the host's files."""
+    """Mount a host's directory with sshfs, and yield the mount point.
+
+    The mount point is never removed recursively: that could delete the host's files.
+    """
     if not shutil.which("sshfs"):
         raise PreflightRefused("--dir needs sshfs on this machine", cure="apt-get install sshfs")
     point = Path(tempfile.mkdtemp(prefix=f"bob-{connection.login.name}-"))
@@ -111,7 +118,7 @@ def _mounted(connection: Connection, directory: str) -> Iterator[Path]:
         wait_for(ready, what=f"{directory} mounted", deadline=SECONDS)
         yield point
     finally:
-        for process in started:  # sshfs unmounts when it ends
+        for process in started:  # sshfs unmounts on exit
             process.terminate()
             with suppress(subprocess.TimeoutExpired):
                 process.wait(SECONDS)

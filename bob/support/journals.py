@@ -17,7 +17,7 @@ from bob.waiting import Deadline
 
 MICROSECONDS = 10**6
 LINES = 100_000
-LATE = 5 * MICROSECONDS  # until an entry can be read
+LATE = 5 * MICROSECONDS  # how long a new entry may take to become readable
 RETRY_SECONDS = 30.0
 ALIASES = {"monitoring": "monitoring|bob-influxdb", "compute": "compute|nova-compute|neutron"}
 SCRIPT = """\
@@ -49,7 +49,7 @@ class Entry:
 
     @property
     def timestamp(self) -> str:
-        """In ISO 8601."""
+        """The time in ISO 8601 format."""
         return f"{datetime.fromtimestamp(self.time / MICROSECONDS, UTC):%Y-%m-%dT%H:%M:%S.%f}Z"
 
     def __str__(self) -> str:
@@ -58,7 +58,7 @@ class Entry:
 
 
 def parse_since(text: str, now: float) -> float:
-    """The Unix time of a duration before `now`, or of a date, by default in UTC."""
+    """Parse a duration before `now`, or a date (UTC by default), into Unix time."""
     with suppress(UsageError):
         return now - parse_seconds(text, longest="3650d")
     try:
@@ -70,7 +70,7 @@ def parse_since(text: str, now: float) -> float:
 
 
 def parse(node: str, lines: Sequence[str]) -> Iterator[Entry]:
-    """From journalctl's JSON, which has binary messages as lists of bytes."""
+    """Parse journalctl's JSON output, which encodes binary messages as lists of bytes."""
     for line in filter(None, lines):
         fields = json.loads(line)
         message = fields.get("MESSAGE") or ""
@@ -84,7 +84,10 @@ def parse(node: str, lines: Sequence[str]) -> Iterator[Entry]:
 
 
 class Journals:
-    """Each `read` continues after the last. `matched`: some host has logs of the service."""
+    """An incremental reader of the hosts' journals: each `read` resumes after the last.
+
+    `matched` becomes true once any host has logs of the service.
+    """
 
     def __init__(
         self,
@@ -108,7 +111,7 @@ class Journals:
         self._retries = dict.fromkeys(self._after, Deadline(0))
 
     def read(self, lines: int = LINES) -> tuple[list[Entry], dict[str, BobError]]:
-        """Up to `lines` of each host's newest entries in time order, and the hosts that failed."""
+        """Return each host's newest `lines` entries, merged by time, and the errors by host."""
         due = [node for node, retry in self._retries.items() if retry.passed()]
         found, errors = self._fleet.attempt(lambda host: self._read(host, lines), due)
         for node, error in errors.items():

@@ -1,4 +1,4 @@
-"""Removes secrets from text: those that the cluster has, and whatever looks like one. Pure."""
+"""Redacts the cluster's known secrets, and anything that looks like one, from text. No I/O."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ ASSIGNMENT = re.compile(
 
 
 def values_in(stored: str) -> Iterator[str]:
-    """The secrets in a stored value, which may be JSON."""
+    """Yield the secrets in a stored value, which may be JSON."""
     try:
         pending = [json.loads(stored) if stored.startswith(("{", "[")) else stored]
     except ValueError:
@@ -38,12 +38,12 @@ def values_in(stored: str) -> Iterator[str]:
                 pending += [value for name, value in fields.items() if name not in PUBLIC_FIELDS]
             case list(items):
                 pending += items
-            case str(text) if "\n" not in text.strip():  # keys in files have their patterns
+            case str(text) if "\n" not in text.strip():  # `PATTERNS` covers multi-line keys
                 yield text.strip()
 
 
 class Redactor:
-    """Call it with a text."""
+    """A callable that redacts the stored secrets and secret-like patterns from a text."""
 
     def __init__(self, stored: Iterable[str]) -> None:
         values = {each for text in stored for each in values_in(text) if len(each) >= SHORTEST}

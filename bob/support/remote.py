@@ -26,8 +26,8 @@ SIGNALS = (
     signal.SIGUSR2,
 )
 
-# SSH's client forwards no signal, and without a terminal sshd leaves the command running when the
-# connection ends. sshd closes our standard error then.
+# The SSH client forwards no signals, and without a terminal sshd leaves the command running after a
+# disconnect. This wrapper detects the disconnect when sshd closes its stderr.
 RUN = """
 import os, select, signal, subprocess, sys, threading
 pid_file, terminal, argv = ARGS
@@ -64,23 +64,23 @@ for _ in range(30):
 
 @dataclass(frozen=True)
 class Connection:
-    """One SSH connection that all sessions share. `directory` is private, and goes with it."""
+    """A multiplexed SSH connection. `directory` is private, and deleted when it closes."""
 
     login: Login
     directory: Path
 
     def ssh(self, *options: str) -> list[str]:
-        """See `openssh.ssh`."""
+        """Build an ssh command line that uses this connection. See `openssh.ssh`."""
         return openssh.ssh(self.login, "-S", str(self.directory / "ssh"), *options)
 
     def python(self, program: str, *arguments: object, terminal: bool = False) -> list[str]:
-        """The command line that runs a program there."""
+        """Build the command line that runs a Python program on the host as root."""
         return [*self.ssh("-t" if terminal else "-T"), openssh.python_as_root(program, arguments)]
 
 
 @contextmanager
 def connected(login: Login) -> Iterator[Connection]:
-    """Raises `Temporary`; ssh itself says why."""
+    """Open a multiplexed connection. Raises `Temporary` on failure; ssh prints the reason."""
     with tempfile.TemporaryDirectory(prefix="bob-on-") as directory:
         connection = Connection(login, Path(directory))
         master = [*connection.ssh("-M", "-n", "-oControlPersist=60"), "true"]
@@ -97,7 +97,10 @@ def connected(login: Login) -> Iterator[Connection]:
 
 
 def run(connection: Connection, argv: Sequence[str], *, terminal: bool) -> int:
-    """As root. The exit status is 128 + N after signal N, and 255 if the connection is lost."""
+    """Run a command on the host as root, forwarding signals, and return its exit status.
+
+    The status is 128 + N after signal N, and 255 if the connection is lost.
+    """
     pid_file = f"/run/bob-on-{secrets.token_hex(8)}"
 
     def forward(number: int, _: object) -> None:

@@ -1,1 +1,1 @@
-"""Predicts a failure by running the decisions of the robot and of compute HA on the live state."""
+"""Predicts a failure's effects by running the robot's and compute HA's logic on live state."""

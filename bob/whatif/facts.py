@@ -1,4 +1,4 @@
-"""What a prediction starts from."""
+"""Collects the inputs of a prediction."""
 
 from __future__ import annotations
 
@@ -33,7 +33,10 @@ from computeha.fencing import NOT_ASKED, OWN
 
 @dataclass(frozen=True)
 class Healing:
-    """`bmcs` are the hosts with a usable BMC, and `on_ceph` those whose VMs have disks there."""
+    """The state and history of the cluster's self-healing.
+
+    `bmcs` are the hosts with a usable BMC, and `on_ceph` those whose VM disks are on Ceph.
+    """
 
     ha: ComputeHa = field(default_factory=ComputeHa)
     bmcs: frozenset[str] = frozenset()
@@ -46,7 +49,7 @@ class Healing:
 
 @dataclass(frozen=True)
 class Facts:
-    """`unknown` says why the VMs and their hosts could not be read."""
+    """The inputs of a prediction. `unknown` is the error if VMs and hosts could not be read."""
 
     view: ClusterView
     healing: Healing
@@ -63,7 +66,7 @@ class Facts:
 
 
 def read_healing(consul: Consul, now: float) -> Healing:
-    """Raises `BobError`."""
+    """Read the self-healing state from Consul. Raises `BobError`."""
     reported = documents.read(consul, keys.HA_REPORT_KEY).get("hosts", {})
     pause, computing = consul.kv.get(keys.PAUSE_KEY), consul.kv.list(keys.COMPUTE_HOSTS)
     return Healing(
@@ -88,7 +91,7 @@ def _stored_token(api: Client, context: Context) -> Iterator[None]:
 
 
 def sense(context: Context) -> Facts:
-    """From the workstation. It only reads."""
+    """Collect the facts from the workstation, without changing the cluster."""
     view = cluster_records.sense({n: context.consul(n) for n in context.networks}, context.nomad())
     known = Facts(view, read_healing(context.consul(), view.now))
     if view.nomad_known:

@@ -1,4 +1,4 @@
-"""Compute HA's own `evaluate` and `decide`, under a clock that is wound forward. Pure."""
+"""Runs compute HA's real `evaluate` and `decide` against a simulated clock. No I/O."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from inventory.model import ComputeHa
 
 
 def rules_of(wanted: ComputeHa, networks: list[str]) -> config.Rules:
-    """As the daemon reads them from its file."""
+    """Build the rules that the compute HA daemon would load from its configuration file."""
     return config.Rules(
         config.matrix(networks, wanted.matrix),
         Times(**wanted.times.model_dump()),
@@ -31,7 +31,7 @@ def rules_of(wanted: ComputeHa, networks: list[str]) -> config.Rules:
 def simulate(
     after: ClusterView, healing: Healing, scenario: Scenario, wanted: ComputeHa
 ) -> dict[str, Record]:
-    """The leader's records, once every proof has had its time."""
+    """Simulate the leader until every fencing proof could have arrived, and return its records."""
     networks = [each.value for each in after.cluster.network_names()]
     rules, records, memory = rules_of(wanted, networks), dict(healing.ha.records), Memory()
     hosts = tuple(
@@ -77,7 +77,7 @@ def _links(view: ClusterView, host: str) -> dict[str, Own]:
 def _leases(
     view: ClusterView, healing: Healing, records: dict[str, Record], now: float
 ) -> dict[str, Heard]:
-    """A host that still has a network renews its lease, and obeys its order."""
+    """Simulate the leases: a host with any working network renews, and obeys its order."""
     found = {}
     for host, lease in healing.ha.leases.items():
         links, record = _links(view, host), records.get(host)

@@ -1,4 +1,4 @@
-"""One sentence on whether a host may fail. Pure."""
+"""Summarizes in one sentence whether the cluster tolerates a host failure. No I/O."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ SMALL = 8
 
 
 def outlook(spare: Spare | None, facts: Facts | None) -> str:
-    """It promises only what `bob status` and the predictions for the likeliest exceptions hold."""
+    """Describe whether any one host may fail.
+
+    Claims only what `bob status` and the predictions for the riskiest hosts support.
+    """
     if spare is None:
         return ""
     if needed := spare.needed:
@@ -39,7 +42,10 @@ def outlook(spare: Spare | None, facts: Facts | None) -> str:
 
 
 def _suspects(facts: Facts) -> list[str]:
-    """All hosts of a small cluster. Of a large one, one for each reason why a VM may stay down."""
+    """Choose the hosts whose failure to simulate, the busiest first.
+
+    A small cluster uses all hosts. A large one adds one for each reason a VM may stay down.
+    """
     hosts, healing = list(facts.view.specs), facts.healing
     if len(hosts) > SMALL:
         running = [vm for vm in facts.vms.ordered if vm.state == "running" and vm.host]

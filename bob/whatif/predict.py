@@ -1,4 +1,4 @@
-"""The prediction as a whole. Pure."""
+"""Combines the fencing, service and VM simulations into one prediction. No I/O."""
 
 from __future__ import annotations
 
@@ -41,7 +41,11 @@ class Measured:
 
 @dataclass(frozen=True)
 class Prediction:
-    """`survives` is null if too little is known. `rehearsal` has each service's last downtime."""
+    """The predicted effects of a failure.
+
+    `survives` is null if too little is known. `rehearsal` has each service's downtime in the last
+    rehearsal.
+    """
 
     target: str
     summary: str
@@ -54,12 +58,12 @@ class Prediction:
 
 
 def count_vms(number: int) -> str:
-    """Like "1 VM" or "1,200 VMs"."""
+    """Format a count, like "1 VM" or "1,200 VMs"."""
     return f"{number:,} VM{'s' * (number != 1)}"
 
 
 def measured(healing: Healing) -> Measured | None:
-    """None before the first one."""
+    """Return the timing of the last evacuation, or None if there has been none."""
     for each in reversed(healing.failures):
         if (seconds := each.evacuation) is not None:
             since, count = each.incident.since, len(each.incident.vms)
@@ -68,7 +72,7 @@ def measured(healing: Healing) -> Measured | None:
 
 
 def predict(facts: Facts, target: str) -> Prediction:
-    """Raises `UsageError` for an unknown target."""
+    """Predict the effects of `target` failing. Raises `UsageError` for an unknown target."""
     scenario, healing = parse(target, facts.view), facts.healing
     view = after(facts.view, scenario)
     jobs = services.fates(view, scenario, facts.reserved)
@@ -113,7 +117,7 @@ def _of_services(fates: list[ServiceFate]) -> str:
 
 
 def _idle(view: ClusterView, healing: Healing) -> str:
-    """Why compute HA would do nothing."""
+    """Return why compute HA would do nothing, or "" if it would act."""
     if (wanted := view.cluster.compute_ha) is None:
         return "the inventory has no compute_ha"
     if wanted.mode != "act" or healing.ha_paused:

@@ -1,4 +1,4 @@
-"""What fails, and the cluster as the robot would then see it. Pure."""
+"""Failure scenarios, and the cluster view that each would produce. No I/O."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ MGMT = NetworkName.MGMT
 
 @dataclass(frozen=True)
 class Scenario:
-    """`hosts` lose `networks`; with `power`, because they are off."""
+    """A failure in which `hosts` lose `networks`. With `power`, the cause is a power loss."""
 
     title: str
     hosts: frozenset[str]
@@ -23,12 +23,12 @@ class Scenario:
     power: bool = False
 
     def cut(self, network: NetworkName) -> frozenset[str]:
-        """The hosts that are lost on a network."""
+        """Return the hosts that are cut off from a network."""
         return self.hosts if network in self.networks else frozenset()
 
 
 def parse(text: str, view: ClusterView) -> Scenario:
-    """Of HOST, zone:ZONE, network:NETWORK or HOST/NETWORK. A prefix may be left out."""
+    """Parse HOST, zone:ZONE, network:NETWORK or HOST/NETWORK. The prefixes are optional."""
     networks = {each.value: each for each in view.cluster.network_names()}
     host, _, link = text.partition("/")
     zone, network = text.removeprefix("zone:"), text.removeprefix("network:")
@@ -52,7 +52,7 @@ def parse(text: str, view: ClusterView) -> Scenario:
 
 
 def after(view: ClusterView, scenario: Scenario) -> ClusterView:
-    """Once gossip and the rafts have noticed."""
+    """Return the cluster view after gossip and Raft have detected the failure."""
     members = {
         network: {
             name: replace(each, status=MemberStatus.FAILED)

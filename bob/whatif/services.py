@@ -1,4 +1,4 @@
-"""What becomes of services and of Ceph, and what the robot does. Pure."""
+"""Predicts a failure's effect on services and Ceph, and the robot's response. No I/O."""
 
 from __future__ import annotations
 
@@ -24,7 +24,10 @@ LATER_SECONDS = 60.0
 
 @dataclass(frozen=True)
 class ServiceFate:
-    """`outcome` is moves, degraded, interrupted or stops. `to` are its likely new hosts."""
+    """The predicted effect on one service.
+
+    `outcome` is moves, degraded, interrupted or stops. `to` lists the likely new hosts.
+    """
 
     name: str
     outcome: str
@@ -33,9 +36,10 @@ class ServiceFate:
 
 
 def fates(after: ClusterView, scenario: Scenario, reserved: Reservations) -> Iterator[ServiceFate]:
-    """Of those that lose an instance. Nomad is modeled: the emptiest host with room.
+    """Yield the outcome for each service that loses an instance.
 
-    It places them in no set order, so single instances are assumed to come last.
+    Nomad is modeled as choosing the emptiest host with room. Its placement order is undefined, so
+    single-instance services are assumed to come last.
     """
     catalogue = own_catalogue().extended(after.catalogue)
     names, cut = {node.id: name for name, node in after.nodes.items()}, scenario.cut(MGMT)
@@ -72,7 +76,7 @@ def fates(after: ClusterView, scenario: Scenario, reserved: Reservations) -> Ite
 
 
 def storage(after: ClusterView, scenario: Scenario) -> ServiceFate | None:
-    """None if Ceph loses nothing."""
+    """Return the outcome for Ceph, or None if it loses no OSD or monitor."""
     ceph = report.of_view(after)
     cut = scenario.cut(NetworkName.STORAGE if NetworkName.STORAGE in after.members else MGMT)
     lost = [each for each in ceph.disks if each.node in cut and each.taken]
@@ -90,7 +94,7 @@ def storage(after: ClusterView, scenario: Scenario) -> ServiceFate | None:
 
 
 def robot(after: ClusterView, scenario: Scenario, *, paused: bool) -> Iterator[str]:
-    """What it does about the servers once their grace period is over."""
+    """Describe what the robot would do about lost servers after their grace period."""
     if leaderless := [name for name, quorum in after.quorums.items() if not quorum.leader]:
         yield f"No quorum is left in {', '.join(leaderless)}, so no server can be replaced."
     elif paused:

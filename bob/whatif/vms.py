@@ -1,4 +1,4 @@
-"""What becomes of each VM. Nova's scheduler is modeled: the emptiest host that fits. Pure."""
+"""Predicts a failure's effect on each VM. No I/O."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from inventory import NetworkName
 
 
 class Outcome(enum.StrEnum):
-    """The worst first."""
+    """What happens to a VM, ordered worst first."""
 
     NO_ROOM = "no-room"
     DOWN = "down"
@@ -31,7 +31,7 @@ class Outcome(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class VmFate:
-    """`to` is its likely new host."""
+    """The predicted effect on one VM. `to` is its likely new host."""
 
     id: str
     name: str
@@ -42,7 +42,7 @@ class VmFate:
 
 
 class Scheduler:
-    """Hands out the room that is left."""
+    """A model of Nova's scheduler, which places each VM on the emptiest host that fits."""
 
     def __init__(self, facts: Facts, after: ClusterView) -> None:
         self._facts = facts
@@ -52,13 +52,13 @@ class Scheduler:
         self._weights = {host: self._weight(host) for host in self._free}
 
     def _weight(self, host: str) -> float:
-        """As Nova's RAM and CPU weighers add up."""
+        """Score a host like the sum of Nova's RAM and CPU weighers."""
         return float(
             sum(free / most for free, most in zip(self._free[host], self._most, strict=True))
         )
 
     def place(self, vm: Vm, outcome: Outcome) -> VmFate:
-        """With `outcome` if a host takes it."""
+        """Reserve a host for the VM. The result has `outcome`, or `NO_ROOM` if none fits."""
         group, known = self._facts.hosts.groups.get(vm.id, {}), self._facts.vms.by_id
         others = (each for each in group.get("members", ()) if each != vm.id and each in known)
         taken = {self._moved.get(each, known[each].host) for each in others}
@@ -78,7 +78,7 @@ class Scheduler:
 
 
 def unfit(vm: Vm, facts: Facts) -> str:
-    """Why compute HA would not evacuate it."""
+    """Return why compute HA would not evacuate the VM, or "" if it would."""
     wanted = facts.view.cluster.compute_ha
     shared = vm.from_volume or vm.host in facts.healing.on_ceph or (wanted and wanted.shared_disks)
     return vm.ha.unfit or ("" if shared else LOCAL_DISK)
@@ -93,7 +93,7 @@ def fates(
     *,
     storage_stops: bool,
 ) -> Iterator[VmFate]:
-    """Of those that are affected. `obstacle` is why none can be moved."""
+    """Yield the outcome for each affected VM. `obstacle` is why none can be moved, if set."""
     scheduler = Scheduler(facts, after)
     for host, vms in sorted(facts.vms.by_host.items()):
         record = records.get(host, Record(host))
@@ -111,7 +111,7 @@ def fates(
 
 
 def _leaving(vms: list[Vm], facts: Facts, scheduler: Scheduler, *, live: bool) -> Iterator[VmFate]:
-    """In compute HA's order, so that the same ones find no room."""
+    """Place a host's VMs in compute HA's order, so that the same ones run out of room."""
     known = HostFacts(None, tuple(replace(vm.ha, unfit=unfit(vm, facts)) for vm in vms))
     for each in evacuations(Progress(""), known, {}, Others(frozenset(), {})):
         vm, stopped = facts.vms.by_id[each.vm.id], each.vm.state is VmState.STOPPED

@@ -1,4 +1,4 @@
-"""What `bob project set` does, requested in the web console."""
+"""The web console's equivalent of `bob project set`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from bob.actions.calling import OpenStackCall
 
 
 class ProjectCall(OpenStackCall):
-    """Also for a quota request that was granted."""
+    """Sets a project's quota, directly or for a granted quota request."""
 
     name = "project"
 

@@ -1,4 +1,4 @@
-"""What `bob launch` and `bob vm` do, requested in the web console."""
+"""The web console's equivalent of `bob launch` and `bob vm`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from bob.actions.calling import OpenStackCall
 
 
 class VmCall(OpenStackCall):
-    """A member's runs with that member's Keystone token."""
+    """Launches or changes a VM. A member's call uses that member's Keystone token."""
 
     name = "vm"
 
