@@ -1,4 +1,4 @@
-"""Finds out whether a REST server refuses to delete."""
+"""Detects whether a restic REST server is append-only."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ SECONDS = 60.0
 
 
 def refuses_deletes(target: Target) -> bool:
-    """Ask it to delete a snapshot that does not exist. Other kinds of target never refuse."""
+    """Return whether the target refuses to delete a snapshot, probing with a nonexistent one.
+
+    Always False for targets other than REST servers.
+    """
     if not target.scheme.startswith("rest"):
         return False
     with requests.Session() as http, tempfile.NamedTemporaryFile("w") as ca:

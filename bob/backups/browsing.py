@@ -29,14 +29,14 @@ class NotOpen(UsageError):
 
 
 def socket_of(subject: str) -> Path:
-    """Name the socket of a VM's open backup."""
+    """Return the socket path of a VM's open backup."""
     return SOCKETS / Path(subject).name
 
 
 def ask(
     verb: str, subject: str, backup: str, device: str = "", path: str = "/"
 ) -> tuple[dict[str, Any], Iterator[bytes]]:
-    """Send a request; return its answer, and the data of a download. Raises `UsageError`."""
+    """Send a request; return the response and any download data. Raises `UsageError`."""
     request = {"verb": verb, "backup": backup, "device": device, "path": path}
     with ExitStack() as stack, socket.socket(socket.AF_UNIX) as connection:
         connection.settimeout(SECONDS)
@@ -69,7 +69,7 @@ def _frames(source: BinaryIO) -> Iterator[bytes]:
 
 
 def main(verb: str, *request: str) -> None:
-    """Run the program."""
+    """Send one request and write the result to stdout."""
     try:
         answer, data = ask(verb, *request)
         if verb == "get":

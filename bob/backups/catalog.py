@@ -1,7 +1,7 @@
-"""What a repository holds, read from the names and tags of its snapshots. Pure.
+"""A repository's backups, derived from the names and tags of its snapshots. No I/O.
 
-A stream is the output of `rbd export-diff`, or a file. An incremental one names its base in a tag.
-A backup's manifest is written last, once its streams have been read back.
+A stream is the output of `rbd export-diff`, or a file. An incremental stream names its base in a
+tag. A backup's manifest is written last, after its streams have been read back.
 """
 
 from __future__ import annotations
@@ -23,19 +23,20 @@ MANIFEST, BASE = "manifest=", "base="
 
 
 def time_of(ident: str) -> float:
-    """When a backup began, in Unix time."""
+    """Return the start time encoded in a backup id, in Unix time."""
     return ULID.from_str(ident).timestamp
 
 
 def stream_name(source: str, version: str = "") -> str:
-    """Name a part's file. Without a version, return how those of the source begin."""
+    """Return a part's file name or, without a version, the prefix of the source's files."""
     return f"{source.replace('/', '.')}.{version}"
 
 
 class Part(BaseModel):
-    """A disk (POOL/IMAGE) or a file. `version` is the id of the backup that last stored it.
+    """One disk (POOL/IMAGE) or file in a backup.
 
-    `length` is the bytes of all streams in its chain; 0 if an older Bob has written one of them.
+    `version` is the id of the backup that last stored it. `length` is the total size in bytes of
+    the streams in its chain, or 0 if an older Bob wrote any of them.
     """
 
     model_config = ConfigDict(frozen=True, extra="ignore")
@@ -47,22 +48,24 @@ class Part(BaseModel):
 
     @property
     def stored(self) -> int:
-        """An upper bound of its data, in bytes."""
+        """An upper bound on the stored data, in bytes."""
         return min(self.length or self.size, self.size)
 
     @property
     def stream(self) -> str:
-        """Its file in the repository."""
+        """The part's file name in the repository."""
         return stream_name(self.source, self.version)
 
 
 class Backup(BaseModel):
-    """Of one `subject`: the id of a VM, a volume, an image or the cluster. `read` is in bytes.
+    """One backup of a `subject`, which is the id of a VM, volume, image or the cluster.
 
-    `run` is when the run that took it was due; 0 for a single VM's, and from an older Bob.
-    `excluded` are its volumes with backup=off. `drill` is false for a VM with drill=off.
-    `repository` is the number of the one that holds it. In the cluster's own backup, `repositories`
-    is how many the target had.
+    - `read` is in bytes.
+    - `run` is the due time of its run; 0 for a single-VM backup or one by an older Bob.
+    - `excluded` lists the volumes with backup=off.
+    - `drill` is false for a VM with drill=off.
+    - `repository` is the number of the repository that holds the backup.
+    - `repositories`, in a cluster backup, is how many repositories the target had.
     """
 
     model_config = ConfigDict(frozen=True, extra="ignore")
@@ -85,33 +88,36 @@ class Backup(BaseModel):
 
     @property
     def stored(self) -> int:
-        """An upper bound of the data in its disks, in bytes."""
+        """An upper bound on the data in the backup's disks, in bytes."""
         return sum(each.stored for each in self.parts)
 
     @property
     def names(self) -> tuple[str, ...]:
-        """What the name of each of its files contains."""
+        """Substrings that select the backup's files: each file name contains one of them."""
         return self.subject, *(stream_name(each.source) for each in self.parts)
 
     @property
     def time(self) -> float:
-        """When it began."""
+        """The start time, in Unix time."""
         return time_of(self.id)
 
     @property
     def manifest(self) -> str:
-        """The file with OpenStack's description of the subject."""
+        """The name of the file that holds OpenStack's description of the subject."""
         return f"{self.kind}.{self.subject}.{self.id}.json"
 
     @property
     def tag(self) -> str:
-        """restic splits tags at commas."""
+        """This record as a restic tag, URL-quoted because restic splits tags at commas."""
         return MANIFEST + quote(self.model_dump_json(), safe="{}[]:/")
 
 
 @dataclass(frozen=True, slots=True)
 class Stream:
-    """`snapshot` is restic's id. `copies` are those that `restic repair` has made of it."""
+    """A file in the repository.
+
+    `snapshot` is its restic snapshot id; `copies` are the ids of copies made by `restic repair`.
+    """
 
     name: str
     snapshot: str
@@ -120,10 +126,13 @@ class Stream:
 
 
 class Catalog:
-    """`history` has the backups of each subject, oldest first."""
+    """A repository's streams and backups. `history` lists backups by subject, oldest first."""
 
     def __init__(self, snapshots: Iterable[Mapping[str, Any]] = ()) -> None:
-        """Raises `Permanent` for a manifest that it cannot read: its streams would seem unused."""
+        """Index restic's snapshots.
+
+        Raises `Permanent` for an unreadable manifest, whose streams would otherwise appear unused.
+        """
         self.streams: dict[str, Stream] = {}
         self.history: dict[str, list[Backup]] = defaultdict(list)
         self.rewritten = False
@@ -142,34 +151,34 @@ class Catalog:
                     raise Permanent(f"a newer Bob wrote {name}", cure="Upgrade Bob.") from None
 
     def add(self, backup: Backup) -> None:
-        """In its place by time."""
+        """Insert a backup into its subject's history, in chronological order."""
         self.history[backup.subject].append(backup)
         self.history[backup.subject].sort(key=lambda each: each.id)
 
     @property
     def backups(self) -> list[Backup]:
-        """Of all subjects."""
+        """The backups of all subjects."""
         return [each for known in self.history.values() for each in known]
 
     def newest(self, subject: str, until: float = float("inf")) -> Backup | None:
-        """Of those up to a time."""
+        """Return the subject's newest backup that started no later than `until`."""
         return next((b for b in reversed(self.history.get(subject, ())) if b.time <= until), None)
 
     def find(self, ident: str) -> Backup:
-        """Raises `Permanent`."""
+        """Return the backup with this id, or raise `Permanent`."""
         if found := next((each for each in self.backups if each.id == ident), None):
             return found
         raise Permanent(f"the target has no backup {ident}", cure="See: bob backups verify")
 
     def chain(self, part: Part) -> list[Stream]:
-        """The full stream, then the incremental ones. Raises `Damaged` if one is missing."""
+        """Return a part's full stream and its increments. Raises `Damaged` if any is missing."""
         found = self.present(part)
         if not found or found[0].base:
             raise Damaged(f"{found[0].base if found else part.stream} is missing on the target")
         return found
 
     def present(self, part: Part) -> list[Stream]:
-        """The end of its chain, as far back as that is there."""
+        """Return the unbroken tail of a part's chain, oldest stream first."""
         found: list[Stream] = []
         stream = self.streams.get(part.stream)
         while stream and stream not in found:
@@ -178,7 +187,7 @@ class Catalog:
         return found
 
     def is_complete(self, backup: Backup) -> bool:
-        """Whether all its streams are there."""
+        """Return whether all of the backup's streams exist."""
         return all(chain and not chain[0].base for chain in map(self.present, backup.parts))
 
 

@@ -1,6 +1,7 @@
-"""Locks between the backup operations of the robot, which are all threads of one process.
+"""In-process locks between the robot's backup operations, which run as threads.
 
-A new leader's operations take their claims again, and the old leader's programs are interrupted.
+After a failover, the new leader's operations reacquire their claims, and the old leader's
+subprocesses are interrupted.
 """
 
 from __future__ import annotations
@@ -69,7 +70,7 @@ def _take(own: _Claim) -> bool:
 
 
 def is_wanted(key: Key) -> bool:
-    """Whether an urgent claim waits for `key`."""
+    """Return whether an urgent claim is waiting for `key`."""
     with _LOCK:
         return any(each.urgent and not each.held and each.key == key for each in _CLAIMS)
 

@@ -1,4 +1,4 @@
-"""The cloud apart from its disks: the files of `bob backup` and `bob db backup`."""
+"""Backs up the cloud's state other than disks: the files of `bob backup` and `bob db backup`."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ USAGE_WORK = "backup of the usage records"
 
 
 def cluster_id() -> str:
-    """Of the cluster that this host belongs to."""
+    """Return the id of the cluster that this host belongs to."""
     return Path(CLAIM_FILE).read_text(encoding="utf-8").split()[1]
 
 
@@ -77,7 +77,7 @@ def save(
 
 
 def _save_usage(context: OperationContext, store: Store, backup: Backup) -> list[Part]:
-    """A fault of monitoring is reported, and does not stop the cluster's backup."""
+    """Back up the usage records. A monitoring failure is reported, but is not fatal."""
     with content.private_temporary() as file:
         try:
             is_there = usage.dump(context, file)
@@ -89,7 +89,10 @@ def _save_usage(context: OperationContext, store: Store, backup: Backup) -> list
 
 
 def _new_database_backup(context: OperationContext) -> backups.Backup:
-    """By an operation of its own, so that a long run does not lock the database's commands out."""
+    """Run a database backup and wait for it.
+
+    A separate operation is used so that a long backup run does not block database commands.
+    """
     operations = ConsulStore(context.consul, context.leader)
     ident = submit(operations, Request("db-backup", SERVICE), context.view(), ROBOT).operation.id
 

@@ -17,7 +17,7 @@ def wanted(
     rules: Rules,
     bad: Collection[str],
 ) -> list[Backup]:
-    """Choose a subject's backups that are newer than its last copy, and would not expire. Pure."""
+    """Select a subject's backups that are newer than its last copy and would not expire."""
     last = max((each.id for each in copied if each.id not in bad), default="")
     known = {each.id for each in copied}
     new = [b for b in offered if b.id > last and b.id not in bad and b.id not in known]
@@ -26,7 +26,7 @@ def wanted(
 
 
 def copy(source: Repositories, to: Repositories, rules: Rules, workers: int) -> list[str]:
-    """Copy what `to` lacks, into the repositories of the same numbers; list what has failed."""
+    """Copy missing backups into the same-numbered repositories of `to`; return the errors."""
     listing = to.refresh()
     for number in range(listing.count + 1, source.count() + 1):
         to.ensure(number)
@@ -39,7 +39,7 @@ def copy(source: Repositories, to: Repositories, rules: Rules, workers: int) -> 
         for backup in wanted(offered, copied, calendar, rules, bad):
             where = backup.repository, backup.names
             with source.using(*where) as origin, to.using(*where) as store:
-                if backup.manifest in origin.catalog.streams:  # or it has just expired
+                if backup.manifest in origin.catalog.streams:  # otherwise it has just expired
                     to.add(store.copy(origin, backup))
 
     failed = pool.each(copy_subject, names, workers)

@@ -1,4 +1,4 @@
-"""Python bindings that only Debian packages. Bob's own processes do not see those by default."""
+"""Access to Python bindings that only Debian packages, which are not on Bob's default path."""
 
 from __future__ import annotations
 
@@ -10,6 +10,6 @@ PACKAGES = "/usr/lib/python3/dist-packages"
 
 
 def debian_module(name: str) -> Any:
-    """Import one. Only for a process that does nothing else."""
+    """Import a Debian-packaged module. Changes `sys.path`, so use only in a dedicated process."""
     sys.path.append(PACKAGES)
     return importlib.import_module(name)

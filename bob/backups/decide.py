@@ -1,4 +1,4 @@
-"""Which work is due on a target, what is wrong with it, and which backup a user means. Pure."""
+"""Pure backup logic: due work, health findings, and resolving user input to a backup."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from bob.state.routines import DAY, HOUR, last_due, time_zone
 from healthcheck.findings import Finding, Level
 
 ATTEMPTS, RETRY_SECONDS = 3, HOUR
-RUNS = 3  # on one target at once: a run that a large VM prolongs must not hold up the next
+RUNS = 3  # concurrent runs per target: a run prolonged by a large VM must not delay the next
 BACKUP, VM_BACKUP, COPY = "backup", "VM backup", "copy"
 DRILL, RESTORE, VERIFY = "drill", "restore", "verification"
 RUN = "run"
@@ -53,7 +53,7 @@ def work_due(
 
 
 def runs_due(status: Status, now: float) -> dict[int, list[str]]:
-    """Group the keys of the schedules that are due by their time: each group is one run."""
+    """Group the keys of the due schedules by due time; each group is one run."""
     found: dict[int, list[str]] = {}
     for key, schedule in status.schedules.items():
         if time := backup_due(schedule, now, status.zone):
@@ -62,7 +62,7 @@ def runs_due(status: Status, now: float) -> dict[int, list[str]]:
 
 
 def backup_due(status: Schedule, now: float, zone: str = "") -> int | None:
-    """The scheduled time that has no complete backup yet, if one should start now."""
+    """Return the due time of the outstanding backup, if an attempt should start now."""
     if not status.period:
         return None
     time = last_due(now, status.period, status.offset, zone)
@@ -71,14 +71,14 @@ def backup_due(status: Schedule, now: float, zone: str = "") -> int | None:
 
 
 def verification_due(status: Status, now: float) -> int | None:
-    """Return the repository to verify now. They take turns, spread over the period."""
+    """Return the repository to verify now, if any: round-robin, spread over the period."""
     pause = status.verify_period / status.repositories
     is_time = pause and now - max(status.verify_attempted, status.since) >= pause
     return status.verified % status.repositories + 1 if is_time else None
 
 
 def rules(status: Status, source: Status | None = None) -> Rules:
-    """Collect what a target keeps. A copy follows its `source`, unless it has a --keep."""
+    """Return a target's retention rules. A copy without --keep inherits those of `source`."""
     ruling = source if source and not status.keep else status
     absent, seconds = (source or status).absent, ruling.keep_deleted
     return Rules(
@@ -89,20 +89,23 @@ def rules(status: Status, source: Status | None = None) -> Rules:
 
 
 def drill_due(status: Status, now: float) -> bool:
-    """The first one follows the first backup. After a failure, the next comes within a day."""
+    """Return whether a drill is due.
+
+    The first drill follows the first backup. After a failure, the next is due within a day.
+    """
     pause = min(status.drill_period, DAY) if DRILL in status.errors else status.drill_period
     is_time = status.drills_left > 0 or now - status.drill_attempted >= pause
     return bool(status.period and pause and status.vms) and is_time
 
 
 def drillable(catalog: Catalog) -> list[Backup]:
-    """The newest backup of each VM without drill=off."""
+    """Return the newest backup of each VM without drill=off."""
     newest = (known[-1] for known in catalog.history.values() if known)
     return [each for each in newest if each.kind == VM and each.drill]
 
 
 def next_drill(catalog: Catalog, status: Status) -> Backup | None:
-    """Take the VMs in turn, whether or not their drills succeed. Deleted ones get none."""
+    """Pick the next VM's backup, round-robin regardless of past results. Skip deleted VMs."""
     newest = drillable(catalog)
     schedules = {b.id: status.schedules[status.schedule_key(b.subject, b.project)] for b in newest}
     current = [each for each in newest if each.time >= schedules[each.id].complete] or newest
@@ -110,7 +113,10 @@ def next_drill(catalog: Catalog, status: Status) -> Backup | None:
 
 
 def done(history: Sequence[Backup], due: float) -> list[Backup]:
-    """The backups that spare a subject the run due then. An image never changes."""
+    """Return the backups that already cover a subject for the run due at `due`.
+
+    Any backup of an image counts, since images are immutable.
+    """
     return [
         each
         for each in history
@@ -121,10 +127,10 @@ def done(history: Sequence[Backup], due: float) -> list[Backup]:
 
 
 def for_recovery(history: Sequence[Backup], cloud: Backup, until: float) -> list[Backup]:
-    """A subject's backups that go with the cloud's backup `cloud`, the best first.
+    """Rank a subject's backups for a recovery from the cluster backup `cloud`, best first.
 
-    That of the same run comes before older ones, and those before later ones. None is from after
-    `until`. Without an `until`, the newest is the best.
+    The order is: same run, older, newer. Backups after `until` are excluded. Without `until`, and
+    for an image, all backups are returned, newest first.
     """
     if not until or any(each.kind == IMAGE for each in history):
         return list(reversed(history))
@@ -136,14 +142,17 @@ def for_recovery(history: Sequence[Backup], cloud: Backup, until: float) -> list
 
 
 def in_run(history: Sequence[Backup], cloud: Backup) -> list[Backup]:
-    """A subject's backups from the run of `cloud`. An older Bob's run is known only by its time."""
+    """Return a subject's backups from the same run as `cloud`.
+
+    An older Bob's backups record no run and are matched by time.
+    """
     if cloud.run:
         return [each for each in reversed(history) if each.run == cloud.run]
     return [b for b in history if b.scheduled and not b.run and 0 <= b.time - cloud.time < DAY][:1]
 
 
 def findings(name: str, status: Status, now: float) -> Iterator[Finding]:
-    """For `bob doctor` and the alerts."""
+    """Yield a target's findings for `bob doctor` and the alerts."""
     subject = f"backups on {name}"
     for work, error in status.errors.items():
         cure = f"Fix the cause, then: {RETRIES.get(work, 'bob backups run')}"
@@ -196,7 +205,7 @@ def _missed(subject: str, schedule: Schedule, now: float) -> Iterator[Finding]:
 
 
 def copy_findings(name: str, targets: Mapping[str, Status]) -> Iterator[Finding]:
-    """Report a copy that has no source, or is more than two days behind it."""
+    """Report a copy whose source is missing, or that lags by over a period plus two days."""
     status, subject = targets[name], f"copies on {name}"
     if not status.copy_of:
         return
@@ -208,7 +217,10 @@ def copy_findings(name: str, targets: Mapping[str, Status]) -> Iterator[Finding]
 
 
 def parse_time(text: str, now: float, zone: str = "") -> float:
-    """Parse a day, minute or second, to its end, or a time like "2d" ago. Raises `UsageError`."""
+    """Parse `--at` into Unix time. Raises `UsageError`.
+
+    A day, minute or second resolves to its end. A duration such as "2d" means that long ago.
+    """
     if not text:
         return float("inf")
     if text[-1] in "smhd" and text[:-1].isdigit():
@@ -225,7 +237,7 @@ def parse_time(text: str, now: float, zone: str = "") -> float:
 
 
 def named(backups: Sequence[Backup], name: str) -> list[Backup]:
-    """The backups of a name or id, oldest first. Raises `UsageError` if there are none."""
+    """Return the backups matching a name or id, oldest first, or raise `UsageError`."""
     subjects = {each.subject for each in backups if name in (each.name, each.subject)}
     if found := [each for each in backups if each.subject in subjects or each.id == name]:
         return sorted(found, key=lambda each: each.id)
@@ -233,7 +245,10 @@ def named(backups: Sequence[Backup], name: str) -> list[Backup]:
 
 
 def to_remove(backups: Sequence[Backup], names: Sequence[str], *, whole_runs: bool) -> list[Backup]:
-    """The backups of these names or ids. Later runs need an image's. Raises `UsageError`."""
+    """Resolve names or ids to the backups to remove. Raises `UsageError`.
+
+    `whole_runs` adds the rest of their runs, except image backups, which later runs need.
+    """
     found = []
     for name in names:
         found += (own := named(backups, name))
@@ -247,7 +262,7 @@ def to_remove(backups: Sequence[Backup], names: Sequence[str], *, whole_runs: bo
 
 
 def choose(backups: Sequence[Backup], name: str, at: str, now: float, zone: str = "") -> Backup:
-    """The newest one up to a time, or the one with the id `at`. Raises `UsageError`."""
+    """Return the backup with id `at`, or the newest up to time `at`. Raises `UsageError`."""
     found, cure = named(backups, name), f"See: bob backups ls {name}"
     if exact := [each for each in found if each.id == at]:
         return exact[0]
@@ -260,7 +275,7 @@ def choose(backups: Sequence[Backup], name: str, at: str, now: float, zone: str 
 
 
 def restoring(backup: Backup, existing: Mapping[str, str], name: str, new: str) -> dict[str, Any]:
-    """The parameters of `restore-vm`. `existing` has the VMs' names by id. Raises `UsageError`."""
+    """Build the `restore-vm` parameters. `existing` maps VM ids to names. Raises `UsageError`."""
     params: dict[str, Any] = {"backup": backup.id, "subject": backup.subject}
     if new:
         return params | {"name": free_names(new, 1, {*existing.values()})[0], "successor": False}
@@ -275,7 +290,7 @@ def restoring(backup: Backup, existing: Mapping[str, str], name: str, new: str) 
 def restore_request(
     target: str, backup: Backup, existing: Mapping[str, str], name: str, new: str, disk: str = ""
 ) -> Request:
-    """Ask for the restore of a backup, or of one `disk` of a VM's. See `restoring`."""
+    """Build the request to restore a backup, or one `disk` of a VM backup. See `restoring`."""
     if backup.kind != VM or (disk and new):
         params = {"backup": backup.id, "name": new or backup.name}
         return Request(

@@ -1,7 +1,7 @@
-"""Parses and writes the format of `rbd export-diff`. Pure.
+"""Parses and writes the `rbd export-diff` format. No I/O.
 
 restic verifies each chunk, but `restic repair snapshots` cuts lost chunks out of a file and keeps
-its name. What follows a cut no longer parses.
+its name. Parsing detects this, because the data after a cut is no longer valid.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import struct
 from typing import Protocol
 
 HEADER = b"rbd diff v1\n"
-# The fields after each tag. The last one of a name or a write is the length of its data.
+# The fields after each tag. In a name or write record, the last field is the data length.
 FIELDS = {b"f": "<I", b"t": "<I", b"s": "<Q", b"w": "<QQ", b"z": "<QQ", b"e": ""}
 WITH_DATA, END = (b"f", b"t", b"w"), b"e"
 
@@ -21,10 +21,10 @@ def record(tag: bytes, *fields: int) -> bytes:
 
 
 class Disk(Protocol):
-    """What a diff is applied to."""
+    """The destination that a diff is applied to."""
 
     def resize(self, size: int) -> None:
-        """Cut it off, or extend it with zeros."""
+        """Truncate the disk, or extend it with zeros."""
 
     def write(self, offset: int, data: bytes) -> None:
         """Overwrite a range."""
@@ -34,7 +34,7 @@ class Disk(Protocol):
 
 
 class Framing:
-    """Checks a stream that is fed in pieces of any size, and applies it to a `disk`, if given."""
+    """An incremental parser that validates a diff stream and applies it to `disk`, if given."""
 
     def __init__(self, disk: Disk | None = None) -> None:
         self._disk = disk
@@ -45,7 +45,7 @@ class Framing:
 
     @property
     def is_whole(self) -> bool:
-        """Whether all records were valid, and the stream stopped at the end mark."""
+        """Whether all records were valid and the stream stopped at the end marker."""
         return self._ended and not self._broken
 
     def feed(self, piece: bytes | memoryview) -> None:

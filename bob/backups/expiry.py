@@ -16,7 +16,7 @@ LOST = "the server accepts deletes now; restore its setting, or remove the targe
 def expire(
     context: OperationContext, target: Repositories, numbers: Collection[int] | None = None
 ) -> None:
-    """Apply the target's rules. For an append-only one, only check that it still is."""
+    """Apply the retention rules. For an append-only target, only verify that it still is."""
     status = (known := records.read_all(context.consul))[context.target]
     if status.append_only:
         is_safe = refuses_deletes(target.first.repository.target)

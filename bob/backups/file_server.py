@@ -1,10 +1,10 @@
 """Serves the files on a backup's restored disks over a Unix socket, to root and the web console.
 
-    python -m bob.backups.file_server SUBJECT BACKUP OPERATION DISK...
+Usage: `python -m bob.backups.file_server SUBJECT BACKUP OPERATION DISK...`
 
-libguestfs mounts the disks in a small VM of its own, so no host's kernel parses a guest's data. A
-disk is an RBD image or a qcow2 file. The server ends when nobody has asked for a while. The id of
-the operation that has opened the backup can stand for those of the subject and the backup.
+libguestfs mounts the disks in its own small VM, so the host kernel never parses guest data. A disk
+is an RBD image or a qcow2 file. The server exits after an idle timeout. Clients may use the id of
+the operation that opened the backup in place of the subject and backup ids.
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ from bob.backups.debian import debian_module
 from bob.daemon.parts import tell_ready
 
 IDLE_SECONDS, MOST_ENTRIES, CHUNK = 900.0, 5000, 2**20
-WEB_HOME = Path("/run/bob-web")  # it belongs to the console's dynamic user
+WEB_HOME = Path("/run/bob-web")  # owned by the console's dynamic user
 KINDS = {stat.S_IFDIR: "directory", stat.S_IFREG: "file", stat.S_IFLNK: "link"}
 
 
 class Files:
-    """The file systems of some disks. Its methods raise `RuntimeError`."""
+    """Read-only access to the file systems on a set of disks. Methods raise `RuntimeError`."""
 
     def __init__(self, disks: Sequence[str]) -> None:
         self._guest = guest = debian_module("guestfs").GuestFS(python_return_dict=True)
@@ -66,13 +66,13 @@ class Files:
         return str(guest.realpath(path))
 
     def require(self, path: str, *, below: bool) -> None:
-        """Refuse a path in, or with `below` above, a file system that could not be mounted."""
+        """Raise if `path` is inside a failed mount or, with `below`, contains one."""
         for place, error in self._failed.items():
             if Path(path).is_relative_to(place) or (below and Path(place).is_relative_to(path)):
                 raise RuntimeError(error)
 
     def entries(self, path: str) -> dict[str, Any]:
-        """List a directory. `more` counts what is left out."""
+        """List a directory. `more` is the number of omitted entries."""
         names = sorted(self._guest.ls(path))
         shown = names[:MOST_ENTRIES]
         entries = [
@@ -87,7 +87,7 @@ class Files:
         return {"entries": entries, "more": len(names) - len(shown)}
 
     def reader(self, path: str) -> tuple[bool, Callable[[str], None]]:
-        """Return whether it is a directory, and a function that writes it to a file."""
+        """Return whether `path` is a directory, and a function that writes it to a file."""
         self.require(path, below=True)
         if not ((is_directory := self._guest.is_dir(path)) or self._guest.is_file(path)):
             raise RuntimeError("it is neither a file nor a directory")
@@ -100,7 +100,7 @@ def _send(connection: socket.socket, answer: object) -> None:
 
 
 def _stream(connection: socket.socket, write: Callable[[str], None]) -> None:
-    """Only a download that is complete gets its end mark."""
+    """Send the output of `write` as frames, with an end marker only if it succeeds."""
     inlet, outlet = os.pipe()
     with ThreadPoolExecutor(1) as thread, os.fdopen(inlet, "rb") as source:
         written = thread.submit(write, f"/dev/fd/{outlet}")
@@ -135,7 +135,7 @@ def _is_trusted(connection: socket.socket) -> bool:
 
 
 def serve(files: Files, listener: socket.socket, *ids: str) -> None:
-    """Answer one request at a time, until one closes the backup or none comes."""
+    """Serve one request at a time until a close request or the idle timeout."""
     listener.settimeout(IDLE_SECONDS)
     with suppress(TimeoutError):
         while True:
@@ -152,7 +152,7 @@ def serve(files: Files, listener: socket.socket, *ids: str) -> None:
 
 
 def main(subject: str, backup: str, operation: str, *disks: str) -> None:
-    """Run the program."""
+    """Open the disks, bind the socket and serve requests."""
     files, place = Files(disks), socket_of(subject)
     place.parent.mkdir(exist_ok=True)
     place.unlink(missing_ok=True)

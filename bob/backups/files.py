@@ -24,7 +24,7 @@ mkdir "$1" && exec tar --extract --ignore-zeros --no-same-owner --no-same-permis
 
 
 def split(wanted: str) -> tuple[str, str]:
-    """The file system and the path of "/dev/sdb1:/data" or "/etc". Raises `UsageError`."""
+    """Split "/dev/sdb1:/data" or "/etc" into device and path. Raises `UsageError`."""
     device, _, path = wanted.partition(":") if wanted.startswith("/dev/") else ("", "", wanted)
     if not path.startswith("/") or PurePosixPath(path).name == "..":
         raise UsageError(f"{wanted!r} is not an absolute path", cure="Like: /etc/hosts")
@@ -32,7 +32,7 @@ def split(wanted: str) -> tuple[str, str]:
 
 
 def destination(wanted: str, directory: Path) -> Path:
-    """Nothing is overwritten. Raises `UsageError`."""
+    """Return the local path for a download. Raises `UsageError` rather than overwrite."""
     place = directory / (PurePosixPath(split(wanted)[1]).name or "root")
     if not directory.is_dir():
         raise UsageError(f"{directory} is not a directory", cure="Create it first.")
@@ -42,7 +42,7 @@ def destination(wanted: str, directory: Path) -> Path:
 
 
 def server(context: Context) -> tuple[str, list[str]]:
-    """The first one that answers: its name, and the command line to it."""
+    """Return the name and SSH command line of the first reachable server."""
     for login in logins(context.inventory(), context.folder):
         ssh = openssh.ssh(login, "-T", "-oBatchMode=yes")
         is_server = login.name in (each.name for each in context.servers)
@@ -61,7 +61,7 @@ def ask(ssh: list[str], verb: str, backup: Backup, wanted: str = "/") -> dict[st
 
 
 def download(ssh: list[str], backup: Backup, wanted: str, place: Path, progress: Progress) -> None:
-    """Copy a file or directory to `place`, whole or not at all."""
+    """Download a file or directory to `place` atomically."""
     _receive(_command(ssh, "get", (backup.subject, backup.id), wanted), place, progress)
 
 

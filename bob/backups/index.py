@@ -1,4 +1,4 @@
-"""The list of a target's backups, by subject. It follows the repositories, which are the truth."""
+"""An index of a target's backups by subject. The repositories are the source of truth."""
 
 from __future__ import annotations
 
@@ -12,22 +12,22 @@ _CHANGING = threading.Lock()
 
 
 class Index(ABC):
-    """A history is a subject's backups, oldest first."""
+    """A store of histories. A history is one subject's backups, oldest first."""
 
     @abstractmethod
     def history(self, subject: str) -> list[Backup]:
-        """Read one; it is empty without backups."""
+        """Return a subject's history, empty if it has no backups."""
 
     @abstractmethod
     def histories(self) -> Iterator[list[Backup]]:
-        """Read all, one at a time."""
+        """Yield all histories, one at a time."""
 
     @abstractmethod
     def put(self, subject: str, history: Sequence[Backup]) -> None:
-        """Replace one."""
+        """Replace a subject's history."""
 
     def backups(self) -> Iterator[Backup]:
-        """Yield those of all subjects."""
+        """Yield the backups of all subjects."""
         return (each for history in self.histories() for each in history)
 
     def change(self, subject: str, added: Iterable[Backup], removed: Collection[str] = ()) -> None:
@@ -38,7 +38,7 @@ class Index(ABC):
 
 
 class InMemory(Index):
-    """For a command that reads a target without a cluster."""
+    """An index for commands that read a target without a cluster."""
 
     def __init__(self) -> None:
         self._known: dict[str, list[Backup]] = {}

@@ -40,13 +40,13 @@ def exported(
 
 
 def release(context: OperationContext, host: str, vm: str) -> None:
-    """End a VM's backup job. If its host does not answer, that ends the job later."""
+    """Stop a VM's backup job. An unreachable host stops the job itself later."""
     with suppress(Temporary, DeadlinePassed), _alone(context, host):
         _ask(context, host, "release", vm=vm)
 
 
 def stage(context: OperationContext, store: Store, part: Part, host: str, staged: str) -> None:
-    """Restore a disk as the file `staged` on a host, unless that is there."""
+    """Restore a disk to the file `staged` on a host, unless that file is already complete."""
     sizes = {"size": part.size, "stored": part.stored}
     with _transfer(context, host, "receive", staged=staged, **sizes) as (command, told):
         if not told["complete"]:
@@ -60,7 +60,7 @@ def swap(context: OperationContext, part: Part, host: str, vm: str, staged: str)
 
 
 def discard(context: OperationContext, host: str, prefix: str) -> None:
-    """Delete the staged disks that begin with `prefix`, unless the host is down."""
+    """Delete the staged disks whose names start with `prefix`, unless the host is down."""
     if context.view().alive(host):
         _ask(context, host, "discard", staged=prefix)
 
@@ -77,7 +77,10 @@ def _alone(context: OperationContext, host: str) -> AbstractContextManager[None]
 def _transfer(
     context: OperationContext, host: str, action: str, **args: Any
 ) -> Iterator[tuple[Command, Json]]:
-    """A host serves one disk at a time, with a key for this transfer alone."""
+    """Have a host serve a disk over NBD; yield the client command and the host's response.
+
+    A host serves one disk at a time, and each transfer has its own pre-shared key.
+    """
     if not Path(PACKAGES, "nbd.py").exists():
         steps.install(context, *packages.LOCAL_DISKS)
     address = context.records.cluster().addresses(NetworkName.MGMT)[host]

@@ -1,4 +1,4 @@
-"""Decides what another cloud's projects, VMs and networks become in this one. Pure."""
+"""Maps another cloud's projects, VMs and networks onto this cloud. No I/O."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ PHYSICAL = "provider:physical_network"
 
 
 def project_of(tenancy: Json, ident: str) -> Json:
-    """Look an old project up. Backups of an older Bob have only its id."""
+    """Look up a source project, or return a placeholder: older backups record only its id."""
     unknown = {"id": ident, "name": f"imported-{ident[:8]}", "domain": "Default"}
     return dict(tenancy.get("projects", {}).get(ident, unknown))
 
@@ -47,9 +47,10 @@ def select(
 
 
 def used_networks(descriptions: Iterable[Json], tenancy: Json) -> dict[str, Json]:
-    """Collect the old networks of the VMs' ports and floating IPs, by id.
+    """Collect the source networks of the VMs' ports and floating IPs, by id.
 
-    One that the cluster's backup does not describe counts as physical, with the VM's name for it.
+    A network missing from the cluster backup is treated as physical, and takes its name from the
+    VM's description.
     """
     known, found = tenancy.get("networks", {}), dict[str, Json]()
     for description in descriptions:
@@ -76,10 +77,10 @@ def gateways(network: Json) -> Iterator[str]:
 def match_networks(
     used: Mapping[str, Json], tenancy: Json, here: Mapping[str, Json], given: Mapping[str, str]
 ) -> dict[str, Json]:
-    """Map old ids to networks of this cloud. The `used` ones that are left out have to be created.
+    """Map source network ids to this cloud's networks. Raises `UsageError`.
 
-    `given` maps names or ids. A physical network otherwise takes the one of the same name.
-    Raises `UsageError`.
+    `given` holds explicit mappings by name or id; other physical networks are matched by name. The
+    caller must create any `used` network that is missing from the result.
     """
     known = tenancy.get("networks", {}) | dict(used)
     found: dict[str, Json] = {}
@@ -105,7 +106,7 @@ def match_networks(
 
 
 def moved_port(port: Json, networks: Mapping[str, Json], groups: Mapping[str, str]) -> Json:
-    """Translate a port. It keeps each address that its new network may give out."""
+    """Translate a port to this cloud, keeping each address that its new network can assign."""
     network = networks[port["network_id"]]
     fixed = [a for each in port["fixed_ips"] if (a := _address(each["ip_address"], network))]
     floating = [
@@ -128,7 +129,10 @@ def moved_port(port: Json, networks: Mapping[str, Json], groups: Mapping[str, st
 
 
 def _address(text: str, network: Json) -> Json:
-    """A physical network's addresses outside its pools belong to the site."""
+    """Return a fixed-IP request for `network` that keeps the address if possible.
+
+    On a physical network, addresses outside the allocation pools belong to the site.
+    """
     address = ip_address(text)
     subnets = [s for s in network["subnets"] if s["ip_version"] == address.version]
     for subnet in subnets:

@@ -1,8 +1,9 @@
-"""Converts between a disk that qemu-nbd serves and the format of `rbd export-diff`.
+"""Converts between a disk served by qemu-nbd and the `rbd export-diff` format.
 
-    python -m bob.backups.nbd_diffs export|import ADDRESS
+Usage: `python -m bob.backups.nbd_diffs export|import ADDRESS`
 
-It writes to stdout, or reads stdin. The line of the pre-shared key is in the environment.
+`export` writes to stdout and `import` reads stdin. The pre-shared key line is passed in the
+environment.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ READS_AS_ZEROS = 2
 
 
 class Remote:
-    """A disk of fixed size. A chain may have been longer once, and is cut off at that size."""
+    """A fixed-size NBD disk. Writes past the end are dropped: older diffs may be larger."""
 
     def __init__(self, address: str, key: str) -> None:
         nbd = debian_module("nbd")
@@ -37,7 +38,7 @@ class Remote:
         self.size: int = self.nbd.get_size()
 
     def resize(self, size: int) -> None:
-        """Clear what lies beyond `size`."""
+        """Zero everything beyond `size`."""
         self.zero(size, self.size)
 
     def write(self, offset: int, data: bytes) -> None:
@@ -53,7 +54,7 @@ class Remote:
     def blocks(self) -> Iterator[int]:
         """Yield the offsets of the blocks that may hold data.
 
-        Their bounds are fixed, so that unchanged ones give the same records, and are deduplicated.
+        Block boundaries are fixed, so unchanged blocks produce identical records and deduplicate.
         """
         offset = unseen = 0
         while offset < self.size:
@@ -96,7 +97,7 @@ def apply(disk: Remote, source: BinaryIO) -> None:
 
 
 def main(action: str, address: str) -> None:
-    """Run the program."""
+    """Export or import the disk served at `address`."""
     disk = Remote(address, os.environ[KEY])
     export(disk, sys.stdout.buffer) if action == "export" else apply(disk, sys.stdin.buffer)
     disk.nbd.shutdown()

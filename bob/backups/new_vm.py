@@ -1,6 +1,6 @@
-"""A VM like one in a backup, but with empty disks. Every function may be repeated.
+"""Recreates a backed-up VM with empty disks. All functions are safe to retry.
 
-All that is created carries a `label`, by which it is found again.
+Every resource created here carries a `label`, which is used to find it again.
 """
 
 from __future__ import annotations
@@ -16,12 +16,15 @@ from bob.waiting import Deadline, wait_for
 
 TAKEN = (HTTPStatus.CONFLICT,)
 CD = "cd"
-CINDERS_OWN = ("attached_mode", "readonly")  # metadata
+CINDERS_OWN = ("attached_mode", "readonly")  # metadata keys
 
 
 @dataclass(frozen=True)
 class Request:
-    """A `successor` gets the old addresses if they are free. An `isolated` one has no network."""
+    """Options for the new VM.
+
+    A `successor` gets the old addresses if they are free. An `isolated` VM has no network.
+    """
 
     label: str
     name: str
@@ -30,18 +33,18 @@ class Request:
 
 
 def find(api: Api, label: str) -> Json:
-    """Empty if there is none."""
+    """Return the VM tagged with `label`, or an empty dict."""
     found = api.listed(COMPUTE, "/servers/detail", "servers", all_tenants=1, tags=label)
     return next((each for each in found if label in each["tags"]), {})
 
 
 def volumes_of(description: Json) -> list[Json]:
-    """Without an installer's CD."""
+    """Return the described VM's volumes, excluding any installer CD."""
     return [each for each in description["volumes"] if each.get("tag") != CD]
 
 
 def create(api: Api, request: Request, description: Json, deadline: Deadline) -> Json:
-    """`api` is logged in to the VM's project."""
+    """Create the VM and wait until it is built. `api` must be scoped to the VM's project."""
 
     def built() -> Json:
         if (found := find(api, request.label)).get("status") == "ERROR":
@@ -87,7 +90,7 @@ def _body(api: Api, request: Request, description: Json) -> Json:
         "config_drive": True,
         "metadata": metadata | {OPT_OUT: "off"},
     }
-    # Nova looks a keypair up among the caller's. Another user's key is on the disk already.
+    # Nova resolves only the caller's keypairs. Another user's key is already on the disk.
     keys = [each["keypair"] for each in api.ask(COMPUTE, "GET", "/os-keypairs")["keypairs"]]
     if old["user_id"] == api.user_id() and old["key_name"] in (each["name"] for each in keys):
         server["key_name"] = old["key_name"]
@@ -98,7 +101,10 @@ def _body(api: Api, request: Request, description: Json) -> Json:
 
 
 def _volume_types(api: Api) -> set[str]:
-    """A type may have become encrypted since, and the restored data is plain."""
+    """Return the names of the unencrypted volume types.
+
+    A type may have become encrypted since the backup, but the restored data is plaintext.
+    """
     known = api.listed(VOLUME, "/types", "volume_types")
     return {t["name"] for t in known if not api.ask(VOLUME, "GET", f"/types/{t['id']}/encryption")}
 
@@ -111,7 +117,10 @@ def _blank_image(api: Api, label: str, hardware: Json) -> str:
 
 
 def _flavor(api: Api, request: Request, old: Json) -> str:
-    """The old one if it is unchanged. A drill must not take a PCI device."""
+    """Return the id of the original flavor if it is unchanged, or create a private copy.
+
+    PCI specs are dropped for an isolated VM, since a drill must not claim a PCI device.
+    """
     specs = old["extra_specs"]
     specs = {k: v for k, v in specs.items() if not (request.isolated and k.startswith("pci_"))}
     sizes = {key: old[key] for key in ("vcpus", "ram", "disk", "swap")}
@@ -181,7 +190,7 @@ def _labelled(api: Api, label: str) -> list[Json]:
 
 
 def keep(api: Api, label: str, description: Json) -> None:
-    """Make it an ordinary VM: until now no backup has included it."""
+    """Turn the labelled VM into a regular one, lifting its temporary exclusion from backups."""
     if server := find(api, label):
         path = f"/servers/{server['id']}"
         _keep_volumes(api, server["id"], description)
@@ -192,7 +201,10 @@ def keep(api: Api, label: str, description: Json) -> None:
 
 
 def _keep_volumes(api: Api, server: str, description: Json) -> None:
-    """Give them their old attributes. Until now, a failure had to delete them with the VM."""
+    """Restore the volumes' original attributes.
+
+    They were created with `delete_on_termination` so that a failed restore cleans them up.
+    """
     path = f"/servers/{server}/os-volume_attachments"
     for old, new in zip(volumes_of(description), attachments(api, server), strict=False):
         ident = new["volumeId"]
@@ -204,7 +216,7 @@ def _keep_volumes(api: Api, server: str, description: Json) -> None:
 
 
 def remove(api: Api, label: str, deadline: Deadline) -> None:
-    """With its volumes and ports."""
+    """Delete the labelled VM with its volumes and ports."""
     if server := find(api, label):
         api.delete(COMPUTE, f"/servers/{server['id']}")
         wait_for(lambda: not find(api, label), what="its deletion", deadline=deadline, interval=1)

@@ -1,7 +1,7 @@
-"""Removes backups from an append-only target, on a machine outside the cluster.
+"""Removes backups from an append-only target, running on a host outside the cluster.
 
-An intruder in the cluster can add backups with any date and content. So the rules come from this
-machine, the cluster's own can only keep more, and no recent backup is removed at all.
+An intruder in the cluster can add backups with any date and content. The retention rules therefore
+come from this host, the cluster's rules can only extend them, and recent backups never expire.
 """
 
 from __future__ import annotations
@@ -33,10 +33,10 @@ def opened(target: Target) -> Iterator[Repositories]:
 def rules(
     target: Repositories, keep: Mapping[str, int], until: float, keep_deleted: float
 ) -> Rules:
-    """Add the rules of single VMs and projects from the cluster's newest backup to `keep`.
+    """Combine `keep` with the per-VM and per-project rules in the newest cluster backup.
 
-    A subject counts as deleted if its newest backup is older than `keep_deleted`, unless that is 0,
-    and the cluster's newest does not list it. Also sets the target's time zone.
+    A subject counts as deleted if that backup does not list it and its own newest backup predates
+    `keep_deleted` (0 disables this). Also sets the target's time zone.
     """
     newest = [each[-1] for each in target.index.histories()]
     cloud = max((b for b in newest if b.kind == CLOUD), key=lambda each: each.id, default=None)
@@ -62,7 +62,7 @@ def repair(target: Repositories) -> set[str]:
     """Verify all backups, and delete the damaged ones; return their ids."""
     numbers = range(1, target.count() + 1)
     marked = {ident for each in numbers for ident in verifying.verify(target, each).faults}
-    for _ in numbers:  # each repository may turn out to have more
+    for _ in numbers:  # each repository may reveal further damage
         with suppress(Damaged):
             return removal.repair(target, {*marked}, marked.update)
     return removal.repair(target, {*marked}, marked.update)

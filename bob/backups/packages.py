@@ -1,4 +1,4 @@
-"""The Debian packages that backups install on a server at their first use."""
+"""The Debian packages that backups install on a server on first use."""
 
 RESTIC = ("restic", "openssh-client", "ca-certificates", "tzdata")
 LOCAL_DISKS = ("python3-libnbd",)

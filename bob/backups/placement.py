@@ -1,7 +1,7 @@
-"""Which repository of a target gets a subject's next backup. Pure.
+"""Chooses which of a target's repositories gets a subject's next backup. No I/O.
 
-restic loads a repository's whole index at each start, so repositories stay small. A subject keeps
-its repository, because data is deduplicated only within one.
+restic loads a repository's whole index on every start, so repositories are kept small. A subject
+stays in its repository, because deduplication does not work across repositories.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from itertools import count
 from bob.backups import retention
 from bob.backups.catalog import Backup
 
-SUBJECTS, BYTES = 25, 10**12  # up to which a repository takes new subjects
+SUBJECTS, BYTES = 25, 10**12  # a repository accepts new subjects up to these limits
 OVERFULL = 2  # times those limits
 DAYS = 28
 Loads = Mapping[int, Mapping[str, int]]
@@ -23,7 +23,7 @@ Loads = Mapping[int, Mapping[str, int]]
 
 @dataclass(frozen=True)
 class Place:
-    """A repository, and the day of the month on which chains begin there; 0 for none."""
+    """A repository, and its day of the month for full backups (0 for none)."""
 
     number: int
     full_day: int
@@ -32,10 +32,10 @@ class Place:
 def choose(
     loads: Loads, last: Backup | None, size: int, now: float, zone: str = "", most: int = SUBJECTS
 ) -> Place:
-    """Place a backup of `size` bytes. `last` is the subject's newest.
+    """Choose the repository for a backup of `size` bytes. `last` is the subject's newest.
 
-    Each repository has its own day for full backups. The subjects of an overfull one move out over
-    a month, each on a day of its own.
+    Each repository has its own day for full backups. Subjects leave an overfull repository over the
+    course of a month, each on a day derived from its id.
     """
     if last:
         load = loads.get(last.repository, {})

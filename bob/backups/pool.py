@@ -1,4 +1,4 @@
-"""Works on several subjects at once, so that one that is large or broken delays no other."""
+"""Processes subjects in parallel, so that a large or broken one does not delay the others."""
 
 from __future__ import annotations
 
@@ -14,9 +14,10 @@ MOST_NAMED = 5
 
 
 def each(work: Callable[[T], object], items: Iterable[T], workers: int) -> list[tuple[T, BobError]]:
-    """Call `work` for the items in their order, and return those that have failed.
+    """Run `work` on the items in a thread pool, in order; return the failures.
 
-    An interruption or a bug starts no further item, and is raised once the others have ended.
+    After an interruption or an unexpected exception, no further item starts, and the exception is
+    raised once the running items have finished.
     """
     stopped: list[BaseException] = []
 

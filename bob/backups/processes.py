@@ -26,7 +26,7 @@ Progress = Callable[[int], None]
 
 @dataclass(frozen=True)
 class Command:
-    """`explain` makes an error of its stderr."""
+    """A command line. `explain` converts its stderr into an exception."""
 
     argv: Sequence[str]
     explain: Callable[[str], BobError] = Permanent
@@ -46,7 +46,7 @@ class _Child:
 
 @dataclass(frozen=True)
 class Runner:
-    """`prefix` goes before each command. The clock's sleep may raise to interrupt them."""
+    """Runs commands, each preceded by `prefix`. The clock's sleep may raise to interrupt them."""
 
     clock: Clock = SYSTEM_CLOCK
     prefix: Sequence[str] = ()
@@ -60,7 +60,7 @@ class Runner:
         source: IO[bytes] | None = None,
         sink: IO[bytes] | None = None,
     ) -> bytes:
-        """Its output, unless that goes to `sink`."""
+        """Run a command and return its stdout, unless redirected to `sink`."""
         with tempfile.TemporaryFile() as output:
             with self._started(command, source or subprocess.DEVNULL, sink or output) as child:
                 self._finish(child, seconds)
@@ -70,7 +70,7 @@ class Runner:
     def read(
         self, source: Command, consume: Callable[[memoryview], None], progress: Progress
     ) -> int:
-        """Hand its output to `consume` piece by piece, in one buffer; return the bytes read."""
+        """Stream a command's stdout to `consume`, reusing one buffer; return the byte count."""
         with self._started(source, subprocess.DEVNULL, subprocess.PIPE) as child:
             inlet, total, buffer = _widened(child.process.stdout), 0, memoryview(bytearray(CHUNK))
             while True:
@@ -84,10 +84,10 @@ class Runner:
     def pipe(
         self, source: Command, sink: Command, progress: Progress, *, empty: int = 0
     ) -> tuple[int, bytes]:
-        """The bytes streamed, and the output of `sink`.
+        """Pipe `source` into `sink`; return the byte count and the stdout of `sink`.
 
-        `sink` sees the end of the stream only once `source` has succeeded. It is not started for a
-        stream of up to `empty` bytes, which counts as 0.
+        `sink` sees EOF only after `source` has succeeded. A stream of at most `empty` bytes counts
+        as 0 bytes, and `sink` is not started.
         """
         with ExitStack() as stack:
             first = stack.enter_context(self._started(source, subprocess.DEVNULL, subprocess.PIPE))
@@ -110,7 +110,8 @@ class Runner:
                     progress(total := total + moved)
             except BrokenPipeError:
                 self._finish(second, self.stall)
-                # It has succeeded, like `rbd import-diff` at the end mark: nothing may be left.
+                # The sink exited successfully, as `rbd import-diff` does at the end marker. No
+                # input may remain.
                 if os.read(inlet.fileno(), 1):
                     raise second.failure("it has not read all its input") from None
             self._finish(first, self.stall)
@@ -166,13 +167,13 @@ class Runner:
 
 
 class Throttle:
-    """The time up to which the streams that share a limit have used it."""
+    """A rate limiter shared by streams. Tracks the time up to which bandwidth is reserved."""
 
     def __init__(self) -> None:
         self._lock, self._due = threading.Lock(), float("-inf")
 
     def use(self, now: float, seconds: float) -> float:
-        """Take `seconds` of the limit; return how long the caller has to wait."""
+        """Reserve `seconds` of bandwidth; return how long the caller must wait."""
         with self._lock:
             self._due = max(self._due, now - TICK_SECONDS) + seconds
             return self._due - now
@@ -181,7 +182,10 @@ class Throttle:
 def paced(
     clock: Clock, report: Progress, rate: float = 0.0, throttle: Throttle | None = None
 ) -> Progress:
-    """Limit the streams of a `throttle` to `rate` bytes a second. The clock may interrupt them."""
+    """Return a progress callback that limits the streams of `throttle` to `rate` bytes/s.
+
+    The callback sleeps on `clock`, which may raise to interrupt the stream.
+    """
     tick, quiet, before = Deadline(TICK_SECONDS, clock), Deadline(5.0, clock), 0
     shared = throttle or Throttle()
     shared.use(clock.now() + TICK_SECONDS, 0.0)

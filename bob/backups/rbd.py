@@ -1,4 +1,4 @@
-"""Ceph's images, by the command `rbd`. Names are POOL/IMAGE."""
+"""Manages Ceph images through the `rbd` CLI. Image names are POOL/IMAGE."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class Gone(Permanent):
 
 
 def snapshot_name(target: str, version: str = "") -> str:
-    """Without a version, how those of the target begin."""
+    """Return a backup snapshot's name or, without a version, the target's name prefix."""
     return f"{SNAPSHOT}{target}.snap.{version}"
 
 
@@ -34,53 +34,53 @@ def _explain(errors: str) -> BobError:
 
 @dataclass(frozen=True)
 class Rbd:
-    """With the admin key of this server."""
+    """A wrapper around `rbd` that uses this server's admin key."""
 
     runner: Runner
     environment: Mapping[str, str] | None = None
 
     def command(self, *words: str) -> Command:
-        """For a pipe."""
+        """Build an `rbd` command without running it, for use in a pipe."""
         return Command(("rbd", *words), _explain, self.environment)
 
     def do(self, *words: str, seconds: float = SECONDS) -> None:
-        """Raises `Gone` or `Temporary`."""
+        """Run an `rbd` command. Raises `Gone` or `Temporary`."""
         self.runner.run(self.command(*words), seconds)
 
     def ask(self, *words: str) -> Any:
-        """The same with an answer."""
+        """Like `do`, but return the parsed JSON output."""
         return json.loads(self.runner.run(self.command(*words, "--format=json"), SECONDS))
 
     def images(self, pool: str) -> list[str]:
-        """All of a pool."""
+        """List the images in a pool."""
         return [f"{pool}/{name}" for name in self.ask("ls", pool)]
 
     def exists(self, image: str) -> bool:
-        """By the pool's list, so that a failed read never means no."""
+        """Return whether the pool lists the image, so a read error never looks like absence."""
         return image in self.images(image.partition("/")[0])
 
     def snapshots(self, image: str) -> dict[str, int]:
-        """The image's size at each one, by name."""
+        """Map each snapshot's name to the image size at that snapshot."""
         return {each["name"]: each["size"] for each in self.ask("snap", "ls", "--all", image)}
 
     def all_snapshots(self, pool: str) -> Iterator[tuple[str, str]]:
-        """Image and name of each one in a pool."""
+        """Yield (image, snapshot name) for every snapshot in a pool."""
         listed = self.ask("ls", "--long", pool)
         return ((f"{pool}/{e['image']}", e["snapshot"]) for e in listed if "snapshot" in e)
 
     def remove_snapshot(self, image: str, name: str) -> None:
-        """It may be gone already."""
+        """Delete a snapshot, if it exists."""
         with suppress(Gone):
             self.do("snap", "rm", "--no-progress", f"{image}@{name}")
 
     def remove(self, image: str) -> None:
-        """With its snapshots. It may be gone already."""
+        """Delete an image and its snapshots, if it exists."""
         for words in (("snap", "purge"), ("rm",)):
             with suppress(Gone):
                 self.do(*words, "--no-progress", image, seconds=LONG_SECONDS)
 
     def replace(self, image: str, new: str) -> None:
-        """Give `image` the content of `new`, which goes. It never shrinks. Safe to repeat."""
+        """Move the contents of `new` into `image`, never shrinking `image`. Idempotent."""
         if self.exists(new) and self.exists(image):
             if self.ask("status", image)["watchers"]:
                 raise Temporary(f"{image} is still in use", delay=15.0)
@@ -89,7 +89,7 @@ class Rbd:
                 self.do("resize", "--no-progress", f"--size={size}B", new)
             if all(name.startswith(SNAPSHOT) for name in self.snapshots(image)):
                 self.do("rename", image, f"{new}-old")
-            else:  # its owner's snapshots have to survive
+            else:  # the user's snapshots must survive
                 copy = "qemu-img", "convert", "-nW", "-fraw", "-Oraw", f"rbd:{new}", f"rbd:{image}"
                 self.runner.run(Command(copy, _explain, self.environment), LONG_SECONDS)
                 self.do("rename", new, f"{new}-old")

@@ -1,4 +1,4 @@
-"""What Consul knows of a target: its schedule and results, and an index of its backups."""
+"""A backup target's records in Consul: its schedule, its results and an index of its backups."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _HISTORY = TypeAdapter(list[Backup])
 
 
 class Drill(BaseModel):
-    """A test restore that has booted."""
+    """The result of a successful test restore."""
 
     name: str
     time: float
@@ -32,11 +32,11 @@ class Drill(BaseModel):
 
 
 class Schedule(BaseModel):
-    """When runs are due, and what they have achieved. `period` is 0 for off. Times are Unix time.
+    """A backup schedule and its progress. A `period` of 0 means off. Times are Unix time.
 
-    `complete` is when the last run that left nothing out was due. `attempts` counts the runs since
-    the time that is due now. `in_week` is the scheduled time as an offset into the week, which
-    outlasts a change of `period`.
+    `complete` is the due time of the last fully successful run. `attempts` counts the runs since
+    the current due time. `in_week` is the scheduled time as an offset into the week, which survives
+    a change of `period`.
     """
 
     period: int = 0
@@ -49,7 +49,7 @@ class Schedule(BaseModel):
     complete: float = 0.0
 
     def described(self, zone: str = "") -> str:
-        """Like "every day at 02:00 UTC, keeping 7d,4w"."""
+        """Describe the schedule, e.g. "every day at 02:00 UTC, keeping 7d,4w"."""
         kept = ",".join(f"{count}{unit}" for unit, count in self.keep.items())
         return (
             f"{describe(self.period, self.offset, zone)}, keeping {kept}" if self.period else "off"
@@ -64,16 +64,18 @@ class Policy(Schedule):
 
 
 class Status(Routine, Schedule):
-    """A target's settings and results, with its own schedule. `limit` is in MB/s.
+    """A target's settings, results and default schedule.
 
-    `errors` has the last failure of each kind of work, until it succeeds. `policies` are by the id
-    of a VM or project. `absent` has the seconds for which each subject has been deleted, as of the
-    run due `counted`. `excluded` names what the last run left out. `failed_drills` has a name and
-    an error for each VM. `drills_left` counts the rest of a round of `drill_vms`.
-
-    `verified` is the repository whose verification began last, at `verify_attempted`. `changed` is
-    when a backup last ended. For a `copy_of` another target, `attempted` and `complete` are when
-    copies began.
+    - `limit` is in MB/s.
+    - `errors` holds the last failure of each kind of work, until that work succeeds.
+    - `policies` is keyed by VM or project id.
+    - `absent` holds the seconds since each subject's deletion, as of the run due at `counted`.
+    - `excluded` names what the last run left out.
+    - `failed_drills` holds a name and an error per VM.
+    - `drills_left` counts the drills remaining in a round of `drill_vms`.
+    - `verified` is the repository verified last; the last attempt began at `verify_attempted`.
+    - `changed` is when a backup last finished.
+    - For a `copy_of` another target, `attempted` and `complete` are start times of copies.
     """
 
     url: str = ""
@@ -107,7 +109,7 @@ class Status(Routine, Schedule):
 
     @property
     def takes_backups(self) -> bool:
-        """Whether it is neither a copy nor read-only."""
+        """Whether the target is neither a copy nor read-only."""
         return not (self.copy_of or self.read_only)
 
     @property
@@ -121,28 +123,28 @@ class Status(Routine, Schedule):
 
 
 def scope(name: str, *work: object) -> str:
-    """Name the scope of a target, which is also its routine's name, or of some work on it."""
+    """Return the scope of a target (also the name of its routine), or of some work on it."""
     return "/".join(map(str, (PREFIX + name, *work)))
 
 
 def busy(held: Iterable[str], name: str, *work: object) -> list[str]:
-    """Return those of the `held` scopes that are at or below that of a target or its work."""
+    """Return the `held` scopes at or below the scope of a target or its work."""
     return [each for each in held if f"{each}/".startswith(f"{scope(name, *work)}/")]
 
 
 def statuses(routines: Mapping[str, Mapping[str, Any]]) -> dict[str, Status]:
-    """By target."""
+    """Extract each target's status from the routines, by target name."""
     ours = {key: each for key, each in routines.items() if key.startswith(PREFIX)}
     return {key.removeprefix(PREFIX): Status.model_validate(each) for key, each in ours.items()}
 
 
 def read_all(consul: Consul) -> dict[str, Status]:
-    """By target."""
+    """Read each target's status from Consul, by target name."""
     return statuses({e.key.removeprefix(ROUTINES): e.json() for e in consul.kv.list(ROUTINES)})
 
 
 def chosen(consul: Consul, name: str) -> str:
-    """The target of that name, or the only one that takes backups. Raises `UsageError`."""
+    """Resolve a target name; default to the only one that takes backups. Raises `UsageError`."""
     known = read_all(consul)
     own = [key for key, each in known.items() if each.takes_backups] or [*known]
     if name in known or (not name and len(own) == 1):
@@ -164,7 +166,7 @@ def update_schedules(
     keys: Iterable[str],
     fields: Callable[[Schedule], Mapping[str, Any]],
 ) -> None:
-    """Set the `fields` of those schedules of `keys` that still exist."""
+    """Set `fields` on each schedule in `keys` that still exists."""
 
     def changed(known: Status) -> dict[str, Any]:
         policies = {
@@ -178,7 +180,7 @@ def update_schedules(
 
 
 def report(records: ClusterRecords, name: str, work: str, error: str) -> None:
-    """An empty error clears the last one."""
+    """Record the latest error of a kind of work. An empty string clears it."""
 
     def changed(known: Status) -> dict[str, Any]:
         return {"errors": {k: v for k, v in {**known.errors, work: error[:900]}.items() if v}}
@@ -187,14 +189,14 @@ def report(records: ClusterRecords, name: str, work: str, error: str) -> None:
 
 
 def index(consul: Consul, name: str) -> Catalog:
-    """The backups on a target when it was last read, without their streams."""
+    """Return a target's backups as last indexed, without their streams."""
     found = Catalog()
     found.history.update((each[0].subject, each) for each in _histories(consul, name))
     return found
 
 
 def latest(consul: Consul, name: str) -> Catalog:
-    """The same with only the newest backup of each subject."""
+    """Like `index`, but with only the newest backup of each subject."""
     found = Catalog()
     found.history.update((each.subject, [each]) for each in newest(consul, name))
     return found
@@ -206,13 +208,13 @@ def _histories(consul: Consul, name: str) -> Iterator[list[Backup]]:
 
 
 def history_of(consul: Consul, name: str, subject: str) -> list[Backup]:
-    """The index of one subject, oldest first."""
+    """Return a subject's indexed backups, oldest first."""
     entry = consul.kv.get(f"{BACKUP_INDEX}{name}/{subject}")
     return _HISTORY.validate_json(zlib.decompress(entry.value)) if entry else []
 
 
 def newest(consul: Consul, name: str) -> Iterator[Backup]:
-    """That of each subject."""
+    """Yield the newest indexed backup of each subject."""
     for entry in consul.kv.list(f"{BACKUP_INDEX}{name}/"):
         yield Backup.model_validate(json.loads(zlib.decompress(entry.value))[-1])
 
@@ -224,7 +226,7 @@ def publish(records: ClusterRecords, name: str, subject: str, history: Sequence[
 
 
 class InConsul(Index):
-    """The index of the target `name`."""
+    """The index of the target `name`, stored in Consul."""
 
     def __init__(self, consul: Consul, records: ClusterRecords, name: str) -> None:
         self._consul, self._records, self._name = consul, records, name

@@ -57,9 +57,10 @@ HARDWARE = ("disks", "vm_nic", "vm_nic_vlan", "bmc")
 
 
 class Recovery(BaseModel):
-    """`target` is the name that the cluster has for it. `until` is 0 for the newest data.
+    """The state of a disaster recovery.
 
-    `disks` has each subject's name and the time of the backup that it gets, 0 for none.
+    `target` is the cluster's name for the backup target. `until` is 0 for the newest data. `disks`
+    maps each subject to its name and the time of the backup to restore (0 if there is none).
     """
 
     backup: Backup
@@ -69,7 +70,7 @@ class Recovery(BaseModel):
     disks: dict[str, tuple[str, float]] = {}
 
     def subjects(self, names: Sequence[str]) -> list[str]:
-        """The ids of these names or ids, in their order. Raises `UsageError`."""
+        """Resolve names or ids to subject ids, keeping their order. Raises `UsageError`."""
         found = []
         for name in names:
             if not (ids := [each for each, disk in self.disks.items() if name in (each, disk[0])]):
@@ -82,24 +83,24 @@ class Recovery(BaseModel):
 
     @property
     def directory(self) -> Path:
-        """It holds a file for each part of the backup."""
+        """The working directory, which holds the downloaded parts of the backup."""
         return _directory(self.backup)
 
     def once(self, phase: str, work: Callable[[], object]) -> None:
-        """Do it, unless an earlier run has."""
+        """Run `work` and record the phase as done, unless an earlier run completed it."""
         if phase not in self.done:
             work()
             self.done.append(phase)
             paths.write_private(self.directory / PROGRESS, self.model_dump_json().encode())
 
     def former(self, key: str) -> Cluster:
-        """The inventory in the backup."""
+        """Return the inventory stored in the backup."""
         with (self.directory / CLUSTER).open("rb") as sealed, content.private_temporary() as plain:
             sealing.unseal(sealed, plain, CLUSTER, key.encode())
             return content.inventory(plain, CLUSTER)
 
     def close(self) -> None:
-        """The database's file is not encrypted."""
+        """Delete the working directory, which contains the unencrypted database backup."""
         shutil.rmtree(self.directory)
 
 
@@ -108,7 +109,7 @@ def _directory(backup: Backup) -> Path:
 
 
 def download(target: Target, at: str) -> tuple[Target, Recovery]:
-    """Fetch the cloud's state, or take up the recovery that has begun."""
+    """Download the cloud's state, or resume the recovery in progress."""
     with offsite.opened(target) as whole:
         catalog = Catalog()
         catalog.history.update((each[0].subject, each) for each in whole.index.histories())
@@ -117,7 +118,7 @@ def download(target: Target, at: str) -> tuple[Target, Recovery]:
 
 
 def _begin(store: Store, catalog: Catalog, at: str) -> Recovery:
-    """`catalog` has the backups of all repositories, and `store` is the first one."""
+    """Start or resume a recovery. `store` is the first repository; `catalog` covers them all."""
     clouds = [each for each in catalog.backups if each.kind == CLOUD]
     if not clouds:
         raise UsageError("the target has no backup of a whole cloud", cure="Check its URL.")
@@ -142,7 +143,7 @@ def _begin(store: Store, catalog: Catalog, at: str) -> Recovery:
 
 
 def limit(catalog: Catalog, cloud: Backup, at: str, now: float, zone: str = "") -> float:
-    """The time that no disk may be newer than, 0 for none. An id stands for its run's end. Pure."""
+    """Return the cutoff time for disks, or 0 for none. A backup id means the end of its run."""
     if at != cloud.id:
         return decide.parse_time(at, now, zone) if at else 0.0
     taken = (b for known in catalog.history.values() for b in decide.in_run(known, cloud))
@@ -158,7 +159,7 @@ def _with_disks(store: Store, catalog: Catalog, state: Recovery) -> Recovery:
 
 
 def refuse_living(cluster: Cluster) -> None:
-    """A recovery would take a working cloud back in time."""
+    """Refuse if any host still belongs to a cluster: a recovery would roll a live cloud back."""
 
     def claim(host: Host) -> None:
         if host.run(f"cat {CLAIM_FILE} 2>/dev/null || true", timeout=60.0).stdout.strip():
@@ -175,7 +176,10 @@ def refuse_living(cluster: Cluster) -> None:
 
 
 def inventory_text(former: Cluster, key: Path | None) -> str:
-    """For new hardware: any empty disks, no BMCs, and nothing of the old workstation."""
+    """Render the old inventory for new hardware.
+
+    Uses any empty disks instead of device paths, and drops BMCs and the old workstation's settings.
+    """
     found = former.model_dump(mode="json", by_alias=True, exclude_defaults=True)
     found.pop("toolchain", None)
     found["ssh"] = {"user": former.ssh.user, "port": former.ssh.port}
@@ -188,7 +192,10 @@ def inventory_text(former: Cluster, key: Path | None) -> str:
 
 
 def check_inventory(new: Cluster, former: Cluster, file: Path) -> None:
-    """Certificates, Consul, Nova and Neutron all know the hosts by name and address."""
+    """Refuse an inventory whose cluster name, hosts or addresses differ from the backup.
+
+    Certificates, Consul, Nova and Neutron all identify hosts by name and address.
+    """
 
     def identity(cluster: Cluster) -> object:
         return cluster.name, {node.name: dict(node.addresses) for node in cluster.nodes}
@@ -202,9 +209,9 @@ def check_inventory(new: Cluster, former: Cluster, file: Path) -> None:
 
 
 def adapt(consul: Consul, name: str, target: Target) -> None:
-    """Remove from a restored Consul what was lost with the old hosts, like their fencing.
+    """Clear the restored Consul of state that died with the old hosts, such as fencing.
 
-    Ceph keeps its id and keys, because Glance, Cinder and Nova have stored them.
+    Ceph keeps its fsid and keys, because Glance, Cinder and Nova have stored them.
     """
     cluster = ClusterRecords(consul)
     _run_only(consul)
@@ -248,14 +255,17 @@ def _run_only(consul: Consul, *services: str) -> None:
 
 
 def stop_services(context: Context) -> None:
-    """Without their images and data they would restart for hours, and slow the restore down."""
+    """Stop the Nomad jobs of all services.
+
+    Without their images and data they would crash-loop for hours and slow down the restore.
+    """
     for name in read_specs(context.consul()):
         if context.nomad().jobs.get(name):
             context.nomad().jobs.deregister(name)
 
 
 def start_services(context: Context, *services: str) -> None:
-    """Wait until the robot has registered those that the cluster has."""
+    """Let only `services` run, and wait until the robot has registered those that exist."""
     _run_only(context.management(), *services)
     wanted, jobs = read_specs(context.consul()).keys() & {*services}, context.nomad().jobs
     wait_for(

@@ -1,6 +1,7 @@
-"""Creates another cloud's projects, networks and security groups here. Each may be repeated.
+"""Recreates another cloud's projects, networks and security groups here, idempotently.
 
-Nothing that existed before is changed. What is created has its old id in its description.
+Existing resources are never changed. New networking resources carry their source id in their
+description.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from http import HTTPStatus
 from bob.backups import tenancy
 from bob.projects.api import IDENTITY, NETWORK, Api, Json
 
-UNFINISHED = "bob-new"  # a project's tag, until it has its quota
+UNFINISHED = "bob-new"  # tags a project until its quota is set
 SUBNET = (
     "name",
     "cidr",
@@ -35,9 +36,9 @@ RULE = (
 
 
 def project(api: Api, old: Json) -> str:
-    """Return the id of the project with the same name and department, which may be new.
+    """Return the id of the project with the same name and department, creating it if needed.
 
-    A new one gets the old quota, or none if the backup lacks it.
+    A new project gets the old quota, or no limits if the backup has none.
     """
     known = api.listed(IDENTITY, "/domains", "domains", name=old["domain"])
     domain = known[0] if known else _post(api, IDENTITY, "domain", {"name": old["domain"]})
@@ -82,9 +83,9 @@ def network(api: Api, old: Json, owner: str, outside: Mapping[str, Json]) -> str
 
 
 def groups(api: Api, olds: Mapping[str, Json], owner: str) -> dict[str, str]:
-    """Map the ids of a project's old security groups to groups with the same rules.
+    """Map a project's source security group ids to groups with the same rules.
 
-    A group that exists under the same name with other rules gets a neighbour NAME-imported.
+    If a group has the same name but different rules, NAME-imported is created next to it.
     """
     here, found, ours = tenancy.groups(api, project_id=owner), {}, {}
     for ident, old in olds.items():
@@ -114,7 +115,11 @@ def groups(api: Api, olds: Mapping[str, Json], owner: str) -> dict[str, str]:
 
 
 def _rules(group: Json, remote: Mapping[str, str]) -> set[tuple[object, ...]]:
-    """A rule for an address group is left out: without that, it would admit everybody."""
+    """Return a group's rules as tuples, with remote group ids translated by `remote`.
+
+    Rules that refer to an address group are dropped: without the group they would match any
+    address.
+    """
     rules = (r for r in group["security_group_rules"] if not r.get("remote_address_group_id"))
     return {(*(r[key] for key in RULE[:-1]), remote.get(r[RULE[-1]], r[RULE[-1]])) for r in rules}
 

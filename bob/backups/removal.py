@@ -18,9 +18,9 @@ WAIT_SECONDS = 600.0  # for a repository that a backup or a drill is using
 
 
 def expired(target: Repositories, rules: Rules, listing: Listing) -> Iterator[list[Backup]]:
-    """Yield the expired backups of each subject, followed by its newest one.
+    """Yield the expired backups of each subject, followed by its newest backup.
 
-    Backups from the future count for nothing: a wrong clock or an intruder has dated them.
+    Future-dated backups are ignored: they come from a wrong clock or an intruder.
     """
     now, bad = time.time(), listing.bad | {*target.first.damaged}
     past = (each for each in target.index.backups() if max(each.time, each.run) <= now)
@@ -32,9 +32,9 @@ def expired(target: Repositories, rules: Rules, listing: Listing) -> Iterator[li
 
 
 def expire(target: Repositories, rules: Rules, numbers: Collection[int] | None = None) -> int:
-    """Remove what has expired in these repositories or in all, and count it.
+    """Remove expired backups from the given repositories (default: all); return the count.
 
-    One that is in use is left for the next time. A fault of one is raised after the others.
+    A busy repository is skipped. An error in one is raised after the others have been processed.
     """
     listing, removed = target.refresh(numbers), 0
     doomed: dict[int, set[str]] = defaultdict(set)
@@ -62,7 +62,7 @@ def expire(target: Repositories, rules: Rules, numbers: Collection[int] | None =
 
 
 def remove(target: Repositories, ids: Collection[str]) -> None:
-    """Delete backups by id, also from a damaged repository."""
+    """Delete backups by id, even from a damaged repository."""
     for number in sorted({each.repository for each in target.index.backups() if each.id in ids}):
         with _alone(target, number, WAIT_SECONDS) as store:
             store.remove(_among(store, ids), checked=False)
@@ -71,12 +71,11 @@ def remove(target: Repositories, ids: Collection[str]) -> None:
 def repair(
     target: Repositories, marked: Collection[str], mark: Callable[[Iterable[str]], None]
 ) -> set[str]:
-    """Rebuild each repository's index, and delete those of `marked` that are still damaged.
+    """Rebuild each repository's index, and delete the `marked` backups that remain damaged.
 
-    A further repository that is lost altogether is created again. Returns the deleted ids.
-
-    The new index lacks all of a truncated file, also what could still be read. The backups that
-    this damages go to `mark`, and `Damaged` is raised.
+    Returns the deleted ids. A missing repository other than the first is recreated. The new index
+    drops a truncated file entirely, including its readable part. Backups damaged by that are passed
+    to `mark`, and `Damaged` is raised.
     """
     lost, before = set[str](), {each.id for each in target.index.backups() if each.id in marked}
     for number in range(1, target.count() + 1):
@@ -98,7 +97,10 @@ def _among(store: Store, ids: Collection[str]) -> list[Backup]:
 
 @contextmanager
 def _alone(target: Repositories, number: int, seconds: float) -> Iterator[Store]:
-    """The index follows afterwards: a prune that fails has deleted the backups nevertheless."""
+    """Lock a repository exclusively, and refresh the index afterwards.
+
+    The refresh also runs on failure, since a failed prune has already deleted the backups.
+    """
     try:
         with target.removing(number, seconds) as store:
             store.repository.unlock()

@@ -20,15 +20,15 @@ GIVE_WAY_SECONDS = 900.0
 
 
 class RestoreRuns(Permanent):
-    """The removal has stopped. restic leaves the repository consistent at any point."""
+    """A restore interrupted the removal. restic keeps the repository consistent throughout."""
 
 
 @dataclass
 class Listing:
-    """What reading the repositories has found.
+    """The result of listing the repositories.
 
-    `bad` are backups that lack a stream, or whose repository is among the `faults`. `leftovers` are
-    repositories with streams that no backup needs.
+    `bad` holds the backups that lack a stream or whose repository is in `faults`. `leftovers` holds
+    the repositories with unreferenced streams.
     """
 
     count: int = 1
@@ -43,9 +43,9 @@ class Listing:
 
 
 class Repositories:
-    """They are numbered from 1, and each backup is wholly in one. Threads may share this object.
+    """A target's repositories, numbered from 1. Each backup is entirely in one. Thread-safe.
 
-    `first` also gives its settings to the others. `most` is the number of subjects in each.
+    The others inherit their settings from `first`. `most` limits the subjects per repository.
     """
 
     def __init__(self, first: Store, index: Index, most: int = placement.SUBJECTS) -> None:
@@ -54,7 +54,7 @@ class Repositories:
         self._loads: dict[int, dict[str, int]] | None = None
 
     def store(self, number: int, only: Collection[str] = ()) -> Store:
-        """Open one repository. It is not contacted yet."""
+        """Return the store for one repository, without contacting it."""
         repository = self.first.repository.sibling(number)
         return replace(self.first, repository=repository, number=number, only=only)
 
@@ -73,21 +73,21 @@ class Repositories:
     def using(
         self, number: int, only: Collection[str] = (), *, urgent: bool = False
     ) -> Iterator[Store]:
-        """Keep removals away from a repository. For an `urgent` use, one that has begun stops."""
+        """Hold a shared lock against removals. An `urgent` use aborts a removal in progress."""
         seconds = GIVE_WAY_SECONDS if urgent else claims.LONG_SECONDS
         with self._claim(number, PRUNED, seconds, shared=True, urgent=urgent):
             yield self.store(number, only)
 
     def reading(self, backup: Backup) -> AbstractContextManager[Store]:
-        """Open the repository of a backup for a restore.
+        """Open a backup's repository for a restore.
 
-        That takes none of restic's locks, so that a full or read-only target still works.
+        Restores take no restic locks, so they work on a full or read-only target.
         """
         return self.using(backup.repository, backup.names, urgent=True)
 
     @contextmanager
     def removing(self, number: int, seconds: float = 0.0) -> Iterator[Store]:
-        """Have a repository alone. Raises `Busy`, and `RestoreRuns` as soon as one wants it."""
+        """Lock a repository exclusively. Raises `Busy`, or `RestoreRuns` once a restore waits."""
         store, runner = self.store(number), self.first.repository.runner
 
         def sleep(seconds: float) -> None:
@@ -106,16 +106,17 @@ class Repositories:
         return claims.hold(key, clock, busy, seconds, shared=shared, urgent=urgent)
 
     def refresh(self, numbers: Iterable[int] | None = None) -> Listing:
-        """Make the index follow these repositories, or all. A fault of the first one is raised.
+        """Sync the index with the given repositories (default: all).
 
-        The index keeps the backups of a repository that cannot be read.
+        An error in the first repository is raised. The backups of an unreadable repository stay in
+        the index.
         """
         found = Listing(self.count())
         for number in numbers or ():
             self._follow(number, found)
         if numbers is None:
             self._follow(1, found)
-            found.count, number = self.count(), 2  # the first one tells how many there were
+            found.count, number = self.count(), 2  # the first repository records the count
             while number <= found.count or self._exists(number):
                 self._follow(number, found)
                 found.count, number = max(found.count, number), number + 1
@@ -131,7 +132,7 @@ class Repositories:
     def _follow(self, number: int, found: Listing) -> None:
         with self.using(number) as store:
             known: dict[str, set[str]] = defaultdict(set)
-            for each in self.index.backups():  # first: a backup may end during the listing
+            for each in self.index.backups():  # read first: a backup may finish during the listing
                 if each.repository == number:
                     known[each.subject].add(each.id)
             try:
@@ -167,7 +168,7 @@ class Repositories:
             yield store
 
     def ensure(self, number: int) -> None:
-        """Create a further repository, unless it exists. The first one proves the mount."""
+        """Create an additional repository if missing. Probing the first verifies the mount."""
         clock = self.first.repository.runner.clock
         with claims.hold((self.first.name, "init"), clock, "a repository is being created"):
             self.store(1).repository.probe()

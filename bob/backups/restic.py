@@ -20,25 +20,25 @@ from bob.errors import BobError, Permanent, UsageError
 from bob.paths import write_private
 
 OPEN_SECONDS, SECONDS, LONG_SECONDS = 120.0, 3600.0, 2 * 86400.0
-HOST = "bob"  # restic's host name, whichever server leads
+HOST = "bob"  # the host name given to restic, the same on every leader
 AT_ONCE = 1000
 PIECE = 2**16  # characters of a listing that are parsed at a time
 
 
 class TargetFault(Permanent):
-    """Nothing more can be done with the target now."""
+    """The target is currently unusable."""
 
 
 class NoRepository(TargetFault):
-    """It has none, or is not mounted."""
+    """The target has no repository, or is not mounted."""
 
 
 class Locked(TargetFault):
-    """Another restic process is using it, or has died in the last 30 minutes."""
+    """Another restic process holds the lock, or died with it in the last 30 minutes."""
 
 
 class Damaged(Permanent):
-    """Some data in it is missing or fails its checksum."""
+    """Data in the repository is missing or fails its checksum."""
 
 
 NO_CONFIG = r"unable to open config.*(no such|not exist|not found|not a dir)|repository does not"
@@ -62,12 +62,12 @@ FAULTS: Sequence[tuple[str, type[BobError], str]] = (
     (r"not found|not exist|no such|contains errors", Damaged, "has damaged or missing data"),
     (r"packs? .*missing|missing pack|does not match", Damaged, "has damaged or missing data"),
 )
-# The repository has opened, and one of its files cannot be read: a bad sector, not an outage.
+# The repository opened but one of its files is unreadable: a bad sector, not an outage.
 BAD_FILE = re.compile(r"<data/\w+>.*(input/output error|ssh_fx_failure)", re.IGNORECASE)
 
 
 def explain(url: str, errors: str, *, reading: bool = False) -> BobError:
-    """The cause, and restic's own line about it. Pure."""
+    """Classify restic's stderr as an error that names the cause and quotes the relevant line."""
     lines = [line.replace(url, "…").strip() for line in errors.splitlines() if line.strip()]
     if reading and (bad := next(filter(BAD_FILE.search, lines), "")):
         return Damaged(f"the backup target {url} has an unreadable file ({bad[-240:]})")
@@ -79,7 +79,7 @@ def explain(url: str, errors: str, *, reading: bool = False) -> BobError:
 
 
 class Repository:
-    """Reading takes no lock, so a full or read-only target can still be restored from."""
+    """A restic repository. Reads take no lock, so restores work on a full or read-only target."""
 
     def __init__(self, target: Target, runner: Runner, private: Path, cache: Path | None) -> None:
         self.target, self.runner, self._private, self._cache = target, runner, private, cache
@@ -143,28 +143,28 @@ class Repository:
         return Repository(self.pinned().numbered(number), self.runner, private, self._cache)
 
     def pinned(self) -> Target:
-        """The target with the SSH host key of the first connection."""
+        """Return the target with the SSH host key pinned on first connection."""
         known = self._private / "known_hosts"
         pins = {"known_hosts": known.read_text()} if known.exists() else {}
         return self.target.model_copy(update=pins)
 
     def probe(self) -> None:
-        """Raise `NoRepository` unless it exists."""
+        """Raise `NoRepository` unless the repository exists."""
         self.runner.run(self._command("--no-lock", "cat", "config"), OPEN_SECONDS)
 
     def ensure(self) -> None:
-        """Create it, unless it exists."""
+        """Create the repository if it does not exist."""
         try:
             self.probe()
         except NoRepository:
             self.runner.run(self._command("init"), SECONDS)
 
     def snapshots(self) -> list[dict[str, Any]]:
-        """List those of Bob."""
+        """List Bob's snapshots."""
         return list(self.each_snapshot())
 
     def each_snapshot(self) -> Iterator[dict[str, Any]]:
-        """Yield those of Bob, without holding their list in memory."""
+        """Yield Bob's snapshots without loading the whole list into memory."""
         return self._listed(f"--host={HOST}")
 
     def _listed(self, *filters: str) -> Iterator[dict[str, Any]]:
@@ -175,24 +175,24 @@ class Repository:
             yield from objects_in(io.TextIOWrapper(listing, encoding="utf-8"))
 
     def writer(self, name: str, *tags: str) -> Command:
-        """Stores its input. `snapshot_of` reads its output."""
+        """Return a command that stores stdin as `name`. Parse its output with `snapshot_of`."""
         return self._command(
             "backup", "--json", "--quiet", "--force", f"--host={HOST}", "--stdin",
             f"--stdin-filename={name}", *(f"--tag={tag}" for tag in tags),
         )  # fmt: skip
 
     def reader(self, snapshot: str, name: str) -> Command:
-        """Prints a file, and fails if any of it is damaged."""
+        """Return a command that prints a stored file, and fails if any of it is damaged."""
         return self._command("--no-lock", "dump", snapshot, f"/{name}")
 
     def put(self, name: str, source: IO[bytes], *tags: str) -> str:
-        """The id of the new snapshot."""
+        """Store a file and return the new snapshot's id."""
         source.flush()
         os.lseek(source.fileno(), 0, os.SEEK_SET)
         return snapshot_of(self.runner.run(self.writer(name, *tags), LONG_SECONDS, source=source))
 
     def get(self, snapshot: str, name: str, sink: IO[bytes] | None = None) -> bytes:
-        """A file's content, unless that goes to `sink`."""
+        """Return a stored file's contents, or write them to `sink`."""
         return self.runner.run(self.reader(snapshot, name), LONG_SECONDS, sink=sink)
 
     def verify(
@@ -202,7 +202,7 @@ class Repository:
         progress: Progress,
         consume: Callable[[memoryview], None] = lambda _: None,
     ) -> int:
-        """Read a file back from the target; its size."""
+        """Read a file back from the target and return its size."""
         return self.runner.read(self.reader(snapshot, name), consume, progress)
 
     def unlock(self) -> None:
@@ -214,7 +214,7 @@ class Repository:
         self.runner.run(self._command("--no-lock", "check"), LONG_SECONDS)
 
     def check_data(self, rate: float) -> None:
-        """Do the same, and read every file once, at up to `rate` bytes a second."""
+        """Like `check`, but also read every file once, at up to `rate` bytes/s."""
         words = "--no-lock", f"--limit-download={int(rate / 1024)}", "check", "--read-data"
         self.runner.run(self._command(*words), 7 * LONG_SECONDS)
 
@@ -229,11 +229,11 @@ class Repository:
 
     def rebuild_index(self) -> None:
         """Drop lost files from the index, so that later backups store their data again."""
-        # Newer restic still takes this name for `repair index`.
+        # Newer restic still accepts this alias of `repair index`.
         self.runner.run(self._command("rebuild-index", "--quiet"), LONG_SECONDS)
 
     def forget(self, snapshots: Sequence[str]) -> None:
-        """Their data stays until `prune`."""
+        """Delete snapshots. Their data remains until `prune`."""
         for first in range(0, len(snapshots), AT_ONCE):
             self.runner.run(self._command("forget", *snapshots[first : first + AT_ONCE]), SECONDS)
 
@@ -243,7 +243,7 @@ class Repository:
 
 
 def objects_in(text: IO[str]) -> Iterator[dict[str, Any]]:
-    """Parse a JSON array of objects piece by piece. Raises `TargetFault` if it is cut off."""
+    """Parse a JSON array of objects incrementally. Raises `TargetFault` if it is truncated."""
     decoder, rest = json.JSONDecoder(), ""
     while piece := text.read(PIECE):
         rest, at = rest + piece, 0
@@ -257,7 +257,7 @@ def objects_in(text: IO[str]) -> Iterator[dict[str, Any]]:
 
 
 def snapshot_of(output: bytes) -> str:
-    """The id that `writer` has printed. Older restic abbreviates it."""
+    """Extract the snapshot id from the output of `writer`. Older restic abbreviates it."""
     return str(json.loads(output.splitlines()[-1])["snapshot_id"])
 
 
@@ -265,6 +265,6 @@ def snapshot_of(output: bytes) -> str:
 def opened(
     target: Target, runner: Runner, cache: Path | None = None, scratch: Path | None = None
 ) -> Iterator[Repository]:
-    """Its SSH key is in a private directory below `scratch` meanwhile."""
+    """Open a repository, keeping its SSH key in a private temporary directory in `scratch`."""
     with tempfile.TemporaryDirectory(dir=scratch) as private:
         yield Repository(target, runner, Path(private), cache)

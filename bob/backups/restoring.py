@@ -1,7 +1,7 @@
-"""The steps of a VM's restore. Its disks are replaced only once their copies are complete.
+"""The steps of a VM restore. Disks are replaced only after their copies are complete.
 
-Notes: `backup`, the VM's `description` in it, the `vm` that gets the disks, and the `host` that has
-the copies of local disks.
+The steps share these notes: `backup`, the VM's `description` from the backup, the destination `vm`,
+and the `host` that holds the copies of local disks.
 """
 
 from __future__ import annotations
@@ -25,16 +25,16 @@ from computeha.evacuation.nova import host_name
 
 ACTIVE, STOPPED = "ACTIVE", "SHUTOFF"
 TASK_SECONDS = 120.0
-ORIGIN = "imported_from"  # metadata: its id in the cloud that has backed it up
+ORIGIN = "imported_from"  # metadata key: the resource's id in the source cloud
 
 
 def label(context: OperationContext) -> str:
-    """Marks what this operation creates in OpenStack."""
+    """Return the label for the OpenStack resources that this operation creates."""
     return f"{steps.SCRATCH}{context.operation.id}"
 
 
 def data_disks(backup: Backup, description: Json) -> list[Part]:
-    """Without the config drive, a rescue system, and a CD."""
+    """Return a backup's disks, excluding the config drive, rescue disk and CD."""
     volumes = {volume_image(each) for each in new_vm.volumes_of(description)}
     return [
         each
@@ -63,7 +63,7 @@ def choose_disk(backup: Backup, description: Json, word: str) -> Part:
 
 
 def staged(context: OperationContext) -> dict[Part, str]:
-    """The temporary image of each disk to restore."""
+    """Map each disk to restore to the name of its temporary image."""
     backup, old = Backup.model_validate(recall(context, "backup")), recall(context, "description")
     word = context.request.params.get("disk")
     disks = enumerate([choose_disk(backup, old, word)] if word else data_disks(backup, old))
@@ -71,7 +71,7 @@ def staged(context: OperationContext) -> dict[Part, str]:
 
 
 def is_local(context: OperationContext, server: Json) -> bool:
-    """Whether a VM's own disks are files on its host."""
+    """Return whether a VM's non-volume disks are files on its host."""
     images = steps.rbd_of(context).images("vms") if steps.has_ceph(context) else []
     return subjects.is_local(server, images)
 
@@ -84,7 +84,7 @@ def stage_on(context: OperationContext, store: Store, host: str, disks: Mapping[
 
 
 def _own(disks: Mapping[Part, str]) -> dict[Part, str]:
-    """Those that are no volumes."""
+    """Return the disks that are not volumes."""
     return {part: image for part, image in disks.items() if image.startswith("vms/")}
 
 
@@ -96,7 +96,7 @@ def remove_copies(context: OperationContext) -> None:
 
 
 def server_of(context: OperationContext, api: Api) -> Json:
-    """The VM that gets the disks; empty if it has been deleted."""
+    """Return the destination VM, or an empty dict if it has been deleted."""
     found = api.ask(COMPUTE, "GET", f"/servers/{recall(context, 'vm')}", accept=MISSING)
     return dict(found.get("server", {}))
 
@@ -118,7 +118,7 @@ def _reach(context: OperationContext, api: Api, status: str, deadline: Deadline)
                 raise Permanent(f"{server['name']} stays {server['status']}: see bob vm show")
             _act(api, server, "os-start" if status == ACTIVE else "os-stop")
             if status == STOPPED and label(context) in server["tags"]:
-                # Its empty disks ignore the power button, for which Nova would wait a minute.
+                # A VM with empty disks ignores the power button, and Nova would wait a minute.
                 host = host_name(server[HOST])
                 run_task(context, host, GUEST, TASK_SECONDS, action="off", vm=server["id"])
             return False
@@ -144,7 +144,10 @@ def check_fit(server: Json, description: Json, only: Collection[Part] = ()) -> N
 
 
 def fetch_or_mark(context: OperationContext, backup: Backup, fetch: Callable[[], None]) -> None:
-    """Call `fetch`. A transfer that breaks off looks like damage, so it gets a second try."""
+    """Call `fetch`, and mark the backup as damaged if it raises `Damaged` twice.
+
+    The retry is needed because an interrupted transfer looks like damage.
+    """
     try:
         fetch()
     except Damaged as first:
@@ -157,17 +160,18 @@ def fetch_or_mark(context: OperationContext, backup: Backup, fetch: Callable[[],
 
 
 class Fetch(StoreStep):
-    """Parameter: `backup`. With `in_place`, its VM still exists and gets the disks, or one `disk`.
+    """Copies the disks of `backup` into temporary images or files.
 
-    Another cloud's VM gets the `project` and `ports` of the parameters. The local disks of a new VM
-    have to wait until it has a host.
+    With `in_place`, the VM still exists and receives all disks or one `disk`. An imported VM takes
+    its `project` and `ports` from the parameters. A new VM's local disks are deferred until it has
+    a host.
     """
 
     name, work = "fetch", decide.RESTORE
     title = "Copy the disks from the backup"
 
     def chosen(self, context: OperationContext, store: Store) -> Backup:
-        """The backup to restore."""
+        """Return the backup to restore."""
         params = context.request.params
         return steps.repositories(context, store).find(params["backup"], params.get("subject", ""))
 
@@ -209,7 +213,10 @@ class Fetch(StoreStep):
 
 
 class Create(Once):
-    """Parameters: `name` and `successor`. Without a name it is a drill's, in the project admin."""
+    """Creates the VM. Parameters: `name` and `successor`.
+
+    Without a name, it creates a drill VM in the admin project.
+    """
 
     name = "create"
     title = "Create the VM"
@@ -231,7 +238,7 @@ class Create(Once):
 
 
 class Stop(Once):
-    """The lock keeps its owner from starting it with half of its disks replaced."""
+    """Stops the VM, and locks it so its owner cannot start it with half its disks replaced."""
 
     name = "stop"
     title = "Stop and lock the VM"
@@ -253,7 +260,7 @@ class Stop(Once):
 
 
 class Swap(StoreStep):
-    """For a new VM, which a failure deletes."""
+    """Replaces the disks of a new VM. On failure, rollback deletes the VM."""
 
     name = "swap"
     title = "Replace its disks"
@@ -263,7 +270,7 @@ class Swap(StoreStep):
         if not (server := server_of(context, api)):
             return
         params, old, disks = context.request.params, recall(context, "description"), staged(context)
-        if recall(context, "local") is None:  # only now: a swap on Ceph renames the root disk
+        if recall(context, "local") is None:  # check only once: a Ceph swap renames the root disk
             note(context, "local", is_local(context, server))
         files, volumes = _own(disks) if recall(context, "local") else {}, {}
         if not params.get("in_place"):
@@ -281,7 +288,7 @@ class Swap(StoreStep):
     def _swap_files(
         self, context: OperationContext, store: Store, server: Json, files: Mapping[Part, str]
     ) -> None:
-        """A copy that is on the VM's host already is not made again."""
+        """Replace the VM's local disks, reusing copies already staged on its host."""
         backup, host = Backup.model_validate(recall(context, "backup")), host_name(server[HOST])
         if (before := recall(context, "host")) and before != host:
             local.discard(context, before, label(context))
@@ -292,7 +299,10 @@ class Swap(StoreStep):
 
 
 def restore_firmware(context: OperationContext, server: Json, description: Json) -> None:
-    """Give a stopped VM its UEFI variables. A TPM's state opens only with the same VM's key."""
+    """Restore a stopped VM's UEFI variables and TPM state.
+
+    TPM state is skipped for a new VM, since only the original VM's key decrypts it.
+    """
     saved = description.get("firmware", {})
     if server["id"] != description["server"]["id"]:
         saved = {kind: data for kind, data in saved.items() if not kind.startswith("tpm")}
@@ -307,13 +317,13 @@ def restore_firmware(context: OperationContext, server: Json, description: Json)
 
 
 class SwapInPlace(Swap):
-    """After a failure the VM stays locked until `bob op retry`."""
+    """Replaces an existing VM's disks. On failure the VM stays locked until `bob op retry`."""
 
     final = True
 
 
 class Start(Once):
-    """A VM that was stopped before stays so."""
+    """Unlocks the VM and starts it, unless it was stopped before."""
 
     name = "start"
     title = "Start the VM"
@@ -330,7 +340,7 @@ class Start(Once):
 
 
 class Finish(Once):
-    """The VM is in use, so no failure may delete it now."""
+    """Cleans up after the restore. Never rolls back, because the VM is now in use."""
 
     name = "finish"
     title = "Delete the replaced disks"

@@ -1,4 +1,4 @@
-"""Which backups are incremental, and which have expired. Pure."""
+"""Decides which backups are incremental and which have expired. No I/O."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ OUR_STREAM = re.compile(r".+\.[0-9A-Z]{26}")
 
 
 def parse(text: str) -> dict[str, int]:
-    """Of "7d,4w,12m". Raises `UsageError`."""
+    """Parse a retention rule such as "7d,4w,12m". Raises `UsageError`."""
     found = [re.fullmatch(r" *([1-9][0-9]{0,2})([hdwmy]) *", word) for word in text.split(",")]
     keep = {each[2]: int(each[1]) for each in found if each}
     if len(keep) != len(found) or sum(keep.values()) > 500:
@@ -29,19 +29,22 @@ def parse(text: str) -> dict[str, int]:
 
 
 def period(unit: str, moment: float, zone: str = "") -> str:
-    """Name the hour, day, week, month or year of a moment. These names sort by time."""
-    in_zone = UTC if unit == "h" else time_zone(zone)  # an hour is repeated in autumn
+    """Return a sortable key for the hour, day, week, month or year containing `moment`."""
+    in_zone = UTC if unit == "h" else time_zone(zone)  # a local hour repeats when DST ends
     return datetime.fromtimestamp(moment, in_zone).strftime(PERIODS[unit])
 
 
 def is_new_month(then: float, now: float, day: int, zone: str = "") -> bool:
-    """Whether the `day` of a month has begun between two moments."""
+    """Return whether a month starting on `day` began between `then` and `now`."""
     shift = (day - 1) * DAY
     return period("m", then - shift, zone) != period("m", now - shift, zone)
 
 
 def extends(catalog: Catalog, base: Part, now: float, day: int = 1, zone: str = "") -> bool:
-    """Whether a backup may be incremental. A chain begins on the `day` of each month, unless 0."""
+    """Return whether a backup may be incremental on `base`.
+
+    A new chain starts on `day` of each month, unless `day` is 0.
+    """
     chain = catalog.present(base)
     if not chain or chain[0].base or len(chain) >= LONGEST_CHAIN:
         return False
@@ -65,7 +68,7 @@ class Calendar:
         self._periods: dict[str, list[str]] = {}
 
     def firsts(self, backups: Sequence[Backup], keep: Mapping[str, int]) -> set[str]:
-        """Return the ids of the first scheduled backups in the periods that `keep` names."""
+        """Return the id of the first scheduled backup in each period that `keep` retains."""
         found: set[str] = set()
         for unit, count in keep.items():
             scheduled = (each for each in reversed(backups) if each.scheduled)
@@ -76,9 +79,10 @@ class Calendar:
     def expired(
         self, history: Sequence[Backup], keep: Mapping[str, int], bad: Collection[str]
     ) -> list[Backup]:
-        """Return a subject's scheduled backups that are not kept, and have a good successor.
+        """Return a subject's scheduled backups that are not retained and have a good successor.
 
-        A `bad` backup stays as long as a good one would, and the next good one stays with it.
+        A `bad` backup is kept as long as a good one would be, along with the first good backup of
+        its period.
         """
         good = [each for each in history if each.id not in bad]
         if not (keep and good):
@@ -94,9 +98,9 @@ class Calendar:
 
 @dataclass(frozen=True)
 class Rules:
-    """What a target keeps. `own` has the `keep` of single subjects and projects, by their ids.
+    """A target's retention rules. `own` overrides `keep` by subject or project id.
 
-    All scheduled backups of the subjects in `deleted` expire. Nothing from after `until` does.
+    All scheduled backups of `deleted` subjects expire. No backup newer than `until` expires.
     """
 
     keep: Mapping[str, int]
@@ -107,7 +111,7 @@ class Rules:
     def expired(
         self, calendar: Calendar, history: Sequence[Backup], bad: Collection[str]
     ) -> list[Backup]:
-        """Apply the rules to the backups of one subject."""
+        """Return the expired backups in one subject's history."""
         last = history[-1]
         keep = self.own.get(last.subject) or self.own.get(last.project) or self.keep
         is_gone = keep and last.subject in self.deleted
@@ -121,7 +125,7 @@ def expired(
     damaged: Collection[str],
     deleted: Collection[str] = (),
 ) -> list[Backup]:
-    """Apply one rule to all backups of a catalog."""
+    """Return all backups in a catalog that expire under a single rule."""
     calendar, rules = Calendar(catalog.backups), Rules(keep, deleted=deleted)
     bad = {*damaged, *(each.id for each in catalog.backups if not catalog.is_complete(each))}
     histories = filter(None, catalog.history.values())
@@ -129,22 +133,22 @@ def expired(
 
 
 def _due(backup: Backup) -> float:
-    """A run's backups share their period, also if it lasts past midnight."""
+    """Return the run's due time, so its backups share a period even if it passes midnight."""
     return backup.run or backup.time
 
 
 def absences(
     known: Mapping[str, int], backed_up: Iterable[str], existing: Collection[str], seconds: int
 ) -> dict[str, int]:
-    """For how long each deleted subject has been gone, after one more period of `seconds`.
+    """Return how long each deleted subject has been gone, after another period of `seconds`.
 
-    Scheduled runs count it, and not the clock, which may jump.
+    Time is counted in scheduled runs because the clock may jump.
     """
     return {each: known.get(each, -seconds) + seconds for each in backed_up if each not in existing}
 
 
 def unused(catalog: Catalog, removed: Collection[str]) -> list[Stream]:
-    """The streams that no other backup needs, also those of interrupted ones."""
+    """Return the streams unreferenced once `removed` is gone, including from aborted backups."""
     parts = (part for each in catalog.backups if each.id not in removed for part in each.parts)
     needed = {stream.name for part in parts for stream in catalog.present(part)}
     ours = (each for each in catalog.streams.values() if OUR_STREAM.fullmatch(each.name))

@@ -1,4 +1,4 @@
-"""One run: the backups that some schedules of a target ask for at one time."""
+"""A backup run: the backups that one or more of a target's schedules require at the same time."""
 
 from __future__ import annotations
 
@@ -31,9 +31,9 @@ MOST_NAMED = 1000
 
 
 class Run:
-    """`covered` is all that gets backups, and `chosen` what gets one in this run.
+    """One backup run. The constructor queries the target and OpenStack.
 
-    Creating it reads the target and OpenStack.
+    `covered` lists all subjects that are backed up, and `chosen` those in this run.
     """
 
     def __init__(
@@ -57,7 +57,7 @@ class Run:
         return sorted({1, *(each.repository for history in histories for each in history)})
 
     def failures(self) -> dict[str, str]:
-        """Sum up what has failed, by the key of its schedule."""
+        """Summarize the failures by schedule key."""
         return {key: pool.summary(each) for key, each in self._failures.items()}
 
     def _key(self, subject: Subject) -> str:
@@ -68,7 +68,10 @@ class Run:
         return steps.has_ceph(self._context)
 
     def _is_left_out(self, subject: Subject) -> bool:
-        """Without Ceph, Glance keeps its images in files that the leader cannot read."""
+        """Return whether the subject's policy is off, or it is an image and there is no Ceph.
+
+        Without Ceph, Glance keeps images in files that the leader cannot read.
+        """
         if subject.kind == catalog.IMAGE and not self._has_ceph:
             return True
         policy = self._status.policies.get(self._key(subject))
@@ -118,7 +121,7 @@ class Run:
             self._failures[DEFAULT].append(f"the cluster's state: {error}")
 
     def save_subjects(self) -> None:
-        """Back up the chosen subjects, the small ones first. Raises a fault of the whole target."""
+        """Back up the chosen subjects, smallest first. Raises if the whole target fails."""
         newest = records.newest(self._context.consul, self._context.target)
         sizes = {each.subject: each.stored for each in newest}
         ordered = sorted(self.chosen, key=lambda each: sizes.get(each.id, float("inf")))
@@ -131,7 +134,8 @@ class Run:
         context = self._context
         if self._fault or self._is_done(subject.id):
             return
-        expires = self._scheduled or subject.kind == catalog.IMAGE  # all runs share an image's
+        # All runs share an image's backup.
+        expires = self._scheduled or subject.kind == catalog.IMAGE
         with taking.alone(context, subject.id, WAIT_SECONDS):
             context.say(f"backing up the {subject.kind} {subject.name}")
             try:
@@ -143,7 +147,7 @@ class Run:
                 raise
 
     def _probe(self) -> None:
-        """A target that has gone would cost each further subject a timeout."""
+        """Detect a target outage, which would otherwise cost a timeout per remaining subject."""
         try:
             self._target.store(1).repository.probe()
         except TargetFault as error:

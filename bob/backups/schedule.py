@@ -1,4 +1,4 @@
-"""A target's schedule, as `bob backups schedule` changes it. Pure."""
+"""Applies the changes of `bob backups schedule` to a target's schedule. No I/O."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ MONTH, MOST_POLICIES = 30 * DAY, 500
 
 @dataclass(frozen=True)
 class Change:
-    """What is empty or None stays as it is. Periods are in seconds, and 0 is off."""
+    """A schedule change. Empty or None means unchanged. Periods are in seconds; 0 is off."""
 
     period: int
     keep: str = ""
@@ -34,7 +34,7 @@ class Change:
 
 
 def changed(old: Status, change: Change, now: float) -> dict[str, Any]:
-    """The new fields of the status. Raises `UsageError`."""
+    """Return the status fields that result from a change. Raises `UsageError`."""
     if change.zone not in ("", "UTC") and time_zone(change.zone) is UTC:
         raise UsageError(f"{change.zone!r} is not a time zone", cure="Write it like Europe/Berlin.")
     if old.read_only or (old.copy_of and change.period):
@@ -60,16 +60,16 @@ def changed(old: Status, change: Change, now: float) -> dict[str, Any]:
 
 
 def verification(url: str) -> int:
-    """Return the default period of a target's verification. S3 providers charge for downloads."""
+    """Return the default verification period: off for S3, where downloads cost money."""
     return 0 if url.startswith("s3") else MONTH
 
 
 def with_policy(
     status: Status, ident: str, name: str, change: Change | None, now: float
 ) -> dict[str, Policy]:
-    """Return the policies with that of a VM or project changed, or removed for None.
+    """Return the policies with one VM's or project's changed, or removed if `change` is None.
 
-    A new one starts with the target's time and retention. Raises `UsageError`.
+    A new policy inherits the target's time and retention. Raises `UsageError`.
     """
     others = {key: each for key, each in status.policies.items() if key != ident}
     if change is None:
@@ -103,7 +103,7 @@ def _timed(old: Schedule, change: Change, now: float) -> dict[str, Any]:
 
 
 def _in_week(status: Schedule) -> int:
-    """An older Bob has stored only the offset into its period."""
+    """Return the offset into the week. An older Bob stored only the offset into the period."""
     if status.in_week is not None:
         return status.in_week
     first, period = parse_offset(AT, WEEK), status.period or 1

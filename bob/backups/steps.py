@@ -1,4 +1,4 @@
-"""What the operations on a target share. rbd and restic run on the leader."""
+"""Shared code for operations on a backup target. rbd and restic run on the leader."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from bob.waiting import Deadline, wait_for
 
 HOME = Path(BOB_DATA_DIR / "backups")
 CACHE = HOME / "cache"
-# Outside the agent's memory limit and priority, but they end with it.
+# Subprocesses run outside the agent's memory limit and priority, but stop with the agent.
 SCOPE = (
     "systemd-run", "--quiet", "--collect", "--scope", "--nice=10", "--property=CPUWeight=20",
     f"--property=BindsTo={BOB_UNIT}.service", f"--property=After={BOB_UNIT}.service",
@@ -41,13 +41,13 @@ SCOPE = (
 INSTALL_SECONDS = 1800.0
 SCRATCH = "bob-restore-"
 RESTORES = "restore/"
-MOST_MARKED = 5000  # the newest; a Consul value holds 512 kB
+MOST_MARKED = 5000  # the newest are kept; a Consul value holds 512 kB
 ZONES = Path("/usr/share/zoneinfo")
 _THROTTLES: dict[str, tuple[Throttle, Throttle]] = {}  # all operations on a target share its limit
 
 
 class OnTarget(Kind):
-    """The operation's target is a backup target. A failure ends it, and frees the target."""
+    """An operation on a backup target. A failure rolls it back and unlocks the target."""
 
     rolls_back = True
     writes = False
@@ -67,7 +67,7 @@ class OnTarget(Kind):
 
 
 class Shared(OnTarget):
-    """It runs beside other work on the target, except that which needs it alone."""
+    """An operation that may run alongside any non-exclusive work on the target."""
 
     def check(self, request: Request, view: ClusterView) -> None:
         super().check(request, view)
@@ -76,7 +76,7 @@ class Shared(OnTarget):
 
 
 class Alone(OnTarget):
-    """It needs the target alone."""
+    """An operation that needs exclusive access to the target."""
 
     def check(self, request: Request, view: ClusterView) -> None:
         super().check(request, view)
@@ -86,19 +86,19 @@ class Alone(OnTarget):
 
 
 class StoreStep(Once):
-    """If the operation fails from here on, that is reported as a failure of `work`.
+    """A step that uses the target. A failure here or later is reported under `work`.
 
-    A member's mistake, like an exceeded quota, is not reported, and a member is not told the
+    A member's own error, such as an exceeded quota, is not reported, and members never see the
     target's address.
     """
 
     work = ""
     distrusts_cache = False
-    """restic's cache would hide damaged metadata on the target."""
+    """Whether to use a fresh restic cache: the usual one would hide damaged metadata."""
 
     @abstractmethod
     def use(self, context: OperationContext, store: Store) -> None:
-        """Do it. `store` is the target's first repository. Safe to repeat."""
+        """Do the step's work, idempotently. `store` is the target's first repository."""
 
     def run(self, context: OperationContext, deadline: Deadline) -> None:
         if not (shutil.which("restic") and shutil.which("ssh") and ZONES.exists()):
@@ -124,29 +124,29 @@ def install(context: OperationContext, *names: str) -> None:
 
 
 def on_host(context: OperationContext, host: str, kind: str, seconds: float, **args: Any) -> Json:
-    """Run a task. An operation has one of each kind on a host, so its threads take turns."""
+    """Run a task on a host, under a lock: an operation has one task per kind and host."""
     with claims.hold(("task", host, kind), context.clock, f"{host} is busy with another VM"):
         return run_task(context, host, kind, seconds, **args)
 
 
 def error_of(context: OperationContext) -> str:
-    """Why the operation has failed, without the title of its step."""
+    """Return the cause of the operation's failure, without the step title."""
     return context.operation.cause.partition("”: ")[2]
 
 
 def status_of(context: OperationContext) -> Status:
-    """Of the operation's target."""
+    """Read the status of the operation's target."""
     return Status.read(context.consul, records.scope(context.target))
 
 
 def rbd_of(context: OperationContext) -> Rbd:
-    """It stops when another agent leads."""
+    """Return an `Rbd` whose commands are interrupted when this agent loses leadership."""
     return Rbd(Runner(context.clock, SCOPE))
 
 
 @contextmanager
 def store_of(context: OperationContext, *, fresh_cache: bool = False) -> Iterator[Store]:
-    """Open the target's first repository. It is not contacted yet."""
+    """Yield the target's first repository, without contacting it."""
     name, status, rbd = context.target, status_of(context), rbd_of(context)
     known, cache = target.read(context.consul, name), CACHE / name
     with ExitStack() as stack:
@@ -174,12 +174,12 @@ def repositories(context: OperationContext, store: Store) -> Repositories:
 
 
 def has_ceph(context: OperationContext) -> bool:
-    """Whether the cluster has Ceph. Without it there are only local disks, and no volumes."""
+    """Return whether the cluster has Ceph, without which there are only local disks."""
     return storage.working(context.consul) is not None
 
 
 def publish(context: OperationContext, store: Store) -> None:
-    """Make the index follow all repositories. Raises the fault of one that cannot be read."""
+    """Sync the index with all repositories, then raise if any was unreadable."""
     listing = (whole := repositories(context, store)).refresh()
     summarize(context, whole)
     listing.require()
@@ -203,12 +203,12 @@ def summarize(context: OperationContext, whole: Repositories) -> None:
 
 
 def scratch(context: OperationContext, pool: str, suffix: object) -> str:
-    """The name of a temporary image of this operation."""
+    """Return a name for one of this operation's temporary images."""
     return f"{pool}/{SCRATCH}{context.operation.id}-{suffix}"
 
 
 def stage(context: OperationContext, store: Store, part: Part, image: str) -> None:
-    """Restore a disk as `image`. A full Ceph would block the writes of every VM."""
+    """Restore a disk as `image`, aborting before a full Ceph blocks every VM's writes."""
     store.restore(part, image, f"{image}-part", lambda: _check_room(context))
 
 
@@ -218,12 +218,12 @@ def _check_room(context: OperationContext) -> None:
 
 
 def is_too_full(checks: Iterable[str]) -> bool:
-    """Whether an OSD is at 90 %, or a pool at its quota. A warning at 85 % stops no restore."""
+    """Return whether an OSD is at 90% or a pool at its quota. The 85% warning is ignored."""
     return any("FULL" in name and "NEAR" not in name for name in checks)
 
 
 def free_bytes(context: OperationContext) -> int:
-    """What Ceph can still store, with its replicas. A new manager reports it only after a while."""
+    """Return Ceph's usable free space after replication, waiting for a new mgr to report it."""
 
     def reported() -> int:
         pools = storage.ceph(context).get("df")["pools"]
@@ -234,7 +234,7 @@ def free_bytes(context: OperationContext) -> int:
 
 
 def mark_damaged(context: OperationContext, ids: Iterable[str], clean: Iterable[str] = ()) -> None:
-    """Mark the backups `ids`, and take the mark from the others of `clean`."""
+    """Mark the backups in `ids` as damaged, and unmark the rest of `clean`."""
     marked, unmarked = {*ids}, {*clean}
 
     def changed(old: Status) -> dict[str, Any]:
@@ -244,7 +244,7 @@ def mark_damaged(context: OperationContext, ids: Iterable[str], clean: Iterable[
 
 
 def remove_scratch(context: OperationContext) -> None:
-    """This operation's temporary images, and those that others left more than a day ago."""
+    """Delete this operation's temporary images, and orphaned ones more than a day old."""
     if not has_ceph(context):
         return
     rbd, unfinished = rbd_of(context), set(context.view().held.values())

@@ -19,7 +19,7 @@ from bob.backups.restic import Damaged, Repository, TargetFault, snapshot_of
 from bob.errors import Temporary
 
 GLANCE_POOL, GLANCE_SNAPSHOT = "images/", "snap"
-EMPTY_DIFF = 32  # bytes of a diff without data, besides the names of its two snapshots
+EMPTY_DIFF = 32  # size in bytes of an empty diff, excluding its two snapshot names
 
 
 Export = Callable[[], AbstractContextManager[tuple[Command, int]]]
@@ -28,11 +28,10 @@ Export = Callable[[], AbstractContextManager[tuple[Command, int]]]
 
 @dataclass
 class Store:
-    """A repository of the target `name`.
+    """Saves, restores and verifies backups in one repository of the target `name`.
 
-    `rate` limits writing, and reading for verification, in bytes a second. Chains begin on the
-    `full_day` of a month. With `only`, the catalog holds just the files whose names contain one of
-    these strings.
+    `rate` limits writes and verification reads, in bytes/s. Chains start on the `full_day` of each
+    month. `only` restricts the catalog to files whose names contain one of its strings.
     """
 
     name: str
@@ -49,7 +48,7 @@ class Store:
 
     @cached_property
     def catalog(self) -> Catalog:
-        """Read once, and kept up to date."""
+        """The repository's catalog, loaded once and then kept up to date."""
         found, only = self.repository.each_snapshot(), self.only
         return Catalog(s for s in found if not only or any(n in s["paths"][0] for n in only))
 
@@ -105,7 +104,7 @@ class Store:
             self._progress(f"backing up {backup.name}"),
             empty=EMPTY_DIFF + len(since + snapshot) if base and base.size == part.size else 0,
         )
-        # rbd reads zeros, without an error, from a snapshot that is deleted meanwhile.
+        # rbd silently reads zeros from a snapshot that is deleted during the export.
         self._having(image, snapshot, since or snapshot)
         if base and not read:
             return base, 0, sizes
@@ -115,13 +114,13 @@ class Store:
         return part.model_copy(update={"length": length}), read, sizes
 
     def save_file(self, backup: Backup, name: str, file: IO[bytes]) -> Part:
-        """A part for `commit`."""
+        """Store a file and return its part, to be included in a `commit`."""
         part = Part(source=name, version=backup.id, size=file.seek(0, 2))
         self._accept(Stream(part.stream, self.repository.put(part.stream, file)), part.size)
         return part
 
     def commit(self, backup: Backup, description: Mapping[str, Any]) -> Backup:
-        """From here on the backup exists."""
+        """Write and verify the manifest. The backup exists only from this point on."""
         catalog, backup = self.catalog, backup.model_copy(update={"repository": self.number})
         with tempfile.TemporaryFile() as file:
             size = file.write(json.dumps(description).encode())
@@ -129,20 +128,20 @@ class Store:
         try:
             self._accept(Stream(backup.manifest, snapshot), size)
         except Damaged:
-            with suppress(TargetFault):  # it may be append-only
+            with suppress(TargetFault):  # the target may be append-only
                 self.repository.forget([snapshot])
             raise
         catalog.add(backup)
         return backup
 
     def copy(self, source: Store, backup: Backup) -> Backup:
-        """Store a backup of another target, with those of its streams that are not here yet."""
+        """Copy a backup from another target, skipping streams that are already here."""
         good = (each for each in self.catalog.backups if each.id not in self.damaged)
         verified = {s.name for each in good for p in each.parts for s in self.catalog.present(p)}
         for stream in (each for part in backup.parts for each in source.catalog.chain(part)):
             if stream.name not in self.catalog.streams:
                 self._copy(source, stream, is_diff=backup.kind != CLOUD)
-            elif stream.name not in verified:  # an interrupted copy has left it
+            elif stream.name not in verified:  # left by an interrupted copy
                 self._read_back(self.catalog.streams[stream.name], is_diff=backup.kind != CLOUD)
         return self.commit(backup, source.description(backup))
 
@@ -156,7 +155,7 @@ class Store:
         self._accept(Stream(stream.name, snapshot_of(output), stream.base), size, is_diff=is_diff)
 
     def description(self, backup: Backup) -> dict[str, Any]:
-        """What `commit` was given."""
+        """Read the description that `commit` stored."""
         if not (stream := self.catalog.streams.get(backup.manifest)):
             raise Damaged(f"{backup.manifest} is missing on the target")
         try:
@@ -165,15 +164,15 @@ class Store:
             raise Damaged(f"{backup.manifest} has damaged data: it is not JSON") from None
 
     def fetch(self, part: Part, sink: IO[bytes]) -> None:
-        """What `save_file` was given."""
+        """Write a file stored by `save_file` to `sink`."""
         (stream,) = self.catalog.chain(part)
         self.repository.get(stream.snapshot, stream.name, sink)
         _check_length(part, sink.seek(0, 2), part.size)
 
     def restore(self, part: Part, image: str, scratch: str, check: Callable[[], None]) -> None:
-        """Create `image`, unless it exists. Until it is complete, its name is `scratch`.
+        """Restore a disk into `scratch` and rename it to `image`, unless `image` exists.
 
-        `check` is called every few seconds, and may raise.
+        `check` is called every few seconds and may raise to abort.
         """
         if image in (there := self.rbd.images(image.partition("/")[0])):
             return
@@ -206,7 +205,7 @@ class Store:
         _check_length(part, length, part.length)
 
     def verify(self, backups: Sequence[Backup]) -> dict[str, str]:
-        """Read all that they need; the reason for each one that cannot be restored."""
+        """Read all data of the backups; return an error for each unrestorable one, by id."""
         faults, read = {}, dict[str, int | Damaged]()
 
         def length(stream: Stream, *, is_diff: bool) -> int:
@@ -230,9 +229,10 @@ class Store:
     def remove(
         self, backups: Sequence[Backup], *, checked: bool = True, until: float = float("inf")
     ) -> None:
-        """Delete backups, and what interrupted ones have left up to `until`. Manifests go first.
+        """Delete backups, manifests first, and leftovers of interrupted ones up to `until`.
 
-        With `checked`, nothing goes while the target lacks a file: the later backups may be lost.
+        With `checked`, nothing is deleted if the target lacks a file, since the newer backups may
+        be lost.
         """
         if self.only:
             raise ValueError("a partial catalog cannot tell which streams are unused")
@@ -242,7 +242,7 @@ class Store:
         if not (backups or unused):
             return
         self.say(f"removing {len(backups)} backups")
-        # Either finds an unreadable manifest, whose streams would seem unused.
+        # Both checks detect an unreadable manifest, whose streams would appear unused.
         (self.repository.check if checked else self.repository.check_snapshots)()
         self._forget([self.catalog.streams[each.manifest] for each in backups])
         still = {each.name for each in retention.unused(self.catalog, ())}
@@ -250,7 +250,7 @@ class Store:
         self.repository.prune()
 
     def repair(self, marked: Sequence[Backup]) -> list[Backup]:
-        """Remove those of `marked` that are still damaged, and return them."""
+        """Rebuild the index, then remove and return the `marked` backups still damaged."""
         self.say("rebuilding the index")
         self.repository.rebuild_index()
         faults = self.verify(marked)
@@ -277,7 +277,7 @@ class Store:
         return sizes
 
     def _forget(self, streams: Sequence[Stream]) -> None:
-        del self.catalog  # first: an interrupted call may have forgotten some
+        del self.catalog  # invalidate first: an interrupted call may have deleted some snapshots
         self.repository.forget([each for s in streams for each in (s.snapshot, *s.copies)])
 
     def _accept(self, stream: Stream, size: int, *, is_diff: bool = False) -> None:
@@ -292,7 +292,7 @@ class Store:
             self.description(backup)
 
     def _read_twice(self, stream: Stream, *, is_diff: bool) -> int | Damaged:
-        """A transfer that breaks off looks like damage, so only a second failure counts."""
+        """Return a stream's size or error, retrying once: a broken transfer looks like damage."""
         with suppress(Damaged):
             return self._read_back(stream, is_diff=is_diff)
         try:

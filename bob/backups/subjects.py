@@ -1,4 +1,4 @@
-"""What there is to back up, as OpenStack describes it."""
+"""Lists and describes the VMs, volumes and images to back up, using OpenStack's APIs."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from computeha.evacuation.nova import NO
 
 OPT_OUT, DRILL = "backup", "drill"
 MISSING = (HTTPStatus.NOT_FOUND,)
-WITH_HARDWARE = "2.98"  # Nova shows the image's properties, also when the image is deleted
+WITH_HARDWARE = "2.98"  # Nova microversion that shows image properties, even of a deleted image
 HARDWARE = ("hw_", "os_type", "os_secure_boot", "os_admin_user", "os_distro", "architecture")
 HOST, TASK = "OS-EXT-SRV-ATTR:host", "OS-EXT-STS:task_state"
 DOMAIN, ROOT_DEVICE = "OS-EXT-SRV-ATTR:instance_name", "OS-EXT-SRV-ATTR:root_device_name"
@@ -22,7 +22,7 @@ ATTACHED = "os-extended-volumes:volumes_attached"
 
 @dataclass(frozen=True)
 class Subject:
-    """A VM with its volumes, a volume on its own, or an image."""
+    """A unit of backup: a VM with its volumes, a standalone volume, or an image."""
 
     kind: str
     id: str
@@ -31,7 +31,7 @@ class Subject:
 
     @property
     def address(self) -> tuple[str, str]:
-        """Its service and path."""
+        """The subject's service type and API path."""
         service, plural = {
             catalog.VM: (COMPUTE, "servers"),
             catalog.VOLUME: (VOLUME, "volumes"),
@@ -41,32 +41,33 @@ class Subject:
 
 
 def of_server(server: Json) -> Subject:
-    """From Nova's document."""
+    """Build a subject from Nova's server document."""
     return Subject(catalog.VM, server["id"], server["name"], server["tenant_id"])
 
 
 def opts_out(metadata: Json, key: str = OPT_OUT) -> bool:
-    """By the property backup=off, or another such `key`."""
+    """Return whether the metadata sets backup=off, or turns off another `key`."""
     return str(metadata.get(key, "")).lower() in NO
 
 
 @dataclass
 class Survey:
-    """`excluded` has backup=off. `existing` are the ids of all there is, in any state."""
+    """The cloud's subjects. `excluded` have backup=off; `existing` has all ids, in any state."""
 
     covered: list[Subject] = field(default_factory=list)
     excluded: list[Subject] = field(default_factory=list)
     existing: set[str] = field(default_factory=set)
 
     def add(self, subject: Subject, *, off: bool) -> None:
-        """To one of the lists."""
+        """Add a subject to `excluded` if `off`, otherwise to `covered`."""
         (self.excluded if off else self.covered).append(subject)
 
 
 def survey(api: Api) -> Survey:
-    """A volume's own property wins over its VM's.
+    """List all VMs, volumes and images, split by whether they are backed up.
 
-    A shelved VM's root disk is an image, so that and its volumes stand for it.
+    A volume's own property overrides its VM's. A shelved VM's root disk is an image, so the VM is
+    covered through that image and its volumes.
     """
     found, vm_is_off = Survey(), dict[str, bool]()
     for each in api.listed(COMPUTE, "/servers/detail", "servers", all_tenants=1):
@@ -98,7 +99,7 @@ def survey(api: Api) -> Survey:
 
 
 def covered(api: Api) -> Iterator[Subject]:
-    """What a run backs up."""
+    """Yield the subjects that a run backs up."""
     return iter(survey(api).covered)
 
 
@@ -109,7 +110,7 @@ def _volumes(api: Api) -> list[Json]:
 
 
 def fetch(api: Api, subject: Subject) -> Json:
-    """Its document; empty if it is deleted, or being deleted."""
+    """Return a subject's API document, or an empty dict if it is deleted or being deleted."""
     service, path = subject.address
     found = api.ask(service, "GET", path, accept=MISSING)
     found = found if service == IMAGE else next(iter(found.values()), {})
@@ -123,7 +124,7 @@ def attachments(api: Api, server: str) -> list[Json]:
 
 
 def describe_vm(api: Api, server: Json) -> Json:
-    """All that it takes to create it again."""
+    """Collect everything needed to recreate a VM."""
     path = f"/servers/{server['id']}"
     ports = api.listed(NETWORK, "/ports", "ports", device_id=server["id"])
     macs = [a["OS-EXT-IPS-MAC:mac_addr"] for each in server["addresses"].values() for a in each]
@@ -150,28 +151,28 @@ def describe_vm(api: Api, server: Json) -> Json:
 
 
 def volume_image(volume: Json) -> str:
-    """Its RBD image."""
+    """Return a volume's RBD image name."""
     return f"volumes/volume-{volume.get('os-vol-mig-status-attr:name_id') or volume['id']}"
 
 
 def root_image(server: Json) -> str:
-    """Name the RBD image of a VM's root disk. Those of its flavor's other disks begin so."""
+    """Return the RBD image name of a VM's root disk, which prefixes its flavor's other disks."""
     return f"vms/{server['id']}_disk"
 
 
 def is_local(server: Json, images: Collection[str]) -> bool:
-    """Whether a VM's root disk is a file on its host, given the images of the pool vms."""
+    """Return whether a VM's root disk is a file on its host. `images` lists the vms pool."""
     return bool(server["image"]) and root_image(server) not in images
 
 
 def has_tpm(description: Json) -> bool:
-    """Whether a VM's image or flavor gives it a TPM."""
+    """Return whether a VM's image or flavor gives it a TPM."""
     specs = description["server"]["flavor"]["extra_specs"]
     return "hw_tpm_version" in description["hardware"] or "hw:tpm_version" in specs
 
 
 def has_firmware(description: Json) -> bool:
-    """Whether a VM has UEFI variables or a TPM."""
+    """Return whether a VM has UEFI variables or a TPM."""
     return description["hardware"].get("hw_firmware_type") == "uefi" or has_tpm(description)
 
 
@@ -182,13 +183,13 @@ def provisioned(description: Json) -> int:
 
 
 def disks_of(description: Json, images: Collection[str]) -> list[str]:
-    """A VM's RBD images, given those of the pool vms."""
+    """Return the RBD images to back up for a VM. `images` lists the vms pool."""
     own = sorted(each for each in images if each.startswith(root_image(description["server"])))
     kept = (each for each in description["volumes"] if each not in excluded(description))
     return [*own, *map(volume_image, kept)]
 
 
 def excluded(description: Json) -> list[Json]:
-    """A VM's volumes with backup=off. The one that it boots from is never excluded."""
+    """Return a VM's volumes with backup=off. The boot volume is never excluded."""
     data = description["volumes"][0 if description["server"]["image"] else 1 :]
     return [each for each in data if opts_out(each.get("metadata", {}))]

@@ -21,19 +21,19 @@ from bob.projects.api import Api, Json
 from bob.waiting import Deadline, wait_for
 from computeha.evacuation.nova import host_name
 
-GUEST = "guest"  # task of agents
+GUEST = "guest"  # an agent task
 BUSY_SECONDS, SNAPSHOT_SECONDS = 120.0, 300.0
 RUNNING = ("ACTIVE", "VERIFY_RESIZE", "RESCUE")
 
 
 def alone(context: OperationContext, subject: str, seconds: float) -> AbstractContextManager[None]:
-    """Wait until no other backup of a subject goes to this target, and keep it so for the block."""
+    """Lock a subject against concurrent backups to this target, waiting up to `seconds`."""
     busy = "its previous backup is still running"
     return claims.hold((context.target, "subject", subject), context.clock, busy, seconds)
 
 
 def begun(target: str) -> Callable[[str], bool]:
-    """Return a test for the ids of backups that are running now, or begin later."""
+    """Return a predicate that matches the ids of running and future backups."""
     since, running = new_id(), claims.held(target, "backup")
     return lambda ident: ident in running or ident >= since
 
@@ -134,7 +134,10 @@ def _firmware(context: OperationContext, description: Json) -> Json:
 
 
 def _at_rest(context: OperationContext, api: Api, subject: Subject) -> Json:
-    """Nova may be replacing a VM's disk, or freezing it for a snapshot of its own."""
+    """Wait until the subject has no Nova task, and return its document.
+
+    Nova may be replacing a VM's disk, or freezing it for a snapshot of its own.
+    """
 
     def idle() -> list[Json]:
         return [] if (found := subjects.fetch(api, subject)).get(TASK) else [found]
@@ -147,7 +150,7 @@ def _at_rest(context: OperationContext, api: Api, subject: Subject) -> Json:
 def _snapshot_vm(
     context: OperationContext, store: Store, server: Json, snapshots: list[str], *, is_local: bool
 ) -> Iterator[tuple[bool, Mapping[str, Export]]]:
-    """Yield whether its file systems were frozen, and its local disks."""
+    """Snapshot a VM; yield whether its file systems were frozen, and its local disk exports."""
     host, vm = host_name(server[HOST]), server["id"]
     is_up, args = context.view().alive(host), {"snapshots": snapshots, "local": is_local}
     if is_local and not is_up:
@@ -158,7 +161,7 @@ def _snapshot_vm(
         yield False, {}
         return
     with ExitStack() as stack:
-        if is_local:  # a VM has one job, whichever target it is for
+        if is_local:  # a VM has only one backup job, across all targets
             stack.enter_context(claims.hold(("job", vm), context.clock, "another backup reads it"))
             stack.callback(local.release, context, host, vm)
         told = steps.on_host(

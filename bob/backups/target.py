@@ -1,4 +1,4 @@
-"""Where backups go, and the secrets that open it."""
+"""A backup target's URL and credentials."""
 
 from __future__ import annotations
 
@@ -24,7 +24,10 @@ FORMS = (
 
 
 class Target(BaseModel):
-    """`key` is the recovery key, which is restic's password. `secret_key` is S3's or REST's."""
+    """A backup target's URL and credentials.
+
+    `key` is the recovery key, used as restic's password. `secret_key` is for S3 or REST.
+    """
 
     model_config = ConfigDict(frozen=True, extra="ignore", hide_input_in_errors=True)
 
@@ -39,7 +42,7 @@ class Target(BaseModel):
 
     @property
     def scheme(self) -> str:
-        """Empty for a directory."""
+        """The URL scheme; empty for a directory."""
         return urlsplit(self.url).scheme
 
     @property
@@ -55,12 +58,12 @@ class Target(BaseModel):
         return f"{scheme}://{url.netloc.rpartition('@')[2]}{quote(url.path)}/"
 
     def numbered(self, number: int) -> Target:
-        """Return the address of one of its repositories. The first is at the target's own URL."""
+        """Return the target for repository `number`. The first is at the target's own URL."""
         return self if number == 1 else self.model_copy(update={"url": f"{self.url}/repo{number}"})
 
 
 def checked_url(url: str) -> str:
-    """Raises `UsageError`, without quoting it: it may hold a password."""
+    """Validate and normalize a URL. The `UsageError` omits it, as it may hold a password."""
     url = url.removeprefix("file://").rstrip("/")
     if url.startswith("nfs:"):
         raise UsageError("Bob does not mount NFS", cure="Mount it on all servers; give that path.")
@@ -74,7 +77,7 @@ def checked_url(url: str) -> str:
 
 
 def check_name(name: str) -> None:
-    """Raises `UsageError`."""
+    """Raise `UsageError` unless `name` is a valid target name."""
     if not re.fullmatch(NAME, name):
         raise UsageError(
             f"{name!r} is not a valid name", cure="Use up to 31 lowercase letters, digits and -."
@@ -82,12 +85,12 @@ def check_name(name: str) -> None:
 
 
 def new_key() -> str:
-    """160 random bits, in groups that can be copied by hand."""
+    """Generate a 160-bit recovery key, in groups that are easy to copy by hand."""
     return "-".join(re.findall("....", base64.b32encode(secrets.token_bytes(20)).decode()))
 
 
 def read(consul: Consul, name: str) -> Target:
-    """Raises `UsageError`."""
+    """Read a target from Consul. Raises `UsageError` if it does not exist."""
     if entry := consul.kv.get(BACKUP_TARGETS + name):
         return Target.model_validate_json(entry.value)
     raise UsageError(f"there is no backup target {name}", cure="See: bob backups target ls")

@@ -1,4 +1,4 @@
-"""Describes the projects and their networks, so that another cloud can create them again."""
+"""Describes projects and their networks, so that another cloud can recreate them."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def projects(api: Api) -> dict[str, Json]:
 
 
 def networks(api: Api) -> dict[str, Json]:
-    """List the networks by id. `subnets` are whole, each with its `router`, if any."""
+    """List the networks by id, with `subnets` expanded, each with its `router`, if any."""
     subnets = {each["id"]: each for each in api.listed(NETWORK, "/subnets", "subnets")}
     routers = {each["id"]: each for each in api.listed(NETWORK, "/routers", "routers")}
     for router in routers.values():

@@ -29,6 +29,6 @@ def dump(context: LeaderContext, sink: IO[bytes]) -> bool:
 
 
 def load(context: LeaderContext, source: IO[bytes]) -> None:
-    """Store what `dump` has written. Records that exist stay single."""
+    """Load the output of `dump`. Existing records are not duplicated."""
     source.seek(0)
     _database(context).write(re.findall(POINT, source.read().decode()), METERING)

@@ -12,7 +12,7 @@ from bob.errors import BobError
 
 @dataclass
 class Result:
-    """`faults` has the reason for each damaged backup. `error` is what restic has found."""
+    """A verification result: `faults` by damaged backup, and the `error` from restic's check."""
 
     read: set[str] = field(default_factory=set)
     faults: dict[str, str] = field(default_factory=dict)
@@ -20,10 +20,10 @@ class Result:
 
 
 def verify(target: Repositories, number: int, ids: Collection[str] = ()) -> Result:
-    """Read the backups `ids` of a repository, or all of them.
+    """Verify the backups `ids` in a repository, or all of its backups.
 
-    For all, restic first reads each file once. Chains share most of their data, so they are read
-    one by one only to find which are damaged.
+    For a full verification, restic first reads each file once. Chains share most of their data, so
+    they are read individually only to identify the damaged ones.
     """
     with target.using(number) as store:
         try:

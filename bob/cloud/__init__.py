@@ -1,1 +1,1 @@
-"""OpenStack as one thing: what people need to get a virtual machine."""
+"""Deploys and upgrades OpenStack as a whole, and provides what users need to launch a VM."""

@@ -1,4 +1,4 @@
-"""What a login may do, and which services it finds."""
+"""Inspects the roles and service catalog of an OpenStack login."""
 
 from __future__ import annotations
 
@@ -15,17 +15,17 @@ CURES = {
 
 
 def token(cloud: Cloud) -> Any:
-    """Keystone's description of the current token."""
+    """Return Keystone's description of the current token."""
     return cloud.session.auth.get_access(cloud.session)
 
 
 def is_admin(cloud: Cloud) -> bool:
-    """In any project, this role is admin of the whole cloud."""
+    """Return whether the login has the admin role, which is cloud-wide in any project."""
     return "admin" in token(cloud).role_names
 
 
 def has(cloud: Cloud, service: str) -> bool:
-    """By its type in the catalog."""
+    """Return whether the catalog has a service of this type."""
     return any(each["type"] == service for each in token(cloud).service_catalog.catalog)
 
 

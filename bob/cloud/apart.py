@@ -1,4 +1,4 @@
-"""`--apart GROUP`: a server group that Nova's scheduler keeps on different hosts at every move."""
+"""`--apart GROUP`: an anti-affinity server group, which Nova also enforces when VMs move."""
 
 from __future__ import annotations
 
@@ -12,7 +12,10 @@ POLICY = "anti-affinity"
 
 
 def find(cloud: Cloud, name: str) -> Any:
-    """The project's group of that name, or None. Raises `UsageError` for another policy."""
+    """Return the project's group `name`, or None.
+
+    Raises `UsageError` if the name is ambiguous or the group has another policy.
+    """
     found = [each for each in cloud.compute.server_groups() if each.name == name]
     if found and (len(found) > 1 or found[0].policy != POLICY):
         raise UsageError(
@@ -23,7 +26,7 @@ def find(cloud: Cloud, name: str) -> Any:
 
 
 def check(cloud: Cloud, name: str, more: int, hosts: int, warn: Say) -> None:
-    """Raise `Permanent` if there are too few hosts for so many more members."""
+    """Raise `Permanent` if there are too few hosts to add `more` VMs to the group."""
     members = more + (len(group.member_ids) if (group := find(cloud, name)) else 0)
     if members > hosts:
         raise Permanent(
@@ -38,7 +41,7 @@ def check(cloud: Cloud, name: str, more: int, hosts: int, warn: Say) -> None:
 
 
 def ensure(cloud: Cloud, name: str) -> str:
-    """Its id."""
+    """Return the group's id, creating the group if needed."""
     return str(
         (find(cloud, name) or cloud.compute.create_server_group(name=name, policy=POLICY)).id
     )

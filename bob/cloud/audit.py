@@ -1,7 +1,7 @@
-"""The leader compares Nova with the hosts and with Ceph, for `bob status` and `bob doctor`.
+"""The leader's audit of Nova against the hosts and Ceph, for `bob status` and `bob doctor`.
 
-It asks Nova when the set of running VMs or a broken VM has changed, or its last result was deleted,
-and otherwise every `CALM_SECONDS`; never during an evacuation.
+Nova is queried when the set of running VMs or a broken VM changes, when the last result has been
+deleted, and otherwise every `CALM_SECONDS`; never during an evacuation.
 """
 
 from __future__ import annotations
@@ -37,9 +37,10 @@ UUID_LENGTH = 36
 
 @dataclass(frozen=True)
 class Facts:
-    """`capacities` as Placement has them. `running` has the VMs of each host, by `ending`.
+    """The input of an audit.
 
-    `unknown_disks` are the images of VMs that Nova says it does not know.
+    `capacities` comes from Placement. `running` holds each host's VMs by id suffix (see `ending`).
+    `unknown_disks` are the RBD images of VMs that Nova reports as nonexistent.
     """
 
     servers: Sequence[Server]
@@ -52,7 +53,10 @@ class Facts:
 
 
 def judge(facts: Facts) -> dict[str, Any]:
-    """`stranded`: hosts whose VMs would not fit elsewhere. `findings`: for the doctor. Pure."""
+    """Compute the audit result. No I/O.
+
+    `stranded` lists the hosts whose VMs would not fit elsewhere; `findings` is for `bob doctor`.
+    """
     vms: dict[str, list[Load]] = defaultdict(list)
     for server in facts.servers:
         vms[server.host].append(Load(server.memory, server.cores))
@@ -102,7 +106,7 @@ def _capacity(
 
 
 def _emulating(facts: Facts) -> Iterator[tuple[str, str, str]]:
-    """A cloud without any KVM has been accepted as such."""
+    """Report hosts without KVM, unless none has it: the operator has already accepted that."""
     known = {host: has for host, has in facts.kvm.items() if host in facts.capacities}
     if any(known.values()) and (slow := sorted(host for host, has in known.items() if not has)):
         what = f"{', '.join(slow)} has no KVM: its VMs are emulated, and cannot live-migrate"
@@ -136,7 +140,10 @@ def _unknown(facts: Facts) -> Iterator[tuple[str, str, str]]:
 
 
 class Auditor:
-    """`consul` needs the rights of the robot, `commit` writes only while this agent leads."""
+    """Runs the audit periodically on the leader.
+
+    `consul` needs the robot's permissions. `commit` writes only while this agent is the leader.
+    """
 
     def __init__(
         self,
@@ -154,7 +161,7 @@ class Auditor:
         self._last: tuple[object, float] = (None, 0.0)
 
     def run(self, stop: threading.Event, beat: Beat) -> None:
-        """Until `stop`. Nova may be away for long, so no error ends it."""
+        """Audit until `stop` is set. Errors are only logged, as Nova may be down for long."""
         fault = logs.Fault("cloud audit")
         beat(GLANCE_SECONDS + PATIENCE)
         while not stop.wait(GLANCE_SECONDS):
@@ -168,16 +175,16 @@ class Auditor:
             beat(GLANCE_SECONDS + PATIENCE)
 
     def look(self, alive: Callable[[], None]) -> None:
-        """Write the result down, if an audit is due and the result is new."""
+        """Run an audit if one is due, and store the result if it has changed."""
         before = self._consul.kv.get(CLOUD_AUDIT_KEY)
         if self._consul.kv.get(SERVICES + COMPUTE) is None:
             if before:
                 self._commit(self._consul.txn().delete(CLOUD_AUDIT_KEY))
             return
         if self._consul.kv.get(EVACUATION_KEY):
-            return  # Nova is needed for that
+            return  # leave Nova's capacity to the evacuation
         running, (seen, at) = self._running(), self._last
-        # Somebody may be removing what it has listed.
+        # Recheck unknown VMs and disks promptly: an operator may be removing them.
         urgent = not before or any(UNKNOWN in f["subject"] for f in before.json()["findings"])
         calm = running == seen and not urgent and time.monotonic() - at < CALM_SECONDS
         if calm and not self._has_changed(self._broken):
@@ -190,12 +197,16 @@ class Auditor:
         self._last = running, time.monotonic()
 
     def _has_changed(self, servers: Sequence[Server]) -> bool:
-        """Whether Nova has changed or deleted one of these VMs. It is cheaper than its list."""
+        """Return whether any of these VMs changed or was deleted. Cheaper than a full listing."""
         nova = self._reader
         return any(nova is None or nova.server(each.id) != each for each in servers)
 
     def _sense(self, running: Mapping[str, set[str]], alive: Callable[[], None]) -> Facts:
-        """Only what is there before and after Nova's answer counts: VMs come and go meanwhile."""
+        """Gather the facts for an audit.
+
+        VMs come and go, so a VM or disk counts only if present both before and after the Nova
+        query.
+        """
         if self._reader is None:
             admin = environment(own_catalogue(), self._consul, self._nomad().variables)
             login = login_of(self._consul, admin)
@@ -221,7 +232,7 @@ class Auditor:
         )
 
     def _running(self) -> dict[str, set[str]]:
-        """Of the hosts that compute HA watches, and that are alive."""
+        """Return the running VMs of each live host that compute HA monitors."""
         alive = {m.name for m in self._consul.agent.members() if m.status is MemberStatus.ALIVE}
         leases = {e.key.removeprefix(HA_LEASES): e.json() for e in self._consul.kv.list(HA_LEASES)}
         return {host: set(lease.get("vms", ())) for host, lease in leases.items() if host in alive}

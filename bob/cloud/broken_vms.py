@@ -11,7 +11,7 @@ LISTED = 10
 
 
 def among(servers: Sequence[Server], now: float) -> list[Server]:
-    """The broken ones. A VM that never got a host is a failed launch, which its owner has seen."""
+    """Return the broken VMs. One without a host is skipped: its owner saw the launch fail."""
     return [
         each
         for each in servers
@@ -21,7 +21,7 @@ def among(servers: Sequence[Server], now: float) -> list[Server]:
 
 
 def findings(servers: Sequence[Server], now: float) -> Iterator[tuple[str, str, str]]:
-    """The subject, the fault and the cure for each."""
+    """Yield (subject, problem, cure) for the broken VMs."""
     broken = among(servers, now)
     for each in broken[:LISTED]:
         if each.task:

@@ -1,4 +1,4 @@
-"""OpenStack's own client, patient with services that are away for a moment."""
+"""The OpenStack SDK client, with retries for brief service outages."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ from bob.cloud.defaults import Cloud
 from bob.waiting import Deadline, sleep
 
 T = TypeVar("T")
-ANSWER_SECONDS = 180.0  # as long as the load balancer waits: a saturated Nova needs over a minute
+ANSWER_SECONDS = 180.0  # matches the load balancer's timeout: a saturated Nova needs over a minute
 TRIES = 15
 PAUSE_SECONDS = 2.0
-AWAY = 503  # nobody was there to take the request
+AWAY = 503  # no backend received the request
 UNCERTAIN = (502, AWAY)
 CHEAP = {
     "compute": "/flavors?limit=1",
@@ -38,7 +38,7 @@ REPEATABLE = ("GET", "HEAD", "DELETE")
 
 
 class _OwnLog(logging.Handler):
-    """Python would print to the terminal what the library says of each try."""
+    """Sends keystoneauth's retry messages to Bob's log instead of the terminal."""
 
     def emit(self, record: logging.LogRecord) -> None:
         logs.get().warning("openstack", said=record.getMessage())
@@ -50,16 +50,16 @@ _LIBRARY.propagate = False
 
 
 class PatientSession(Session):
-    """Asks again while an entry moves to another host, or a service starts.
+    """A session that retries while a load balancer fails over or a service starts.
 
-    What makes something new is sent again only if nobody has taken it: there could be two of it.
-    A request that times out is not sent again: fifteen such tries would take most of an hour.
+    A non-idempotent request is retried only if no backend received it, to avoid duplicates.
+    Timeouts are not retried: fifteen of them would take most of an hour.
     """
 
     def request(self, url: str, method: str, *rest: Any, **options: Any) -> Any:
-        """See keystoneauth1."""
+        """Send a request, retrying where that is safe."""
         repeatable = method in REPEATABLE or url.endswith("/auth/tokens")
-        if "data" not in options:  # a file is read only once
+        if "data" not in options:  # a file body cannot be replayed
             options |= {
                 "status_code_retries": TRIES,
                 "status_code_retry_delay": PAUSE_SECONDS,
@@ -69,12 +69,12 @@ class PatientSession(Session):
         return _insist(ask, ConnectFailure) if repeatable else ask()
 
     def get_auth_headers(self, auth: Any = None) -> dict[str, str] | None:
-        """See keystoneauth1. Nothing was asked for yet when it does not find Keystone."""
+        """Authenticate, retrying Keystone discovery: the actual request has not been sent yet."""
         return _insist(partial(super().get_auth_headers, auth), DiscoveryFailure)
 
 
 def _insist(ask: Callable[[], T], away: type[Exception]) -> T:
-    """Ask again after such an error, for as long as after a status that says "not now"."""
+    """Call `ask`, retrying on `away` for as long as an HTTP 503 would be retried."""
     limit = Deadline(TRIES * PAUSE_SECONDS)
     while True:
         try:
@@ -89,10 +89,10 @@ def _insist(ask: Callable[[], T], away: type[Exception]) -> T:
 def connected(
     login: Mapping[str, str], token_file: Path | None = None, *, proxied: bool = False
 ) -> Iterator[Cloud]:
-    """Log in with variables like OS_AUTH_URL, and yield OpenStack's client; its errors become ours.
+    """Log in with variables like OS_AUTH_URL and yield the client, translating its errors.
 
-    The token in `token_file` is used if Keystone still accepts it, and replaced otherwise.
-    `proxied`: follow `https_proxy`. A member may need that; an operator has a route to the cluster.
+    The token in `token_file` is reused if Keystone still accepts it, and replaced otherwise.
+    `proxied` honors `https_proxy`, which a member may need; operators have a route to the cluster.
     """
     options = {name.removeprefix("OS_").lower(): value for name, value in login.items()}
     try:
@@ -130,9 +130,9 @@ def reader(cloud: Cloud) -> listing.Reader:
 
 
 def warm_up(cloud: Cloud) -> None:
-    """Each service asks Keystone about a new token, which takes ten times as long as a request.
+    """Prime the services' token caches in the background while the caller starts on Neutron.
 
-    This has them do so at once, while the caller begins with Neutron.
+    Each service validates a new token with Keystone, which takes ten times as long as a request.
     """
 
     def ask(service: str, path: str) -> None:
@@ -146,7 +146,7 @@ def warm_up(cloud: Cloud) -> None:
 
 @contextmanager
 def in_project(cloud: Cloud, project: str) -> Iterator[Cloud]:
-    """An admin's login, scoped to another project."""
+    """Yield an admin's client rescoped to `project`, granting the admin role there first."""
     if project == cloud.current_project_id:
         yield cloud
         return
@@ -157,7 +157,7 @@ def in_project(cloud: Cloud, project: str) -> Iterator[Cloud]:
 
 
 def service_token(cloud: Cloud, user: str, password: str) -> str:
-    """Of one of OpenStack's own users."""
+    """Return a token for one of OpenStack's service users."""
     scope = {"project_name": "service", "project_domain_id": "default"}
     with _like(cloud, username=user, password=password, **scope) as other:
         return str(other.auth_token)
@@ -171,7 +171,7 @@ def _like(cloud: Cloud, **changes: str) -> Cloud:
 
 
 def _reuse(session: Any, token: str) -> None:
-    """Adopt a token if it is valid. Keystone's answer also has its current roles and catalog."""
+    """Reuse a token if it is valid. Keystone's response also refreshes its roles and catalog."""
     url = session.auth.auth_url.rstrip("/").removesuffix("/v3") + "/v3/auth/tokens"
     headers = dict.fromkeys(("X-Auth-Token", "X-Subject-Token"), token)
     answer = session.get(url, headers=headers, authenticated=False, raise_exc=False)
@@ -183,7 +183,7 @@ def _open(
     options: Mapping[str, Any], token: tokens.Token | None = None, *, proxied: bool = False
 ) -> Cloud:
     if not options.get("cacert") and (bundle := os.environ.get("REQUESTS_CA_BUNDLE")):
-        options = {**options, "cacert": bundle}  # requests reads it only along with the proxies
+        options = {**options, "cacert": bundle}  # requests ignores it unless `trust_env` is set
     site = openstack.config.get_cloud_region(
         load_envvars=False,
         load_yaml_config=False,

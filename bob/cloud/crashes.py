@@ -16,17 +16,17 @@ SUBJECT = "crashed VM"
 
 
 def parse(entries: Iterable[KvEntry]) -> list[Crash]:
-    """The crashes in entries of the KV store."""
+    """Parse crash records from KV entries."""
     return list(Shelf(Crash, "").read(entries).values())
 
 
 def history(consul: Consul) -> list[Crash]:
-    """The crashes that have ended, oldest first."""
+    """Return the closed crash records, oldest first."""
     return parse(consul.kv.list(HA_RECOVERIES))
 
 
 def findings(crashes: Iterable[Crash]) -> Iterator[Finding]:
-    """One for each VM that is down and should run. Pure."""
+    """Yield a finding for each VM that is down but should be running."""
     for crash in crashes:
         if crash.recovery is Recovery.DOWN and not crash.back:
             yield Finding(
@@ -48,7 +48,7 @@ def findings(crashes: Iterable[Crash]) -> Iterator[Finding]:
 
 
 def outcome(crash: Crash) -> str:
-    """How a crash has ended, if it needs no operator; else "". Pure."""
+    """Describe the outcome of a crash that needs no operator; otherwise return ""."""
     if crash.recovery is Recovery.OFF:
         return f"{_crashed(crash)}, and stays off: {crash.why}"
     if crash.recovery is not Recovery.RUNNING:

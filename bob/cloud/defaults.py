@@ -1,8 +1,7 @@
-"""What a cloud has from the beginning, so that nobody needs to know its words.
+"""A new cloud's default resources, so that users can launch a VM without knowing OpenStack.
 
-A network on which virtual machines get addresses, three sizes, the rule that lets SSH and ping in,
-and an image. Each function may be repeated: it makes what is missing, and leaves alone what people
-have changed.
+These are a VM network, three flavors, a security group for SSH and ping, and an image. The
+functions are idempotent: they create what is missing and preserve users' changes.
 """
 
 from __future__ import annotations
@@ -28,10 +27,10 @@ if TYPE_CHECKING:
     from inventory import Cluster
 
 Cloud = Any
-"""A connection of openstacksdk, whose types are those of all versions of the APIs at once."""
+"""An openstacksdk connection. Untyped, since the SDK's types are unions of all API versions."""
 
 NETWORK = "lan"
-PHYSICAL = "physnet1"  # how Neutron's configuration calls the wire of the users
+PHYSICAL = "physnet1"  # the name of the users' physical network in Neutron's configuration
 VIP_PORT = "bob-vip"
 GROUP = "ssh-and-ping"
 IMAGE = "Debian 13"
@@ -39,16 +38,16 @@ OWN_IMAGES = (IMAGE, "Debian 12")
 UPLOAD_SECONDS = 900.0
 LOOK_SECONDS = 1.0
 IMPORT = "glance-direct"
-HOST_SECONDS = 3600.0  # some minutes; a slow mirror or a busy host take many times that
+HOST_SECONDS = 3600.0  # usually minutes; far longer with a slow mirror or a busy host
 SHIPPED_NETWORK_QUOTA = {"ports": 500, "security_groups": 10, "security_group_rules": 100}
 SHIPPED_QUOTA = {"instances": 10, "cores": 20, "ram": 51200}
 SHIPPED_VOLUME_QUOTA = {"volumes": 10, "snapshots": 10, "gigabytes": 1000}
-MEGABYTES = 1024  # of a gigabyte of memory, as Nova counts
+MEGABYTES = 1024  # per gigabyte of memory, as Nova counts
 
 
 @dataclass(frozen=True)
 class Size:
-    """What a virtual machine has: memory in MiB, disk in GiB."""
+    """A VM's size: cores, memory in MiB and disk in GiB."""
 
     cores: int
     memory: int
@@ -67,14 +66,14 @@ SIZES = {
 
 
 def memory(megabytes: int) -> str:
-    """As people say it: 512 MB, 2 GB."""
+    """Format a memory size, e.g. "512 MB" or "2 GB"."""
     whole = megabytes % MEGABYTES == 0
     return f"{megabytes // MEGABYTES} GB" if whole else f"{megabytes} MB"
 
 
 @dataclass(frozen=True)
 class Site:
-    """The network of the users; `first` to `last` are for virtual machines."""
+    """The site's network. The addresses from `first` to `last` are for VMs."""
 
     network: IPv4Network
     first: IPv4Address
@@ -85,7 +84,7 @@ class Site:
 
     @property
     def pools(self) -> list[dict[str, str]]:
-        """The range without the VIP, as Neutron has it."""
+        """The range minus the VIP, as Neutron allocation pools."""
         parts = [(self.first, self.last)]
         if self.vip and self.first <= self.vip <= self.last:
             parts = [(self.first, self.vip - 1), (self.vip + 1, self.last)]
@@ -95,9 +94,10 @@ class Site:
 def site_of(
     cluster: Cluster, router: str = "", nameservers: tuple[str, ...] = (), vip: str = ""
 ) -> Site:
-    """What the inventory says; `router` is that of a host. The first free address is for the VIP.
+    """Derive the site network from the inventory; `router` is a host's default gateway.
 
-    Raises `UsageError` without a range, and for one that holds the router.
+    The first free address is reserved for the VIP. Raises `UsageError` if there is no range, or if
+    it contains the router.
     """
     from inventory import NetworkName
 
@@ -125,7 +125,10 @@ def site_of(
 
 
 def ensure(cloud: Cloud) -> None:
-    """Quota, group and sizes. They come before the network: once that exists, nobody looks."""
+    """Set up the default quota, security group and flavors.
+
+    Call this before creating the network: once that exists, callers skip this setup.
+    """
     lift_quota(cloud)
     ensure_group(cloud)
     for name, size in SIZES.items():
@@ -133,9 +136,9 @@ def ensure(cloud: Cloud) -> None:
 
 
 def lift_quota(cloud: Cloud, *, volumes: bool = False) -> None:
-    """Let the hosts be the limit of our project, unless somebody has chosen another one.
+    """Remove the current project's quotas, unless they differ from OpenStack's defaults.
 
-    Nova allows ten VMs otherwise, however large the cloud is. And under any port quota it lists all
+    Nova otherwise allows ten VMs, however large the cloud. With any port quota, it also lists all
     of the project's ports for each new VM.
     """
     project = cloud.current_project_id
@@ -153,15 +156,15 @@ def lift_quota(cloud: Cloud, *, volumes: bool = False) -> None:
 
 
 def find_network(cloud: Cloud) -> Any:
-    """The network on the users' wire, whatever it is called; None before there is one."""
+    """Return the flat provider network, whatever its name, or None."""
     found = cloud.network.networks(provider_physical_network=PHYSICAL, provider_network_type="flat")
     return next(iter(found), None)
 
 
 def ensure_network(cloud: Cloud, site: Site) -> Any:
-    """The network whose addresses people reach without a router.
+    """Return the flat network, which users reach without a router, creating it if needed.
 
-    A longer or shorter range in the inventory is followed.
+    The allocation pools are updated to match the inventory's range.
     """
     network = find_network(cloud) or cloud.network.create_network(
         name=NETWORK,
@@ -194,7 +197,7 @@ def ensure_network(cloud: Cloud, site: Site) -> Any:
 
 
 def _reserve_vip(cloud: Cloud, subnet: Any, vip: str) -> None:
-    """A port with the VIP's address, so that nobody can ask Neutron for it."""
+    """Reserve the VIP with a port, so that Neutron cannot assign it."""
     wanted = [{"subnet_id": subnet.id, "ip_address": vip}]
     holders = list(cloud.network.ports(network_id=subnet.network_id, fixed_ips=f"ip_address={vip}"))
     if holders and holders[0].name != VIP_PORT:
@@ -214,7 +217,7 @@ def _reserve_vip(cloud: Cloud, subnet: Any, vip: str) -> None:
 
 
 def ensure_group(cloud: Cloud, ports: Iterable[int] = ()) -> str:
-    """The name of the rules that let SSH, ping and TCP on `ports` in."""
+    """Ensure a security group that allows SSH, ping and TCP `ports`; return its name."""
     wanted = sorted({22, *ports})
     name = GROUP if wanted == [22] else f"{GROUP}-{'-'.join(str(p) for p in wanted if p != 22)}"
     # Other projects may have groups of the same name.
@@ -239,7 +242,7 @@ def ensure_group(cloud: Cloud, ports: Iterable[int] = ()) -> str:
 def ensure_size(
     cloud: Cloud, size: Size, name: str = "", specs: Mapping[str, str] | None = None
 ) -> Any:
-    """A public flavor of that size, with exactly these extra specs."""
+    """Find or create a public flavor of this size with exactly these extra specs."""
     wanted, found = dict(specs or {}), None
     digest = hashlib.sha256(json.dumps(wanted, sort_keys=True).encode()).hexdigest()
     own = name or f"{size.cores}-{size.memory}m-{size.disk}g" + (f"-{digest[:6]}" if wanted else "")
@@ -247,7 +250,7 @@ def ensure_size(
         same = (Size(flavor.vcpus, flavor.ram, flavor.disk), flavor.extra_specs) == (size, wanted)
         if flavor.name == name or (same and not name and flavor.is_public):
             return flavor
-        found = flavor if wanted and flavor.name == own else found  # of an interrupted attempt
+        found = flavor if wanted and flavor.name == own else found  # from an aborted attempt
     found = found or cloud.compute.create_flavor(
         name=own, vcpus=size.cores, ram=size.memory, disk=size.disk
     )
@@ -257,29 +260,29 @@ def ensure_size(
 
 
 def own_image(cloud: Cloud, name: str = "") -> str:
-    """Spell the name of one of Bob's own images. "" is the one that the cloud got first."""
+    """Return the canonical name of one of Bob's images. "" means the cloud's oldest one."""
     known = {each.lower(): each for each in OWN_IMAGES}
     names = [name] if name else [each.name for each in reversed(usable_images(cloud))]
     return next((known[each.lower()] for each in names if each.lower() in known), IMAGE)
 
 
 def version_of(name: str) -> str:
-    """The Debian version of one of `OWN_IMAGES`."""
+    """Return the Debian version of one of `OWN_IMAGES`."""
     return name.rpartition(" ")[2]
 
 
 def ensure_image(cloud: Cloud, say: Say, name: str = "") -> Any:
-    """One of Bob's own images, made and sent when the cloud has none of its name."""
+    """Return one of Bob's own images, building and uploading it if the cloud lacks it."""
     if found := find_image(cloud, name := own_image(cloud, name)):
         return found
-    from bob.cloud import guest  # with the image builder, which `bob vm ls` should not load
+    from bob.cloud import guest  # imports the image builder, which `bob vm ls` should not load
 
     disk = guest.ensure(say, version := version_of(name))
     return send_image(cloud, disk, name, guest.PROPERTIES | {"os_version": version}, say)
 
 
 def ensure_image_by(cloud: Cloud, host: Host, say: Say, name: str = IMAGE) -> Any:
-    """The same, made and sent by a host: not every machine of an operator can do that."""
+    """Build and upload Bob's image on a cluster host, for workstations that cannot build it."""
     from bob.cloud import guest
 
     say(f"building the image {name} on {host.name}; this takes a few minutes")
@@ -307,14 +310,17 @@ def ensure_image_by(cloud: Cloud, host: Host, say: Say, name: str = IMAGE) -> An
 
 
 def remove_unfinished(cloud: Cloud, name: str) -> None:
-    """What an interrupted attempt has left of an image."""
+    """Delete incomplete images of this name left by an interrupted upload."""
     for left in cloud.image.images(name=name, owner=cloud.current_project_id):
         if left.status in ("queued", "saving", "uploading", "importing"):
             cloud.image.delete_image(left)
 
 
 def usable_images(cloud: Cloud) -> list[Any]:
-    """Newest first. An admin sees all projects' images, but must not boot one by mistake."""
+    """List the active public and own images, newest first.
+
+    An admin sees every project's images, but must not boot one by mistake.
+    """
     found = cloud.image.images(status="active", sort="created_at:desc")
     own = cloud.current_project_id
     return [
@@ -325,7 +331,7 @@ def usable_images(cloud: Cloud) -> list[Any]:
 
 
 def find_image(cloud: Cloud, name: str) -> Any:
-    """The newest usable image of a name, or any of an id; None if there is none."""
+    """Return the newest usable image with this name, or any image with this id, or None."""
     found = (each for each in usable_images(cloud) if each.name.lower() == name.lower())
     by_id = re.fullmatch(r"[0-9a-f-]{36}", name)
     return next(found, None) or (cloud.image.find_image(name) if by_id else None)
@@ -352,7 +358,7 @@ def send_image(cloud: Cloud, disk: Path, name: str, properties: Mapping[str, str
 
 
 def await_image(cloud: Cloud, image: Any, say: Say, longer: float = 0.0) -> Any:
-    """The image, as soon as it can be used: Glance may bring it into another format first."""
+    """Wait until an image is active and return it. Glance may convert its format first."""
     say(f"Glance is importing the image {image.name}")
 
     def ready() -> Any:
@@ -375,7 +381,7 @@ def await_image(cloud: Cloud, image: Any, say: Say, longer: float = 0.0) -> Any:
 
 
 def ensure_key(cloud: Cloud, public: str) -> str:
-    """The name by which Nova knows a public key, the text of a file like id_ed25519.pub."""
+    """Register an OpenSSH public key line with Nova if needed; return the keypair's name."""
     kind, body, *comment = public.split()
     digest = hashlib.sha256(base64.b64decode(body)).hexdigest()[:8]
     owner = re.sub(r"[^A-Za-z0-9_-]+", "-", " ".join(comment) or kind).strip("-")[:40]

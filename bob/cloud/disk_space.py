@@ -10,24 +10,27 @@ from bob.operations.kind import SafetyCheck
 LOW_DISK = "low-disk"
 DOCKER, OWN = "/var/lib/docker", "/var/lib/bob"
 GB = 10**9
-# Docker has the unpacked images. Bob has the registry, the compute image, MariaDB with Galera's
-# cache, and the 2 GB that RabbitMQ wants free.
+# Docker's directory holds the unpacked images. Bob's holds the registry, the compute image, MariaDB
+# with Galera's cache, and the 2 GB that RabbitMQ requires to be free.
 NEEDS = {DOCKER: 3 * GB, OWN: 5 * GB}
-BUILD = 4 * GB  # more for Docker's directory, on the host that builds the images
+BUILD = 4 * GB  # extra space in Docker's directory on the host that builds the images
 
 Space = Mapping[str, tuple[str, int]]
 """By directory, the mount point and its free bytes."""
 
 
 def look(host: Host) -> Space:
-    """Ask one host. Raises what `Host.run` raises."""
+    """Measure a host's free space. Errors from `Host.run` propagate."""
     script = f"for d in {' '.join(NEEDS)}; do [ -d $d ] || d=/var/lib; df -Pk $d | tail -1; done"
     rows = [line.split() for line in host.run(script).stdout.splitlines()]
     return {place: (row[-1], int(row[3]) * 1024) for place, row in zip(NEEDS, rows, strict=True)}
 
 
 def judge(hosts: Mapping[str, Space], *, builds: bool) -> Iterator[SafetyCheck]:
-    """Yield one safety check for all file systems that are too small. `builds`: any host may."""
+    """Yield a single safety check that lists all file systems with too little space.
+
+    With `builds`, every host also needs room to build images, since any of them may be chosen.
+    """
     short = []
     for name, space in sorted(hosts.items()):
         for mount, free in dict(space.values()).items():
@@ -41,5 +44,5 @@ def judge(hosts: Mapping[str, Space], *, builds: bool) -> Iterator[SafetyCheck]:
 
 
 def check(fleet: Fleet, *, builds: bool) -> list[SafetyCheck]:
-    """Judge the hosts that answer."""
+    """Check the free space on all reachable hosts."""
     return list(judge(fleet.attempt(look)[0], builds=builds))

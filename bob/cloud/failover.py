@@ -7,18 +7,18 @@ from typing import NamedTuple
 
 
 class Load(NamedTuple):
-    """What a VM needs, or a host has free. Memory, in MiB, is what usually runs out."""
+    """A VM's demand or a host's free capacity. Memory (MiB) is the usual bottleneck."""
 
     memory: int
     cores: int
 
     def minus(self, other: Load) -> Load:
-        """What is left beside the other."""
+        """Return the capacity left after subtracting `other`."""
         return Load(self.memory - other.memory, self.cores - other.cores)
 
 
 def place(vms: Iterable[Load], free: Mapping[str, Load]) -> list[tuple[str, Load]] | None:
-    """A host for each VM, the emptiest as Nova chooses it; None when one finds none."""
+    """Assign each VM to the emptiest host, as Nova does; return None if one does not fit."""
     left, placed = dict(free), []
     for vm in sorted(vms, reverse=True):
         fitting = [host for host, room in left.items() if min(room.minus(vm)) >= 0]
@@ -31,7 +31,7 @@ def place(vms: Iterable[Load], free: Mapping[str, Load]) -> list[tuple[str, Load
 
 
 def stranded(free: Mapping[str, Load], vms: Mapping[str, Sequence[Load]]) -> list[str]:
-    """The hosts whose VMs would not all fit elsewhere. A cloud of one host promises no failover."""
+    """Return the hosts whose VMs would not all fit elsewhere. Single-host clouds are exempt."""
     return [
         host
         for host in sorted(free)
@@ -44,7 +44,7 @@ def stranded(free: Mapping[str, Load], vms: Mapping[str, Sequence[Load]]) -> lis
 def stranded_after(
     new: Iterable[Load], free: Mapping[str, Load], vms: Mapping[str, Sequence[Load]]
 ) -> list[str]:
-    """The same when these VMs have been started."""
+    """Like `stranded`, but after placing the `new` VMs."""
     free, vms = dict(free), dict(vms)
     for host, vm in place(new, free) or ():
         free[host], vms[host] = free[host].minus(vm), [*vms.get(host, ()), vm]

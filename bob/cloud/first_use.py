@@ -1,7 +1,7 @@
-"""What a cloud needs before its first VM: a network and an image. And the test VM that proves it.
+"""Creates the network and image that a cloud needs for its first VM, and runs a test VM.
 
-This runs on the workstation, which has OpenStack's client and may have the image. `bob launch`
-creates whatever is missing, so an interrupted deployment loses nothing here.
+This runs on the workstation, which has the OpenStack client and may have the image. `bob launch`
+creates whatever is missing, so interrupting a deployment here is harmless.
 """
 
 from __future__ import annotations
@@ -32,9 +32,9 @@ if TYPE_CHECKING:
 
 Login = Callable[[], Mapping[str, str]]
 TRIAL = "bob-trial"
-PREPARE_PAUSE = 3.0  # between two looks at a cloud that is starting
+PREPARE_PAUSE = 3.0  # poll interval while the cloud starts
 REGISTER_SECONDS = 900.0
-# A build that is under way has to end first: a second one would delete its unfinished image.
+# Long enough for a running build to finish: a second build would delete its incomplete image.
 IMAGE_SECONDS = defaults.HOST_SECONDS + defaults.UPLOAD_SECONDS
 
 
@@ -48,13 +48,13 @@ def prepare(context: Context, cloud: Cloud, say: Say) -> bool:
 
 
 def try_one(context: Context, login: Login, say: Say) -> float:
-    """Start a small VM, log in, and remove it; the seconds that this took."""
+    """Start a small VM, log in and delete it; return the elapsed seconds."""
     began = time.monotonic()
     with TemporaryDirectory() as home, connected(login()) as cloud:
         key = own_key(None, Path(home), say, agent=False)
         software_checksums = prepare(context, cloud, say)
         left = [each for each in cloud.compute.servers() if each.name == TRIAL]
-        machines.remove(cloud, left)  # of a trial that was interrupted
+        machines.remove(cloud, left)  # left by an interrupted trial
         size = Size(1, 512, 4)
         image = launch.wanted_image(cloud, "", size, say)
         network = networks.choose(cloud, ClusterRecords(context.consul()).cluster(), "")
@@ -71,7 +71,7 @@ def try_one(context: Context, login: Login, say: Say) -> float:
 
 
 def _await_hypervisor(cloud: Cloud, say: Say) -> None:
-    """nova-compute registers its host some time after it has started."""
+    """Wait for a usable hypervisor: nova-compute registers some time after it starts."""
 
     def registered() -> bool:
         return any(each.largest.cores and not each.closed for each in room.look(cloud))
@@ -84,9 +84,9 @@ def _await_hypervisor(cloud: Cloud, say: Say) -> None:
 
 @contextmanager
 def preparing(context: Context, login: Login) -> Iterator[None]:
-    """Create the image and the network in the background, as soon as the cloud takes them.
+    """Create the image and the network in the background, as soon as their services are up.
 
-    A failure is logged here; `try_one` then tries again and reports it.
+    A failure is only logged here; `try_one` retries and reports it.
     """
     over = Event()
     work = Thread(target=_prepare, args=(context, login, over), daemon=True)
@@ -130,10 +130,10 @@ def _serves(context: Context, service: str) -> bool:
 
 
 def ready(context: Context, cloud: Cloud, say: Say) -> tuple[list[networks.Network], bool]:
-    """Have a network for virtual machines, with the addresses that the inventory gives them.
+    """Ensure that a VM network exists, with the address range from the inventory.
 
-    Returns all networks, and whether guests must turn checksum offload off: the userspace datapath
-    has none.
+    Returns all networks, and whether guests must disable checksum offload, which the userspace
+    datapath does not support.
     """
     consul = context.consul()
     hosts, cluster = networks.compute_hosts(consul), ClusterRecords(consul).cluster()
@@ -165,7 +165,7 @@ def image_by_host(context: Context, cloud: Cloud, say: Say, name: str = "") -> N
 
 
 def _on_a_host(context: Context, work: Callable[[Host], object]) -> None:
-    """Work on the first host that can be reached. Raises `Temporary` when there is none."""
+    """Run `work` on the first reachable host. Raises `Temporary` if there is none."""
     from bob.clients.ssh import make_fleet
 
     inventory = context.inventory()

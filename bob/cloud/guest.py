@@ -1,9 +1,9 @@
-"""The first image of a cloud: a small Debian disk, made from packages like Bob's other images.
+"""Builds a cloud's first guest image: a small Debian disk, from packages like Bob's other images.
 
-    <cache>/images/disks/<name><version>-<key>/disk.qcow2
+The result is `<cache>/images/disks/<name><version>-<key>/disk.qcow2`.
 
-Nothing of it needs a loop device: the file system is written with its content, and the loader's two
-parts go to where a BIOS and each other look for them.
+No loop device is needed: the file system is created already populated, and GRUB's two stages are
+written directly to the MBR and the sectors after it.
 """
 
 from __future__ import annotations
@@ -35,27 +35,27 @@ PROPERTIES = {
     "os_version": LATEST,
     "os_admin_user": USER,
     "architecture": "x86_64",
-    # The kernel for clouds sees the configuration drive on no other bus of a modern computer.
+    # On a modern machine type, the cloud kernel sees the config drive only on SCSI.
     "hw_cdrom_bus": "scsi",
     "hw_scsi_model": "virtio-scsi",
     "hw_qemu_guest_agent": "yes",
     "hw_watchdog_action": "pause",
 }
-FINISHED = "finished-packets"  # key of a virtual machine's metadata; see guest.sh
+FINISHED = "finished-packets"  # VM metadata key that turns checksum offload off; see guest.sh
 KERNEL, OLD_KERNEL = "linux-image-6.12-cloud-amd64", "linux-image-cloud-amd64"
 DISK = "disk.qcow2"
 SCRIPT = "guest.sh"
-SECONDS = 900.0  # a minute on a quiet machine
+SECONDS = 900.0  # takes a minute on an idle machine
 SECTOR = 512
-FIRST = 2048  # sector at which the partition begins, as everywhere
+FIRST = 2048  # the partition's first sector, as is conventional
 _LINUX, _ACTIVE = 0x83, 0x80
 _NO_CYLINDERS = b"\xfe\xff\xff"
-_TABLE = 446  # place of the partition table in the first sector
+_TABLE = 446  # offset of the partition table in the MBR
 PROGRAMS = {"debootstrap": "debootstrap", "mke2fs": "e2fsprogs", "qemu-img": "qemu-utils"}
 
 
 def cached(version: str = LATEST) -> Path | None:
-    """The disk of this Debian version, if this machine has it in its cache or a bundle."""
+    """Return this Debian version's disk from the local cache or a bundle, or None."""
     layers = store.built(_recipes(version).chain(NAME))
     own = [_folder(layers[-1], version) / DISK] if layers else []
     bundled = (each / bundled_place(version) for each in paths.bundles())
@@ -68,7 +68,7 @@ def bundled_place(version: str = LATEST) -> str:
 
 
 def ensure(say: Say, version: str = LATEST) -> Path:
-    """The disk, built unless this machine has it. Raises `PreflightRefused`, `Permanent`."""
+    """Return the disk, building it if needed. Raises `PreflightRefused` or `Permanent`."""
     return cached(version) or build(say, version)
 
 
@@ -87,7 +87,7 @@ def build(say: Say, version: str = LATEST, *, fresh: bool = False) -> Path:
 
 
 class _Former(Recipes):
-    """Debian 12. Its own kernel lacks the watchdog's driver; its security updates have a newer."""
+    """Debian 12 recipes. Prefers the security updates' kernel, which has the watchdog driver."""
 
     def recipe(self, name: str) -> Recipe:
         found = super().recipe(name)
@@ -111,7 +111,7 @@ def _script() -> str:
 
 
 def check() -> None:
-    """Raise `PreflightRefused` unless this machine can make the disk."""
+    """Raise `PreflightRefused` unless this machine can build the disk."""
     building.check()
     path = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"
     if missing := [p for name, p in PROGRAMS.items() if not shutil.which(name, path=path)]:
@@ -152,7 +152,7 @@ def _make(folder: Path, _: IO[str], *, layer: Layer, release: str, say: Say) -> 
 
 
 def make_bootable(disk: Path, first: bytes, second: bytes) -> None:
-    """Put GRUB before the only partition of a disk. `first` fits one sector, and loads `second`."""
+    """Write GRUB and a one-partition table. `first` is the boot sector, which loads `second`."""
     room = (FIRST - 1) * SECTOR
     if len(first) != SECTOR or len(second) > room:
         raise Permanent(f"GRUB does not fit before the partition: {len(second)} of {room} bytes")

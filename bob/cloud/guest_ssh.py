@@ -1,4 +1,4 @@
-"""SSH to VMs, which are reached the way the hosts are."""
+"""SSH access to VMs, over the same route or proxy as to the hosts."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from bob.waiting import Deadline, sleep
 BOOT_SECONDS = 600.0  # an emulated CPU needs a minute or two
 LOOK_SECONDS = 1.0
 USER = re.compile(r"\w[\w.-]{0,63}")
-# A new VM's host key is trusted, as at any first login.
+# A new VM's host key is trusted on first use.
 SSH = (
     "ssh", "-o", "BatchMode=yes", "-o", "ConnectTimeout=5",
     "-o", "StrictHostKeyChecking=accept-new",
@@ -26,21 +26,22 @@ SSH = (
 
 
 def ssh_line(machine: Machine, key: Key) -> str:
-    """What to type, without what ssh finds by itself."""
+    """Return the ssh command to show the user, omitting a key that ssh finds by default."""
     usual = key.file is None or (key.file.name in KEYS and key.file.parent.name == ".ssh")
     words = *openssh.proxy_options(routes.proxy()), *_identity(None if usual else key.file)
     return shlex.join(["ssh", *words, f"{_user(machine) or 'USER'}@{machine.address}"])
 
 
 def untested(machine: Machine, key: Key) -> str:
-    """Why Bob cannot try the login; empty if it can."""
+    """Return why Bob cannot test the login, or "" if it can."""
     return key.obstacle or ("" if _user(machine) else "the image's login user is unknown")
 
 
 def await_login(machine: Machine, key: Key, say: Say) -> bool:
-    """Until the login works; False if it cannot be tried, as soon as SSH answers.
+    """Wait until SSH login works, and return True.
 
-    Raises `DeadlinePassed` with what was seen last.
+    If the login cannot be tested, returns False as soon as sshd responds. Raises `DeadlinePassed`
+    with the last error.
     """
     forget(machine.address)
     blind, limit = untested(machine, key), Deadline(BOOT_SECONDS)
@@ -55,7 +56,7 @@ def await_login(machine: Machine, key: Key, say: Say) -> bool:
         else:
             if tried.code == 0:
                 return True
-            # Cloud images let root in only to say which user to take.
+            # Cloud images accept a root login only to print which user to log in as.
             if blind and ("Permission denied" in tried.errors or tried.code != openssh.FAILED):
                 return False
             said = (tried.errors.strip().splitlines() or ["timed out"])[-1]
@@ -71,13 +72,13 @@ def await_login(machine: Machine, key: Key, say: Say) -> bool:
 
 
 def remember_key(key: Key, name: str) -> None:
-    """Note which file belongs to a keypair of Nova, for `options`."""
+    """Record the key file of a Nova keypair, for use by `options`."""
     if key.file:
         paths.write_private(_directory() / name, bytes(key.file.absolute()), durable=False)
 
 
 def options(machine: Machine, key: Path | None, keypair: str | None) -> list[str]:
-    """For ssh and scp. Host keys are pinned by the VM's id, because addresses are reused."""
+    """Return options for ssh and scp. Host keys are pinned by VM id, as addresses are reused."""
     noted = re.fullmatch(r"[\w-]+", keypair or "") and paths.read_private(
         _directory() / f"{keypair}"
     )
@@ -93,7 +94,7 @@ def options(machine: Machine, key: Path | None, keypair: str | None) -> list[str
 
 
 def destination(machine: Machine, user: str = "") -> str:
-    """USER@ADDRESS. Raises `UsageError`."""
+    """Return USER@ADDRESS for a VM, or raise `UsageError`."""
     if machine.state == "is off":
         raise UsageError(f"{machine.name} is stopped", cure=f"bob vm start {machine.name}")
     if not machine.address:
@@ -106,7 +107,7 @@ def destination(machine: Machine, user: str = "") -> str:
 
 
 def _user(machine: Machine) -> str:
-    """The owner of a VM or image chooses it, so it must not become an option of ssh."""
+    """Return the login user if valid: the VM's or image's owner could inject an ssh option."""
     return machine.user if USER.fullmatch(machine.user) else ""
 
 

@@ -1,4 +1,4 @@
-"""Creates VMs. `check` comes first, so that a refusal leaves nothing behind."""
+"""Creates VMs. Call `check` first, so that a refused launch leaves nothing behind."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ from bob.waiting import wait_for
 
 PLACED_SECONDS = 30.0
 HOSTS_SECONDS = 60.0
-START_SECONDS = 600.0  # a host that has never had the image gets it first
+START_SECONDS = 600.0  # the host may have to download the image first
 LOOK_SECONDS = 1.0
 _DOING = {
     "scheduling": "scheduling",
@@ -46,11 +46,11 @@ _DOING = {
 
 @dataclass(frozen=True)
 class LaunchRequest:
-    """`names` are unused ones.
+    """A request for one or more VMs. `names` must be unused.
 
-    `groups` are security groups, instead of one that opens `ports`. `specs` are the flavor's extra
-    specs, and `disks` Nova's mappings of volumes. `software_checksums`: the guest must turn
-    checksum offload off, because the userspace datapath has none.
+    `groups` are security groups to use instead of one that opens `ports`. `specs` are the flavor's
+    extra specs, and `disks` are Nova block device mappings. `software_checksums` makes the guest
+    disable checksum offload, which the userspace datapath does not support.
     """
 
     names: tuple[str, ...]
@@ -76,7 +76,7 @@ def wanted_image(cloud: Cloud, name: str, size: Size, say: Say) -> Any:
 
 
 def is_own_image(name: str) -> bool:
-    """Whether a name stands for Bob's own image, as the empty one does."""
+    """Return whether `name` refers to one of Bob's own images. The empty name does."""
     return name.lower() in ("", *map(str.lower, defaults.OWN_IMAGES))
 
 
@@ -100,7 +100,7 @@ def existing_image(cloud: Cloud, name: str, size: Size) -> Any:
 
 
 def _of_distribution(cloud: Cloud, name: str) -> Any:
-    """The newest cloud image for a word like ubuntu."""
+    """Return the newest cloud image of a distribution such as "ubuntu", or None."""
     for each in defaults.usable_images(cloud):
         words = each.os_distro, re.split("[^a-z]", each.name.lower())[0], machines.user_of(each)
         if name in words and not each.instance_uuid and each.disk_format != "iso":
@@ -115,9 +115,9 @@ def check(
     image: Mapping[str, str] | None = None,
     volumes: int = 0,
 ) -> Any:
-    """The flavor. Raises a `BobError` for what is in the way, as far as this login can see it.
+    """Validate a launch as far as this login can, and return the flavor. Raises `BobError`.
 
-    `image` are the image's properties, and `volumes` the GB of each VM's other disks.
+    `image` holds the image's properties; `volumes` is the size of each VM's other disks in GB.
     """
     count, image = len(request.names), image or {}
     if _has_tpm(request, image):
@@ -140,7 +140,7 @@ def check(
 def check_hosts(
     cloud: Cloud, request: LaunchRequest, warn: Say, arch: str = "", volumes: int = 0
 ) -> None:
-    """The part of `check` that is about capacity."""
+    """Check that the hosts have capacity for the request. Part of `check`."""
     rooms, count = _rooms(cloud), len(request.names)
     room.refuse(request.size, rooms, arch)
     if request.on_ceph:
@@ -157,7 +157,7 @@ def _has_tpm(request: LaunchRequest, image: Mapping[str, str]) -> bool:
 
 
 def metadata_of(request: LaunchRequest, image: Any) -> dict[str, str]:
-    """Of a new VM."""
+    """Return the metadata for a new VM."""
     found = {
         machines.IMAGE: machines.title(image),
         machines.USER: machines.user_of(image),
@@ -169,10 +169,10 @@ def metadata_of(request: LaunchRequest, image: Any) -> dict[str, str]:
 
 
 def start(cloud: Cloud, request: LaunchRequest, image: Any, flavor: Any) -> Iterator[Any]:
-    """Request the VMs one after another.
+    """Create the VMs one at a time, yielding each server.
 
-    Nova chooses the emptiest host, and does not count there what is still on its way. Several that
-    were requested at once would all fail with one host.
+    Nova picks the emptiest host without counting in-flight requests, so VMs requested together
+    would land on one host and all fail with it.
     """
     groups = request.groups
     if groups is None:
@@ -208,7 +208,10 @@ def start(cloud: Cloud, request: LaunchRequest, image: Any, flavor: Any) -> Iter
 
 
 def _with_key(cloud: Cloud, request: LaunchRequest) -> tuple[str, bytes]:
-    """The keypair and the user data. Zed's Nova rejects the keys of hardware tokens."""
+    """Return the keypair name and the user data.
+
+    Nova in Zed rejects hardware-token keys, so those go into the user data instead.
+    """
     from openstack.exceptions import BadRequestException
 
     if request.key is None:
@@ -226,7 +229,7 @@ def _with_key(cloud: Cloud, request: LaunchRequest) -> tuple[str, bytes]:
 def _connect(
     cloud: Cloud, request: LaunchRequest, groups: Sequence[str], data: bytes, undo: ExitStack
 ) -> tuple[list[dict[str, str]], bytes]:
-    """One VM's networks for Nova, and its user data."""
+    """Create any ports a VM needs; return its Nova networks and its user data."""
     networks = []
     for nic in request.nics:
         if nic.needs_port:
@@ -242,15 +245,17 @@ def _connect(
 
 
 def with_address(cloud: Cloud, machine: Machine, network: Network, say: Say) -> Machine:
-    """A VM that runs, as soon as its address is known."""
+    """Return a running VM with its address, waiting for the site's DHCP lease if needed."""
     if not (network.site_dhcp and network.subnet):
         return machine
     return replace(machine, address=site_dhcp.await_address(cloud, machine, network.subnet, say))
 
 
 def _rooms(cloud: Cloud) -> Sequence[room.Room]:
-    """The hosts. Those of a new cloud are found only some seconds after they have begun, and tell
-    later still how large they are."""
+    """Return the hosts' capacity, waiting briefly until one reports it.
+
+    A new cloud discovers its hosts some seconds after they start, and their sizes later still.
+    """
     found: Sequence[room.Room] = ()
 
     def told() -> bool:
@@ -264,7 +269,7 @@ def _rooms(cloud: Cloud) -> Sequence[room.Room]:
 
 
 def _await_place(cloud: Cloud, server: Any) -> None:
-    """Until it has a host, or none; not for long: the next one may begin all the same."""
+    """Wait briefly until the VM is scheduled or has failed. A timeout is ignored."""
     from openstack.exceptions import HttpException
 
     def placed() -> bool:
@@ -278,17 +283,17 @@ def _await_place(cloud: Cloud, server: Any) -> None:
 
 
 def look(cloud: Cloud, server: Any) -> Any:
-    """The server now; None while Nova's API is away, which does not stop its work."""
+    """Fetch the server, or return None while Nova's API is down; Nova keeps working on it."""
     try:
         return cloud.compute.get_server(server.id)
-    except Exception as error:  # those of two libraries
+    except Exception as error:  # from keystoneauth or openstacksdk
         if isinstance(room.explain(error), Temporary):
             return None
         raise
 
 
 def await_running(cloud: Cloud, server: Any, request: LaunchRequest, say: Say) -> Machine:
-    """Until it runs. One that cannot start is deleted; raises what was in its way."""
+    """Wait until the VM is running. If it fails to start, delete it and raise the cause."""
 
     def running() -> Any:
         if (found := look(cloud, server)) is None:

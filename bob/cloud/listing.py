@@ -21,7 +21,7 @@ from bob.errors import Temporary, UsageError
 Json = dict[str, Any]
 Query = Mapping[str, str | int]
 Get = Callable[[str, Query], Json]
-NOVA_VERSION = "2.87"  # the last one that tells the CPUs of hosts
+NOVA_VERSION = "2.87"  # the last microversion that reports the hosts' CPUs
 HEADERS = {"OpenStack-API-Version": f"compute {NOVA_VERSION}"}
 DIRECT_SECONDS = 60.0
 IMAGES_AT_ONCE = 25  # one page of Glance
@@ -34,7 +34,7 @@ RENAMED = {
 
 
 def direct(token: Token) -> Get:
-    """Return a function that sends one GET with this token. It raises `BobError`."""
+    """Return a function that sends one GET with this token, raising `BobError` on failure."""
 
     def get(url: str, query: Query) -> Json:
         place, ca = urlsplit(url), Path(token.ca_file) if token.ca_file else None
@@ -53,7 +53,7 @@ class Reader:
     get: Get
 
     def all(self) -> list[Machine]:
-        """List the VMs by name."""
+        """List the VMs, sorted by name."""
         return machines.by_name(self._described(list(self._servers("/servers/detail"))))
 
     def one(self, name: str) -> Machine:

@@ -1,4 +1,4 @@
-"""VMs as people see them: listed, found by name, and deleted."""
+"""Lists, finds, describes and deletes VMs."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from bob.errors import UsageError
 from bob.machine.programs import attempt
 from bob.waiting import wait_for
 
-GONE_SECONDS = 600.0  # a VM that is still starting is deleted only after that
+GONE_SECONDS = 600.0  # a VM that is still starting is deleted only once it has started
 IMAGE, USER = "bob-image", "bob-user"  # metadata: the VM may outlive its image
 TPM = "bob-tpm"  # metadata, also for compute HA
-# The login user of a distribution's cloud images, by the words in their names.
+# The login user of each distribution's cloud images, with a pattern for their names.
 USERS = {
     "debian": "debian|buster|bullseye|bookworm|trixie|forky",
     "ubuntu": "ubuntu|(server|minimal)-cloudimg|bionic|focal|jammy|noble|resolute",
@@ -38,7 +38,7 @@ USERS = {
 
 @dataclass(frozen=True)
 class Machine:
-    """`host` is empty for a project's member, and `project` is an id."""
+    """A VM as shown to users. `host` is empty for a project member; `project` is an id."""
 
     id: str
     name: str
@@ -55,23 +55,23 @@ class Machine:
 
 
 def title(image: Any) -> str:
-    """Like "Debian 12", or else its name."""
+    """Return an image's distribution and version, e.g. "Debian 12", or else its name."""
     distro, version = image.os_distro, image.os_version
     return f"{distro.capitalize()} {version}" if distro and version else str(image.name)
 
 
 def properties(image: Any) -> Mapping[str, str]:
-    """Those for which the SDK has no attribute."""
+    """Return the image properties for which the SDK has no attribute."""
     return image.properties or {}
 
 
 def user_of(image: Any) -> str:
-    """Its login user; empty if that is unknown."""
+    """Return an image's login user, or "" if unknown."""
     return str(image.os_admin_user or user_of_name(f"{image.os_distro or ''} {image.name}"))
 
 
 def user_of_name(text: str) -> str:
-    """The same, by the name of an image."""
+    """Guess the login user from an image's name; return "" if unknown."""
     found = (
         u for u, words in USERS.items() if re.search(f"(?i)(?<![a-z])({words})(?![a-z])", text)
     )
@@ -79,20 +79,20 @@ def user_of_name(text: str) -> str:
 
 
 def size_of(server: Any) -> Size:
-    """By its flavor."""
+    """Return a server's size, from its flavor."""
     flavor = server.flavor or {}
     return Size(flavor.get("vcpus", 0), flavor.get("ram", 0), flavor.get("disk", 0))
 
 
 def address_of(known: Sequence[Mapping[str, Any]], metadata: Mapping[str, str]) -> str:
-    """The one to reach a VM at, of those that Nova lists."""
+    """Choose a VM's address: a floating IP, else a fixed IPv4 address, else its DHCP lease."""
     floating = [each["addr"] for each in known if each.get("OS-EXT-IPS:type") == "floating"]
     fixed = [each["addr"] for each in known if each.get("version") == 4]
     return str(next(iter((*floating, *fixed)), site_dhcp.noted_address(metadata)))
 
 
 def described(cloud: Cloud, server: Any, images: Mapping[str, Any] | None = None) -> Machine:
-    """`images` are the known ones by id; without them Glance is asked."""
+    """Convert a Nova server to a `Machine`. Queries Glance unless given `images` by id."""
     ident, metadata = (server.image or {}).get("id"), server.metadata or {}
     image = ident and (cloud.image.find_image(ident) if images is None else images.get(ident))
     known = [each for network in (server.addresses or {}).values() for each in network]
@@ -114,12 +114,12 @@ def described(cloud: Cloud, server: Any, images: Mapping[str, Any] | None = None
 
 
 def servers(cloud: Cloud, **query: Any) -> list[Any]:
-    """An admin sees those of all projects."""
+    """List Nova's servers, across all projects for an admin."""
     return list(cloud.compute.servers(all_projects=access.is_admin(cloud), **query))
 
 
 def listed(cloud: Cloud, **query: Any) -> list[Machine]:
-    """Ordered by name."""
+    """List the VMs, sorted by name."""
     images = {image.id: image for image in cloud.image.images()}
     return by_name([described(cloud, each, images) for each in servers(cloud, **query)])
 
@@ -130,13 +130,13 @@ def by_name(found: Sequence[Machine]) -> list[Machine]:
 
 
 def natural(name: str) -> tuple[str, int]:
-    """Sorts vm2 before vm10."""
+    """Return a sort key that puts vm2 before vm10."""
     stem = name.rstrip("0123456789")
     return stem, int(name[len(stem) :] or 0)
 
 
 def find(cloud: Cloud, name: str) -> Any:
-    """The server of a name or id. Raises `UsageError`."""
+    """Return the server with this name or id, or raise `UsageError`."""
     known = {each.id: each.name for each in servers(cloud, details=False)}
     return cloud.compute.get_server(id_of(name, known))
 
@@ -154,7 +154,7 @@ def id_of(name: str, known: Mapping[str, str]) -> str:
 
 
 def remove(cloud: Cloud, doomed: Sequence[Any]) -> None:
-    """Until they are gone, with the ports and floating IPs that Bob made, and their host keys."""
+    """Delete VMs and wait; also remove their host keys and Bob's ports and floating IPs."""
     addresses = [described(cloud, each, {}).address for each in doomed]
     left = {each.id: each.name for each in doomed}
 
@@ -171,5 +171,5 @@ def remove(cloud: Cloud, doomed: Sequence[Any]) -> None:
 
 
 def forget(address: str) -> None:
-    """An address that is reused belongs to a VM with another host key."""
+    """Remove an address from known_hosts, since its next VM will have another host key."""
     attempt("ssh-keygen", "-R", address, seconds=30)

@@ -10,9 +10,9 @@ NAME = re.compile(r"[a-z]([a-z0-9-]{0,61}[a-z0-9])?")
 
 
 def free_names(name: str, count: int, taken: set[str]) -> tuple[str, ...]:
-    """vm1, vm2 … without a name; else that name, with numbers when there are to be several.
+    """Return `count` unused VM names. Raises `UsageError`.
 
-    Raises `UsageError`.
+    `name` is numbered if there are several VMs. Without a name, the result is vm1, vm2 and so on.
     """
     if name and not NAME.fullmatch(name):
         raise UsageError(

@@ -1,4 +1,4 @@
-"""The networks on the hosts' own NICs: the flat one, and VLANs. Neutron keeps them."""
+"""Manages Neutron's provider networks on the hosts' NICs: the flat network and VLANs."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ if TYPE_CHECKING:
 PROJECT_TAG = "bob-project"
 
 Hosts = Sequence[Mapping[str, Any]]
-"""What the service `compute` says of each host."""
+"""The facts that the `compute` service publishes about each host."""
 
 
 @dataclass(frozen=True)
 class Network:
-    """`vlan` is None for the flat network. `site_dhcp`: Bob gives out no addresses there."""
+    """A VM network. `vlan` is None if flat. With `site_dhcp`, Bob assigns no addresses."""
 
     id: str
     name: str
@@ -38,45 +38,48 @@ class Network:
     gateway: IPv4Address | None = None
     site_dhcp: bool = False
     external: str = ""
-    """Of a project's own network: the id of the one that has its floating IPs."""
+    """For a project's private network, the id of the network that provides its floating IPs."""
 
 
 def compute_hosts(consul: Consul) -> Hosts:
-    """See `Hosts`."""
+    """Read the facts that the `compute` service publishes about each host."""
     return [json.loads(entry.value) for entry in consul.kv.list(COMPUTE_HOSTS)]
 
 
 def router(hosts: Hosts) -> str:
-    """The default gateway of the hosts; "" without one."""
+    """Return the hosts' default gateway, or "" if they have none."""
     return str(next((host["gateway"] for host in hosts if host["gateway"]), ""))
 
 
 def refuse_wrong_addresses(consul: Consul, wanted: Cluster) -> None:
-    """Raise `UsageError` for an inventory whose range for VMs holds the hosts' router."""
+    """Raise `UsageError` if the inventory's range for VMs contains the hosts' gateway."""
     if wanted.free_addresses:
         site_of(wanted, router(compute_hosts(consul)))
 
 
 def resolvers(hosts: Hosts) -> tuple[str, ...]:
-    """The name servers of the site."""
+    """Return the site's name servers."""
     return next((tuple(host["resolvers"]) for host in hosts if host["resolvers"]), ())
 
 
 def listed(cloud: Cloud) -> list[Network]:
-    """All of them, the flat one first."""
+    """List the provider networks, the flat one first."""
     subnets = {each.network_id: each for each in cloud.network.subnets(ip_version=4)}
     found = cloud.network.networks(provider_physical_network=PHYSICAL)
     return sorted((_network(each, subnets.get(each.id)) for each in found), key=_order)
 
 
 def default(networks: Sequence[Network], cluster: Cluster) -> Network | None:
-    """Where `bob launch` puts a VM."""
+    """Return the network that `bob launch` uses by default."""
     vlan = cluster.vm_network.vlan if cluster.vm_network else None
     return next((each for each in networks if each.vlan == vlan), None)
 
 
 def of_project(cloud: Cloud) -> tuple[list[Network], bool]:
-    """Those that a login sees, its project's own first; whether guests need software checksums."""
+    """Return the networks visible to a login, and whether guests need software checksums.
+
+    The project's own network comes first.
+    """
     project = cloud.current_project_id
     subnets = {each.network_id: each for each in cloud.network.subnets(ip_version=4)}
     found, checksums = list[Network](), False
@@ -93,13 +96,13 @@ def of_project(cloud: Cloud) -> tuple[list[Network], bool]:
 
 
 def choose(cloud: Cloud, cluster: Cluster, name: str) -> Network:
-    """The network of a name or id, or the default for "". Raises `UsageError`."""
+    """Return the network with this name or id, or the default for "". Raises `UsageError`."""
     networks = listed(cloud)
     return named(networks if name else list(filter(None, [default(networks, cluster)])), name)
 
 
 def named(networks: Sequence[Network], name: str) -> Network:
-    """The one of a name or id, or the first for "". Raises `UsageError`."""
+    """Return the network with this name or id, or the first for "". Raises `UsageError`."""
     if not networks:
         raise UsageError("the cloud has no network yet", cure="Run: bob deploy cloud")
     found = [each for each in networks if name in (each.name, each.id)] if name else networks[:1]
@@ -117,7 +120,7 @@ def named(networks: Sequence[Network], name: str) -> Network:
 def conflicts(
     wanted: VmNetwork, others: Sequence[Network], cluster: Cluster, hosts: Hosts, vip: str
 ) -> Iterator[str]:
-    """Why this network cannot be added to the others. Pure."""
+    """Yield the reasons why `wanted` cannot be added alongside `others`."""
     subnets, addresses = vm_networks.taken(cluster)
     for other in others:
         if other.name == wanted.name:
@@ -139,7 +142,7 @@ def conflicts(
 
 
 def add(cloud: Cloud, wanted: VmNetwork, cluster: Cluster, hosts: Hosts, vip: str) -> Network:
-    """Create it, or finish an interrupted attempt. Raises `UsageError` before any change."""
+    """Create a VLAN network, or resume creating it. Raises `UsageError` before any change."""
     names = {node.name for node in cluster.nodes}
     members = [host for host in hosts if host["name"] in names]
     if any("trunk" not in host for host in members):
@@ -164,7 +167,7 @@ def add(cloud: Cloud, wanted: VmNetwork, cluster: Cluster, hosts: Hosts, vip: st
             network_id=ident,
             ip_version=4,
             cidr=str(wanted.subnet),
-            is_dhcp_enabled=False,  # the site may have a server there: see ADR 30
+            is_dhcp_enabled=False,  # the site may run a DHCP server there: see ADR 30
             allocation_pools=[{"start": str(wanted.range.first), "end": str(wanted.range.last)}],
             gateway_ip=str(wanted.router) if wanted.router else None,
             dns_nameservers=list(map(str, wanted.dns or resolvers(hosts))),
@@ -173,7 +176,7 @@ def add(cloud: Cloud, wanted: VmNetwork, cluster: Cluster, hosts: Hosts, vip: st
 
 
 def users(cloud: Cloud, network: Network) -> list[Any]:
-    """The ports that somebody uses."""
+    """Return the network's ports that are in use."""
     ports = cloud.network.ports(network_id=network.id)
     return [port for port in ports if port.name != VIP_PORT and not site_dhcp.is_left_over(port)]
 
@@ -195,7 +198,7 @@ def refuse_removal(cloud: Cloud, network: Network, cluster: Cluster) -> None:
 
 
 def remove(cloud: Cloud, network: Network) -> None:
-    """With the ports that Bob has left there. Neutron refuses while any other exists."""
+    """Delete a network and Bob's leftover ports. Neutron refuses if any other port exists."""
     for port in list(cloud.network.ports(network_id=network.id)):
         if port.name == VIP_PORT or site_dhcp.is_left_over(port):
             cloud.network.delete_port(port)
@@ -203,7 +206,7 @@ def remove(cloud: Cloud, network: Network) -> None:
 
 
 def check_addresses(cloud: Cloud, network: Network, count: int) -> None:
-    """Raise `Permanent` when its range has not so many left."""
+    """Raise `Permanent` if the network has fewer than `count` free addresses."""
     if network.site_dhcp:
         return
     ports = cloud.network.ports(network_id=network.id, fields="fixed_ips")
@@ -236,7 +239,7 @@ def _network(found: Any, subnet: Any) -> Network:
 
 
 def _is_begun(known: Network, wanted: VmNetwork) -> bool:
-    """Whether it is this very network, complete or still without its subnet."""
+    """Return whether `known` is the wanted network, either complete or lacking its subnet."""
     if (known.name, known.vlan) != (wanted.name, wanted.vlan):
         return False
     if wanted.range is None:
@@ -246,8 +249,11 @@ def _is_begun(known: Network, wanted: VmNetwork) -> bool:
 
 
 def _create(cloud: Cloud, wanted: VmNetwork) -> str:
-    """Nova refuses a network with port security but no subnet. There each port turns it on for
-    itself, which other projects could leave out: so it is not shared."""
+    """Create the VLAN network in Neutron and return its id.
+
+    Nova rejects a network with port security but no subnet, so on a site-DHCP network each port
+    enables it individually. Other projects could skip that, so such a network is not shared.
+    """
     ranged = wanted.range is not None
     made = cloud.network.create_network(
         name=wanted.name,

@@ -19,7 +19,7 @@ FLOATING = "Released with its VM by bob vm rm"
 
 @dataclass(frozen=True)
 class Nic:
-    """Neutron chooses what is empty."""
+    """A requested NIC. Neutron assigns `mac` and `address` if they are empty."""
 
     network: Network
     mac: str = ""
@@ -27,12 +27,12 @@ class Nic:
 
     @property
     def needs_port(self) -> bool:
-        """Nova cannot create it."""
+        """Whether Bob must create the port, because Nova cannot."""
         return bool(self.mac or self.network.site_dhcp)
 
 
 def check(cloud: Cloud, nic: Nic, count: int) -> None:
-    """Raise a `BobError` if its MAC address is taken, or `count` floating IPs are too many."""
+    """Raise `BobError` if the MAC is taken, or `count` more floating IPs exceed the quota."""
     for port in _holders(cloud, nic):
         if not site_dhcp.is_left_over(port):
             raise UsageError(
@@ -49,7 +49,7 @@ def check(cloud: Cloud, nic: Nic, count: int) -> None:
 
 
 def create_port(cloud: Cloud, nic: Nic, groups: Sequence[str]) -> Any:
-    """`groups` are names or ids."""
+    """Create the port for a NIC. `groups` are security group names or ids."""
     for port in filter(site_dhcp.is_left_over, _holders(cloud, nic)):
         cloud.network.delete_port(port)
     own = cloud.network.security_groups(project_id=cloud.current_project_id)
@@ -57,7 +57,8 @@ def create_port(cloud: Cloud, nic: Nic, groups: Sequence[str]) -> Any:
     fields: dict[str, Any] = {"name": site_dhcp.OWN_PORT}
     fields |= {"mac_address": nic.mac} if nic.mac else {}
     if nic.network.site_dhcp:
-        # It may send from the whole subnet, which the members of `default` would then accept.
+        # The port may use any source address in the subnet, so members of `default` would accept
+        # the whole subnet.
         chosen = [each for each in chosen if each.name != "default"]
         fields |= {
             "name": site_dhcp.PORT,
@@ -73,7 +74,7 @@ def create_port(cloud: Cloud, nic: Nic, groups: Sequence[str]) -> Any:
 
 
 def add_floating_ip(cloud: Cloud, server: str, network: Network) -> str:
-    """Those that deletions in Horizon have left are released first."""
+    """Give a VM a floating IP, first releasing any left by VMs deleted in Horizon."""
     port = next(iter(cloud.network.ports(device_id=server, network_id=network.id)))
     for spare in filter(_is_spare, _floating(cloud)):
         cloud.network.delete_ip(spare)
@@ -85,7 +86,10 @@ def add_floating_ip(cloud: Cloud, server: str, network: Network) -> str:
 
 @contextmanager
 def released(cloud: Cloud, servers: Sequence[Any]) -> Iterator[None]:
-    """Around the deletion of VMs, after which nothing says what was theirs."""
+    """Release Bob's ports and floating IPs of the VMs that the block deletes.
+
+    They are looked up beforehand, because deletion removes their link to the VM.
+    """
     ports = {port.id: port for each in servers for port in cloud.network.ports(device_id=each.id)}
     floating = [ip for port in ports for ip in cloud.network.ips(port_id=port)]
     yield

@@ -1,4 +1,4 @@
-"""What a deployment of the cloud has to do: the parameters of its operation."""
+"""The plan of a cloud deployment, passed as the parameters of its operation."""
 
 from __future__ import annotations
 
@@ -22,11 +22,12 @@ SINGLE_WHEN_REDUCED = ("cinder", "glance", "keystone", "neutron", "nova", "place
 
 
 class CloudPlan(BaseModel):
-    """`wipe` is as for `deploy-storage`, and the fields from `images` on are as for `deploy`.
+    """The parameters of `deploy-cloud`.
 
-    `upload` are those of `build` that the workstation is going to send. `first`: no host runs VMs
-    yet and the services are Bob's own, so they may start in parallel. `vip` is the address to set,
-    if any. The other flags say what is missing.
+    `wipe` is as for `deploy-storage`, and the fields from `images` on are as for `deploy`. `upload`
+    is the subset of `build` that the workstation will send. `first` means that no host runs VMs yet
+    and all services are Bob's own, so they may start in parallel. `vip` is the address to set, if
+    any. The other flags mark what is missing.
     """
 
     model_config = ConfigDict(frozen=True, extra="ignore")
@@ -50,15 +51,15 @@ class CloudPlan(BaseModel):
 
     @classmethod
     def of(cls, request: Request) -> CloudPlan:
-        """The plan of a request."""
+        """Parse the plan from a request."""
         return cls.model_validate(request.params)
 
     def params(self) -> dict[str, Any]:
-        """As the parameters of a request."""
+        """Serialize the plan as request parameters."""
         return self.model_dump(mode="json", exclude_defaults=True)
 
     def continues(self, begun: CloudPlan) -> bool:
-        """Whether an unfinished deployment does all that this one asks for."""
+        """Return whether the unfinished deployment `begun` covers everything in this plan."""
         images = {name: image for name, image in self.images.items() if name not in begun.build}
         return (
             (self.services, self.wipe, self.single) == (begun.services, begun.wipe, begun.single)
@@ -70,18 +71,20 @@ class CloudPlan(BaseModel):
 
 
 def has_ceph(consul: Consul) -> bool:
-    """Whether Ceph is deployed."""
+    """Return whether Ceph is deployed."""
     known = stored(consul)
     return known is not None and known.ready
 
 
 def can_have_ceph(cluster: Cluster, *, new: bool = False) -> bool:
-    """Whether enough hosts have disks for it. For a `new` cloud, a single host is enough."""
+    """Return whether enough hosts have disks for Ceph. A `new` one-host cloud needs only one."""
     fewest = 1 if new and len(cluster.nodes) == 1 else COPIES
     return sum(bool(node.disks) for node in cluster.nodes) >= fewest
 
 
 def lacks_ha_login(management: Consul, cluster: Cluster) -> bool:
-    """Whether compute HA is on and has no login to Nova. A login that is stored is never replaced:
-    it may be the operator's own."""
+    """Return whether compute HA is enabled but has no Nova credentials.
+
+    Stored credentials are never replaced, since the operator may have set them.
+    """
     return cluster.compute_ha is not None and management.kv.get(HA_NOVA_LOGIN_KEY) is None

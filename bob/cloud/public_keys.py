@@ -1,4 +1,4 @@
-"""SSH public keys in the formats that people have them in. Pure."""
+"""Parses SSH public keys in OpenSSH, RFC 4716 and PuTTY formats."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ PUTTY = re.compile(r"Public-Lines: \d+(.*?)(?:Private-Lines|$)", re.DOTALL)
 
 
 def parse(text: str) -> str:
-    """The key as a line of authorized_keys. Raises `ValueError`, which completes "FILE …"."""
+    """Convert a key to an authorized_keys line.
+
+    Raises `ValueError` with a message that reads as a sentence after the file name.
+    """
     if found := RFC4716.search(text) or PUTTY.search(text):
         lines = found[1].replace("\\\n", "").splitlines()
         comment = re.findall(r'(?m)^Comment: "?([^"\n]*)', text)
@@ -31,7 +34,7 @@ def parse(text: str) -> str:
 
 
 def _type_of(body: str) -> str:
-    """Empty unless it is a whole key."""
+    """Return the type of a base64-encoded key, or "" unless it is complete."""
     try:
         rest, fields = base64.b64decode(body, validate=True), []
     except ValueError:

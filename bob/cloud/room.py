@@ -1,4 +1,4 @@
-"""Why a virtual machine does not fit, or did not start: what OpenStack says, with host and cure."""
+"""Checks host capacity for new VMs, and turns OpenStack's errors into actionable ones."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ MORE = "Remove one (bob vm ls, bob vm rm), or add a host (bob add-node)."
 
 @dataclass(frozen=True)
 class Room:
-    """A host of virtual machines: the largest one it could ever have, and what is free now.
+    """A compute host's capacity: the largest VM it could ever run, and what is free now.
 
-    `closed` says why it takes none. `disk_used` are the GB that its VMs' disks have.
+    `closed` is the reason it accepts no VMs, if any. `disk_used` totals its VMs' disks, in GB.
     """
 
     host: str
@@ -32,17 +32,17 @@ class Room:
 
 
 def look(cloud: Cloud) -> tuple[Room, ...]:
-    """All hosts of virtual machines, ordered by name."""
+    """Return the capacity of every compute host, sorted by name."""
     hosts = {each.name: each for each in cloud.compute.hypervisors(details=True)}
     rooms = []
     for provider in cloud.placement.resource_providers():
         host = hosts.get(provider.name)
         if host is None:
-            continue  # storage that hosts share
+            continue  # a shared storage provider
         inventories = cloud.placement.resource_provider_inventories(provider)
         units = {each.resource_class: each for each in inventories}
         if units and "VCPU" not in units:
-            continue  # a whole machine for somebody
+            continue  # a bare-metal node
         used = cloud.placement.fetch_resource_provider_usages(provider).usages
         largest = [units[name].max_unit if name in units else 0 for name in RESOURCES]
         free = [_free(units[name], used.get(name, 0)) if name in units else 0 for name in RESOURCES]
@@ -73,7 +73,7 @@ def _closed(host: Any) -> str:
 
 
 def refuse(size: Size, rooms: Sequence[Room], arch: str = "") -> None:
-    """Raise `Permanent` or `UsageError` when no host has room for it, with the reason of each."""
+    """Raise `Permanent` or `UsageError` if no host can fit the VM, with each host's reason."""
     if not rooms:
         raise Permanent("the cloud has no compute host", cure="See: bob doctor")
     if arch and not any(room.arch in (arch, "") for room in rooms):
@@ -97,9 +97,9 @@ def refuse(size: Size, rooms: Sequence[Room], arch: str = "") -> None:
 
 
 def refuse_shared_disk(disk: int, rooms: Sequence[Room]) -> None:
-    """Raise `Permanent` when Ceph has not so many GB left.
+    """Raise `Permanent` if Ceph has less than `disk` GB left.
 
-    Each host offers all of it, so that disk space never stands in the way of an evacuation.
+    Each host advertises all of Ceph's capacity, so that disk space never blocks an evacuation.
     """
     offered = max(room.free.disk + room.disk_used for room in rooms)
     left = offered - sum(room.disk_used for room in rooms)
@@ -113,7 +113,7 @@ def refuse_shared_disk(disk: int, rooms: Sequence[Room]) -> None:
 def failover_warning(
     new: Sequence[Size], rooms: Sequence[Room], vms: Iterable[tuple[str, Size]]
 ) -> str:
-    """What to tell before these VMs are started beside `vms` on their hosts; "" when nothing."""
+    """Return a warning if adding `new` to `vms` leaves too little failover capacity, or ""."""
     free = {room.host: _load(room.free) for room in rooms if not room.closed}
     placed: dict[str, list[Load]] = {}
     for host, size in vms:
@@ -134,7 +134,7 @@ _PARTS: tuple[tuple[Callable[[Size], int], str, Callable[[int], str]], ...] = (
 
 
 def _against(size: Size, room: Room) -> str:
-    """Why this host cannot take it now; "" when it can."""
+    """Return why the host cannot take the VM now, or "" if it can."""
     if room.closed:
         return room.closed
     lacks = []
@@ -203,7 +203,7 @@ _WORDS = (
 
 
 def in_words(said: str) -> BobError:
-    """What OpenStack gave as a reason, for people who do not know it."""
+    """Translate an OpenStack error message into plain language, with a cure."""
     for pattern, words, cure in _WORDS:
         if found := re.search(pattern, said):
             return Permanent(words.format(*found.groups(), all=said), cure=cure)
@@ -211,7 +211,7 @@ def in_words(said: str) -> BobError:
 
 
 def explain(error: Exception, user: str = "admin") -> BobError:
-    """An error of OpenStack's client as one of ours."""
+    """Convert an OpenStack client exception into a `BobError`."""
     from keystoneauth1 import exceptions as login
     from openstack import exceptions
 
@@ -229,7 +229,7 @@ def explain(error: Exception, user: str = "admin") -> BobError:
         return UsageError("the cloud is not fully deployed yet", cure="Run: bob deploy cloud")
     if isinstance(error, login.ConnectFailure | login.RetriableConnectionFailure):
         return Temporary(f"OpenStack is not responding: {error}", cure="See: bob status")
-    if isinstance(error, login.DiscoveryFailure):  # what it says blames the address
+    if isinstance(error, login.DiscoveryFailure):  # its own message wrongly blames the URL
         reason = error.__context__ or error
         return Temporary(f"Keystone is not responding: {reason}", cure="See: bob status")
     if isinstance(error, exceptions.ResourceTimeout):

@@ -39,12 +39,12 @@ lease() {{ ip -4 -o address show dev "$nic" scope global | grep -o 'inet [0-9.]*
 
 
 def description(subnet: IPv4Network) -> str:
-    """Of such a network in Neutron."""
+    """Return the Neutron description that marks a site-DHCP network."""
     return f"{DESCRIPTION}{subnet}"
 
 
 def subnet_of(text: str) -> IPv4Network | None:
-    """The subnet in a `description`; None for any other text."""
+    """Parse the subnet out of a `description`; return None for any other text."""
     with suppress(ValueError):
         if text.startswith(DESCRIPTION):
             return IPv4Network(text.removeprefix(DESCRIPTION))
@@ -52,24 +52,24 @@ def subnet_of(text: str) -> IPv4Network | None:
 
 
 def is_left_over(port: Any) -> bool:
-    """Whether Bob created it for a VM that is gone: Nova deletes only its own ports."""
+    """Return whether this is Bob's port for a deleted VM. Nova deletes only its own ports."""
     return port.name in BOBS_PORTS and not port.device_id
 
 
 def noted_address(metadata: Mapping[str, str]) -> str:
-    """A VM's first lease. Its owner could write anything there."""
+    """Return a VM's first lease from its metadata, or "" if invalid: the owner can edit it."""
     with suppress(ValueError):
         return str(IPv4Address(metadata.get(ADDRESS, "")))
     return ""
 
 
 def with_boot_hook(user_data: bytes, mac: str) -> bytes:
-    """User data that runs the hook, and then what the user gave."""
+    """Prepend the DHCP boot hook to the user data."""
     return combined(BOOT_HOOK.format(mac=mac).encode(), user_data)
 
 
 def address_in(console: str, mac: str, subnet: IPv4Network) -> str:
-    """The last address that a line with the MAC address names; "" without one. Pure."""
+    """Return the last address in `subnet` on a console line that contains `mac`, or ""."""
     found = ""
     for line in console.splitlines():
         for text in re.findall(r"[0-9]{1,3}(?:\.[0-9]{1,3}){3}", line) if mac in line else ():
@@ -79,7 +79,7 @@ def address_in(console: str, mac: str, subnet: IPv4Network) -> str:
 
 
 def await_address(cloud: Cloud, server: Any, subnet: IPv4Network, say: Say) -> str:
-    """The lease of a VM that runs; it is kept in its metadata. Raises `DeadlinePassed`."""
+    """Wait for a running VM's lease, and store it in its metadata. Raises `DeadlinePassed`."""
     mac = next(iter(cloud.network.ports(device_id=server.id))).mac_address
 
     def told() -> str:

@@ -1,4 +1,4 @@
-"""The flavor for a size, and the project's quota for it."""
+"""Chooses the flavor for a VM size, and checks the project's quota."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ RAISE = "Remove a VM, or ask the operator for more: bob project set --help"
 
 
 def of_flavor(flavor: Any) -> Size:
-    """Of one from Nova's list."""
+    """Return the size of a Nova flavor."""
     return Size(flavor.vcpus, flavor.ram, flavor.disk)
 
 
 def flavor_for(cloud: Cloud, size: Size, specs: Mapping[str, str]) -> Any:
-    """Only an admin can create one; a member gets the smallest that is large enough."""
+    """Return an exact flavor for an admin, who can create it; else the smallest that fits."""
     if access.is_admin(cloud):
         return defaults.ensure_size(cloud, size, specs=specs)
     known = [each for each in cloud.compute.flavors(details=True) if each.extra_specs == specs]
@@ -35,7 +35,7 @@ def flavor_for(cloud: Cloud, size: Size, specs: Mapping[str, str]) -> Any:
 
 
 def check_quota(cloud: Cloud, more: Size) -> None:
-    """Raise `Permanent` if a member's project has not so much left.
+    """Raise `Permanent` if `more` would exceed the quota of a member's project.
 
     OpenStack counts only volumes against the disk quota, so root disks are added here.
     """
@@ -59,5 +59,5 @@ def check_quota(cloud: Cloud, more: Size) -> None:
 
 
 def root_disks(servers: list[Any]) -> int:
-    """The GB of those that are no volumes."""
+    """Return the total GB of the root disks that are not volumes."""
     return sum(machines.size_of(each).disk for each in servers if (each.image or {}).get("id"))

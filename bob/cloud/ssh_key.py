@@ -1,4 +1,4 @@
-"""The SSH key that opens somebody's virtual machines: found, or made."""
+"""Finds or generates the user's SSH key for logging in to VMs."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ KEYS = ("id_ed25519", "id_ecdsa", "id_rsa")
 
 @dataclass(frozen=True)
 class Key:
-    """`file` is the private key, if it is here. `obstacle` says why Bob cannot log in with it."""
+    """An SSH key. `file` is the private key, if local; `obstacle` is why Bob cannot use it."""
 
     public: str
     file: Path | None = None
@@ -27,16 +27,15 @@ class Key:
 
     @property
     def name(self) -> str:
-        """As people call it."""
+        """The key's display name."""
         return f"{self.file.name}.pub" if self.file else self.public.split()[-1]
 
 
 def own_key(given: Path | None, home: Path, say: Say, *, agent: bool = True) -> Key:
-    """The key of whoever starts a virtual machine; one is made when there is none.
+    """Return the given key or the user's default one, generating a key if there is none.
 
-    With `agent` one that ssh-agent holds is good, too.
-
-    Raises `UsageError`, and `Permanent` without ssh-keygen.
+    With `agent`, a key in ssh-agent also qualifies. Raises `UsageError`, or `Permanent` if
+    ssh-keygen is missing or fails.
     """
     if given is not None:
         return _read_key(given.expanduser())
@@ -57,7 +56,7 @@ def own_key(given: Path | None, home: Path, say: Say, *, agent: bool = True) -> 
 
 
 def _read_key(file: Path) -> Key:
-    """From either half of the pair."""
+    """Read a key, given the path of its public or private file."""
     beside = Path(f"{file}.pub")
     text = _text(beside if beside.is_file() else file)
     private = file.with_suffix("") if file.suffix == ".pub" else file
@@ -95,7 +94,7 @@ def _parsed(text: str, file: Path) -> str:
 
 
 def _public_of(private: Path) -> str:
-    """Empty if it needs a passphrase."""
+    """Derive the public key from a private key file; return "" if it needs a passphrase."""
     return attempt("ssh-keygen", "-y", "-P", "", "-f", str(private), seconds=TRY_SECONDS).output
 
 

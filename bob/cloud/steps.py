@@ -1,4 +1,4 @@
-"""The steps that only a deployment of the cloud has."""
+"""Steps specific to deploying the cloud."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ PLACED_SECONDS = 30.0
 
 
 class SetVip(Step[OperationContext]):
-    """An address that is set stays, also when the operation is aborted."""
+    """Sets the VIP unless there is one. The address stays even if the operation is aborted."""
 
     name = "vip"
     title = "Set the VIP"
@@ -47,7 +47,10 @@ class SetVip(Step[OperationContext]):
 
 
 class ProvideSecrets(Step[OperationContext]):
-    """MariaDB, RabbitMQ and Keystone find the accounts of all services at their first start."""
+    """Generates all secrets up front.
+
+    MariaDB, RabbitMQ and Keystone then find every service's account on their first start.
+    """
 
     name = "secrets"
     title = "Generate secrets"
@@ -70,7 +73,7 @@ class ProvideSecrets(Step[OperationContext]):
 
 
 class InstallPackages(ceph.OnEveryHost):
-    """What these services and their dependencies need, in one run of apt on each host."""
+    """Installs the packages of services and their dependencies, in one apt run per host."""
 
     title = "Install packages"
     task = ceph.PACKAGES
@@ -142,10 +145,10 @@ def run_on_every_host(
 
 
 class UnpackCompute(Step[OperationContext]):
-    """Pulls and unpacks the largest image while the control plane starts. Its lower layers are
-    those of all other services.
+    """Pulls and unpacks the compute image while the control plane starts.
 
-    It only saves time: the compute service does the same, and reports what fails.
+    This is the largest image, and all other services share its lower layers. The step only saves
+    time: the compute service does the same, and reports any failure.
     """
 
     name = "unpack"
@@ -178,7 +181,7 @@ class UnpackCompute(Step[OperationContext]):
 
 
 class HaLogin(Step[OperationContext]):
-    """Without it compute HA fences a failed host, but cannot evacuate its VMs."""
+    """Stores compute HA's Nova credentials. Without them it can fence, but not evacuate."""
 
     name = "ha-login"
     title = "Store the Nova credentials for compute HA"

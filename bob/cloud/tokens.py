@@ -1,4 +1,4 @@
-"""Keeps a Keystone token on the workstation between commands: a login costs a password hash."""
+"""Caches a Keystone token on the workstation, because each login costs a password hash."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from typing import Any
 from bob import paths
 from bob.errors import UsageError
 
-REUSED = 0.5  # of a token's lifetime; the rest is for the command that starts last
+REUSED = 0.5  # fraction of a token's lifetime; the rest lets the last command finish
 
 
 @dataclass(frozen=True)
@@ -29,7 +29,7 @@ class Token:
 
     @property
     def is_admin(self) -> bool:
-        """Whether it has the role admin."""
+        """Whether the token has the admin role."""
         return any(each["name"] == "admin" for each in self.document.get("roles", ()))
 
     def endpoint(self, service: str) -> str:
@@ -45,7 +45,7 @@ class Token:
 
 
 def file_of(owner: object) -> Path | None:
-    """Return the token file of a cluster's name or of a login; None without a home directory."""
+    """Return the token file for a cluster name or a login; None without a home directory."""
     key = hashlib.sha256(json.dumps(owner, sort_keys=True).encode()).hexdigest()[:32]
     with suppress(UsageError):
         return paths.state_dir() / "tokens" / key
@@ -53,7 +53,7 @@ def file_of(owner: object) -> Path | None:
 
 
 def load(file: Path | None) -> Token | None:
-    """Read a token, unless it is missing, damaged, exposed or too old. It may be revoked."""
+    """Read a token unless missing, corrupt, exposed or too old. Revocation is not checked."""
     with suppress(OSError, ValueError, KeyError, TypeError, paths.Exposed):
         token = Token(**json.loads((paths.read_private(file) if file else None) or b""))
         issued, expires = (

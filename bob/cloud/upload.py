@@ -1,7 +1,7 @@
-"""The workstation's part in a deployment of the cloud: sending the images that it has.
+"""Uploads the workstation's images during a cloud deployment.
 
-The operation does not depend on it. While it sends, it keeps rewriting a key with its progress;
-when that stops, a host builds what is missing.
+The operation does not depend on the upload. The workstation writes its progress to a key as a
+heartbeat; when that stops, a host builds the missing images.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from bob.errors import BobError
 from bob.keys import UPLOADS
 
 BEAT_SECONDS = 3.0
-SILENT_SECONDS = 60.0  # after that the workstation counts as gone
+SILENT_SECONDS = 60.0  # heartbeat timeout
 OVER = b"over"
 
 
@@ -24,7 +24,7 @@ OVER = b"over"
 def uploading(
     management: Consul, operation: str, send: Callable[[Callable[[str], None]], object]
 ) -> Iterator[None]:
-    """Run `send` in the background while this lasts. It gets a function to report progress."""
+    """Run `send` in the background during the block, passing it a progress callback."""
     key, over = UPLOADS + operation, threading.Event()
     progress = "waiting for the registry"
 
@@ -47,7 +47,7 @@ def uploading(
             with suppress(BobError):  # Consul ignores a write that changes nothing
                 management.kv.put(key, f"{progress} ({count * BEAT_SECONDS:.0f} s)")
             over.wait(BEAT_SECONDS)
-        with suppress(BobError):  # the robot notices the silence
+        with suppress(BobError):  # on failure, the heartbeat times out
             management.kv.put(key, OVER)
 
     heart = threading.Thread(target=beat, daemon=True)

@@ -1,4 +1,4 @@
-"""User data for cloud-init, as editors on any system save it."""
+"""Reads, validates and combines cloud-init user data, as saved by editors on any OS."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ BOMS = (b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff")
 
 
 def read(file: Path | None) -> bytes:
-    """Raises `UsageError` for what cloud-init would ignore or Nova refuse."""
+    """Read user data. Raises `UsageError` if cloud-init would ignore it or Nova reject it."""
     if file is None:
         return b""
     try:
@@ -43,7 +43,7 @@ def read(file: Path | None) -> bytes:
 
 
 def checked(content: bytes, file: str) -> bytes:
-    """As cloud-init needs it. `file` names it in a `UsageError`."""
+    """Validate and normalize user data. `file` is the name to use in a `UsageError`."""
     first = content.lstrip().partition(b"\n")[0]
     if not first.startswith(KINDS):
         raise UsageError(
@@ -69,7 +69,7 @@ def _check_yaml(content: bytes, file: str) -> None:
 
 
 def combined(*parts: bytes) -> bytes:
-    """One MIME document. cloud-init tells the kind of each part by its first line."""
+    """Combine parts into one MIME document. cloud-init detects each type from its first line."""
     whole = MIMEMultipart()
     for content in filter(None, parts):
         if content.startswith(MIME):
@@ -85,7 +85,7 @@ def combined(*parts: bytes) -> bytes:
 
 
 def with_key(user_data: bytes, public: str) -> bytes:
-    """It also authorizes an SSH key, besides those that it lists itself."""
+    """Extend the user data to authorize an SSH key, in addition to any that it lists."""
     config = {"merge_how": "list(append)+dict(no_replace,recurse_list)"}
     text = yaml.safe_dump({**config, "ssh_authorized_keys": [public]})
     return combined(user_data, CONFIG + b"\n" + text.encode())

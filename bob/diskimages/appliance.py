@@ -1,4 +1,4 @@
-"""A VM or an image from elsewhere, whatever described it."""
+"""A format-independent description of a VM or image to import."""
 
 from __future__ import annotations
 
@@ -10,13 +10,16 @@ from bob.diskimages.disk import Disk
 
 @dataclass(frozen=True)
 class Appliance:
-    """What its source does not say is 0 or empty.
+    """A VM or image to import. Fields that the source does not specify are 0 or empty.
 
-    `disks` start with the boot disk; a number is an empty disk of so many GiB. `memory` is in MiB.
-    `macs` has one item for each NIC. `system` describes the guest OS, and `controller` is the kind
-    of the first disk's, `nic` the model of the first NIC. `boot` is what the boot disk shows.
-    `notes` are warnings about what the source has and the import lacks. `bus` is the one that it
-    had in the cloud that has exported it.
+    - `disks` starts with the boot disk; an integer is an empty disk of that many GiB.
+    - `memory` is in MiB.
+    - `macs` has one entry per NIC, and `nic` is the first NIC's model.
+    - `system` describes the guest OS.
+    - `controller` is the type of the first disk's controller.
+    - `boot` is the result of inspecting the boot disk.
+    - `notes` warns about parts of the source that are not imported.
+    - `bus` is the disk bus that the VM had in the cloud that exported it.
     """
 
     name: str

@@ -1,4 +1,4 @@
-"""Compressed files, tar and zip. The members of an uncompressed tar, like an OVA, stay in place."""
+"""Unpacks compressed files, tar and zip. An uncompressed tar, such as an OVA, is read in place."""
 
 from __future__ import annotations
 
@@ -38,9 +38,9 @@ ERRORS = (
 
 
 class _Zstd(io.RawIOBase):
-    """The library's own reader takes a truncated frame for the end of the file."""
+    """A zstd reader that detects truncated frames, which the library's reader treats as EOF."""
 
-    STEP = 1024  # of input, which unpacks to at most 32 MiB
+    STEP = 1024  # input bytes per step, which expand to at most 32 MiB
 
     def __init__(self, path: Path) -> None:
         self._file = path.open("rb")
@@ -78,7 +78,7 @@ DECOMPRESSORS: dict[bytes, Callable[[Path], Any]] = {
 
 
 class _Member(tarfile.TarInfo):
-    """tarfile reads an extended header into memory, whatever its size."""
+    """A tar member with a limit on extended headers, which tarfile reads fully into memory."""
 
     def _proc_member(self, archive: tarfile.TarFile) -> Any:
         if not self.isreg() and self.size > HEADER_BYTES:
@@ -87,9 +87,9 @@ class _Member(tarfile.TarInfo):
 
 
 def unpacked(file: File, work: Workspace, *, bootable: bool = True) -> list[File]:
-    """The files in it; itself if it is neither compressed nor an archive. Raises `UsageError`.
+    """Unpack an archive or compressed file; return any other file as is. Raises `UsageError`.
 
-    With `bootable`, a compressed file that starts like no disk is refused at once.
+    With `bootable`, a compressed file that has no disk image header is rejected before unpacking.
     """
     head = file.read(0, formats.SECTOR)
     try:
@@ -127,7 +127,7 @@ def _compressed(
         if _is_tar(head):
             with tarfile.open(fileobj=stream, mode="r|", tarinfo=_Member) as archive:
                 members = list(_tar(file, archive, work, in_place=False))
-            stream.read(CHUNK)  # up to the checksum
+            stream.read(CHUNK)  # read on so that the checksum is verified
             return members
         if bootable and not formats.by_head(head):
             raise formats.no_disk(file.name, head)
@@ -135,7 +135,7 @@ def _compressed(
 
 
 def _declared_size(file: File) -> int:
-    """0 if the format does not tell."""
+    """Return the uncompressed size that the file declares, or 0 if unknown."""
     head = file.read(0, 18)
     if head.startswith(ZSTD):
         return max(zstandard.frame_content_size(head), 0)

@@ -29,7 +29,7 @@ FILE_SYSTEMS = (
 
 
 class Partition(NamedTuple):
-    """In bytes. `bios`: a BIOS boot loader may continue there."""
+    """A partition, with byte offsets. `bios` is set if it may hold a BIOS loader's next stage."""
 
     start: int
     end: int
@@ -39,9 +39,9 @@ class Partition(NamedTuple):
 
 @dataclass(frozen=True)
 class Boot:
-    """Which firmware can boot it. `loaders` are the architectures with a fallback boot loader.
+    """How a disk can boot. `loaders` are the architectures that have a fallback boot loader.
 
-    `mbr_fault` is why Nova's safety check rejects its first sector, if it does.
+    `mbr_fault` is why Nova's safety check rejects the first sector, if it does.
     """
 
     bios: bool = False
@@ -52,7 +52,7 @@ class Boot:
 
 
 def inspect(disk: Disk) -> Boot:
-    """Raises `UsageError` if the disk ends before its content does."""
+    """Inspect a disk's partitions and boot records. Raises `UsageError` if it is truncated."""
     with reading(disk) as reader:
         reader.check_tail()
         if disk.format == "iso":
@@ -74,7 +74,7 @@ def inspect(disk: Disk) -> Boot:
 
 
 def mbr_fault(sector: bytes) -> str:
-    """Why Nova rejects a disk with this first sector; empty if it does not."""
+    """Return why Nova would reject a disk with this first sector, or ""."""
     is_fat = sector[0x10] == 2 and sector[0x15] == 0xF8
     if not sector.endswith(b"\x55\xaa") or is_fat:
         return ""
@@ -122,7 +122,10 @@ def _partitions(reader: Reader) -> list[Partition]:
 
 
 def _loaders(reader: Reader, esp: Partition) -> frozenset[str]:
-    """A directory entry never crosses a sector, so chunks need no overlap."""
+    """Scan the ESP for fallback boot loaders and return their architectures.
+
+    A directory entry never crosses a sector boundary, so the chunks need no overlap.
+    """
     for start in range(esp.start, min(esp.end, esp.start + ESP_BYTES), CHUNK):
         chunk = reader.read(start, min(CHUNK, esp.end - start))
         if found := frozenset(arch for name, arch in LOADERS.items() if name in chunk):
@@ -131,7 +134,7 @@ def _loaders(reader: Reader, esp: Partition) -> frozenset[str]:
 
 
 def _cd(reader: Reader) -> Boot:
-    """By the platforms in its El Torito catalog."""
+    """Determine how an ISO boots from the platforms in its El Torito catalog."""
     volume, record = (reader.read(number * CD_SECTOR, CD_SECTOR) for number in (16, 17))
     _check_size(reader.disk, struct.unpack_from("<I", volume, 80)[0] * CD_SECTOR)
     if not record.startswith(b"EL TORITO", 7):

@@ -1,4 +1,4 @@
-"""What the readers of OVF and VMX files share."""
+"""Helpers shared by the OVF and VMX parsers."""
 
 from __future__ import annotations
 
@@ -14,20 +14,20 @@ LARGEST, DEVICES, NAMED = 8 * 2**20, 60, 20
 
 
 def not_imported(parts: Iterable[str]) -> tuple[str, ...]:
-    """The note that names what is left out, if anything is."""
+    """Return a note listing the parts that are not imported, or () if there are none."""
     names = [each[:200] for each in dict.fromkeys(parts)]
     more = [f"and {len(names) - NAMED} more"] * (len(names) > NAMED)
     return (f"not imported: {', '.join(names[:NAMED] + more)}",) if names else ()
 
 
 def check_devices(drives: Sequence[object], nics: Sequence[object]) -> None:
-    """Raise `ValueError` for too many."""
+    """Raise `ValueError` if there are too many drives or NICs."""
     if max(len(drives), len(nics)) > DEVICES:
         raise ValueError(f"it has more than {DEVICES} disks or NICs")
 
 
 def check_references(references: Iterable[str]) -> None:
-    """Raise `ValueError` if two disks have one file name: their directories are ignored."""
+    """Raise `ValueError` if two disks share a file name, since directories are ignored."""
     known: dict[str, str] = {}
     for each in references:
         if (other := known.setdefault(base_name(each), each)) != each:
@@ -42,7 +42,7 @@ def count(text: str) -> int:
 
 
 def mac_address(text: str) -> str:
-    """In Neutron's form; empty stays empty. Raises `ValueError`."""
+    """Normalize a MAC address for Neutron, passing "" through. Raises `ValueError`."""
     digits = re.sub(r"[:.-]", "", text.lower())
     if text and not re.fullmatch(r"[0-9a-f][02468ace][0-9a-f]{10}", digits):
         raise ValueError(f"{text[:40]!r} is not a unicast MAC address")
@@ -51,7 +51,7 @@ def mac_address(text: str) -> str:
 
 @contextmanager
 def importing(descriptor: File) -> Iterator[None]:
-    """Turn the faults of a descriptor into a `UsageError`."""
+    """Convert descriptor parsing errors into a `UsageError`."""
     try:
         yield
     except (ParseError, ValueError, LookupError) as error:
@@ -63,7 +63,7 @@ def importing(descriptor: File) -> Iterator[None]:
 
 
 def descriptor_text(file: File) -> str:
-    """Raises `ValueError` if the file is too large for a descriptor."""
+    """Read and decode a descriptor. Raises `ValueError` if the file is too large."""
     if file.size > LARGEST:
         raise ValueError(f"it is larger than {LARGEST >> 20} MB")
     return decoded(file.read(0, LARGEST))

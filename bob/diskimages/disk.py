@@ -1,4 +1,4 @@
-"""Opens a disk image with QEMU, which is told every file and format so that it guesses none."""
+"""Opens a disk image with QEMU, specifying every file and format so that QEMU probes none."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from bob.machine.programs import attempt
 Options = dict[str, Any]
 
 LARGEST, DEEPEST = 16 * 2**40, 32
-WINDOW = 2**31  # of a map: it bounds memory
+WINDOW = 2**31  # bytes per `qemu-img map` call, to bound memory use
 DRIVERS = {"vhd": "vpc", "iso": "raw"}
 CHECKED = ("qcow2", "vmdk", "vdi", "vhdx")
 LEAKS_ONLY = 3  # exit status of `qemu-img check`
@@ -27,7 +27,7 @@ EXTERNAL_DATA, DIFFERENCING = 4, b"\0\0\0\4"
 
 @dataclass(frozen=True)
 class Disk:
-    """`size` is what the guest sees, in bytes."""
+    """An opened disk image. `size` is the virtual size in bytes."""
 
     file: File
     format: str
@@ -36,16 +36,16 @@ class Disk:
 
     @property
     def source(self) -> str:
-        """In place of a file name, for QEMU's tools."""
+        """The `json:` pseudo file name for QEMU's tools."""
         return _source(self.options)
 
     @property
     def gigabytes(self) -> int:
-        """Rounded up."""
+        """The virtual size in GiB, rounded up."""
         return -(-self.size // 2**30)
 
     def extents(self) -> Iterator[dict[str, Any]]:
-        """Those that may hold data, as `qemu-img map` describes them."""
+        """Yield the `qemu-img map` extents that may hold data."""
         for start in range(0, self.size, WINDOW):
             window = f"--start-offset={start}", f"--max-length={WINDOW}"
             for each in _qemu_img(self.file, self.options, "map", *window):
@@ -54,12 +54,12 @@ class Disk:
 
 
 def has_qemu() -> bool:
-    """Whether this machine has QEMU's tools."""
+    """Return whether qemu-img and qemu-nbd are installed."""
     return bool(shutil.which("qemu-img") and shutil.which("qemu-nbd"))
 
 
 def open_disk(file: File, beside: Beside, work: Workspace, kind: str = "", depth: int = 0) -> Disk:
-    """With its backing files. An unknown format is raw. Raises `UsageError`."""
+    """Open and check a disk and its backing files; the default is raw. Raises `UsageError`."""
     if not has_qemu():
         raise PreflightRefused(
             f"reading {file.name} needs qemu-img and qemu-nbd", cure="apt-get install qemu-utils"
@@ -92,7 +92,7 @@ def open_disk(file: File, beside: Beside, work: Workspace, kind: str = "", depth
 
 
 def parts(file: File) -> list[str]:
-    """The names of the files that belong to a disk: its extents, and its backing file."""
+    """Return the file names of a disk's extents and backing file."""
     kind = formats.detect(file)
     if kind == "qcow2":
         start, length = struct.unpack(">QI", file.read(8, 12).ljust(12, b"\0"))
@@ -145,7 +145,7 @@ def _check_header(file: File, kind: str) -> None:
 
 
 def _check_content(disk: Disk, *, single: bool) -> None:
-    """QEMU reads what lies beyond the end of a file as zeros."""
+    """Reject a corrupt or truncated image. QEMU would read data past EOF as zeros."""
     file = disk.file
     if disk.format in CHECKED:
         _qemu_img(file, disk.options, "check")

@@ -1,4 +1,4 @@
-"""Images from a URL, and published checksums."""
+"""Downloads images and verifies published checksums."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ ANSWER_SECONDS = 30.0
 
 
 def is_url(source: str) -> bool:
-    """Raises `UsageError` for a URL that Bob cannot download."""
+    """Return whether `source` is a URL. Raises `UsageError` for an unsupported scheme."""
     scheme = re.match(r"([a-z0-9+.-]+)://", source.lower())
     if scheme and scheme[1] not in ("http", "https"):
         raise UsageError(f"{source} is not a supported URL", cure="Use https, or a local file.")
@@ -22,12 +22,12 @@ def is_url(source: str) -> bool:
 
 
 def file_name(source: str) -> str:
-    """Of a path or a URL."""
+    """Return the last component of a path or URL."""
     return PurePosixPath(unquote(urlsplit(source).path) if is_url(source) else source).name
 
 
 def download(url: str, work: Workspace) -> File:
-    """Raises `Temporary`, `UsageError`."""
+    """Download a URL into the workspace. Raises `Temporary` or `UsageError`."""
     import requests
 
     try:
@@ -55,7 +55,7 @@ def download(url: str, work: Workspace) -> File:
 
 
 def algorithm_of(checksum: str) -> str:
-    """Of HEX or ALGORITHM:HEX. Raises `UsageError`."""
+    """Return the algorithm of a checksum given as HEX or ALGORITHM:HEX. Raises `UsageError`."""
     named, digits = _parts(checksum)
     algorithm = f"sha{4 * len(digits)}"
     if not re.fullmatch(r"([0-9a-f]{64}){1,2}", digits) or named not in ("", algorithm):
@@ -72,7 +72,7 @@ def _parts(checksum: str) -> tuple[str, str]:
 
 
 def verify(file: File, algorithm: str, checksum: str, say: Say) -> None:
-    """Raises `Permanent`."""
+    """Raise `Permanent` unless the file matches the checksum."""
     if (found := file.digest(algorithm, say)) != _parts(checksum)[1]:
         raise Permanent(
             f"{file.name} does not match the checksum: its {algorithm} is {found}",

@@ -1,4 +1,4 @@
-"""Files that may lie inside an archive, and the scratch directory for those that are unpacked."""
+"""Files that may be members of an archive, and the scratch directory for unpacking."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ ENCODINGS = {"windows-949-2000": "cp949", "shift_jis": "cp932", "windows-31j": "
 
 
 def damaged(name: str, how: str) -> UsageError:
-    """The error for a file that cannot be complete."""
+    """Return the error for a truncated or corrupt file."""
     return UsageError(f"{name} is truncated or damaged: {how}", cure="Download or export it again.")
 
 
@@ -56,7 +56,7 @@ class File:
 
     @classmethod
     def of(cls, path: Path) -> File:
-        """Raises `UsageError`."""
+        """Wrap a local file. Raises `UsageError` unless it is a readable regular file."""
         try:
             if not stat.S_ISREG(path.stat().st_mode):
                 raise OSError(0, "not a regular file")
@@ -69,7 +69,7 @@ class File:
 
     @property
     def identity(self) -> object:
-        """The same for all paths of one file."""
+        """A key that is equal for all paths that resolve to this file."""
         return self.path.resolve(), self.offset
 
     @property
@@ -78,18 +78,18 @@ class File:
         return PurePosixPath(self.name).suffix.lower()
 
     def read(self, start: int, length: int) -> bytes:
-        """Fewer bytes at the end of the file."""
+        """Read `length` bytes at `start`, or fewer at the end of the file."""
         if not 0 <= start < self.size:
             return b""
         with self.path.open("rb") as content:
             return os.pread(content.fileno(), min(length, self.size - start), self.offset + start)
 
     def chunks(self) -> Iterator[bytes]:
-        """All of it."""
+        """Yield the whole file in chunks."""
         return (self.read(start, CHUNK) for start in range(0, self.size, CHUNK))
 
     def digest(self, algorithm: str, say: Say) -> str:
-        """In hex."""
+        """Return the file's hex digest."""
         found = hashlib.new(algorithm)
         for number, chunk in enumerate(self.chunks()):
             say(console.progress(f"verifying {self.name}", number * CHUNK, self.size))
@@ -107,7 +107,10 @@ def base_name(reference: str) -> str:
 
 
 def referenced(by: File, reference: str, beside: Beside) -> File:
-    """The directories of a reference are ignored, so that an image cannot name any local file."""
+    """Return the file that `by` refers to, or raise `UsageError`.
+
+    Directories in the reference are ignored, so an image cannot name arbitrary local files.
+    """
     name = base_name(reference)
     if name.isprintable() and (found := beside(name)):
         return found
@@ -118,7 +121,7 @@ def referenced(by: File, reference: str, beside: Beside) -> File:
 
 
 def without_zeros(start: int, chunk: bytes) -> Iterator[tuple[int, memoryview]]:
-    """The offsets and contents of the runs of blocks that hold data."""
+    """Yield the offset and contents of each run of non-zero blocks."""
     view, begun = memoryview(chunk), 0
     for at in range(0, len(chunk), BLOCK):
         if chunk.startswith(ZEROS, at):
@@ -130,7 +133,7 @@ def without_zeros(start: int, chunk: bytes) -> Iterator[tuple[int, memoryview]]:
 
 
 class Workspace:
-    """Compressed files and archives may unpack to `limit` bytes in all."""
+    """A scratch directory, with a `limit` on the total bytes unpacked into it."""
 
     def __init__(self, directory: Path, limit: int, say: Say) -> None:
         self.say = say
@@ -138,11 +141,11 @@ class Workspace:
         self._limit = self._left = limit
 
     def new_directory(self) -> Path:
-        """It goes with the workspace."""
+        """Create a subdirectory, which is deleted with the workspace."""
         return Path(tempfile.mkdtemp(dir=self._directory))
 
     def expect(self, name: str, size: int) -> None:
-        """Raise `UsageError` if so many more bytes would exceed the limit."""
+        """Raise `UsageError` if `size` more bytes would exceed the limit."""
         if size > self._left:
             raise UsageError(
                 f"{name} unpacks to more than the limit of {self._limit / 2**30:g} GB",
@@ -150,7 +153,7 @@ class Workspace:
             )
 
     def unpack(self, name: str, chunks: Iterable[bytes], size: int = 0) -> File:
-        """Like `save`, within the limit."""
+        """Like `save`, but count the data against the limit."""
 
         def counted() -> Iterator[bytes]:
             for chunk in chunks:
@@ -162,7 +165,7 @@ class Workspace:
         return self.save(name, counted(), size, "unpacking")
 
     def save(self, name: str, chunks: Iterable[bytes], size: int, doing: str) -> File:
-        """As a sparse file, whose path does not depend on `name`. `size` is 0 if it is unknown."""
+        """Write a sparse file whose path is independent of `name`. `size` is 0 if unknown."""
         path, done = self.new_directory() / "file", 0
         with path.open("wb") as target:
             for chunk in chunks:
@@ -180,13 +183,13 @@ class Workspace:
         return File(name, path, done)
 
     def own(self, file: File) -> File:
-        """The same content in a file of its own."""
+        """Return `file` as a standalone file, copying it out of its archive if needed."""
         return self.save(file.name, file.chunks(), file.size, "unpacking") if file.offset else file
 
 
 @contextmanager
 def workspace(limit: int, say: Say) -> Iterator[Workspace]:
-    """In the cache directory: /tmp is often small."""
+    """Yield a temporary workspace in the cache directory, since /tmp is often small."""
     parent = paths.cache_dir() / "images"
     parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(prefix=".import-", dir=parent) as directory:

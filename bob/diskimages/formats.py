@@ -35,7 +35,7 @@ FOREIGN = (
     (b"version https://git-lfs", "a Git LFS pointer", "Run git lfs pull."),
 )
 SETTINGS_SUFFIXES = (".vbox", ".vbox-prev", ".vmcx", ".vmc", ".pvs", "ova.xml", "config.plist")
-# Of VirtualBox, libvirt, Hyper-V before 2016, Proxmox and Xen.
+# Matches settings files of VirtualBox, libvirt, Hyper-V before 2016, Proxmox and Xen.
 SETTINGS = re.compile(
     rb"\A[^\0]*?(<VirtualBox\b|<domain\s+type=|<configuration>|^(ostype|smbios1): |^disk ?= ?\[)",
     re.MULTILINE,
@@ -43,24 +43,24 @@ SETTINGS = re.compile(
 
 
 def by_head(head: bytes) -> str:
-    """Empty if it is none."""
+    """Detect the disk format from a file's first bytes; return "" if unknown."""
     return next((name for at, magic, name in MAGIC if head.startswith(magic, at)), "")
 
 
 def detect(file: File) -> str:
-    """The same for a whole file. A fixed VHD has only a footer."""
+    """Like `by_head`, but also check the footer, which is all that identifies a fixed VHD."""
     found = by_head(file.read(0, HEAD))
     footer = file.read(file.size - SECTOR, len(VHD_COOKIE)) == VHD_COOKIE
     return "vhd" if footer and found in ("", "raw") else found
 
 
 def is_settings(name: str, head: bytes) -> bool:
-    """Whether it is a VM's settings file that Bob does not read."""
+    """Return whether this is a VM settings file in a format that Bob does not read."""
     return name.lower().endswith(SETTINGS_SUFFIXES) or bool(SETTINGS.search(head[:HEAD]))
 
 
 def no_disk(name: str, head: bytes) -> UsageError:
-    """The error for a file of no known format."""
+    """Return the error for a file that is not a supported disk image."""
     for magic, what, cure in FOREIGN:
         if head.startswith(magic):
             return UsageError(f"{name} is {what}", cure=cure)

@@ -18,7 +18,7 @@ ARCHITECTURES = {
 }
 WINDOWS = r"windows|(?<![a-z])win(\d|xp|net|vista|longhorn)|server_eval"
 BEFORE_AHCI = r"win(dows)?[ _-]?(server )?(xp|net|200[03]|9[58])"
-# Their initramfs has only the drivers of the machine that they were installed on.
+# Distributions whose initramfs has only the drivers for the hardware they were installed on.
 HOST_ONLY = r"rhel|red ?hat|centos|rocky|alma|oracle|fedora|sles|suse|photon"
 LINUX = r"linux|debian|ubuntu|alpine"
 OF_KVM = ("qcow2", "raw")
@@ -27,7 +27,7 @@ WATCHDOG = {"hw_watchdog_action": "pause"}  # so that the host notices it, reset
 
 @dataclass(frozen=True)
 class Choices:
-    """What the user has set; the rest is detected."""
+    """The user's hardware options. Anything unset is detected."""
 
     firmware: str = ""
     secure_boot: bool = False
@@ -40,7 +40,7 @@ class Choices:
 
 
 def family(guest: Appliance) -> str:
-    """By its description, else by its file systems, else by its name."""
+    """Guess the OS family from the guest's description, else its file systems, else its name."""
     found = guest.boot.file_systems
     by_disk = "rhel" if found & {"xfs", "btrfs"} else "linux" if "ext" in found else ""
     for text in (guest.system, by_disk or ("windows" if "ntfs" in found else ""), guest.name):
@@ -51,7 +51,10 @@ def family(guest: Appliance) -> str:
 
 
 def disk_bus(guest: Appliance, *, installed: bool) -> str:
-    """`installed`: it has run on other hardware, unlike a cloud image or an installer."""
+    """Choose a disk bus that the guest can boot from.
+
+    `installed` means the guest has run on other hardware, unlike a cloud image or an installer.
+    """
     kind, disk_format = family(guest), guest.root.format
     if guest.bus in ("virtio", "scsi", "sata", "ide"):
         return guest.bus
@@ -69,20 +72,20 @@ def disk_bus(guest: Appliance, *, installed: bool) -> str:
 
 
 def firmware(guest: Appliance, chosen: Choices) -> str:
-    """A disk that boots both ways gets the BIOS, which needs no stored boot entry."""
+    """Choose BIOS or UEFI. If both work, prefer BIOS, which needs no stored boot entry."""
     needs_uefi = guest.boot.uefi and (chosen.tpm or not guest.boot.bios)
     detected = guest.firmware or ("uefi" if needs_uefi else "bios")
     return "uefi" if chosen.secure_boot else chosen.firmware or detected
 
 
 def architecture(name: str, loaders: frozenset[str] = frozenset()) -> str:
-    """By the boot loader, else by the name; empty if neither tells."""
+    """Guess the architecture from the boot loader, else the name; return "" if unknown."""
     named = (each for each, words in ARCHITECTURES.items() if re.search(words, name.lower()))
     return next(iter(loaders) if len(loaders) == 1 else named, "")
 
 
 def properties(guest: Appliance, chosen: Choices, *, installed: bool) -> dict[str, str]:
-    """Raises `UsageError` for choices that exclude each other."""
+    """Return the guest's Glance image properties. Raises `UsageError` for conflicting choices."""
     bus, kind = chosen.bus or disk_bus(guest, installed=installed), family(guest)
     uefi = firmware(guest, chosen) == "uefi"
     if uefi and bus == "ide":
@@ -112,7 +115,7 @@ def properties(guest: Appliance, chosen: Choices, *, installed: bool) -> dict[st
 
 
 def warnings(guest: Appliance, chosen: Choices) -> Iterator[str]:
-    """What is left out, and what may keep it from booting."""
+    """Yield warnings about what is not imported and what may prevent booting."""
     yield from guest.notes
     if guest.tpm:
         yield "it gets a new, empty TPM: BitLocker will ask for its recovery key"
@@ -124,7 +127,7 @@ def warnings(guest: Appliance, chosen: Choices) -> Iterator[str]:
 
 
 def mbr_warning(guest: Appliance) -> str:
-    """Why Nova will not boot it from a host's local disk; empty if it will."""
+    """Return why Nova will not boot the guest from a host's local disk, or ""."""
     return guest.boot.mbr_fault and (
         f"on hosts without Ceph, {guest.root.file.name} fails Nova's safety check: "
         f"{guest.boot.mbr_fault}"

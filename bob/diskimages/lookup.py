@@ -19,12 +19,12 @@ DESKTOP_FILES = (".ds_store", "thumbs.db", "desktop.ini")
 
 
 def is_clutter(file: File) -> bool:
-    """Whether macOS or Windows added the file."""
+    """Return whether this is a metadata file added by macOS or Windows."""
     return file.name.startswith("._") or file.name.lower() in DESKTOP_FILES
 
 
 def among(members: Sequence[File]) -> Beside:
-    """Look up an archive's members. A name that several have raises `UsageError`."""
+    """Return a lookup over an archive's members. An ambiguous name raises `UsageError`."""
     names = [each.name for each in members]
 
     @cache
@@ -35,7 +35,7 @@ def among(members: Sequence[File]) -> Beside:
 
 
 def in_directory(directory: Path) -> Beside:
-    """Look up a local directory's files."""
+    """Return a lookup over a local directory's files."""
 
     def find(name: str) -> File | None:
         paths = list(directory.iterdir())

@@ -12,7 +12,7 @@ from bob.diskimages.descriptors import NAMED, descriptor_text
 from bob.diskimages.files import Beside, File, base_name
 from bob.machine.caching import Say
 
-# As OpenSSL and BSD write a line, and as coreutils do.
+# The line formats of OpenSSL and BSD (tagged), and of coreutils (plain).
 TAGGED = re.compile(r"(?P<algorithm>[\w-]{1,12}) ?\((?P<name>.{1,999})\) ?= *(?P<sum>\w+)")
 PLAIN = re.compile(r"(?P<sum>[0-9a-fA-F]{32,128}) [ *](?P<name>.{1,999})")
 BY_DIGITS = {32: "md5", 40: "sha1", 56: "sha224", 64: "sha256", 96: "sha384", 128: "sha512"}
@@ -20,9 +20,9 @@ ALGORITHMS = (*BY_DIGITS.values(), "sha3_256", "sha3_384", "sha3_512")
 
 
 class Manifest:
-    """The sums in the manifest of the descriptor's name, else in all of `others`.
+    """The checksums from the manifest named after the descriptor, or else from `others`.
 
-    `notes` name the lines that cannot be used.
+    `notes` reports the lines that cannot be used.
     """
 
     def __init__(self, descriptor: File, beside: Beside, others: Sequence[File], say: Say) -> None:

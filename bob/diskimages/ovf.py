@@ -31,19 +31,19 @@ READ_SECTIONS = (
 
 
 def is_descriptor(file: File) -> bool:
-    """By its name, or its content. macOS adds files like ._vm.ovf to an archive."""
+    """Detect an OVF by name or content, ignoring files like ._vm.ovf that macOS adds."""
     is_ovf = file.suffix == ".ovf" or ENVELOPE.match(file.read(0, 4096))
     return bool(is_ovf) and not file.name.startswith("._")
 
 
 def names(file: File) -> list[str]:
-    """Those of its VMs. Raises `UsageError`."""
+    """Return the names of the VMs in a descriptor. Raises `UsageError`."""
     with descriptors.importing(file):
         return list(map(name_of, Envelope(descriptors.descriptor_text(file)).systems))
 
 
 def read(file: File, beside: Beside, work: Workspace) -> Appliance:
-    """Open its only VM. Raises `UsageError`."""
+    """Open the only VM in a descriptor. Raises `UsageError`."""
     with descriptors.importing(file):
         if (found := len(names(file))) != 1:
             raise ValueError(f"it describes {found} VMs instead of one")
@@ -57,7 +57,7 @@ def read_some(
     numbers: Sequence[int],
     manifests: Sequence[File] = (),
 ) -> list[Appliance]:
-    """Open the VMs at these places in `names`, and verify their disks. Raises `UsageError`."""
+    """Open the VMs at these indexes in `names`, and verify their disks. Raises `UsageError`."""
     with descriptors.importing(file):
         envelope = Envelope(descriptors.descriptor_text(file))
         package = _Package(file, envelope, Manifest(file, beside, manifests, work.say), work)
@@ -122,7 +122,7 @@ class _Package:
         return ident if file is None else file.get("href", ident)
 
     def _entry(self, drive: Item) -> Element | None:
-        """A drive's disk in the DiskSection."""
+        """Return a drive's entry in the DiskSection, or None."""
         resource, disks = drive["HostResource"], self._envelope.disks
         if re.search(r"\bfile/", resource):
             return None
@@ -131,7 +131,7 @@ class _Package:
         return next(chain((disks[each] for each in named if each in disks), by_file), None)
 
     def _file_id(self, drive: Item) -> str:
-        """The id of a drive's file; empty if it has none."""
+        """Return the id of a drive's file, or "" if it has none."""
         entry, files = self._entry(drive), self._envelope.files
         if entry is None:
             ident = base_name(drive["HostResource"])
@@ -165,7 +165,7 @@ class _Package:
         return open_disk(content, self._manifest.verified, self._work)
 
     def _content(self, reference: Element) -> File:
-        """The file, joined if it is in chunks."""
+        """Return the referenced file, joining its chunks if it is split."""
         href, find = reference.attrib["href"], self._manifest.verified
         tail = ".000000000" if reference.get("chunkSize") else ""
         name = base_name(href if find(base_name(href) + tail) else unquote(href))

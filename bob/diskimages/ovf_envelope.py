@@ -48,7 +48,7 @@ def _local(name: str) -> str:
 
 
 class Envelope:
-    """Values are those of the default configuration. Raises `ValueError`, `ParseError`."""
+    """A parsed OVF, resolved to its default configuration. Raises `ValueError`, `ParseError`."""
 
     def __init__(self, text: str) -> None:
         parser = XMLParser(target=_Builder())  # noqa: S314 - without a DOCTYPE there is no entity
@@ -64,7 +64,7 @@ class Envelope:
         self.configurations = [each.get("id", "") for each in options]
 
     def items(self, system: Element) -> dict[str, Item]:
-        """A VM's devices, by id."""
+        """Return a VM's devices by id."""
         found: dict[str, Item] = {}
         configured = set()
         for number, each in enumerate(system.iterfind("VirtualHardwareSection[1]/*")):
@@ -88,7 +88,7 @@ class Envelope:
         return count(text.strip())
 
     def size(self, quantity: str, unit: str) -> int:
-        """In bytes."""
+        """Convert a quantity with an OVF unit to bytes."""
         word = unit.lower().replace(" ", "").removesuffix("s")
         if power := re.fullmatch(r"bytes?\*(2|10)\^(\d\d?)", word):
             return int(self.quantity(quantity) * int(power[1]) ** int(power[2]))

@@ -19,7 +19,7 @@ SECURE_BOOT = ("bootOptions.efiSecureBootEnabled", "uefi.secureBoot.enabled")
 
 
 class System:
-    """Raises `ValueError`, `KeyError`."""
+    """One VirtualSystem of an OVF. Invalid input raises `ValueError` or `KeyError`."""
 
     def __init__(self, envelope: Envelope, element: Element) -> None:
         self._envelope, self._element = envelope, element
@@ -30,7 +30,7 @@ class System:
         self.media = [each for each in self._of(*MEDIA) if each.get("HostResource")]
 
     def appliance(self, boot_disk: Element | None) -> Appliance:
-        """All but its disks. `boot_disk` is that disk's entry in the DiskSection."""
+        """Build the appliance without disks. `boot_disk` is that disk's DiskSection entry."""
         system = self._element
         settings = {
             each.get("key"): each.get("value", "").lower()
@@ -63,7 +63,7 @@ class System:
         )
 
     def other_devices(self) -> Iterator[str]:
-        """Those for which the new VM has no counterpart."""
+        """Yield the devices that have no counterpart in the new VM."""
         for each in self._items.values():
             kind, model = each.get("ResourceType", ""), _model(each)
             is_known = kind in (CPU, MEMORY, NIC, *DISKS, *MEDIA, *REPLACED) or _is_tpm(each)
@@ -87,7 +87,7 @@ class System:
         return sockets * cores * threads
 
     def _ordered_drives(self) -> list[Item]:
-        """By the boot order, then controller by controller."""
+        """Return the drives sorted by boot order, then by controller."""
         drives = self._of(*DISKS)
         listed = [each.get("instanceId") for each in self._element.iter("BootOrderSection")]
         listed += [each.text for each in self._element.iterfind("BootDeviceSection//InstanceID")]
@@ -117,7 +117,7 @@ class System:
         return "" if boot_disk is None else boot_disk.get("disk-interface", "")
 
     def _network(self) -> tuple[list[str], str]:
-        """The MAC addresses, and the first NIC's model. VirtualBox has a section of its own."""
+        """Return the MACs and the first NIC's model, preferring VirtualBox's own section."""
         found = self._element.iterfind(".//Network/Adapter[@enabled='true']")
         adapters = sorted(found, key=lambda each: _number(each.get("slot")))
         check_devices((), adapters)
@@ -129,7 +129,7 @@ class System:
 
 
 def name_of(system: Element) -> str:
-    """A VM's name."""
+    """Return a VM's name, or else its id."""
     return (system.findtext("Name") or "").strip() or system.get("id") or ""
 
 

@@ -1,4 +1,4 @@
-"""How long a qcow2 file has to be. QEMU inflates a cut-off cluster to garbage without an error."""
+"""Detects truncated qcow2 files: QEMU silently inflates a truncated cluster to garbage."""
 
 from __future__ import annotations
 
@@ -10,7 +10,10 @@ OFFSET, COMPRESSED, EXTENDED_L2 = 2**56 - 2**9, 2**62, 16
 
 
 def compressed_end(file: File) -> int:
-    """The first byte of the last sector of compressed data. QEMU has checked the header."""
+    """Return the file length that includes the first byte of the last compressed sector.
+
+    Assumes that QEMU has validated the header.
+    """
     head = file.read(0, 80)
     bits, count, place = struct.unpack_from(">I12xIQ", head, 20)
     form = ">Q8x" if head[7] >= 3 and head[79] & EXTENDED_L2 else ">Q"

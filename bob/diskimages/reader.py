@@ -23,7 +23,7 @@ REQUEST, REPLY, MAGIC = struct.Struct(">IIQQI"), struct.Struct(">IIQ"), 0x256095
 
 
 class Reader:
-    """Raises `UsageError` for what cannot be decoded."""
+    """A minimal NBD client for one disk. Raises `UsageError` for data QEMU cannot decode."""
 
     def __init__(self, disk: Disk, connection: socket.socket) -> None:
         self.disk = disk
@@ -32,7 +32,7 @@ class Reader:
         self._receive(GREETING_BYTES)
 
     def read(self, start: int, length: int) -> bytes:
-        """Padded with zeros beyond the end of the disk."""
+        """Read a range, padded with zeros past the end of the disk."""
         inside = min(length, self.disk.size - start)
         if inside <= 0:
             return bytes(length)
@@ -42,14 +42,14 @@ class Reader:
         return self._receive(inside).ljust(length, b"\0")
 
     def data(self) -> Iterator[tuple[int, memoryview]]:
-        """Offsets and contents in order, without holes and zeros. Empty ones show progress."""
+        """Yield (offset, data) in order, skipping holes and zeros. Empty data marks progress."""
         for start, end in self._ranges():
             for at in range(start, end, CHUNK):
                 yield at, memoryview(b"")
                 yield from without_zeros(at, self.read(at, min(CHUNK, end - at)))
 
     def check_tail(self) -> None:
-        """A cut within the last compressed cluster shows only when that is read."""
+        """Read the last data range: only reading reveals a truncated compressed cluster."""
         for start, end in deque(self._ranges(), maxlen=1):
             self.read(at := max(start, end - CHUNK), end - at)
 
@@ -70,7 +70,7 @@ class Reader:
 
 @contextmanager
 def reading(disk: Disk) -> Iterator[Reader]:
-    """The server ends with its one connection."""
+    """Yield a reader backed by a qemu-nbd that lives only as long as this connection."""
     with tempfile.TemporaryDirectory() as directory, socket.socket(socket.AF_UNIX) as connection:
         path = f"{directory}/nbd"
         with programs.start(["qemu-nbd", "--read-only", "--socket", path, disk.source]) as server:

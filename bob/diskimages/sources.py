@@ -1,4 +1,4 @@
-"""From files, directories and URLs to appliances whose disks are known to be complete."""
+"""Turns files, directories and URLs into appliances whose disks are verified to be complete."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from bob.diskimages.disk import Disk, open_disk, parts
 from bob.diskimages.files import Beside, File, Workspace
 from bob.errors import UsageError
 
-# What hypervisors keep beside a VM, and no guest needs.
+# Files that hypervisors keep next to a VM, and that the guest does not need.
 COMPANIONS = (
     ".mf",
     ".cert",
@@ -56,7 +56,7 @@ class _Source:
 
 
 def name_of(source: str) -> str:
-    """The file's name without its extensions."""
+    """Return a source's file name without its extensions."""
     name = download.file_name(source)
     inner = PurePosixPath(archives.SUFFIX.sub("", name))
     is_extension = inner.name == name or inner.suffix[1:2].isalpha()
@@ -64,7 +64,7 @@ def name_of(source: str) -> str:
 
 
 def fetch(source: str, work: Workspace, checksum: str = "") -> File:
-    """A local or downloaded file, verified."""
+    """Open a local file or download a URL, and verify the checksum if given."""
     algorithm = checksum and download.algorithm_of(checksum)
     remote = download.is_url(source)
     file = download.download(source, work) if remote else File.of(Path(source).expanduser())
@@ -112,7 +112,7 @@ def read_all(
 
 
 def inspected(guest: Appliance) -> Appliance:
-    """With the first bootable disk in front."""
+    """Inspect the disks, and return the appliance with its first bootable disk in front."""
     boots = {n: boot.inspect(each) for n, each in enumerate(guest.disks) if isinstance(each, Disk)}
     by_firmware = (n for n, each in boots.items() if getattr(each, guest.firmware, False))
     bootable = (n for n, each in boots.items() if each.bios or each.uefi)
@@ -130,7 +130,7 @@ def _locate(source: str, work: Workspace, checksum: str, *, bootable: bool) -> _
         file = fetch(source, work, checksum)
         name, title = name_of(source), file.name
         members = archives.unpacked(file, work, bootable=bootable)
-        # What was downloaded or unpacked never makes Bob read a local file.
+        # Downloaded or unpacked content must never be able to reference a local file.
         if members == [file] and not remote:
             directory = file.path.parent
             found = (File.of(each) for each in directory.glob("*.[mM][fF]") if each.is_file())
@@ -167,7 +167,7 @@ def _is_settings(file: File) -> bool:
 
 
 def _parts_of(file: File, beside: Beside) -> set[object]:
-    """The identities of its extents and its backing file. Faults show when it is opened."""
+    """Return the identities of a disk's extents and backing file. Errors surface on open."""
     with suppress(UsageError):
         found = takewhile(bool, map(beside, dict.fromkeys(parts(file))))
         return {each.identity for each in found if each} - {file.identity}
@@ -175,7 +175,7 @@ def _parts_of(file: File, beside: Beside) -> set[object]:
 
 
 def _main(title: str, members: Sequence[File], beside: Beside) -> File:
-    """The descriptor of an archive or a directory, else its only disk."""
+    """Return the descriptor in an archive or directory, or else its only disk."""
     found = list(filter(ovf.is_descriptor, members)) or list(filter(vmx.is_descriptor, members))
     if not found:
         known = list(filter(formats.detect, members))
@@ -195,7 +195,7 @@ def _main(title: str, members: Sequence[File], beside: Beside) -> File:
 
 
 def _independent(given: Sequence[_Source]) -> list[_Source]:
-    """Drop what a shell's * adds besides the disks. Descriptors come first, settings files last."""
+    """Drop the extra files that a shell glob adds; sort descriptors first and settings last."""
     inside = set[object]().union(*(_parts_of(each.main, each.beside) for each in given))
     unique = {each.main.identity: each for each in given}.values()
     kept = [e for e in unique if e.main.identity not in inside and not _is_companion(e.main)]
@@ -247,7 +247,7 @@ def _selected(
 
 
 def _has_content(file: File) -> bool:
-    """Whether a user would miss it, unlike a README."""
+    """Return whether a user would miss the file if it were skipped, unlike a README."""
     is_data = file.size >= LARGE or file.suffix in DISK_SUFFIXES or bool(formats.detect(file))
     return not _is_companion(file) and (is_data or _is_settings(file) or _is_descriptor(file))
 
@@ -264,7 +264,7 @@ def _noted(guest: Appliance, unused: Sequence[File]) -> Appliance:
 
 
 def _extended(guest: Appliance, source: _Source, work: Workspace, used: set[object]) -> Appliance:
-    """Add the disks of a further source."""
+    """Add the disks of an additional source."""
     if _is_settings(source.main):
         return _noted(guest, [source.main])
     (more,) = _open(source, work, used)

@@ -1,4 +1,4 @@
-"""The inventory of a vCenter or an ESXi host, and the export of a VM. It changes nothing there."""
+"""Read-only access to a vCenter or ESXi host: lists its inventory and exports VMs."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ STATE, CORES, MEMORY = "runtime.powerState", "summary.config.numCpu", "summary.c
 
 @dataclass(frozen=True)
 class Address:
-    """`path` is a VM's name, or a path in the inventory."""
+    """A parsed vcenter:// URL. `path` is a VM name or an inventory path."""
 
     host: str
     port: int
@@ -44,7 +44,7 @@ class Address:
 
     @classmethod
     def parse(cls, url: str) -> Address:
-        """Raises `UsageError`, without quoting the URL."""
+        """Parse a URL. The `UsageError` omits it, as it may hold a password."""
         with suppress(ValueError):
             parts = urlsplit(url.replace("?", "%3F"), allow_fragments=False)
             if parts.hostname and parts.username and parts.password is None:
@@ -53,7 +53,7 @@ class Address:
         raise UsageError("the URL needs a user and a host, and no password", cure=FORM)
 
     def vm_among(self, entries: list[Entry]) -> Entry | None:
-        """The one VM that it names; not the only one in a container that it names."""
+        """Return the VM that the path uniquely names. Naming its container does not count."""
         found = [e for e in entries if e.kind == "VM" and f"/{e.path}".endswith(f"/{self.path}")]
         return found[0] if len(found) == 1 else None
 
@@ -72,7 +72,10 @@ class Entry:
 
 @contextmanager
 def connected(address: Address, password: str, thumbprint: str) -> Iterator[Vcenter]:
-    """Its certificate needs a trusted CA, or the `thumbprint`. vSphere's errors become Bob's."""
+    """Log in to vSphere and yield the session, translating its errors into Bob's.
+
+    The server's certificate must be signed by a trusted CA or match `thumbprint`.
+    """
     try:
         service = connect.SmartConnect(
             host=address.host,
@@ -101,7 +104,7 @@ def connected(address: Address, password: str, thumbprint: str) -> Iterator[Vcen
 
 
 def _trust(host: str, port: int, thumbprint: str) -> ssl.SSLContext:
-    """With a thumbprint, that one certificate is the only trust anchor."""
+    """Return a TLS context that trusts the system CAs, or only the thumbprint's certificate."""
     if not thumbprint:
         context = ssl.create_default_context()
         trial = http.client.HTTPSConnection(host, port, context=context, timeout=SECONDS)
@@ -123,13 +126,13 @@ def _trust(host: str, port: int, thumbprint: str) -> ssl.SSLContext:
 
 
 class Vcenter:
-    """A session."""
+    """An authenticated vSphere session."""
 
     def __init__(self, service: Any, address: Address, thumbprint: str) -> None:
         self._service, self._address, self._thumbprint = service, address, thumbprint
 
     def entries(self) -> list[Entry]:
-        """The VM that the address names, or all at and below its path. Raises `UsageError`."""
+        """Return the addressed VM, or all entries at or below the path. Raises `UsageError`."""
         known, wanted = self._properties(), self._address.path
 
         def path(item: Any) -> str:
@@ -150,7 +153,7 @@ class Vcenter:
         return sorted(found, key=lambda each: each.path)
 
     def _properties(self) -> dict[Any, dict[str, Any]]:
-        """In one request."""
+        """Fetch the properties of all inventory objects in one request."""
         content, query = self._service.RetrieveContent(), vmodl.query.PropertyCollector
         view = content.viewManager.CreateContainerView(content.rootFolder, [], True)
         members = query.TraversalSpec(type=vim.view.ContainerView, path="view")
@@ -166,7 +169,7 @@ class Vcenter:
         return {each.obj: {p.name: p.val for p in each.propSet} for each in found}
 
     def export(self, entry: Entry, snapshot: str, work: Workspace) -> Appliance:
-        """Download a VM that is off, or one of its snapshots."""
+        """Download a powered-off VM, or a snapshot of a VM."""
         source = _snapshot(entry, snapshot) if snapshot else entry.managed
         if not snapshot and entry.state != "poweredOff":
             raise UsageError(
@@ -206,7 +209,7 @@ class Vcenter:
         return sources.inspected(guest)
 
     def _chunks(self, device: Any, lease: Any) -> Iterator[bytes]:
-        """A disk comes from its ESXi host, whose certificate the lease names."""
+        """Stream a disk from its ESXi host, trusting the certificate named in the lease."""
         url = urlsplit(device.url.replace("//*", f"//{self._address.host}"))
         host, port = url.hostname or "", url.port or 443
         trust = _trust(host, port, device.sslThumbprint or self._thumbprint)
@@ -258,7 +261,7 @@ def _snapshot(entry: Entry, name: str) -> Any:
 
 @contextmanager
 def _lease(lease: Any) -> Iterator[Any]:
-    """While it is open, the VM cannot be powered on."""
+    """Hold an export lease for the block. The VM cannot be powered on in the meantime."""
     try:
         wait_for(
             lambda: lease.state != "initializing", what="the export", deadline=SECONDS, interval=1

@@ -1,4 +1,7 @@
-"""VMDK descriptors. QEMU would open any path in one, so it only ever gets one that Bob wrote."""
+"""Parses and rewrites VMDK descriptors.
+
+QEMU would open any path in a descriptor, so it is only ever given one that Bob wrote.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,7 @@ NO_PARENT = "ffffffff"
 
 
 def resolve(file: File, beside: Beside, work: Workspace) -> tuple[File, str]:
-    """The file for QEMU, and the name of its parent disk, if any. Raises `UsageError`."""
+    """Return a file that is safe for QEMU, and its parent's name or "". Raises `UsageError`."""
     sparse = file.read(0, len(SPARSE)) == SPARSE
     keys, extents = _descriptor(file)
     parent = keys.get("parentFileNameHint", "")
@@ -51,15 +54,15 @@ def resolve(file: File, beside: Beside, work: Workspace) -> tuple[File, str]:
 
 
 def parts(file: File) -> list[str]:
-    """The names of its parent disk and its extents."""
+    """Return the file names of a VMDK's parent disk and extents."""
     keys, lines = _descriptor(file)
-    sparse = file.read(0, len(SPARSE)) == SPARSE  # its one extent is itself, under any name
+    sparse = file.read(0, len(SPARSE)) == SPARSE  # its own only extent, even if renamed
     extents = [] if sparse else [found[3] for each in lines if (found := EXTENT.match(each))]
     return [*filter(None, [keys.get("parentFileNameHint")]), *extents]
 
 
 def _descriptor(file: File) -> tuple[dict[str, str], list[str]]:
-    """Its keys, and the lines of its extents."""
+    """Return a VMDK's descriptor keys and extent lines."""
     sparse = file.read(0, len(SPARSE)) == SPARSE
     text = decoded(_embedded(file) if sparse else file.read(0, LONGEST)).replace("\0", "")
     keys = dict(re.findall(r'(?m)^[ \t]*(\w+)[ \t]*=[ \t]*"?([^"\r\n]*)', text))
@@ -67,7 +70,7 @@ def _descriptor(file: File) -> tuple[dict[str, str], list[str]]:
 
 
 def _embedded(file: File) -> bytes:
-    """The descriptor in a sparse file. QEMU would follow it if the capacity were 0."""
+    """Return a sparse file's descriptor. Rejects capacity 0, which makes QEMU follow it."""
     capacity, _, start, sectors = struct.unpack("<4Q", file.read(12, 32).ljust(32, b"\0"))
     if not capacity:
         raise damaged(file.name, "its capacity is 0")

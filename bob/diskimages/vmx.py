@@ -1,4 +1,4 @@
-"""The .vmx file in the directory of a VMware VM."""
+"""Reads the .vmx file in the directory of a VMware VM."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ DEVICE = re.compile(rf"({'|'.join(DEVICES)})[\d:]*")
 
 
 def is_descriptor(file: File) -> bool:
-    """A template's is a .vmtx."""
+    """Return whether the file is a .vmx, or a template's .vmtx."""
     return file.suffix in (".vmx", ".vmtx") and not file.name.startswith("._")
 
 
@@ -66,7 +66,7 @@ def read(file: File, beside: Beside, work: Workspace) -> Appliance:
 
 
 def _parse(text: str) -> Settings:
-    """Keys are case-insensitive, and |22 is a quotation mark."""
+    """Parse a .vmx, lowercasing its keys and decoding escapes such as |22 for a quote."""
     return {
         key.lower(): re.sub(
             r"\|([0-9A-Fa-f]{2})", lambda code: chr(int(code[1], 16)), value
@@ -80,7 +80,7 @@ def _is_present(settings: Settings, key: str) -> bool:
 
 
 def _drives(settings: Settings, present: list[str]) -> list[str]:
-    """By the boot order, then controller by controller."""
+    """Return the drives sorted by boot order, then by controller."""
     listed = [each.strip() for each in settings.get("bios.hddorder", "").lower().split(",")]
     places = (
         (

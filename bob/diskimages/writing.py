@@ -25,16 +25,16 @@ SECONDS = 86400.0
 
 @dataclass(frozen=True)
 class Written:
-    """A disk's file. `size` is the disk's, in bytes."""
+    """An exported disk file. `size` is the virtual size in bytes."""
 
     file: Path
     size: int
 
 
 def convert(source: Path, kind: str, target: Path, size: int = 0) -> Written:
-    """Convert a disk of the format `kind` by the ending of `target`, and delete the source.
+    """Convert a disk from format `kind` to that of `target`'s extension; delete the source.
 
-    The disk grows to `size`, if it is smaller.
+    A disk smaller than `size` is grown to it.
     """
     source, given = source.absolute(), f"-f{kind}"
     found = json.loads(_qemu_img("info", "--output=json", given, str(source)))

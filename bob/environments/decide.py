@@ -12,7 +12,7 @@ Server = Mapping[str, Any]
 
 
 def differences(servers: Iterable[Server], count: int) -> tuple[list[int], list[Server]]:
-    """The numbers to create, and the VMs to delete. Of two with one number the older stays."""
+    """Return the VM numbers to create and the VMs to delete. Of duplicates, the oldest stays."""
     missing, surplus = set(range(1, count + 1)), []
     for server in sorted(servers, key=lambda each: (each["created"], each["id"])):
         if (text := server["metadata"].get(NUMBER, "")).isdecimal():
@@ -24,12 +24,12 @@ def differences(servers: Iterable[Server], count: int) -> tuple[list[int], list[
 
 
 def never_started(server: Server) -> bool:
-    """Its creation failed, so it holds no data."""
+    """Return whether the VM's creation failed, in which case it holds no data."""
     return server["status"] == "ERROR" and not server.get("OS-SRV-USG:launched_at")
 
 
 def scaled(known: Environment, by: int, bound: int, cooldown: float, now: float) -> int | None:
-    """One step towards a bound and never past it; None if nothing is to change."""
+    """Return the VM count after scaling `by`, clamped to `bound`; None for no change."""
     if known.removing or known.wanted is not None or now - known.scaled < cooldown:
         return None
     wanted = min(known.count + by, bound) if by > 0 else max(known.count + by, bound)

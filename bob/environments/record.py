@@ -1,4 +1,4 @@
-"""An environment as Consul has it."""
+"""An environment's record in Consul."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ PROJECT_PREFIX = "env-"
 
 
 class Environment(BaseModel):
-    """Times are Unix times.
+    """An environment's definition and state. Times are Unix time.
 
-    `images` has the fields of Nova's create request that differ by image; the VMs take them in
-    turn. `server` has the common ones. `count` is the last size that was reached, `wanted` one that
-    an alert rule asks for, and `scaled` when the last change began or ended.
+    `images` holds the per-image fields of Nova's create request, assigned to the VMs round-robin;
+    `server` holds the common fields. `count` is the last size reached, `wanted` a size requested by
+    an alert rule, and `scaled` the time when the last change started or finished.
     """
 
     model_config = ConfigDict(frozen=True, extra="allow")
@@ -40,42 +40,42 @@ class Environment(BaseModel):
     wanted: int | None = None
     scaled: float = 0.0
     operation: str = ""
-    """The last one that scaled it successfully."""
+    """The id of the last operation that scaled the environment successfully."""
     removing: bool = False
 
     def is_over(self, now: float) -> bool:
-        """Whether the robot has to remove it."""
+        """Return whether the environment has expired or is marked for removal."""
         return self.removing or now >= self.expires
 
     @property
     def project(self) -> str:
-        """Its name in Keystone."""
+        """The name of the environment's Keystone project."""
         return PROJECT_PREFIX + self.name
 
     @property
     def label(self) -> str:
-        """The tag of its project, and the name of its flavor and keypair: no other has it."""
+        """A unique label: the project's tag, and the name of the flavor and keypair."""
         return f"bob-env-{self.id}"
 
     def vm_name(self, number: int) -> str:
-        """Numbers start at 1."""
+        """Return the name of the VM with this number, counting from 1."""
         return f"{self.name}-{number}"
 
 
 def read(consul: Consul, name: str, ident: str = "") -> Environment | None:
-    """None if there is none, or if a later one has taken the name of `ident`."""
+    """Read an environment; return None if it is missing or its id is not the given `ident`."""
     entry = consul.kv.get(ENVIRONMENTS + name, consistent=True)
     found = Environment.model_validate_json(entry.value) if entry else None
     return found if found and ident in ("", found.id) else None
 
 
 def listed(consul: Consul) -> list[Environment]:
-    """Ordered by name."""
+    """List the environments, sorted by name."""
     return [Environment.model_validate_json(each.value) for each in consul.kv.list(ENVIRONMENTS)]
 
 
 def find(consul: Consul, name: str) -> Environment:
-    """Raises `UsageError`."""
+    """Return the environment with this name, or raise `UsageError`."""
     known = {each.name: each for each in listed(consul)}
     if name not in known:
         raise UsageError(

@@ -1,4 +1,4 @@
-"""Creates what an environment has in OpenStack. Every function may be repeated."""
+"""Manages an environment's OpenStack resources. All functions are idempotent."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ AT_ONCE = 8
 
 
 def project_id(api: Api, known: Environment) -> str:
-    """Empty if there is none. A project that only has its name is not the environment's."""
+    """Return the id of the environment's project, or "". Matches by tag, never by name."""
     found = api.listed(IDENTITY, "/projects", "projects", tags=known.label)
     return next((each["id"] for each in found if known.label in each["tags"]), "")
 
 
 def ensure_project(api: Api, known: Environment) -> str:
-    """With its quota, flavor, keypair and security group rules; its id."""
+    """Create the project, quota, flavor, keypair and security group rules; return its id."""
     new = {"name": known.project, "domain_id": "default", "tags": [known.label]}
     project = project_id(api, known)
     project = project or api.ask(IDENTITY, "POST", "/projects", {"project": new})["project"]["id"]
@@ -54,7 +54,7 @@ def ensure_project(api: Api, known: Environment) -> str:
 
 
 def shrink(api: Api, project: str, count: int, deadline: Deadline) -> None:
-    """Delete the VMs with higher numbers, and those that never started."""
+    """Delete the VMs numbered above `count`, duplicates, and those that never started."""
 
     def gone() -> bool:
         _, surplus = decide.differences(SERVERS.owned(api, project), count)
@@ -74,7 +74,10 @@ def grow(
     deadline: Deadline,
     say: Callable[[str], None],
 ) -> None:
-    """Until all VMs run. `api` is logged in to the project. Raises `Permanent` if one fails."""
+    """Create the missing VMs and wait until all run. Raises `Permanent` if one fails.
+
+    `api` must be scoped to the project.
+    """
 
     def complete() -> bool:
         servers = [s for s in SERVERS.owned(api, project) if decide.NUMBER in s["metadata"]]

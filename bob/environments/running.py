@@ -1,4 +1,4 @@
-"""One command on many VMs at once."""
+"""Runs a command on many VMs in parallel over SSH."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from bob.errors import UsageError
 from bob.waiting import Deadline
 
 TIMED_OUT = 124
-KEPT = 2**22  # bytes of each stream of each VM
+KEPT = 2**22  # bytes of output kept per stream and VM
 
 
 @dataclass(frozen=True)
 class Result:
-    """`code` is 255 if the VM was not reached, and 124 after the deadline."""
+    """A command's result on one VM. `code` is 255 if unreachable, and 124 on timeout."""
 
     name: str
     code: int
@@ -33,7 +33,7 @@ class Result:
 def run(
     vms: Sequence[Machine], command: str, key: Path | None, keypair: str, seconds: float
 ) -> Iterator[Result]:
-    """All start at once; the results come in the order of `vms`."""
+    """Run a command on all VMs in parallel; yield the results in the order of `vms`."""
     with ExitStack() as stack:
         deadline, started = Deadline(seconds), []
         for vm in vms:

@@ -1,4 +1,4 @@
-"""The workstation's part: it describes a new environment, and reaches its VMs."""
+"""The workstation's side of environments: defining and extending them, and listing their VMs."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from bob.vms.session import Session
 
 
 def check_name(name: str) -> None:
-    """Raises `UsageError`."""
+    """Raise `UsageError` unless `name` is a valid environment name."""
     if not re.fullmatch(record.NAME, name):
         raise UsageError(
             f"{name!r} is not a valid environment name",
@@ -34,7 +34,7 @@ def check_name(name: str) -> None:
 def describe(
     session: Session, name: str, request: launch.LaunchRequest, images: Sequence[str], ttl: int
 ) -> Environment:
-    """Raises what would keep its VMs from starting."""
+    """Build the record for a new environment, raising if its VMs could not start."""
     cloud, size, network = session.cloud, request.size, request.nics[0].network
     if network.site_dhcp:
         raise UsageError(
@@ -62,7 +62,7 @@ def describe(
 
 
 def store(management: Consul, new: Environment) -> None:
-    """From here on the robot removes it when it expires."""
+    """Store a new environment's record. From then on the robot removes it at expiry."""
     if not management.kv.put(ENVIRONMENTS + new.name, new.model_dump_json(), cas=0):
         raise _exists(new.name)
 
@@ -72,7 +72,7 @@ def _exists(name: str) -> UsageError:
 
 
 def extend(management: Consul, known: Environment, seconds: int) -> None:
-    """Raises `UsageError` once its removal has begun."""
+    """Postpone the expiry. Raises `UsageError` past `LONGEST`, or once removal has begun."""
 
     def later(now: Environment) -> dict[str, Any]:
         expires = max(now.expires, time.time()) + seconds
@@ -88,6 +88,6 @@ def extend(management: Consul, known: Environment, seconds: int) -> None:
 
 
 def vms(cloud: Cloud, known: Environment) -> list[Machine]:
-    """All in its project."""
+    """List all VMs in the environment's project."""
     projects = cloud.identity.projects(tags=known.label)
     return [vm for each in projects for vm in machines.listed(cloud, project_id=each.id)]

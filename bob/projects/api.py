@@ -18,7 +18,7 @@ PREFIXES = {NETWORK: "/v2.0", IMAGE: "/v2"}
 
 
 class Client:
-    """`login` has the fields of `Login`. Raises what `Entrance.ask` raises."""
+    """A minimal OpenStack client. `login` has `Login`'s fields; errors are `Entrance.ask`'s."""
 
     def __init__(
         self,
@@ -43,7 +43,7 @@ class Client:
         accept: Collection[int] = (),
         version: str = VERSION,
     ) -> Json:
-        """The JSON of the response; empty for none, and for an error that is accepted."""
+        """Send a request and return its JSON, or {} for an empty body or a status in `accept`."""
         if method != "GET":
             self._before_write()
         if service not in self._services:
@@ -55,7 +55,7 @@ class Client:
         return dict(answer.json()) if answer.status not in accept and answer.body else {}
 
     def listed(self, service: str, path: str, key: str, **query: str | int) -> list[Json]:
-        """All pages of a list."""
+        """Return all items of a paginated list."""
         found: list[Json] = []
         while True:
             page = self.ask(service, "GET", path, query=query)
@@ -66,16 +66,16 @@ class Client:
             query["marker"] = found[-1]["id"]
 
     def delete(self, service: str, path: str) -> None:
-        """It may be gone already."""
+        """Delete a resource, ignoring 404."""
         self.ask(service, "DELETE", path, accept=(HTTPStatus.NOT_FOUND,))
 
     def service_types(self) -> set[str]:
-        """Those in Keystone's catalog."""
+        """Return the service types in Keystone's catalog."""
         return {each["type"] for each in self.listed(IDENTITY, "/services", "services")}
 
 
 class Api(Client):
-    """For the robot: as the user admin, in a project."""
+    """The robot's client, logged in as admin and scoped to a project."""
 
     def __init__(
         self, context: LeaderContext, project: str = "admin", domain: str = "default"
@@ -86,17 +86,17 @@ class Api(Client):
         self._context = context
 
     def user_id(self) -> str:
-        """That of admin."""
+        """Return the admin user's id."""
         (user,) = self.listed(IDENTITY, "/users", "users", name="admin", domain_id="default")
         return str(user["id"])
 
     def join(self, project: str) -> None:
-        """Give admin its role in a project."""
+        """Grant the admin user the admin role in a project."""
         (role,) = self.listed(IDENTITY, "/roles", "roles", name="admin")
         self.ask(IDENTITY, "PUT", f"/projects/{project}/users/{self.user_id()}/roles/{role['id']}")
 
     def in_project(self, ident: str) -> Api | None:
-        """Logged in to another project; None if that is deleted."""
+        """Join another project and return a client scoped to it; None if it is deleted."""
         found = self.ask(IDENTITY, "GET", f"/projects/{ident}", accept=(HTTPStatus.NOT_FOUND,))
         if "project" not in found:
             return None

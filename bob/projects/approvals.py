@@ -22,7 +22,7 @@ UNITS = {
 
 @dataclass(frozen=True)
 class QuotaRequest:
-    """`project` is an id, and `quota` has the new limits, with memory in MiB."""
+    """A request for more quota. `project` is an id; `quota` has the limits, memory in MiB."""
 
     id: str
     project: str
@@ -38,18 +38,18 @@ class QuotaRequest:
 
     @property
     def wanted(self) -> str:
-        """Like "8 cores, 16 GB of memory"."""
+        """The requested limits as text, e.g. "8 cores, 16 GB of memory"."""
         limits = ((name, n / 1024 if name == "memory" else n) for name, n in self.quota.items())
         return ", ".join(f"{number:.12g} {UNITS[name]}" for name, number in limits)
 
 
 def read_all(consul: Consul) -> list[QuotaRequest]:
-    """Oldest first."""
+    """Return all requests, oldest first."""
     return [QuotaRequest(**entry.json()) for entry in consul.kv.list(QUOTA_REQUESTS)]
 
 
 def pending(consul: Consul, ident: str) -> QuotaRequest:
-    """Raises `UsageError` unless it waits for a decision."""
+    """Return the request with this id. Raises `UsageError` unless it is pending."""
     found = next((each for each in read_all(consul) if each.id == ident), None)
     if found is None:
         raise UsageError(f"there is no request {ident!r}", cure="See: bob project requests")
@@ -59,7 +59,10 @@ def pending(consul: Consul, ident: str) -> QuotaRequest:
 
 
 def add(consul: Consul, request: QuotaRequest) -> None:
-    """It replaces the project's pending one, under a new id: an admin grants only what was read."""
+    """Store a request, replacing the project's pending one.
+
+    The replacement has a new id, so that an admin grants only the request that they have read.
+    """
     entries = consul.kv.list(QUOTA_REQUESTS)
     decided = [each for each in entries if each.json()["state"] != PENDING]
     former = [e for e in entries if e not in decided and e.json()["project"] == request.project]
@@ -73,7 +76,7 @@ def _store(consul: Consul, request: QuotaRequest) -> None:
 
 
 def decide(consul: Consul, ident: str, state: str, by: str, comment: str = "") -> None:
-    """Of two admins at once, one gets `UsageError`."""
+    """Grant or refuse a request. If two admins decide at once, one gets `UsageError`."""
     decision = {"state": state, "decided_by": by, "decided_at": time.time(), "comment": comment}
     entry = consul.kv.get(QUOTA_REQUESTS + ident)
     decided = json.dumps(asdict(pending(consul, ident)) | decision)
@@ -82,7 +85,7 @@ def decide(consul: Consul, ident: str, state: str, by: str, comment: str = "") -
 
 
 def reopen(consul: Consul, ident: str) -> None:
-    """After a grant whose quota could not be set."""
+    """Return a granted request to pending, after its quota could not be applied."""
     for each in read_all(consul):
         if each.id == ident and each.state == GRANTED:
             _store(consul, replace(each, state=PENDING, decided_by="", decided_at=0.0, comment=""))

@@ -1,4 +1,4 @@
-"""A member's clouds.yaml. It is also its own CA file: TLS libraries skip what is not PEM."""
+"""A member's clouds.yaml, which doubles as its CA file: TLS libraries skip non-PEM text."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ SETTINGS = ("region_name", "interface", "auth_type", "cacert")
 
 
 def text(cluster: str, variables: Mapping[str, str]) -> str:
-    """From variables like OS_AUTH_URL."""
+    """Render a clouds.yaml from variables like OS_AUTH_URL."""
     from bob.services.openstack import clouds_yaml
 
     ca = Path(variables["OS_CACERT"]).read_text() if "OS_CACERT" in variables else ""
@@ -30,10 +30,11 @@ def text(cluster: str, variables: Mapping[str, str]) -> str:
 
 
 def chosen(cluster: str | None) -> dict[str, str] | None:
-    """The variables of the clouds.yaml to use; None for the operator's own login.
+    """Return the variables of the clouds.yaml to use, or None for the operator's own login.
 
-    On an operator's workstation a file counts only if it is named, and the variables may be meant
-    for another cloud unless Bob wrote the file. Raises `UsageError`.
+    On an operator's workstation, a file is used only if selected explicitly. Environment variables
+    may be meant for another cloud, so there they select only files that Bob wrote. Raises
+    `UsageError`.
     """
     name, named = os.environ.get("OS_CLOUD", ""), os.environ.get("OS_CLIENT_CONFIG_FILE", "")
     if cluster and ("/" in cluster or cluster.endswith((".yaml", ".yml"))):
@@ -48,7 +49,7 @@ def chosen(cluster: str | None) -> dict[str, str] | None:
 
 
 def read(file: Path, name: str) -> dict[str, str]:
-    """The entry of that name, or the only one. Errors never quote the file."""
+    """Return the named or only entry as OS_* variables. Errors never quote the file."""
     cure = "Use the file from `bob user add` as it is."
     try:
         with file.open("rb") as content:

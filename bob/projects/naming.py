@@ -14,7 +14,7 @@ NAME = re.compile(r"\w([\w .@+-]{0,62}\w)?")
 
 
 def check(kind: str, name: str, *, reserved: bool = False) -> None:
-    """Raises `UsageError`."""
+    """Raise `UsageError` if a name is invalid or `reserved`."""
     if not NAME.fullmatch(name):
         raise UsageError(
             f"{name!r} is not a valid {kind} name",
@@ -25,18 +25,18 @@ def check(kind: str, name: str, *, reserved: bool = False) -> None:
 
 
 def departments(cloud: Cloud) -> dict[str, str]:
-    """Their names by id; the default domain has none."""
+    """Return the department names by id, with "" for the default domain."""
     return {each.id: "" if each.id == DEFAULT else each.name for each in cloud.identity.domains()}
 
 
 def department_id(cloud: Cloud, name: str) -> str:
-    """Empty if it does not exist. Keystone ignores case."""
+    """Return a department's id, or "" if it does not exist. Ignores case, like Keystone."""
     known = departments(cloud).items()
     return next((ident for ident, its in known if name.lower() in (its.lower(), ident)), "")
 
 
 def lookup(cloud: Cloud, known: Iterable[Any], name: str, department: str) -> Any:
-    """The project or user, or None. Raises `UsageError` if several departments have one."""
+    """Find a project or user in `known`, or return None. Raises `UsageError` if ambiguous."""
     found = [each for each in known if each.name.lower() == name.lower()]
     if department:
         domain = department_id(cloud, department)
@@ -49,7 +49,7 @@ def lookup(cloud: Cloud, known: Iterable[Any], name: str, department: str) -> An
 
 
 def find(cloud: Cloud, kind: str, name: str, department: str) -> Any:
-    """`kind` is project or user. Raises `UsageError`."""
+    """Find a "project" or "user", as given by `kind`, or raise `UsageError`."""
     if found := lookup(cloud, getattr(cloud.identity, f"{kind}s")(), name, department):
         return found
     raise UsageError(f"there is no {kind} {name!r}", cure=f"See: bob {kind} ls")

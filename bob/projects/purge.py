@@ -1,4 +1,4 @@
-"""Deletes a project with all that it owns. The project goes last, so a rerun finds the rest."""
+"""Deletes a project's resources and then the project, so that a rerun can find what is left."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ QUOTAS = {COMPUTE: "/os-quota-sets", VOLUME: "/os-quota-sets", NETWORK: "/quotas
 
 @dataclass(frozen=True)
 class Resource:
-    """A kind of resource. `owner` is the field with its project, and `by` the filter for it."""
+    """A resource type. `owner` is its project field, and `by` the query filter for that."""
 
     service: str
     path: str
@@ -29,16 +29,16 @@ class Resource:
 
     @property
     def base(self) -> str:
-        """The path before an id."""
+        """The collection's path, to which an id can be appended."""
         return self.path.removesuffix("/detail")
 
     @property
     def key(self) -> str:
-        """Of the list in a response."""
+        """The key of the list in an API response."""
         return self.base[1:].removeprefix("os-").replace("-", "_")
 
     def owned(self, api: Api, project: str) -> list[Json]:
-        """Each item's owner is compared too: the APIs silently ignore some filters."""
+        """List a project's items, rechecking the owner: the APIs silently ignore some filters."""
         query = {**self.query, **({self.by: project} if self.by else {})}
         found = api.listed(self.service, self.path, self.key, **query)
         return [each for each in found if each.get(self.owner) == project]
@@ -66,7 +66,7 @@ IN_ORDER = (
 
 
 def purge(api: Api, project: str, deadline: Deadline, say: Callable[[str], None]) -> None:
-    """Raises `Temporary` with what could not be deleted."""
+    """Delete a project and its resources. Raises `Temporary` with what could not be deleted."""
     services = api.service_types()
     for kind in (each for each in IN_ORDER if each.service in services):
         _delete_all(api, kind, project, deadline, say)
@@ -76,7 +76,7 @@ def purge(api: Api, project: str, deadline: Deadline, say: Callable[[str], None]
 
 
 def is_deleting(item: Json) -> bool:
-    """Whether its deletion is under way."""
+    """Return whether the resource is being deleted."""
     return "deleting" in (item.get("status"), item.get("OS-EXT-STS:task_state"))
 
 
@@ -93,10 +93,10 @@ def _delete_all(
         say(f"deleting {what}")
         for item in left:
             try:
-                # A host that has failed meanwhile never finishes: Nova has to be asked again.
+                # A deletion never finishes if its host fails midway, so ask Nova again.
                 if not is_deleting(item) or deadline.left() < deadline.seconds / 2:
                     _delete(api, kind, item)
-            except Refused as error:  # busy, or in use by something that is going too
+            except Refused as error:  # busy, or used by another resource being deleted
                 refusal = str(error)
         if before:
             sleep(LOOK_SECONDS, deadline.clock)

@@ -1,4 +1,4 @@
-"""A project with its quota, and a network of its own behind a router. A rerun finishes it."""
+"""Creates a project with its quota and a private network behind a router. A rerun resumes."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from bob.projects import naming
 from bob.projects.operations.remove_project import RESERVED
 
 ENVIRONMENTS = "env-"
-UNFINISHED = "bob-new"  # a tag, until the project has its quota
+UNFINISHED = "bob-new"  # tags a project until its quota is set
 DEFAULT_QUOTA = {"cores": 16, "memory": 32 * 1024, "disk": 500, "addresses": 10}
-SPARE_PORTS = 10  # of the router and DHCP, and for second NICs
+SPARE_PORTS = 10  # for the router, DHCP and additional NICs
 SUBNETS = tuple(map(IPv4Network, ("172.30.0.0/22", "10.254.0.0/22", "192.168.252.0/22")))
 
 
 def check_name(name: str) -> None:
-    """Raises `UsageError`."""
+    """Raise `UsageError` if a project name is invalid or reserved."""
     reserved = name.lower() in RESERVED or name.lower().startswith(ENVIRONMENTS)
     naming.check("project", name, reserved=reserved)
 
@@ -36,7 +36,10 @@ def ensure(
     *,
     software_checksums: bool,
 ) -> Any:
-    """An existing project keeps the limits that `quota` lacks. `outside` has its floating IPs."""
+    """Create or update a project, and return it. `outside` provides its floating IPs.
+
+    An existing project keeps any limit that `quota` omits.
+    """
     check_name(name)
     naming.check("department", department or naming.DEFAULT)
     keystone = cloud.identity
@@ -63,7 +66,7 @@ def ensure(
 
 
 def set_quota(cloud: Cloud, project: Any, quota: Mapping[str, int]) -> None:
-    """Cores and GB are the limits, not the numbers of VMs and volumes. `memory` is in MiB."""
+    """Set the given limits, leaving VM and volume counts unlimited. `memory` is in MiB."""
     nova = {"cores": quota["cores"], "instances": -1} if "cores" in quota else {}
     if nova := nova | ({"ram": quota["memory"]} if "memory" in quota else {}):
         cloud.compute.update_quota_set(project.id, **nova)
@@ -100,7 +103,7 @@ def _ensure_network(cloud: Cloud, name: str, outside: Network, software_checksum
 
 
 def row(cloud: Cloud, project: Any) -> dict[str, Any]:
-    """Its use and its quota; -1 is unlimited."""
+    """Return a project's usage and quota; -1 means unlimited."""
     servers = machines.servers(cloud, project_id=project.id)
     nova = cloud.compute.get_quota_set(project.id)
     volumes = {"in_use": 0, "limit": -1}
@@ -128,7 +131,7 @@ def row(cloud: Cloud, project: Any) -> dict[str, Any]:
 
 
 def holdings(cloud: Cloud, project: Any) -> str:
-    """Its data, like "VMs (2), images (1)"; empty if it has none."""
+    """Summarize a project's data, e.g. "VMs (2), images (1)"; return "" if it has none."""
     images = cloud.image.images
     found = {
         "VMs": machines.servers(cloud, project_id=project.id),

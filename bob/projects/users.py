@@ -1,4 +1,4 @@
-"""Users. They get the role `member`: `admin` in any project is admin of the whole cloud."""
+"""Manages users. They get the `member` role, since `admin` in any project is cloud-wide."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ from bob.services.catalogue import own_catalogue
 
 @dataclass(frozen=True)
 class Handout:
-    """Where a new login is written. `admin` are the variables of the operator's own."""
+    """The clouds.yaml to write for a user. `admin` holds the operator's own login variables."""
 
     file: Path
     cluster: str
     admin: Mapping[str, str]
 
     def check(self) -> None:
-        """Raises `UsageError`: it never replaces a file."""
+        """Raise `UsageError` if the file exists or its directory is not writable."""
         if os.path.lexists(self.file) or not os.access(self.file.parent, os.W_OK):
             raise UsageError(
                 f"{self.file} exists, or its directory is not writable",
@@ -34,7 +34,10 @@ class Handout:
 
     @contextmanager
     def password(self, user: str, domain: str, project: Any) -> Iterator[str]:
-        """A new one, which is in the file before Keystone gets it."""
+        """Yield a new password after writing it to `clouds.yaml`; delete the file on failure.
+
+        The password is therefore on disk before Keystone receives it.
+        """
         password = secrets.token_hex(12)
         variables = {
             **self.admin,
@@ -54,7 +57,10 @@ class Handout:
 
 
 def is_service(name: str) -> bool:
-    """Also of a service that is not deployed yet: it would take the user over."""
+    """Return whether this is a service's Keystone user name.
+
+    Undeployed services count too, since deploying one would take over the account.
+    """
     catalogue = own_catalogue()
     parameters = (
         p for each in catalogue.names() for p in catalogue.service(each).parameters.values()
@@ -63,13 +69,13 @@ def is_service(name: str) -> bool:
 
 
 def check_name(name: str) -> None:
-    """Raises `UsageError`."""
+    """Raise `UsageError` if a user name is invalid or reserved."""
     naming.check("user", name, reserved=name.lower() == "admin" or is_service(name))
 
 
 def add(cloud: Cloud, name: str, project: Any, handout: Handout) -> bool:
-    """Make the user a member; whether it is a new user, who got a file."""
-    keystone, domain = cloud.identity, naming.DEFAULT  # Horizon asks for none
+    """Add a user to a project; return whether the user is new and got a clouds.yaml."""
+    keystone, domain = cloud.identity, naming.DEFAULT  # Horizon does not ask for a domain
     user = known = naming.lookup(cloud, keystone.users(), name, domain)
     if not known:
         handout.check()
@@ -83,7 +89,7 @@ def add(cloud: Cloud, name: str, project: Any, handout: Handout) -> bool:
 
 
 def reset_password(cloud: Cloud, user: Any, handout: Handout) -> None:
-    """It ends the user's sessions."""
+    """Set a new password and write a clouds.yaml. This invalidates the user's sessions."""
     projects = list(cloud.identity.user_projects(user))
     if not projects:
         raise UsageError(f"{user.name} is in no project", cure="bob user add NAME --project NAME")
@@ -94,14 +100,14 @@ def reset_password(cloud: Cloud, user: Any, handout: Handout) -> None:
 
 
 def remove(cloud: Cloud, user: Any) -> None:
-    """With the keypairs. VMs belong to the project, and stay."""
+    """Delete a user and their keypairs. VMs belong to the project and are kept."""
     for keypair in list(cloud.compute.keypairs(user_id=user.id)):
         cloud.compute.delete_keypair(keypair.name, user_id=user.id)
     cloud.identity.delete_user(user)
 
 
 def rows(cloud: Cloud) -> list[dict[str, Any]]:
-    """All but OpenStack's own."""
+    """List the users with their projects, excluding OpenStack's service users."""
     found = cloud.identity.users(domain_id=naming.DEFAULT)
     return [
         {

@@ -1,1 +1,1 @@
-"""What people do with their VMs. It needs only OpenStack's APIs, so project members can too."""
+"""User actions on VMs. They need only OpenStack's APIs, so project members can use them too."""

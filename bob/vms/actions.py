@@ -1,7 +1,7 @@
-"""Power, size and host of a VM.
+"""Starts, stops, resizes and migrates VMs.
 
-Nova accepts an action before it knows whether it will work, and leaves the VM as it was if it does
-not. Only the action's own record tells.
+Nova accepts an action before it knows whether it will succeed, and leaves the VM unchanged if it
+fails. Only the instance action record shows the outcome.
 """
 
 from __future__ import annotations
@@ -30,14 +30,14 @@ STARTS: Mapping[str, Mapping[str, Any]] = {
 
 
 def request(session: Session, server: Any, body: Mapping[str, Any]) -> Any:
-    """Nova's response to an action."""
+    """Send a server action and return Nova's response."""
     answer = session.cloud.compute.post(f"/servers/{server.id}/action", json=body)
     raise_from_response(answer)
     return answer
 
 
 def settled(session: Session, server: Any, doing: str, leaving: str = "") -> Any:
-    """The VM once it has no task, and no longer the status `leaving`."""
+    """Wait until the VM has no task and has left the status `leaving`; return it."""
 
     def idle() -> Any:
         found = launch.look(session.cloud, server)
@@ -55,7 +55,7 @@ def settled(session: Session, server: Any, doing: str, leaving: str = "") -> Any
 
 
 def failure(session: Session, server: Any, doing: str, answer: Any) -> Permanent | None:
-    """Why the action with this response has failed, if it has."""
+    """Return the error of the action that got the response `answer`, or None on success."""
     path = f"/servers/{server.id}/os-instance-actions/{answer.headers['x-openstack-request-id']}"
     events = session.cloud.compute.get(path).json().get("instanceAction", {}).get("events", ())
     reasons = [each.get("details") or each["event"] for each in events if each["result"] == "Error"]
@@ -68,11 +68,11 @@ def failure(session: Session, server: Any, doing: str, answer: Any) -> Permanent
 
 
 def act(session: Session, server: Any, doing: str, body: Mapping[str, Any], *expected: str) -> Any:
-    """The VM after the action, in one of the `expected` states. Raises `Permanent`."""
+    """Run an action and return the VM. Raises `Permanent` unless it ends as `expected`."""
     answer = request(session, server, body)
     passing = RESIZED if "confirmResize" in body else ""
     if "rebuild" in body and server.status == STOPPED:
-        passing = ACTIVE  # Nova starts it, and has no task for a moment before it stops it again
+        passing = ACTIVE  # Nova starts the VM, and briefly shows no task before stopping it again
     server = settled(session, server, doing, passing)
     if error := failure(session, server, doing, answer):
         raise error
@@ -85,7 +85,7 @@ def act(session: Session, server: Any, doing: str, body: Mapping[str, Any], *exp
 
 
 def start(session: Session, server: Any) -> Any:
-    """Also one that is paused, suspended, shelved or has failed."""
+    """Start a VM that is stopped, paused, suspended, shelved or in ERROR."""
     server = _ready(session, server)
     if server.status == ACTIVE:
         return server
@@ -93,7 +93,7 @@ def start(session: Session, server: Any) -> Any:
 
 
 def stop(session: Session, server: Any) -> Any:
-    """By the power button; Nova cuts the power after 60 s."""
+    """Shut a VM down gracefully. Nova cuts the power after 60 s."""
     server = _ready(session, server)
     if server.status == STOPPED:
         return server
@@ -101,7 +101,7 @@ def stop(session: Session, server: Any) -> Any:
 
 
 def restart(session: Session, server: Any, *, hard: bool) -> Any:
-    """`hard` is the reset button, and also ends a task that hangs."""
+    """Reboot a VM. `hard` resets it, which also clears a stuck task."""
     if not hard and (server := _ready(session, server)).status != ACTIVE:
         return start(session, server)
     kind = "HARD" if hard else "SOFT"
@@ -109,7 +109,7 @@ def restart(session: Session, server: Any, *, hard: bool) -> Any:
 
 
 def resize(session: Session, server: Any, cores: int, memory: int, disk: int) -> Any:
-    """0 keeps a value. A rerun finishes a resize that was interrupted."""
+    """Resize a VM; 0 keeps the current value. A rerun finishes an interrupted resize."""
     server = _confirmed(session, _ready(session, server))
     old, cloud = machines.size_of(server), session.cloud
     new = Size(cores or old.cores, memory or old.memory, disk or old.disk)
@@ -142,7 +142,7 @@ def resize(session: Session, server: Any, cores: int, memory: int, disk: int) ->
 
 
 def move(session: Session, server: Any, host: str, *, cold: bool) -> Any:
-    """By live migration if it runs. Without a `host`, the scheduler chooses."""
+    """Migrate a VM, live unless stopped or `cold`. Without `host`, the scheduler chooses."""
     if not access.is_admin(session.cloud):
         raise UsageError("only the operator can move VMs", cure="Ask the operator.")
     server = _confirmed(session, _ready(session, server))
@@ -171,7 +171,7 @@ def move(session: Session, server: Any, host: str, *, cold: bool) -> Any:
 
 
 def set_password(session: Session, server: Any, password: str) -> None:
-    """Of the image's login user, through the guest agent."""
+    """Set the password of the image's login user through the guest agent."""
     try:
         request(session, server, {"changePassword": {"adminPass": password}})
     except HttpException as error:

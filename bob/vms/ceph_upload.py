@@ -1,4 +1,4 @@
-"""The operator's way into Ceph: a disk's data goes by SSH to `rbd import-diff` on a server.
+"""The operator's direct upload to Ceph: streams a disk over SSH to `rbd import-diff` on a server.
 
 Through Glance, a disk would be staged, converted and hashed at its full size (ADR 31).
 """
@@ -37,7 +37,7 @@ import re
 open("/etc/ceph/ceph.client.admin.keyring")
 print(re.search(r"fsid = (\\S+)", open("/etc/ceph/ceph.conf").read())[1])
 """
-# A stream that breaks off lacks its last record, so the import fails and its image is removed.
+# An interrupted stream lacks its end record, so the import fails and the image is removed.
 IMPORT = """
 import subprocess, sys
 image, size = ARGS
@@ -58,14 +58,14 @@ for words in (["snap", "unprotect", ARGS[0] + "@snap"], ["snap", "purge", *ARGS]
 
 
 class Server:
-    """One that has Ceph's admin key and can be reached."""
+    """A server that is reachable over SSH and has Ceph's admin key."""
 
     def __init__(self, context: Context, ssh: list[str], fsid: str) -> None:
         self._context, self._ssh, self._fsid = context, ssh, fsid
 
     @classmethod
     def find(cls, context: Context) -> Server | None:
-        """None if SSH would need a prompt, or fails."""
+        """Return the first usable server, or None if SSH fails or needs a prompt on all."""
         servers = {each.name for each in context.servers}
         for login in logins(context.inventory(), context.folder):
             if login.name in servers:
@@ -79,7 +79,10 @@ class Server:
         return None
 
     def fill(self, cloud: Cloud, image: Any, disk: Disk, say: Say) -> None:
-        """Give a queued raw image its data. Only a service may register a location."""
+        """Upload a queued raw image's data, and register its location in Glance.
+
+        Only a service may register a location, so this uses Glance's service token.
+        """
         glance, name = own_catalogue().service("glance"), f"images/{image.id}"
         password = reveal(self._context.nomad().variables, glance, "service_password")
         self._send(openssh.python_as_root(IMPORT, (name, disk.size)), _diff(disk, say))
@@ -120,7 +123,7 @@ class Server:
 
 
 def _watch(process: subprocess.Popen[bytes], stall: Deadline) -> None:
-    """A full Ceph blocks writes without an error."""
+    """Kill the upload if it stalls: a full Ceph blocks writes without an error."""
     while process.poll() is None and not stall.passed():
         with suppress(subprocess.TimeoutExpired):
             process.wait(stall.left())
@@ -128,7 +131,7 @@ def _watch(process: subprocess.Popen[bytes], stall: Deadline) -> None:
 
 
 def _diff(disk: Disk, say: Say) -> Iterator[bytes | memoryview]:
-    """RBD's incremental backup format, version 1, ending in the snapshot that Glance expects."""
+    """Encode a disk as an RBD v1 diff that ends in the snapshot Glance expects."""
     yield b"rbd diff v1\n" + struct.pack("<cI4scQ", b"t", 4, b"snap", b"s", disk.size)
     with reading(disk) as reader:
         for offset, data in reader.data():

@@ -1,4 +1,4 @@
-"""A copy of a VM, whose disks are copy-on-write clones of a snapshot."""
+"""Clones a VM. The new disks are copy-on-write clones of a snapshot."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ INHERITED = (guest.FINISHED, machines.IMAGE, machines.USER, machines.TPM, "ha", 
 
 
 def key_of(session: Session, server: Any) -> Key | None:
-    """The one that it was launched with, if this login may read it."""
+    """Return the key that the VM was launched with, if this login may read it."""
     cloud = session.cloud
     if not server.key_name or not (
         access.is_admin(cloud) or server.user_id == cloud.current_user_id
@@ -30,7 +30,7 @@ def key_of(session: Session, server: Any) -> Key | None:
 
 
 def clone(session: Session, server: Any, name: str, snapshot: str, key: Key | None) -> Machine:
-    """With the same size, networks and security groups, but its own addresses."""
+    """Clone a VM with the same size, networks and security groups, but new addresses."""
     cloud = session.cloud
     ports = sorted(cloud.network.ports(device_id=server.id), key=lambda each: each.created_at)
     if not ports:

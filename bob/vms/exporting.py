@@ -1,4 +1,4 @@
-"""Writes a VM to files, from a temporary snapshot that Glance and Cinder hand out."""
+"""Exports a VM to files, by downloading a temporary snapshot through Glance and Cinder."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ CHUNK, UPLOAD_SECONDS = 2**20, 86400.0
 
 
 def destinations(file: Path, disks: int = 1) -> list[Path]:
-    """Name the files to write: an OVA, or a qcow2 for each disk. Raises `UsageError`."""
+    """Return the files to write: one OVA, or a qcow2 per disk. Raises `UsageError`."""
     if file.suffix.lower() not in (OVA, QCOW2):
         raise UsageError(f"{file} ends in neither {OVA} nor {QCOW2}", cure="Write it like web.ova")
     if not file.parent.is_dir():
@@ -41,7 +41,7 @@ def destinations(file: Path, disks: int = 1) -> list[Path]:
 
 
 def export(session: Session, server: Any, file: Path) -> list[Path]:
-    """Write all disks of a VM, which keeps running, as of one instant; return the files."""
+    """Export a point-in-time copy of a VM's disks without stopping it; return the files."""
     cloud, is_ova = session.cloud, file.suffix.lower() == OVA
     drives = [each for each in volumes.drives(cloud, server) if each.name != volumes.CD]
     files = destinations(file, len(drives))
@@ -77,7 +77,7 @@ def export(session: Session, server: Any, file: Path) -> list[Path]:
 
 
 def _describe(session: Session, server: Any, image: Any) -> Appliance:
-    """A snapshot inherits the hardware of the VM's image."""
+    """Describe the VM's hardware, which the snapshot `image` inherits from the VM's image."""
     known, size = session.cloud.image.get(f"/images/{image.id}").json(), machines.size_of(server)
     macs = (each["OS-EXT-IPS-MAC:mac_addr"] for own in server.addresses.values() for each in own)
     specs = server.flavor.get("extra_specs") or {}
@@ -98,7 +98,10 @@ def _describe(session: Session, server: Any, image: Any) -> Appliance:
 
 @contextmanager
 def _as_image(session: Session, snapshot: Any) -> Iterator[Any]:
-    """Cinder hands a snapshot out only as a volume, and a volume only as an image."""
+    """Yield a temporary Glance image of a Cinder snapshot.
+
+    Cinder exports a snapshot only as a volume, and a volume only as an image.
+    """
     cinder, glance, name = session.cloud.block_storage, session.cloud.image, "bob-export"
     volume = cinder.create_volume(
         name=name, size=snapshot.size, snapshot_id=snapshot.id, metadata={"backup": "off"}
@@ -121,7 +124,7 @@ def _as_image(session: Session, snapshot: Any) -> Iterator[Any]:
 
 
 def _download(session: Session, image: Any, file: Path, name: str) -> None:
-    """Zeros become holes. A snapshot on Ceph has no checksum, only a size."""
+    """Download an image as a sparse file and verify it. A Ceph snapshot has no checksum."""
     digest = hashlib.new(image.hash_algo) if image.hash_value else None
     with file.open("wb") as sink:
         for piece in session.cloud.image.download_image(image, stream=True).iter_content(CHUNK):

@@ -1,4 +1,4 @@
-"""VM images in Glance: uploaded, listed and deleted."""
+"""Checks, uploads and lists VM images in Glance."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from bob.vms import ceph_upload
 from bob.vms.session import Session
 
 CONVERT_SECONDS = 86400.0
-SLOWEST = 10e6  # bytes a second that Glance imports
+SLOWEST = 10e6  # slowest expected Glance import rate, in bytes/s
 
 
 @dataclass(frozen=True)
@@ -36,13 +36,13 @@ class Examined:
 
 
 def check_name(cloud: Cloud, name: str) -> None:
-    """Raise `UsageError` if it is taken."""
+    """Raise `UsageError` if an image with this name exists."""
     if defaults.find_image(cloud, name):
         raise UsageError(f"the image {name} already exists", cure="Choose another --name.")
 
 
 def find(cloud: Cloud, name: str) -> Any:
-    """Exactly one image of a name or id, in any state. Raises `UsageError`."""
+    """Return the one image with this name or id, in any state. Raises `UsageError`."""
     known = list(cloud.image.images())
     found = [each for each in known if name in (each.name, each.id)]
     if len(found) > 1:
@@ -54,7 +54,7 @@ def find(cloud: Cloud, name: str) -> Any:
 
 
 def examine(source: str, checksum: str, chosen: hardware.Choices, work: Workspace) -> Examined:
-    """Raises `UsageError` for what could not boot."""
+    """Fetch an image and detect its hardware. Raises `UsageError` if it could not boot."""
     if not has_qemu() and chosen == hardware.Choices():
         file = sources.fetch(source, work, checksum)
         if kind := formats.detect(file):
@@ -74,7 +74,7 @@ def examine(source: str, checksum: str, chosen: hardware.Choices, work: Workspac
 
 
 def add(session: Session, image: Examined, name: str, user: str, work: Workspace) -> Any:
-    """An admin's image is public."""
+    """Upload an examined image to Glance. An admin's image is public."""
     check_name(session.cloud, name)
     for warning in image.warnings:
         session.warn(f"{name}: {warning}")
@@ -96,7 +96,7 @@ def add(session: Session, image: Examined, name: str, user: str, work: Workspace
 def upload(
     session: Session, disk: Disk, name: str, fields: Mapping[str, Any], work: Workspace
 ) -> Any:
-    """Holes are neither sent nor stored."""
+    """Create an image from a disk, directly in Ceph if possible. Holes are not sent or stored."""
     cloud, is_iso = session.cloud, disk.format == "iso"
     fields = {"min_disk": disk.gigabytes, **fields}
     if session.context and session.on_ceph:
@@ -122,7 +122,7 @@ def upload(
 
 
 def send_file(session: Session, file: File, kind: str, name: str, fields: Mapping[str, Any]) -> Any:
-    """Through Glance, whose import converts it for Ceph."""
+    """Upload a file through Glance, whose import converts it for Ceph."""
 
     def chunks() -> Iterator[bytes]:
         for number, chunk in enumerate(file.chunks()):
@@ -146,7 +146,7 @@ def send_file(session: Session, file: File, kind: str, name: str, fields: Mappin
 
 @contextmanager
 def _queued(cloud: Cloud, name: str, kind: str, fields: Mapping[str, Any]) -> Iterator[Any]:
-    """A new image without data. After an error it is deleted."""
+    """Yield a new image without data, deleting it if the block fails."""
     new = {"name": name, "disk_format": kind, "container_format": "bare", **fields}
     raise_from_response(answer := cloud.image.post("/images", json=new))
     try:
@@ -158,7 +158,7 @@ def _queued(cloud: Cloud, name: str, kind: str, fields: Mapping[str, Any]) -> It
 
 
 def rows(cloud: Cloud) -> list[dict[str, Any]]:
-    """For `bob images ls`. `size` is in bytes."""
+    """Return the rows for `bob images ls`. `size` is in bytes."""
     return [
         {
             "name": each.name or "",

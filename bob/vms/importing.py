@@ -1,4 +1,4 @@
-"""Makes a VM of an appliance. Its images are temporary: the VM's disks are clones of them."""
+"""Creates a VM from an appliance. The VM's disks are clones of temporary images."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ LAST_WITHOUT_MBR_CHECK = (2, 93)  # Zed's microversion
 
 @dataclass(frozen=True)
 class Settings:
-    """What the user has set instead of the appliance's own values."""
+    """The user's overrides of the appliance's own values."""
 
     hardware: hardware.Choices
     key: Key | None = None
@@ -49,7 +49,7 @@ class Settings:
 
 
 def vm_name(text: str) -> str:
-    """A valid one, like web-server-1 of "Web Server (1)". Raises `UsageError`."""
+    """Derive a VM name, e.g. web-server-1 from "Web Server (1)". Raises `UsageError`."""
     letters = unicodedata.normalize("NFKD", text.casefold()).translate(LATIN)
     plain = "".join(each for each in letters if not unicodedata.combining(each))
     name = re.sub(r"[^a-z0-9]+", "-", plain.lower()).strip("-")
@@ -59,7 +59,7 @@ def vm_name(text: str) -> str:
 
 
 def nics_of(macs: Sequence[str], networks: Sequence[Network], settings: Settings) -> list[Nic]:
-    """The networks go to the NICs in order, and the last one to all the rest. Pure."""
+    """Assign the networks to the NICs in order, using the last for any remaining NICs."""
     first, address = networks[0], settings.address
     if address and (first.site_dhcp or not first.subnet or address not in first.subnet):
         raise UsageError(
@@ -149,7 +149,10 @@ def _plan(session: Session, guest: Appliance, settings: Settings) -> _Plan:
 
 
 def _check_mbr(session: Session, guest: Appliance) -> None:
-    """Nova inspects a boot disk when it copies it to a host, and never a clone on Ceph."""
+    """Reject a boot disk that would fail Nova's MBR check; a member only gets a warning.
+
+    Nova inspects a boot disk when copying it to a host, but never a clone on Ceph.
+    """
     if session.on_ceph or not guest.boot.mbr_fault:
         return
     if session.cloud.compute.get_endpoint_data().max_microversion <= LAST_WITHOUT_MBR_CHECK:

@@ -1,4 +1,4 @@
-"""A VM with an empty disk and an ISO in its CD drive. The disk boots as soon as it has a system."""
+"""Launches a VM with an empty disk and an ISO in its CD drive. The disk boots once it has an OS."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def install(
     chosen: hardware.Choices,
     work: Workspace,
 ) -> list[Launched]:
-    """`iso` is a file, a URL, or an image in Glance."""
+    """Launch VMs that boot an installer. `iso` is a file, a URL or a Glance image."""
     cloud = session.cloud
     access.require(cloud, access.VOLUMES, "a CD drive")
     is_file = download.is_url(iso) or Path(iso).expanduser().exists()

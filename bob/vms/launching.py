@@ -20,7 +20,10 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Launched:
-    """When it ran and when SSH answered, by the monotonic clock; why the login is `untested`."""
+    """A launched VM, with the monotonic times at which it started and SSH responded.
+
+    `untested` is the reason why the login was not tested, if any.
+    """
 
     machine: Machine
     started: float
@@ -29,7 +32,7 @@ class Launched:
 
 
 def pci_specs(aliases: Sequence[str]) -> dict[str, str]:
-    """A flavor's extra specs for PCI devices. Raises `UsageError`."""
+    """Return the flavor extra specs for PCI passthrough. Raises `UsageError`."""
     if wrong := [each for each in aliases if not re.fullmatch(r"[\w-]{1,40}", each)]:
         raise UsageError(f"--pci {wrong[0]!r} is not an alias", cure="See: bob config get nova")
     wanted = ",".join(f"{alias}:{count}" for alias, count in sorted(Counter(aliases).items()))
@@ -37,7 +40,10 @@ def pci_specs(aliases: Sequence[str]) -> dict[str, str]:
 
 
 def hardware_specs(image: Any, chosen: Choices) -> dict[str, str]:
-    """The same for Secure Boot and a TPM. Firmware and bus belong to the image."""
+    """Return the flavor extra specs for Secure Boot and a TPM.
+
+    Firmware and bus are image properties, so a conflicting choice raises `UsageError`.
+    """
     has = machines.properties(image).get("hw_firmware_type", "bios"), image.hw_disk_bus or "virtio"
     wanted = "uefi" if chosen.secure_boot else chosen.firmware, chosen.bus
     for option, own, other in zip(("--firmware", "--bus"), has, wanted, strict=True):
@@ -58,7 +64,7 @@ def run(
     *,
     wait: bool,
 ) -> Iterator[Launched]:
-    """Each VM as soon as it is ready. `wait`: for SSH."""
+    """Launch the VMs and yield each when it is ready. With `wait`, wait for SSH."""
     cloud, say, key = session.cloud, session.say, request.key
     if chosen:
         request = replace(request, specs={**request.specs, **hardware_specs(image, chosen)})

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Session:
-    """A member has no `context`, and does not know whether the cloud is `on_ceph`."""
+    """A cloud login. A member has no `context`, and cannot tell if the cloud is `on_ceph`."""
 
     cloud: Cloud
     context: Context | None
@@ -30,7 +30,7 @@ class Session:
     on_ceph: bool = False
 
     def networks(self, names: Sequence[str]) -> tuple[list[Network], bool]:
-        """Those of the names, or the default; and whether guests need software checksums."""
+        """Return the named or default networks, and whether guests need software checksums."""
         warm_up(self.cloud)
         if self.context is None:
             known, checksums = networks.of_project(self.cloud)
@@ -47,18 +47,18 @@ class Session:
         return launch.wanted_image(self.cloud, name, size, self.say)
 
     def free_names(self, name: str, count: int = 1) -> tuple[str, ...]:
-        """See `launch.free_names`."""
+        """Return `count` unused VM names; see `launch.free_names`."""
         taken = {each.name for each in machines.servers(self.cloud, details=False)}
         return launch.free_names(name, count, taken)
 
     @contextmanager
     def as_owner(self, server: Any) -> Iterator[Session]:
-        """What an admin creates for a VM has to belong to that VM's project."""
+        """Yield a session in the VM's project, which must own what an admin creates for it."""
         with in_project(self.cloud, server.project_id) as cloud:
             yield replace(self, cloud=cloud)
 
     def create(self, request: launch.LaunchRequest, image: Any, flavor: Any) -> list[Machine]:
-        """VMs from temporary images, until they run. After a failure none is left."""
+        """Launch VMs from temporary images and wait until they run; delete all on failure."""
         started: list[Any] = []
         try:
             started.extend(launch.start(self.cloud, request, image, flavor))

@@ -29,30 +29,33 @@ NAME = re.compile(r"\w[\w .:-]{0,62}")
 
 @dataclass(frozen=True)
 class Snapshot:
-    """Also one from Horizon or the openstack client, which has only the root disk."""
+    """A VM snapshot. One taken with Horizon or the openstack client has only the root disk."""
 
     image: Any
 
     @property
     def by_bob(self) -> bool:
-        """The mark has the image's name, because other images inherit it after a rollback."""
+        """Whether Bob took this snapshot.
+
+        The marker includes the image's name, because other images inherit it after a rollback.
+        """
         return bool(
             machines.properties(self.image).get(MARK, "").rpartition("/")[0] == self.image.name
         )
 
     @property
     def name(self) -> str:
-        """Bob names the image VM@NAME."""
+        """The snapshot's name. Bob names the image VM@NAME."""
         return str(self.image.name.rpartition("@")[2] if self.by_bob else self.image.name)
 
     @property
     def mapped(self) -> list[str]:
-        """The Cinder snapshots that Nova itself took, of a VM that boots from a volume."""
+        """The ids of the Cinder snapshots that Nova itself took of a volume-backed VM."""
         listed = json.loads(machines.properties(self.image).get("block_device_mapping", "[]"))
         return [each["snapshot_id"] for each in listed if each.get("snapshot_id")]
 
     def parts(self, cloud: Cloud) -> list[Any]:
-        """The other Cinder snapshots that exist."""
+        """Return the existing Cinder snapshots of the volumes, other than those in `mapped`."""
         if not (self.expected and access.has(cloud, access.VOLUMES)):
             return []
         found = cloud.block_storage.snapshots(
@@ -62,11 +65,11 @@ class Snapshot:
 
     @property
     def expected(self) -> int:
-        """How many parts it needs."""
+        """The number of parts in a complete snapshot."""
         return int(machines.properties(self.image).get(COUNT, 0)) if self.by_bob else 0
 
     def all_parts(self, cloud: Cloud) -> list[Any]:
-        """Raises `Permanent` unless the snapshot is complete."""
+        """Return all parts. Raises `Permanent` if the snapshot is incomplete."""
         found = [each for each in self.parts(cloud) if each.status == "available"]
         if self.image.status != "active" or len(found) != self.expected:
             raise Permanent(
@@ -78,13 +81,16 @@ class Snapshot:
 
 
 def listed(cloud: Cloud, server: Any) -> list[Snapshot]:
-    """Oldest first. Any project could put the VM's id on an image of its own."""
+    """List a VM's snapshots, oldest first.
+
+    Only the VM's project is searched, since any project could put the VM's id on its own image.
+    """
     found = cloud.image.images(owner=server.project_id, sort="created_at:asc")
     return [Snapshot(each) for each in found if each.instance_uuid == server.id]
 
 
 def find(cloud: Cloud, server: Any, name: str) -> Snapshot:
-    """The latest one of a name or id, or of all. Raises `UsageError`."""
+    """Return the latest snapshot with this name or id ("" for any). Raises `UsageError`."""
     known = listed(cloud, server)
     if found := [each for each in known if name in ("", each.name, each.image.name, each.image.id)]:
         return found[-1]
@@ -95,7 +101,7 @@ def find(cloud: Cloud, server: Any, name: str) -> Snapshot:
 
 
 def take(session: Session, server: Any, name: str) -> Snapshot:
-    """Without a name it is named after the time. One that fails is deleted."""
+    """Snapshot a VM, named after the current time by default. A failed snapshot is deleted."""
     cloud, name = session.cloud, name or time.strftime("%Y%m%d-%H%M%S", time.gmtime())
     if not NAME.fullmatch(name):
         raise UsageError(
@@ -130,13 +136,13 @@ def take(session: Session, server: Any, name: str) -> Snapshot:
 
 
 def warn_of_ephemeral(session: Session, server: Any) -> None:
-    """Nova's snapshot holds only the root disk."""
+    """Warn if the VM has an ephemeral disk: Nova's snapshot holds only the root disk."""
     if server.flavor.get("ephemeral"):
         session.warn(f"a snapshot or a clone of {server.name} lacks its flavor's ephemeral disk")
 
 
 def remove(cloud: Cloud, snapshot: Snapshot) -> None:
-    """The image goes last, so that a rerun finds the rest."""
+    """Delete a snapshot, with its image last so that a rerun can find the remaining parts."""
     _remove_parts(cloud, snapshot)
     cloud.image.delete_image(snapshot.image.id)
 
@@ -155,7 +161,10 @@ def _remove_parts(cloud: Cloud, snapshot: Snapshot) -> None:
 
 
 def remove_vms(session: Session, servers: Sequence[Any], theirs: Sequence[Snapshot]) -> None:
-    """Cinder keeps a volume that has snapshots, and Zed's Glance an image that a VM runs from."""
+    """Delete VMs with their snapshots: first volume snapshots, then VMs, then images.
+
+    Cinder cannot delete a volume that has snapshots, nor Zed's Glance an image that a VM runs from.
+    """
     locked = [each.name for each in servers if each.is_locked]
     if locked and not access.is_admin(session.cloud):
         raise UsageError(f"{locked[0]} is locked", cure=f"openstack server unlock {locked[0]}")
@@ -167,7 +176,7 @@ def remove_vms(session: Session, servers: Sequence[Any], theirs: Sequence[Snapsh
 
 
 def discard(session: Session, snapshot: Snapshot) -> None:
-    """A temporary one. Zed keeps it for as long as it has clones."""
+    """Delete a temporary snapshot, or warn if it has clones, which prevents that on Zed."""
     try:
         remove(session.cloud, snapshot)
     except (Permanent, ConflictException):
@@ -175,7 +184,7 @@ def discard(session: Session, snapshot: Snapshot) -> None:
 
 
 def discard_image(session: Session, image: Any) -> None:
-    """On Ceph its data stays for as long as a clone needs it."""
+    """Delete an image, or warn if it is in use. Ceph keeps the data while a clone needs it."""
     try:
         session.cloud.image.delete_image(image.id)
     except ConflictException:
@@ -183,7 +192,10 @@ def discard_image(session: Session, image: Any) -> None:
 
 
 def rollback(session: Session, server: Any, snapshot: Snapshot) -> Any:
-    """A volume that was added since stays as it is. A rerun finishes an interrupted rollback."""
+    """Roll a VM back to a snapshot. A rerun finishes an interrupted rollback.
+
+    Volumes added since the snapshot are left unchanged.
+    """
     cloud, ran = session.cloud, server.status == actions.ACTIVE
     parts = {each.volume_id: each for each in snapshot.all_parts(cloud)}
     if reason := _obstacle(cloud, server, list(parts.values())):
@@ -196,7 +208,7 @@ def rollback(session: Session, server: Any, snapshot: Snapshot) -> Any:
     body = {"rebuild": {"imageRef": snapshot.image.id}}
     server = actions.act(session, server, "rolling back", body, actions.ACTIVE, actions.STOPPED)
     owned = {each.volume: each.owned for each in volumes.attached(cloud, server)}
-    # First what is detached, so that each volume gets its own device name back.
+    # Detached volumes go first, so that each volume gets its device name back.
     for volume in sorted(parts, key=owned.__contains__):
         session.say(f"rolling back the volume {volume}")
         if volume in owned:

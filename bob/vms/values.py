@@ -1,4 +1,4 @@
-"""Sizes and ports as people write them."""
+"""Parses the sizes and ports given on the command line."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def _mebibytes(text: str) -> float:
 
 
 def parse_memory(text: str | None) -> int:
-    """MiB of 2, 2GB or 512MB; 0 of None. Raises `UsageError`."""
+    """Parse "2", "2GB" or "512MB" into MiB; None gives 0. Raises `UsageError`."""
     if text is None:
         return 0
     size = _mebibytes(text)
@@ -35,7 +35,7 @@ def parse_memory(text: str | None) -> int:
 
 
 def parse_disk(text: str | None, option: str = "--disk") -> int:
-    """GiB of 20, 20GB or 1.5TB; 0 of None. Raises `UsageError`."""
+    """Parse "20", "20GB" or "1.5TB" into GiB; None gives 0. Raises `UsageError`."""
     if text is None:
         return 0
     size = _mebibytes(text) / 1024
@@ -45,17 +45,17 @@ def parse_disk(text: str | None, option: str = "--disk") -> int:
 
 
 def parse_limit(text: str) -> int:
-    """The bytes of --max-unpacked."""
+    """Parse --max-unpacked into bytes."""
     return parse_disk(text, "--max-unpacked") << 30
 
 
 def split(values: Iterable[str] | None) -> list[str]:
-    """The items of an option that may be repeated, or have commas."""
+    """Return the items of an option that may be repeated or comma-separated."""
     return [item.strip() for each in values or () for item in each.split(",") if item.strip()]
 
 
 def parse_ports(values: Iterable[str] | None) -> tuple[int, ...]:
-    """Of 80, 80/tcp and 8000-8005. Raises `UsageError`."""
+    """Parse ports such as "80", "80/tcp" or "8000-8005". Raises `UsageError`."""
     ports = set[int]()
     for word in " ".join(split(values)).split():
         found = re.fullmatch(r"([0-9]{1,5})(?:[-:]([0-9]{1,5}))?(?:/tcp)?", word.lower())
@@ -74,7 +74,7 @@ def parse_ports(values: Iterable[str] | None) -> tuple[int, ...]:
 def quota(
     cores: int | None, memory: str | None, disk: str | None, addresses: int | None
 ) -> dict[str, int]:
-    """The limits that were given."""
+    """Parse the quota options, returning only the limits that were given."""
     sizes = {"memory": parse_memory(memory) or None, "disk": parse_disk(disk) or None}
     limits = {"cores": cores, "addresses": addresses, **sizes}
     return {name: value for name, value in limits.items() if value is not None}

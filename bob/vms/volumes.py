@@ -24,7 +24,7 @@ STOP_FIRST = "SATA and IDE drives change only while the VM is stopped: bob vm st
 
 @dataclass(frozen=True)
 class Drive:
-    """`name` is like vdb. `size` is in GiB. `owned`: it is deleted with the VM."""
+    """A VM's disk, named e.g. vdb. `size` is in GiB. An `owned` disk is deleted with the VM."""
 
     name: str
     size: int
@@ -33,7 +33,7 @@ class Drive:
 
 
 def mapping(source: str, size: int, ident: str = "", **more: Any) -> dict[str, Any]:
-    """A new volume in Nova's request for a VM. `source` is blank, image or snapshot."""
+    """Return a block device mapping for a new volume. `source` is blank, image or snapshot."""
     return {
         "source_type": source,
         "destination_type": "volume",
@@ -46,7 +46,7 @@ def mapping(source: str, size: int, ident: str = "", **more: Any) -> dict[str, A
 
 
 def attached(cloud: Cloud, server: Any) -> list[Drive]:
-    """Its volumes, in the order of their devices."""
+    """List the VM's attached volumes in device order."""
     found = cloud.compute.volume_attachments(server) if server.attached_volumes else ()
     return [
         Drive(
@@ -60,13 +60,13 @@ def attached(cloud: Cloud, server: Any) -> list[Drive]:
 
 
 def drives(cloud: Cloud, server: Any) -> list[Drive]:
-    """With the root disk."""
+    """List the VM's root disk and attached volumes."""
     root = [Drive(ROOT, machines.size_of(server).disk)] if (server.image or {}).get("id") else []
     return root + attached(cloud, server)
 
 
 def find(cloud: Cloud, server: Any, name: str) -> Drive:
-    """By its name or its volume's id. Raises `UsageError`."""
+    """Find a VM's disk by name or volume id, or raise `UsageError`."""
     known = drives(cloud, server)
     for each in known:
         if name and name.removeprefix("/dev/") in (each.name, each.volume):
@@ -78,7 +78,10 @@ def find(cloud: Cloud, server: Any, name: str) -> Drive:
 
 
 def idle(get: Callable[[str], Any], ident: str) -> Any:
-    """A volume or snapshot once Cinder is done with it; None if it is gone. Raises `Permanent`."""
+    """Wait until Cinder is done with a volume or snapshot; return it, or None if it is gone.
+
+    Raises `Permanent` if it ends in an error state.
+    """
 
     def ready() -> Any:
         return None if (found := get(ident)).status in BUSY else found
@@ -97,7 +100,7 @@ def idle(get: Callable[[str], Any], ident: str) -> Any:
 
 
 def add(session: Session, server: Any, size: int) -> Drive:
-    """An empty one. If it cannot be attached it is deleted again."""
+    """Create an empty volume and attach it, deleting it again if that fails."""
     cloud = session.cloud
     access.require(cloud, access.VOLUMES, "another disk")
     sizes.check_quota(cloud, Size(0, 0, size))
@@ -125,7 +128,7 @@ def _await_created(cloud: Cloud, volume: str) -> None:
 
 
 def attach(cloud: Cloud, server: Any, volume: str, *, owned: bool = True) -> str:
-    """The name of its device."""
+    """Attach a volume and return its device name."""
     made = cloud.compute.create_volume_attachment(server, volume, delete_on_termination=owned)
     if idle(cloud.block_storage.get_volume, volume).status != "in-use":
         raise Permanent(f"cannot attach the disk to {server.name}", cure=STOP_FIRST)
@@ -133,7 +136,7 @@ def attach(cloud: Cloud, server: Any, volume: str, *, owned: bool = True) -> str
 
 
 def detach(cloud: Cloud, server: Any, volume: str) -> None:
-    """Nova forgets it a moment after Cinder."""
+    """Detach a volume and wait for both Cinder and Nova, which lags slightly behind."""
 
     def forgotten() -> bool:
         return all(each.volume_id != volume for each in cloud.compute.volume_attachments(server))
@@ -147,7 +150,7 @@ def detach(cloud: Cloud, server: Any, volume: str) -> None:
 
 
 def grow(session: Session, server: Any, drive: Drive, size: int) -> None:
-    """A volume grows while the VM runs. The root disk needs a resize, which restarts it."""
+    """Grow a disk: a volume online, or the root disk by a resize, which restarts the VM."""
     if size < drive.size:
         raise UsageError(
             f"{drive.name} has {drive.size} GB and cannot shrink", cure="Give the new total size."
@@ -162,7 +165,7 @@ def grow(session: Session, server: Any, drive: Drive, size: int) -> None:
 
 
 def remove(session: Session, server: Any, drive: Drive) -> None:
-    """Detach and delete it."""
+    """Detach and delete a volume."""
     cinder = session.cloud.block_storage
     if not drive.volume:
         raise UsageError("the root disk goes only with its VM", cure=f"bob vm rm {server.name}")

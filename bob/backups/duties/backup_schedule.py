@@ -18,7 +18,7 @@ NO_TARGET = Finding(
 
 
 class BackupSchedule:
-    """It remembers what it has reported."""
+    """The duty that submits due backup work, and publishes findings when they change."""
 
     name = "backup-schedule"
     interval = 20.0

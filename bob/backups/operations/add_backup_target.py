@@ -22,7 +22,7 @@ LOOK_SECONDS = 60.0
 
 
 def forget(context: OperationContext) -> None:
-    """All that Consul knows of the target, and this server's cache."""
+    """Delete the target's records from Consul, and this server's cache of it."""
     shutil.rmtree(steps.CACHE / context.target, ignore_errors=True)
     context.records.delete_tree(f"{BACKUP_INDEX}{context.target}/")
     context.records.put(ROUTINES + records.scope(context.target), None)
@@ -30,7 +30,10 @@ def forget(context: OperationContext) -> None:
 
 
 class Open(StoreStep):
-    """Only this step creates a first repository, so no backup goes to an empty mount point."""
+    """Opens or creates the first repository, and registers the target.
+
+    No other step creates a first repository, so a backup never goes to an empty mount point.
+    """
 
     name = "open"
     title = "Open the repository, or create it"
@@ -71,7 +74,7 @@ class Open(StoreStep):
 
 
 class AddTarget(OnTarget):
-    """Parameters: its `url`, whether it is `read_only`, and the target that it is a `copy_of`."""
+    """Adds a backup target. Parameters: `url`, `read_only` and `copy_of` (the source target)."""
 
     name = "add-backup-target"
 

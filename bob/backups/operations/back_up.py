@@ -1,7 +1,7 @@
-"""Backs up the VM with the id `vm`, or does the run that is `due` for some `schedules` or for all.
+"""Backs up the VM with the id `vm`, or performs the run that is `due` for some or all `schedules`.
 
-A run skips what has a backup from it. So a new leader resumes it, and a retry does only what has
-failed. The backups of a `manual` run never expire.
+A run skips subjects that it has already backed up, so a new leader resumes it and a retry repeats
+only the failures. The backups of a `manual` run never expire.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ NOVA_PATCH = "sidecars.compute.backups"
 
 
 def _sweep(context: OperationContext, store: Store, only: Collection[str] | None = None) -> None:
-    """By the index, because the target may be unreachable."""
+    """Delete obsolete RBD snapshots. Uses the index, since the target may be unreachable."""
     if steps.has_ceph(context):
         spare = taking.begun(store.name)
         newest = records.newest(context.consul, store.name)
@@ -42,10 +42,10 @@ def _keys(context: OperationContext) -> Sequence[str]:
 
 
 class Saving(StoreStep):
-    """A failure leaves no snapshot but the base of each disk."""
+    """Base of the backup steps. Rollback removes each disk's snapshots except its base."""
 
     def check_nova(self, context: OperationContext) -> None:
-        """An older nova-compute can neither delete nor rebuild a disk that has a snapshot."""
+        """Refuse an older nova-compute, which cannot delete or rebuild a disk with snapshots."""
         if NOVA_PATCH not in json.dumps(context.nomad.jobs.get("compute")):
             raise PreflightRefused("the service compute is too old for backups: bob deploy cloud")
 
@@ -57,7 +57,7 @@ class Saving(StoreStep):
 
 
 class SaveVm(Saving):
-    """Retention never removes this backup."""
+    """Backs up a single VM. Retention never removes this backup."""
 
     name, work = "save", decide.VM_BACKUP
     title = "Snapshot the VM's disks, store what has changed, and read it back"
@@ -76,7 +76,7 @@ class SaveVm(Saving):
 
 
 class SaveAll(Saving):
-    """One failure does not stop the other backups."""
+    """Performs a backup run. One failure does not stop the other backups."""
 
     name = "save"
     title = "Back up the cluster's state, the database, VMs, volumes and images"
@@ -133,7 +133,7 @@ def _report(context: OperationContext, key: str, error: str) -> None:
 
 
 class Expire(StoreStep):
-    """A repository that is in use or locked is left to the next run."""
+    """Removes expired backups. A busy or locked repository is left for the next run."""
 
     name = "expire"
     title = "Remove expired backups"
@@ -143,7 +143,7 @@ class Expire(StoreStep):
 
 
 class Report(StoreStep):
-    """The backups that have succeeded stay."""
+    """Fails the operation if any backup failed. Successful backups are kept."""
 
     name = "report"
     title = "Check that nothing was left out"
@@ -158,7 +158,7 @@ class Report(StoreStep):
 
 
 class BackUp(Shared):
-    """See the module."""
+    """The operation that backs up one VM or performs a backup run."""
 
     name = "back-up"
     writes = True

@@ -15,7 +15,7 @@ from bob.state.view import ClusterView
 
 
 class Copy(StoreStep):
-    """Each copy is read back. One failure does not stop the others."""
+    """Copies new backups and reads each back. One failure does not stop the others."""
 
     name, work = "copy", decide.COPY
     title = "Copy the new backups, read them back, and remove expired ones"
@@ -41,7 +41,7 @@ class Copy(StoreStep):
 
 
 class CopyBackups(Shared):
-    """See the module."""
+    """The operation that brings a copy target up to date with its source."""
 
     name = "copy-backups"
     writes = True

@@ -1,4 +1,7 @@
-"""Restores a VM without a network, boots it and deletes it: that of `backup`, or each in turn."""
+"""A drill: restores a VM without a network, boots it and deletes it.
+
+Uses the given `backup`, or else picks the VMs round-robin.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +37,7 @@ MOST_NOTED = 200
 
 
 class Choose(Fetch):
-    """A failure is recorded for its VM, and the turn moves on."""
+    """Picks and fetches a backup. A failure is recorded per VM; the rotation still advances."""
 
     work = decide.DRILL
     distrusts_cache = True
@@ -68,7 +71,7 @@ class Choose(Fetch):
 
 
 def _note_result(context: OperationContext, error: str) -> None:
-    """An empty error clears that of the VM's last drill."""
+    """Record the drill's error for its VM. An empty string clears the previous error."""
     if noted := recall(context, "backup"):
         backup, failed = Backup.model_validate(noted), steps.status_of(context).failed_drills
         kept = [each for each in failed.items() if each[0] != backup.subject][1 - MOST_NOTED :]
@@ -77,7 +80,7 @@ def _note_result(context: OperationContext, error: str) -> None:
 
 
 class AwaitBoot(Once):
-    """A guest that had an agent at its backup has booted only when that answers."""
+    """Waits for proof of boot. If the guest had an agent when backed up, it must respond."""
 
     name = "boot"
     title = "Wait until it has booted"
@@ -105,7 +108,7 @@ class AwaitBoot(Once):
 
 
 class Delete(Once):
-    """With all that was created for it."""
+    """Deletes the drill's VM and everything created for it."""
 
     name = "delete"
     title = "Delete the VM"
@@ -118,7 +121,7 @@ class Delete(Once):
 
 
 class Drill(Shared):
-    """See the module."""
+    """The operation that test-restores one VM."""
 
     name = "drill"
 

@@ -1,4 +1,4 @@
-"""The end of a disaster recovery, once the database is back."""
+"""The final phase of a disaster recovery, after the database has been restored."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from bob.waiting import Deadline
 
 
 class AwaitCloud(Once):
-    """nova-compute starts the VMs that were running."""
+    """Starts the services and awaits health. nova-compute restarts the VMs that were running."""
 
     name = "health"
     title = "Start the services, and wait until the cloud is healthy"
@@ -31,7 +31,7 @@ class AwaitCloud(Once):
 
 
 class RestoreUsage(StoreStep):
-    """From the cluster's `backup`. Damage there is reported, and does not stop the recovery."""
+    """Restores the usage records from the cluster's `backup`. Damage is reported, not fatal."""
 
     name = "usage"
     title = "Restore the usage records"
@@ -50,7 +50,10 @@ class RestoreUsage(StoreStep):
 
 
 class Finish(Once):
-    """Backups do not hold the snapshots of volumes, but the database still lists them."""
+    """Deletes stale volume snapshots from Cinder, and ends the recovery.
+
+    Backups do not include volume snapshots, but the restored database still lists them.
+    """
 
     name = "finish"
     title = "Forget the snapshots of volumes, and resume the backups"
@@ -66,7 +69,7 @@ class Finish(Once):
 
 
 class FinishRecovery(Kind):
-    """The target is a backup target."""
+    """The operation that completes a disaster recovery. Its target is a backup target."""
 
     name = "finish-recovery"
 

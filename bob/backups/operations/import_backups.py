@@ -36,9 +36,9 @@ def _read(target: Repositories, backup: Backup) -> Json:
 
 
 def _candidates(target: Repositories, until: float) -> tuple[list[Backup], Json, list[str]]:
-    """Choose each subject's backup; also return the old cloud's description, and what is lost.
+    """Return each subject's backup, the source cloud's tenancy, and a list of losses.
 
-    What was deleted before the cloud's last backup stays deleted.
+    Subjects deleted before the last cluster backup are not imported.
     """
     usable, names, latest = dict[str, Backup](), dict[str, str](), list[Backup]()
     for history in target.index.histories():
@@ -59,7 +59,10 @@ def _candidates(target: Repositories, until: float) -> tuple[list[Backup], Json,
 
 
 class Prepare(StoreStep):
-    """Nothing is created until all names and networks are settled. It notes each restore."""
+    """Creates projects, networks and security groups, and notes each restore's parameters.
+
+    Nothing is created until all names and networks are resolved.
+    """
 
     name = "prepare"
     title = "Create the projects, networks and security groups"
@@ -95,7 +98,7 @@ class Prepare(StoreStep):
 
 
 class _Recreation:
-    """Creates what the backups need, each thing once."""
+    """Creates the resources that the backups depend on, each only once."""
 
     def __init__(
         self, api: Api, old: Json, used: Mapping[str, Json], matched: Mapping[str, Json]
@@ -132,7 +135,7 @@ class _Recreation:
 
 
 class RestoreAll(Once):
-    """Each restore is an operation of its own. One failure does not stop the others."""
+    """Runs each restore as a separate operation. One failure does not stop the others."""
 
     name = "restore"
     title = "Restore the VMs and volumes"
@@ -157,7 +160,7 @@ class RestoreAll(Once):
 
 
 def _imported(api: Api) -> set[str]:
-    """The old ids of what earlier imports have created."""
+    """Return the source ids of the VMs and volumes that are already imported."""
     found = api.listed(services.COMPUTE, "/servers/detail", "servers", all_tenants=1)
     if services.VOLUME in api.service_types():
         found += api.listed(services.VOLUME, "/volumes/detail", "volumes", all_tenants=1)
@@ -179,7 +182,7 @@ def _carry_out(context: OperationContext, request: Request) -> None:
 
 
 class ImportBackups(Shared):
-    """See the module."""
+    """The operation that imports VMs and volumes from another cloud's read-only target."""
 
     name = "import-backups"
 

@@ -1,8 +1,9 @@
-"""Disaster recovery: fills a new Ceph with the disks that the cloud's `backup` lists.
+"""Disaster recovery: fills a new Ceph cluster with the disks listed in the cluster's `backup`.
 
-Each gets its backup of that run, but none from after `until`; or another if that is damaged.
-The subjects in `first` come first, and those in `skip` are left out. No existing image is replaced.
-With `tight`, it begins even if Ceph may be too small.
+Each subject is restored from its best undamaged backup, as ranked by `decide.for_recovery`: the
+newest, or with `until`, the one from the same run and none from after `until`. Subjects in `first`
+go first, and those in `skip` are omitted. Existing images are never replaced. `tight` skips the
+check that Ceph has enough space.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ from computeha.evacuation.nova import host_name
 
 
 class RestoreDisks(StoreStep):
-    """What cannot be restored is reported, and does not stop the rest."""
+    """Restores all disks. Damaged or missing backups are reported and do not stop the rest."""
 
     name = "disks"
     title = "Restore the disks of VMs, the volumes and the images"
@@ -83,7 +84,7 @@ class RestoreDisks(StoreStep):
         yield f"{name} has no usable backup"
 
     def _all_or_none(self, context: OperationContext, store: Store, backup: Backup) -> None:
-        """A VM must not get disks from two backups."""
+        """Restore all of a backup's missing disks or none, so a VM never mixes two backups."""
         missing = {
             part: steps.scratch(context, part.source.partition("/")[0], f"{backup.id}-{number}")
             for number, part in enumerate(backup.parts)
@@ -93,7 +94,7 @@ class RestoreDisks(StoreStep):
             steps.stage(context, store, part, image)
         if backup.kind == VM:
             server = (description := store.description(backup))["server"]
-            if host_name(server[HOST]) in context.view().specs:  # it may have been removed since
+            if host_name(server[HOST]) in context.view().specs:  # the host may have been removed
                 restore_firmware(context, server, description)
         for part, image in missing.items():
             store.rbd.do("rename", image, part.source)
@@ -108,7 +109,10 @@ class RestoreDisks(StoreStep):
 
 
 def _check_space(context: OperationContext, store: Store, backups: Sequence[Backup]) -> None:
-    """Clones come back as full copies, so the same hardware may be too small."""
+    """Refuse if Ceph has too little free space for the missing disks.
+
+    Clones are restored as full copies, so even identical hardware may be too small.
+    """
     there = {image for name in POOLS for image in store.rbd.images(name)}
     parts = (part for each in backups for part in each.parts if part.source not in there)
     needed = sum(min(each.length, each.size) for each in parts)
@@ -120,7 +124,10 @@ def _check_space(context: OperationContext, store: Store, backups: Sequence[Back
 
 
 class RecoverDisks(Kind):
-    """The target is a backup target. A failure keeps the restored disks, and frees the target."""
+    """The operation that restores all disks from a backup target.
+
+    A failure keeps the disks restored so far and unlocks the target.
+    """
 
     name = "recover-disks"
     rolls_back = True

@@ -1,4 +1,4 @@
-"""Reads the list of a target's backups again, after another cloud or machine has changed it."""
+"""Re-reads a target's list of backups after another cloud or host has changed it."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from bob.state.view import ClusterView
 
 
 class Refresh(StoreStep):
-    """It writes nothing to the target."""
+    """Updates the index without writing to the target."""
 
     name = "refresh"
     title = "List the backups on the target"
@@ -21,7 +21,7 @@ class Refresh(StoreStep):
 
 
 class RefreshBackups(Shared):
-    """See the module."""
+    """The operation that refreshes a target's index."""
 
     name = "refresh-backups"
 

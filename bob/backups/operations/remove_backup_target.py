@@ -13,7 +13,7 @@ from bob.waiting import Deadline
 
 
 class Forget(Once):
-    """The secrets go last."""
+    """Deletes the target's RBD snapshots and records, with its secrets last."""
 
     name = "forget"
     title = "Delete its RBD snapshots, its schedule and the cluster's copy of its key"
@@ -26,7 +26,7 @@ class Forget(Once):
 
 
 class RemoveTarget(Alone):
-    """See the module."""
+    """The operation that unregisters a backup target."""
 
     name = "remove-backup-target"
 

@@ -12,7 +12,7 @@ from bob.state.view import ClusterView
 
 
 class Remove(StoreStep):
-    """Streams that other backups need stay."""
+    """Deletes the backups, keeping the streams that other backups need."""
 
     name = "remove"
     title = "Delete the backups, and free their space"
@@ -26,7 +26,7 @@ class Remove(StoreStep):
 
 
 class RemoveBackups(Alone):
-    """See the module."""
+    """The operation that deletes backups. Refused on an append-only target."""
 
     name = "remove-backups"
     writes = True

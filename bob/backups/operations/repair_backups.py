@@ -15,14 +15,17 @@ from bob.operations.step import OperationContext, Step
 
 
 class Repair(StoreStep):
-    """Later backups would share the lost data otherwise, and nothing would expire."""
+    """Rebuilds restic's index and deletes the backups that remain damaged.
+
+    Without this, later backups would deduplicate against lost data, and nothing would expire.
+    """
 
     name, work = "repair", decide.VERIFY
     title = "Rebuild the index, and delete the backups that are still damaged"
 
     def use(self, context: OperationContext, store: Store) -> None:
         target, marked = steps.repositories(context, store), {*context.request.params["ids"]}
-        shutil.rmtree(steps.CACHE / store.name, ignore_errors=True)  # it would hide damage
+        shutil.rmtree(steps.CACHE / store.name, ignore_errors=True)  # would hide damage
         try:
             lost = removal.repair(target, marked, partial(steps.mark_damaged, context))
             steps.mark_damaged(context, (), clean=marked)
@@ -36,7 +39,7 @@ class Repair(StoreStep):
 
 
 class RepairBackups(RemoveBackups):
-    """See the module."""
+    """The operation that repairs a target."""
 
     name = "repair-backups"
 

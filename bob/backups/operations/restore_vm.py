@@ -12,11 +12,12 @@ from bob.operations.step import OperationContext, Step
 from bob.state.view import ClusterView
 from bob.waiting import Deadline
 
-FILES, OPEN_SECONDS = "backup-files", 1200.0  # the task; libguestfs builds its appliance at first
+# The task and its timeout; libguestfs builds its appliance on first use.
+FILES, OPEN_SECONDS = "backup-files", 1200.0
 
 
 class InstallGuestfs(Once):
-    """On the server that `files` names."""
+    """Installs libguestfs on the server named by `files`."""
 
     name = "guestfs"
     title = "Install libguestfs on one server"
@@ -28,7 +29,7 @@ class InstallGuestfs(Once):
 
 
 class Serve(Once):
-    """The server deletes the disks when it closes the backup."""
+    """Starts the file server. Its host deletes the disks when the backup is closed."""
 
     name = "serve"
     title = "Mount the disks"
@@ -43,7 +44,7 @@ class Serve(Once):
 
 
 class RestoreVm(OnTarget):
-    """It only reads the target, so it does not wait for a backup."""
+    """The operation that restores a VM. Only reads the target, so backups do not block it."""
 
     name = "restore-vm"
 

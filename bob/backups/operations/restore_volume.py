@@ -22,7 +22,7 @@ def _made(context: OperationContext, api: Api) -> list[Json]:
 
 
 class Restore(StoreStep):
-    """In the `project` of the parameters, in its old one, or else in admin."""
+    """Restores to a new volume in the given `project`, the original project, or else admin."""
 
     name, work = "restore", decide.RESTORE
     title = "Copy the backup into a new volume"
@@ -71,7 +71,7 @@ class Restore(StoreStep):
 
 
 class RestoreVolume(OnTarget):
-    """See the module."""
+    """The operation that restores a backup as a new volume."""
 
     name = "restore-volume"
 

@@ -1,4 +1,4 @@
-"""Reads a target's backups: those with these `ids`, those of one `repository`, or all."""
+"""Verifies a target's backups: those with the given `ids`, those in one `repository`, or all."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ from bob.waiting import Deadline
 
 
 class Verify(StoreStep):
-    """A damaged backup is marked, so that it is no base and expires no older one."""
+    """Reads the backups and marks the damaged ones.
+
+    A marked backup is not used as a base and does not cause older backups to expire.
+    """
 
     name, work = "verify", decide.VERIFY
     distrusts_cache = True
@@ -37,7 +40,9 @@ class Verify(StoreStep):
             steps.mark_damaged(context, found.faults, clean=found.read)
             faults |= found.faults
             errors += filter(None, [found.error])
-        if turn and (faults or not errors):  # else no mark keeps the damage known: it stays due
+        # If an error marked no backup, the repository keeps its turn so that the damage is not
+        # forgotten.
+        if turn and (faults or not errors):
             records.update(context.records, store.name, verified=turn)
         if faults:
             names = sorted({each.name for each in target.index.backups() if each.id in faults})
@@ -49,7 +54,7 @@ class Verify(StoreStep):
 
 
 class VerifyBackups(Shared):
-    """See the module."""
+    """The operation that verifies backups."""
 
     name = "verify-backups"
 

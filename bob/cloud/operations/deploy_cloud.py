@@ -36,7 +36,7 @@ EARLY = (REGISTRY_SERVICE, "haproxy", "keepalived", "mariadb")  # their packages
 
 
 class DeployCloud(Kind):
-    """The target is the cluster; the parameters are a `CloudPlan`."""
+    """The operation that deploys the cloud. Targets the cluster and takes a `CloudPlan`."""
 
     name = "deploy-cloud"
 
@@ -45,7 +45,7 @@ class DeployCloud(Kind):
         self._catalogue = self._deploy.catalogue
 
     def steps(self, request: Request) -> Steps:
-        """All phases. Each starts as soon as those in its `after` are done."""
+        """Return all phases. Each starts as soon as those in its `after` are done."""
         plan, start = CloudPlan.of(request), self._start
         everything = partial(self._specs, names=plan.services, dependencies=True)
         early = [REGISTRY_SERVICE] if plan.registry else []
@@ -189,7 +189,7 @@ class DeployCloud(Kind):
         return RecordSpecs(catalogue, specs), RunJobs(catalogue, specs, together=together)
 
     def _start(self, name: str) -> Steps:
-        """One service without its dependencies. A new API starts with one instance."""
+        """Return steps to start a service without dependencies. A new API gets one instance."""
 
         def specs(context: OperationContext) -> Mapping[str, ServiceSpec]:
             wanted = self._specs(context, (name,))[name]
@@ -205,7 +205,7 @@ class DeployCloud(Kind):
         return found if dependencies else {name: found[name] for name in names}
 
     def _grown(self, everything: SpecsOf, context: OperationContext) -> Mapping[str, ServiceSpec]:
-        """The services that have no phase of their own, and new APIs with all their instances."""
+        """Return specs for services without their own phase, and for new APIs at full scale."""
         catalogue, places = catalogue_in(context, self._catalogue), places_of(context.view())
         mine = recorded_by(context.consul, context.operation.id)
         found = {

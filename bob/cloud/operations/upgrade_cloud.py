@@ -25,7 +25,7 @@ HOSTS_DOWN, UNHEALTHY = "hosts-down", "unhealthy"
 
 
 class UpgradeCloud(Kind):
-    """The target is the cluster; the parameters are an `UpgradePlan`."""
+    """The operation that upgrades the cloud. Targets the cluster and takes an `UpgradePlan`."""
 
     name = "upgrade-cloud"
     rolls_back = True

@@ -13,7 +13,7 @@ OLD = timedelta(days=60)  # Debian's point releases are about two months apart
 
 
 def decide(record: ReleaseRecord | None, now: datetime) -> Iterator[Finding]:
-    """Notes: they do not change the exit code."""
+    """Yield notes about an old release or old images. Notes do not affect the exit code."""
     release = releases.known().get(record.name) if record else None
     if record is None or release is None:
         return

@@ -31,7 +31,7 @@ LINES = 6
 
 @dataclass(frozen=True)
 class Run:
-    """Shell commands for one service. `spec` says how it is configured, `image` what runs them."""
+    """Shell commands for one service, run in `image` with the configuration from `spec`."""
 
     spec: ServiceSpec
     image: str
@@ -39,7 +39,7 @@ class Run:
 
 
 def group_of(job: Job, name: str, ident: str, run: Run) -> dict[str, Any]:
-    """The group of the batch job `ident` for the service `name`, whose job is `job`. Pure."""
+    """Build the task group for service `name` in batch job `ident`, from the service's `job`."""
     group = main_group(job, name)
     task = next((each for each in group["Tasks"] if each["Name"] == TASK), None)
     if task is None:
@@ -92,12 +92,12 @@ def group_of(job: Job, name: str, ident: str, run: Run) -> dict[str, Any]:
 
 
 def paths(name: str, ident: str) -> dict[str, str]:
-    """The Nomad variables of a service, and the copies that its group of the job may read."""
+    """Map a service's Nomad variable paths to the copies that its batch task group can read."""
     return {own(name): f"{own(ident)}/{name}", given(name): f"{own(ident)}/{name}/{TASK}"}
 
 
 class Commands:
-    """One batch job. Its id is the same under each leader, so a new leader follows it."""
+    """A batch job of management commands. Its id is stable, so a new leader can resume it."""
 
     def __init__(self, context: OperationContext, word: str) -> None:
         self._context = context
@@ -105,7 +105,10 @@ class Commands:
         self._job = BatchJob(context.nomad, ident, TASK)
 
     def carry_out(self, catalogue: Catalogue, runs: Mapping[str, Run], deadline: Deadline) -> None:
-        """Raises `Permanent` with the end of the log: half a migration must not be repeated."""
+        """Run the commands, wait for them and clean up.
+
+        A failure raises `Permanent` with the log tail: a partial migration must not be retried.
+        """
         if not runs:
             return
         if not self._job.begun:
@@ -118,7 +121,7 @@ class Commands:
         self.end(runs)
 
     def end(self, services: Sequence[str] | Mapping[str, Run]) -> None:
-        """Leave nothing of it. Safe to repeat."""
+        """Delete the job and its copies of the secrets. Idempotent."""
         self._job.end()
         for name in services:
             for copy in paths(name, self._job.id).values():

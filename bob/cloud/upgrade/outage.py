@@ -1,6 +1,6 @@
-"""The steps around the downtime of the APIs: compute HA is paused, services stop and start.
+"""The steps around the API downtime: pausing compute HA, and stopping and starting services.
 
-Starting tolerates a host that fails meanwhile. Compute HA can evacuate it only afterwards.
+Starting tolerates a host failure, since compute HA can evacuate that host only afterwards.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ def _pause_of(context: OperationContext) -> bytes:
 
 
 def resume_ha(context: OperationContext) -> None:
-    """A pause of an operator stays."""
+    """Lift this operation's pause of compute HA, leaving an operator's pause in place."""
 
     def without_ours(entry: KvEntry | None) -> bytes | None:
         return None if entry is None or entry.value == _pause_of(context) else entry.value
@@ -48,7 +48,7 @@ def resume_ha(context: OperationContext) -> None:
 
 
 class PauseHa(Stage):
-    """Without Nova it could fence a host, but not restart its VMs."""
+    """Pauses compute HA, which without Nova could fence a host but not restart its VMs."""
 
     name = "pause-ha"
     title = "Pause compute HA"
@@ -72,7 +72,7 @@ class PauseHa(Stage):
 
 
 class ResumeHa(Stage):
-    """Hosts that failed meanwhile are evacuated now."""
+    """Resumes compute HA, which then evacuates any host that failed during the pause."""
 
     name = "resume-ha"
     title = "Resume compute HA"
@@ -82,8 +82,11 @@ class ResumeHa(Stage):
 
 
 class StopApis(Stage):
-    """The agents stop, too: they must not talk to a server that is five releases newer. Open
-    vSwitch keeps its flows, and routers and DHCP servers outlive their agents."""
+    """Stops the OpenStack APIs and the hosts' agents.
+
+    The agents must not talk to a server five releases newer. Open vSwitch keeps its flows, and
+    routers and DHCP servers outlive their agents.
+    """
 
     name = "stop"
     title = "Stop the APIs and the hosts' agents; VMs keep running"
@@ -126,8 +129,10 @@ def start(
     specs: Mapping[str, ServiceSpec],
     deadline: Deadline,
 ) -> None:
-    """Register each job once an instance of its dependencies serves, those that VMs need first.
-    Then wait for all instances."""
+    """Start the services and wait for all their instances.
+
+    Each job is registered once its dependencies are serving. Services that VMs need go first.
+    """
     services = [catalogue.service(name) for name in specs]
     provide_all(context, services)
     core = {each.name for each in catalogue.in_order(*{COMPUTE}.intersection(specs))}
@@ -149,7 +154,10 @@ def start(
 
 
 def await_hypervisors(context: OperationContext, catalogue: Catalogue, deadline: Deadline) -> None:
-    """A started unit takes no VM yet. A host that never reports must not keep compute HA paused."""
+    """Wait until Nova reports every host as up: a just-started unit cannot take VMs yet.
+
+    A timeout is ignored, so that a host that never reports does not keep compute HA paused.
+    """
 
     def all_up() -> bool:
         try:
@@ -170,7 +178,7 @@ def await_hypervisors(context: OperationContext, catalogue: Catalogue, deadline:
 def _await(
     context: OperationContext, name: str, spec: ServiceSpec, count: int, deadline: Deadline
 ) -> None:
-    """Until so many instances serve, or one on each host that is left."""
+    """Wait until `count` instances are healthy, or one per remaining host."""
 
     def serves() -> bool:
         try:

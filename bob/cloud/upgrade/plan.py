@@ -1,4 +1,4 @@
-"""What an upgrade of the cloud has to do: the parameters of its operation."""
+"""The plan of a cloud upgrade, passed as the parameters of its operation."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ MARIADB, RABBITMQ = "mariadb", "rabbitmq"
 
 
 class UpgradePlan(BaseModel):
-    """From the release `source` to `release`; they are the same for patches.
+    """An upgrade from release `source` to `release`; the two are equal for patches.
 
-    `images` are ready, and `build` has the recipes of the others, both by service. `fresh` builds
-    them even if the registry has them. `hop_images` are the migration images that are ready, by
-    recipe. `built` is when the images took their packages (Unix time).
+    `images` holds the ready images and `build` the recipes of the others, both by service. `fresh`
+    rebuilds them even if the registry has them. `hop_images` holds the ready migration images, by
+    recipe. `built` is when the images' packages were fetched (Unix time).
     """
 
     model_config = ConfigDict(frozen=True, extra="ignore")
@@ -36,32 +36,32 @@ class UpgradePlan(BaseModel):
 
     @classmethod
     def of(cls, request: Request) -> UpgradePlan:
-        """The plan of a request."""
+        """Parse the plan from a request."""
         return cls.model_validate(request.params)
 
     def params(self) -> dict[str, Any]:
-        """As the parameters of a request."""
+        """Serialize the plan as request parameters."""
         return self.model_dump(mode="json", exclude_defaults=True)
 
     @property
     def services(self) -> tuple[str, ...]:
-        """All that get a new image."""
+        """The services that get a new image."""
         return tuple(sorted({*self.images, *self.build}))
 
     @property
     def patches(self) -> bool:
-        """Whether the release stays."""
+        """Whether this upgrade stays on the same release."""
         return self.source == self.release
 
     @property
     def hops(self) -> tuple[str, ...]:
-        """The versions in between, whose migrations run from throw-away images."""
+        """The intermediate versions, whose migrations run from throwaway images."""
         upgrade = releases.named(self.source).upgrade
         return upgrade.through if upgrade and not self.patches else ()
 
 
 def clients(catalogue: Catalogue, names: Collection[str]) -> tuple[str, ...]:
-    """Those of these services that use the database or RabbitMQ, dependencies first."""
+    """Return the services in `names` that use MariaDB or RabbitMQ, dependencies first."""
 
     def is_client(name: str) -> bool:
         below = {each.name for each in catalogue.in_order(name)} - {name}

@@ -19,7 +19,7 @@ from bob.waiting import Deadline
 
 
 def hop_image(context: OperationContext, plan: UpgradePlan, version: str) -> str:
-    """What hosts pull to run the migrations of a version in between."""
+    """Return the image that runs the migrations of an intermediate version."""
     recipe = releases.migration_recipe(version)
     if recipe in plan.hop_images:
         return plan.hop_images[recipe]
@@ -56,7 +56,7 @@ class Images(Stage):
         self._job(context).end()
 
     def _pull(self, context: OperationContext, deadline: Deadline) -> None:
-        """It only shortens the downtime: its lower layers are those of all other images."""
+        """Pre-pull the compute image to shorten downtime; all images share its lower layers."""
         context.say("pulling the compute image on every host")
         image = self.upgraded(context, [COMPUTE])[COMPUTE].image
         run_on_every_host(self._job(context), self._own, image, "true", deadline)
@@ -66,8 +66,10 @@ class Images(Stage):
 
 
 class Check(Stage):
-    """With the images and the APIs that run now. Online migrations are safe at any time, and the
-    next release needs them to be complete."""
+    """Runs online migrations and upgrade checks with the currently running images and APIs.
+
+    Online migrations are safe at any time, and the next release needs them to be complete.
+    """
 
     timeout = SECONDS
 
@@ -89,7 +91,7 @@ class Check(Stage):
 
 
 class Backup(Stage):
-    """Another node keeps it, and has run a server on it."""
+    """Backs up the database to another node, which verifies it by starting a server on it."""
 
     name = "backup"
     title = "Back up the database, and verify the backup"

@@ -1,4 +1,4 @@
-"""The migrations of the databases, and their rollback from the backup."""
+"""Database migrations, and their rollback from the backup."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class Migrate(Stage):
         Commands(context, self.name).carry_out(catalogue, runs, deadline)
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
-        """The first migration is undone last, and restores the backup for all."""
+        """Delete the job. The first migration, which is undone last, also restores the backup."""
         Commands(context, self.name).end(self.plan.services)
         first = next(iter(self.plan.hops), self._version)
         if self._version == first and MARIADB in self.plan.services:
@@ -52,7 +52,7 @@ class Migrate(Stage):
 
 
 def restore(context: OperationContext, deadline: Deadline) -> None:
-    """The database as the operation backed it up. The migrated one is set aside on its nodes."""
+    """Restore this operation's database backup. The migrated data is set aside on its nodes."""
     name = name_of(context.operation.id)
     known = backups.read(context.consul, MARIADB).backups
     backup = next((each for each in known if each.id == name), None)

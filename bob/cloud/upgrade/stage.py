@@ -18,7 +18,10 @@ from bob.state import backups
 
 
 class Stage(Once):
-    """Later steps reverse the effects of earlier ones, like stopping the APIs."""
+    """An upgrade step that runs only once, since later steps may reverse its effect.
+
+    For example, the APIs are stopped by one step and started by another.
+    """
 
     def __init__(self, catalogue: Catalogue, plan: UpgradePlan) -> None:
         self._own = catalogue
@@ -32,22 +35,22 @@ class Stage(Once):
         return super().probe(context)
 
     def catalogue(self, context: OperationContext) -> Catalogue:
-        """With the operator's own services."""
+        """Return the catalogue, including the operator's own services."""
         return catalogue_in(context, self._own)
 
     def clients(self, context: OperationContext) -> tuple[str, ...]:
-        """The services that are down while the schemas change."""
+        """Return the services that are stopped while the schemas change."""
         return clients(self.catalogue(context), self.plan.services)
 
     def upgraded(self, context: OperationContext, names: Iterable[str]) -> dict[str, ServiceSpec]:
-        """The desired state of these services with their new images, dependencies first."""
+        """Return the specs of these services with their new images, dependencies first."""
         plan, catalogue, wanted = self.plan, self.catalogue(context), {*names}
         specs = {
             each.name: spec_of(context, each.name)
             for each in catalogue.in_order(*wanted)
             if each.name in wanted
         }
-        # What is recorded holds, also if the registry gets newer images meanwhile.
+        # Specs already recorded are kept, even if the registry has since received newer images.
         left = [name for name, spec in specs.items() if spec.operation != context.operation.id]
         build = {name: plan.build[name] for name in left if name in plan.build}
         images = {**plan.images, **built(context, build)}
@@ -63,14 +66,14 @@ class Stage(Once):
 
 
 def spec_of(context: OperationContext, name: str) -> RecordedSpec:
-    """Raises `Permanent` for a service that is not deployed."""
+    """Return a service's recorded spec. Raises `Permanent` if it is not deployed."""
     if spec := read_spec(context.consul, name):
         return spec
     raise Permanent(f"the service {name} is no longer deployed")
 
 
 def rolling_back(context: OperationContext) -> bool:
-    """Whether a part of the upgrade was undone. Its backup cannot be used a second time."""
+    """Return whether rollback has begun. If so, the upgrade's backup cannot be used again."""
     if any(step.state is StepState.UNDONE for step in context.operation.steps):
         return True
     restored = backups.read(context.consul, "mariadb").restored

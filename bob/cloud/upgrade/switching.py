@@ -1,4 +1,4 @@
-"""The steps of an upgrade that put the new images to work."""
+"""The upgrade steps that switch the services to the new images."""
 
 from __future__ import annotations
 
@@ -21,7 +21,10 @@ class Switching(Stage):
     """A step after the point of no return."""
 
     def record(self, context: OperationContext, names: Iterable[str]) -> dict[str, ServiceSpec]:
-        """Without history: `bob service rollback` must not start old code on the new data."""
+        """Record and return the upgraded specs, dropping their history.
+
+        `bob service rollback` must not start old code on the new data.
+        """
         specs = self.upgraded(context, names)
         for name, spec in specs.items():
             known = spec_of(context, name)
@@ -32,7 +35,7 @@ class Switching(Stage):
 
 
 class Commit(Stage):
-    """From here on the cloud has the new release."""
+    """Records the new release. This is the point of no return."""
 
     name = "commit"
     title = "Record the release"
@@ -44,8 +47,11 @@ class Commit(Stage):
 
 
 class RecreateQueues(Switching):
-    """RabbitMQ cannot skip versions, and OpenStack keeps nothing in it while it is stopped. Each
-    node sets its old data aside when it starts."""
+    """Restarts RabbitMQ on the new image, with empty queues if its major version changes.
+
+    RabbitMQ cannot skip versions, and a stopped OpenStack keeps nothing in it. Each node sets its
+    old data aside at startup.
+    """
 
     name = "rabbitmq"
     title = "Recreate RabbitMQ with empty queues"
@@ -61,12 +67,12 @@ class RecreateQueues(Switching):
 
 
 def recreates_queues(source: str, target: str) -> bool:
-    """Whether the queues are lost between these releases."""
+    """Return whether an upgrade between these releases loses the queues."""
     return len({releases.named(each).jobs["rabbitmq_major"] for each in (source, target)}) > 1
 
 
 class StartApis(Switching):
-    """The hosts' agents start last."""
+    """Starts the upgraded APIs, and then the hosts' agents."""
 
     name = "start"
     title = "Start the APIs and the hosts' agents"
@@ -77,8 +83,11 @@ class StartApis(Switching):
 
 
 class Reload(Stage):
-    """Nova's conductor caches the oldest compute version at its start, when the hosts have not yet
-    reported the new one. Until it is reloaded, what depends on that version stays off."""
+    """Reloads the services that cache the hosts' version.
+
+    nova-conductor caches the oldest compute version at startup, before the hosts have reported the
+    new one. Features that depend on that version stay off until it is reloaded.
+    """
 
     name = "reload"
     title = "Reload the services that cache the hosts' version"
@@ -92,8 +101,10 @@ class Reload(Stage):
 
 
 class UpgradeRest(Switching):
-    """MariaDB and what is not OpenStack. Each database node runs `mariadb-upgrade` once it has
-    joined."""
+    """Upgrades MariaDB and the other non-OpenStack services.
+
+    Each database node runs `mariadb-upgrade` after joining the cluster.
+    """
 
     name = "rest"
     title = "Upgrade MariaDB and the other services, one instance at a time"
@@ -106,7 +117,7 @@ class UpgradeRest(Switching):
 
 
 class RollOut(Stage):
-    """Patches: one instance at a time. The rollback is that of a deployment."""
+    """Rolls out patches one instance at a time, and rolls back like a deployment."""
 
     name = "roll-out"
     title = "Replace the instances, one at a time"

@@ -1,1 +1,1 @@
-"""What the robot does for environments by itself."""
+"""The robot's duties for environments."""

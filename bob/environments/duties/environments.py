@@ -1,4 +1,4 @@
-"""Removes expired environments, and scales those for which an alert rule has asked."""
+"""Removes expired environments, and scales environments at the request of alert rules."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ RETRY_SECONDS = 120.0
 
 
 class Environments:
-    """It remembers when it last requested each removal."""
+    """The duty that submits removals and scaling, retrying a removal every `RETRY_SECONDS`."""
 
     name = "environments"
     interval = 10.0

@@ -21,7 +21,10 @@ def _due(context: OperationContext) -> record.Environment | None:
 
 
 class Remove(Step[OperationContext]):
-    """The record goes last. An extension that is stored before the mark wins."""
+    """Deletes the environment's resources, and then its record.
+
+    An extension stored before the environment is marked `removing` cancels the removal.
+    """
 
     name = "remove"
     title = "Delete the environment's project with all that it owns"
@@ -43,7 +46,7 @@ class Remove(Step[OperationContext]):
 
 
 class RemoveEnvironment(Kind):
-    """After a failure it ends, and the duty requests it again."""
+    """The operation that removes an environment. If it fails, the duty resubmits it."""
 
     name = "remove-env"
     rolls_back = True

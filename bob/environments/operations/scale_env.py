@@ -19,7 +19,7 @@ def _known(context: OperationContext) -> record.Environment | None:
 
 
 class Scale(Step[OperationContext]):
-    """It also replaces VMs that were deleted by hand."""
+    """Creates or deletes VMs to reach `count`, also replacing manually deleted ones."""
 
     name = "scale"
     title = "Create or delete VMs"
@@ -43,7 +43,7 @@ class Scale(Step[OperationContext]):
         _note(context, known, count=count, operation=context.operation.id)
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
-        """Back to the previous size. The robot removes an environment that never came up."""
+        """Shrink to the previous size, or mark an environment that never came up for removal."""
         if known := _known(context):
             _note(context, known, **({} if known.operation else {"removing": True}))
             api = Api(context)
@@ -57,7 +57,10 @@ def _note(context: OperationContext, known: record.Environment, **changes: objec
 
 
 class ScaleEnvironment(Kind):
-    """It rolls back, because a failed operation would block the removal at expiry."""
+    """The operation that scales an environment.
+
+    Failures roll back, because a failed operation would block the removal at expiry.
+    """
 
     name = "scale-env"
     rolls_back = True

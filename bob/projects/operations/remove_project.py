@@ -23,7 +23,7 @@ def _project(api: Api, ident: str) -> Json:
 
 
 class Purge(Step[OperationContext]):
-    """The project is disabled first, so that its members create nothing meanwhile."""
+    """Purges the project, disabling it first so that members cannot create more resources."""
 
     name = "purge"
     title = "Delete the project with its VMs, volumes, images and networks"
@@ -41,7 +41,7 @@ class Purge(Step[OperationContext]):
             purge(api, context.target, deadline, context.say)
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
-        """What is left becomes usable again."""
+        """Re-enable the project with whatever is left in it."""
         _enable(Api(context), context.target, True)
 
 
@@ -51,7 +51,7 @@ def _enable(api: Api, ident: str, enabled: bool) -> None:
 
 
 class RemoveProject(Kind):
-    """The parameter `holds` describes the project's data, if it has any."""
+    """The operation that removes a project. The parameter `holds` describes its data, if any."""
 
     name = "remove-project"
 
