@@ -1,1 +1,1 @@
-"""Typed thin layers over the programs Bob talks to: deadlines, tokens, TLS, blocking reads."""
+"""Thin typed clients for the services Bob uses: timeouts, tokens, TLS, blocking reads."""

@@ -1,4 +1,4 @@
-"""What the clients of Consul and Nomad share: how they are reached, their raft and autopilot."""
+"""Code shared by the Consul and Nomad clients: connection setup, Raft and autopilot."""
 
 from __future__ import annotations
 
@@ -14,22 +14,21 @@ from bob.errors import Temporary
 
 T = TypeVar("T")
 AUTOPILOT = "/v1/operator/autopilot/configuration"
-UNKNOWN = "(unknown)"  # the name of each server that died before the asked one started
+UNKNOWN = "(unknown)"  # reported name of a server that died before the queried one started
 NO_VOTE, NOT_HEALTHY = "is not a voter", "is not healthy"
-SNAPSHOT_SECONDS = 60.0  # without a byte; a server writes its whole state before the first one
+SNAPSHOT_SECONDS = 60.0  # idle timeout; a server dumps its whole state before sending anything
 SNAPSHOT_TRIES = 2
-AT_REST = "cannot take snapshot now"  # the text of both products
+AT_REST = "cannot take snapshot now"  # same message in Consul and Nomad
 DEFAULT_TIMEOUT = 5.0
 
 
 class Api(ABC):
-    """Calls to one address, or by `any` to whichever of several answers.
+    """Base API client for one address, or for several with failover (see `any`).
 
-    `ca_file` is a PEM file that the server's certificate must come from; without it the system's
-    authorities are used. `timeout` is in seconds and limits a whole call. Every call raises
-    `bob.clients.http.Unreachable` (worth another attempt) or `Refused` (it is not).
-
-    Reads are answered by the leader unless they take `stale`; a stale read also works without one.
+    `ca_file` is the PEM file of the CA that must have signed the server's certificate; the default
+    is the system trust store. `timeout` limits a whole call, in seconds. Any call may raise
+    `bob.clients.http.Unreachable` (retryable) or `Refused` (not retryable). Reads go to the leader
+    unless `stale` is set; stale reads also work without a leader.
     """
 
     token_header: ClassVar[str]
@@ -52,7 +51,7 @@ class Api(ABC):
         ca_file: Path | None = None,
         timeout: float = DEFAULT_TIMEOUT,
     ) -> Self:
-        """A client of whichever of `addresses` answers, tried in order; it survives a dead one."""
+        """Create a client that tries `addresses` in order until one responds."""
         client = cls.__new__(cls)
         client._use(addresses, token, ca_file, timeout)
         return client
@@ -70,14 +69,14 @@ class Api(ABC):
 
     @abstractmethod
     def _offer(self, http: Http) -> None:
-        """Set the groups of calls as attributes."""
+        """Attach the endpoint groups as attributes."""
 
 
 @dataclass(frozen=True, slots=True)
 class RaftPeer:
-    """A server in a raft configuration. `address` is "ip:port".
+    """A server in a Raft configuration. `address` is "ip:port".
 
-    `name` is that of the node, or its ip when the asked server does not know the name.
+    `name` is the node name, or the IP address if the queried server does not know the name.
     """
 
     id: str
@@ -106,7 +105,7 @@ class RaftConfiguration:
 
 @dataclass(frozen=True, slots=True)
 class AutopilotServer:
-    """How the leader judges one server."""
+    """Autopilot's health report for one server."""
 
     id: str
     name: str
@@ -118,7 +117,10 @@ class AutopilotServer:
 
 @dataclass(frozen=True, slots=True)
 class AutopilotHealth:
-    """The leader's judgement. `failure_tolerance`: voters that may be lost without an outage."""
+    """Autopilot's health report for the cluster.
+
+    `failure_tolerance` is the number of voters that can fail without an outage.
+    """
 
     healthy: bool
     failure_tolerance: int
@@ -126,10 +128,9 @@ class AutopilotHealth:
 
 
 def ask_early(question: Callable[[], T]) -> T | None:
-    """What is answered; None while servers that have just started cannot judge our token.
+    """Call `question`; return None on a temporary error or a rejected token.
 
-    They do not know the tokens before they have read their raft log: for a moment they refuse the
-    one that they will accept.
+    A server that has just started rejects valid tokens until it has replayed its Raft log.
     """
     try:
         return question()
@@ -142,15 +143,16 @@ def ask_early(question: Callable[[], T]) -> T | None:
 
 
 def majority(voters: int) -> int:
-    """How many of `voters` have to agree."""
+    """Return the quorum size for this number of voters."""
     return voters // 2 + 1
 
 
 @dataclass(frozen=True)
 class Quorum:
-    """One raft: Consul's on a network, or Nomad's. Names are those of nodes.
+    """The state of one Raft cluster: Consul's on one network, or Nomad's.
 
-    `health` is None when the leader could not be asked, and `raft` when nobody could.
+    Names are node names. `health` is None if the leader was unreachable, and `raft` is None if
+    every server was.
     """
 
     raft: RaftConfiguration | None = None
@@ -168,19 +170,19 @@ class Quorum:
         return self.raft.voters if self.raft else frozenset()
 
     def server(self, name: str) -> AutopilotServer | None:
-        """How the leader judges one server; None when it does not know it."""
+        """Return autopilot's report for a server, or None if there is none."""
         servers = self.health.servers if self.health else ()
         return next((server for server in servers if server.name == name), None)
 
     def healthy(self, name: str) -> bool:
-        """The leader finds the server healthy."""
+        """Return whether autopilot reports the server as healthy."""
         server = self.server(name)
         return server is not None and server.healthy
 
     def lacks(self, name: str) -> str:
-        """Why a server is not sound here: it "has no vote", or "is not healthy". "" when it is.
+        """Return `NO_VOTE` or `NOT_HEALTHY`, or "" if the server is a healthy voter.
 
-        While the leader cannot be asked only its vote is known.
+        While the leader is unreachable, only voter status is checked.
         """
         server = self.server(name)
         if name not in self.voters or (self.health and not (server and server.voter)):
@@ -188,10 +190,10 @@ class Quorum:
         return NOT_HEALTHY if server and not server.healthy else ""
 
     def sound(self, alive: Collection[str]) -> frozenset[str]:
-        """The voters to count on: gossip has them alive, and the leader does not find them unfit.
+        """Return the voters that are alive in gossip and not reported unhealthy by autopilot.
 
-        Nomad's leader finds a dead server healthy for half a minute, for its own gossip has the
-        pace of wide networks (`DefaultWANConfig` in nomad/config.go).
+        Autopilot alone is not enough: Nomad reports a dead server as healthy for half a minute,
+        because its gossip uses WAN timings (`DefaultWANConfig` in nomad/config.go).
         """
         return frozenset(name for name in self.voters & set(alive) if not self.lacks(name))
 
@@ -232,7 +234,7 @@ def autopilot_health(body: Mapping[str, Any]) -> AutopilotHealth:
 
 
 def node_name(name: str) -> str:
-    """The node's name; Nomad calls its servers "<node>.<region>", and a node's name has no dot."""
+    """Strip the region from a Nomad server name, "<node>.<region>". Node names have no dots."""
     return name.partition(".")[0]
 
 
@@ -241,34 +243,34 @@ def _peer_name(name: str, address: str) -> str:
 
 
 class Operator:
-    """Calls about raft and autopilot; they are the same for both, but for some paths."""
+    """Raft and autopilot endpoints, which differ between Consul and Nomad only in a few paths."""
 
     transfer: ClassVar[tuple[str, str]]
-    """Method and path of a change of leader."""
+    """HTTP method and path of a leadership transfer."""
     snapshot_path: ClassVar[str]
 
     def __init__(self, http: Http) -> None:
         self._http = http
 
     def raft(self, *, stale: bool = False) -> RaftConfiguration:
-        """The raft peers. `stale` also works without a leader."""
+        """Return the Raft configuration. A `stale` read also works without a leader."""
         params = {"stale": ""} if stale else {}
         answer = self._http.request("GET", "/v1/operator/raft/configuration", params=params)
         return raft_configuration(answer.json())
 
     def autopilot(self) -> AutopilotHealth:
-        """The leader's judgement of its servers (an unhealthy one is not an error)."""
+        """Return autopilot's health report. An unhealthy cluster is not an error."""
         answer = self._http.request(
             "GET", "/v1/operator/autopilot/health", accept={HTTPStatus.TOO_MANY_REQUESTS}
         )
         return autopilot_health(answer.json())
 
     def min_quorum(self) -> int:
-        """Number of voters below which autopilot removes no dead server; 0: no limit of its own."""
+        """Return the voter count below which autopilot keeps dead servers; 0 if unset."""
         return int(self._autopilot_configuration()["MinQuorum"])
 
     def set_min_quorum(self, count: int) -> None:
-        """Change that number; configuration files count only when a cluster is made."""
+        """Set autopilot's `MinQuorum`. The configuration files only apply at bootstrap."""
         found = self._autopilot_configuration()
         if found["MinQuorum"] == count:
             return
@@ -277,29 +279,29 @@ class Operator:
             raise Unreachable(f"{answer.where}: it was changed concurrently", sent=False)
 
     def remove_peer(self, peer: str) -> None:
-        """Take the server with this raft id out of the raft; one that is not in it is no error.
+        """Remove the peer with this Raft id, if present.
 
-        One that still runs as a server is added again by the leader, at first without a vote.
+        If the server is still running, the leader adds it back, initially as a non-voter.
         """
         try:
             self._http.request("DELETE", "/v1/operator/raft/peer", params={"id": peer})
-        except (Unreachable, Refused):  # both products call an unknown id an inner failure
+        except (Unreachable, Refused):  # both report an unknown id as an internal error
             if any(known.id == peer for known in self.raft().peers):
                 raise
 
     def transfer_leadership(self, peer: str) -> None:
-        """Have the voter with this raft id lead. Who leads then is asked from `raft`."""
+        """Request a leadership transfer to this Raft id. Call `raft` to check the result."""
         method, path = self.transfer
         self._http.request(method, path, params={"id": peer})
 
     def save_snapshot(self, sink: BinaryIO) -> None:
-        """Write everything this raft holds into an empty file: a compressed archive. A secret.
+        """Download a Raft snapshot, a compressed archive with secrets, into an empty file.
 
-        When the leader is lost midway, both products end their answer as if it were complete. So
-        the file is checked, and fetched once more when it is torn. Raises `Unreachable` when it is
-        torn again.
+        If the leader fails midway, Consul and Nomad both end the response as if it were complete.
+        The file is therefore verified, and downloaded once more if truncated. Raises `Unreachable`
+        if the retry is truncated too.
         """
-        from bob.clients.snapshots import snapshot_fault  # daemons import this file for `raft`
+        from bob.clients.snapshots import snapshot_fault  # lazy: daemons only need `raft`
 
         fault = ""
         for _ in range(SNAPSHOT_TRIES):
@@ -315,7 +317,10 @@ class Operator:
         )
 
     def _snapshot(self, sink: BinaryIO) -> Answer:
-        """After a change of its servers a raft gives none until something is written: so be it."""
+        """Request a snapshot, forcing a no-op write if necessary.
+
+        After a membership change, Raft refuses snapshots until the next write.
+        """
         try:
             return self._http.request("GET", self.snapshot_path, sink=sink, wait=SNAPSHOT_SECONDS)
         except Unreachable as error:
@@ -325,11 +330,11 @@ class Operator:
         return self._http.request("GET", self.snapshot_path, sink=sink, wait=SNAPSHOT_SECONDS)
 
     def restore_snapshot(self, source: BinaryIO) -> None:
-        """Replace everything this raft holds. Indexes go back; sessions are those of that time."""
+        """Replace the whole Raft state with a snapshot. Indexes and sessions revert too."""
         self._http.request("PUT", self.snapshot_path, body=source, wait=SNAPSHOT_SECONDS)
 
     def _configure_autopilot(self, wanted: Mapping[str, Any]) -> Answer:
-        """Write it, unless somebody else has since it was read: the answer says which."""
+        """Compare-and-set the autopilot configuration; the response body reports success."""
         cas = {"cas": wanted["ModifyIndex"]}
         return self._http.request("PUT", AUTOPILOT, params=cas, body=wanted)
 

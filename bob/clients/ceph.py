@@ -1,7 +1,8 @@
-"""Ceph's monitors, asked from this host by the library of its own packages.
+"""A client for Ceph's monitors, built on the host's librados bindings.
 
-The library belongs to the Python of the host, so a small program there asks. It takes a fifth of
-the time of the command `ceph`, and gets its key where nobody else can read it.
+The bindings are installed for the system Python, so requests run in a small subprocess. This takes
+a fifth of the time of the `ceph` CLI, and the key is passed on stdin, where other users cannot read
+it.
 """
 
 from __future__ import annotations
@@ -19,10 +20,10 @@ PYTHON = "/usr/bin/python3"
 ADMIN = "client.admin"
 CONNECT_SECONDS = 5
 ANSWER_SECONDS = 15.0
-NO_ANSWER = 3  # exit code of the program
+NO_ANSWER = 3  # exit code of `_PROGRAM`
 LOST_CURE = "Check which monitor hosts are down: bob status"
 
-# Answers may be binary.
+# Responses may be binary, hence latin-1.
 _PROGRAM = f"""
 import json, sys
 import rados
@@ -54,11 +55,11 @@ os._exit(0)  # what the library does at its end takes longer than all the rest
 
 
 class Silent(Temporary):
-    """No majority of the monitors answers."""
+    """The monitors are unreachable or have no quorum."""
 
 
 class CephRefused(BobError):
-    """Ceph did not do what it was asked for. `code` is a number of errno."""
+    """Ceph rejected a command. `code` is an errno value."""
 
     def __init__(self, message: str, code: int) -> None:
         super().__init__(message)
@@ -67,9 +68,10 @@ class CephRefused(BobError):
 
 @dataclass(frozen=True)
 class Ask:
-    """One command: its words ("osd new"), arguments and input.
+    """A Ceph command: its prefix (such as "osd new"), arguments and input.
 
-    Some are for the `manager`. One that `may_fail` answers all the same, and those after it, too.
+    `manager` sends it to the manager instead of a monitor. With `may_fail`, an error is ignored and
+    the following commands still run.
     """
 
     prefix: str
@@ -81,14 +83,17 @@ class Ask:
 
 @dataclass(frozen=True)
 class Ceph:
-    """One cluster. `mons` as ceph.conf has them in `mon_host`."""
+    """A client for one Ceph cluster. `mons` has the format of `mon_host` in ceph.conf."""
 
     mons: str
     key: str = field(repr=False)
     name: str = ADMIN
 
     def ask(self, *commands: Ask) -> tuple[str, ...]:
-        """The answers, as long as each command succeeds. Raises `Silent` and `CephRefused`."""
+        """Run the commands in order and return their output.
+
+        Stops at the first failure. Raises `Silent` or `CephRefused`.
+        """
         asked = [
             [
                 {"format": "json", **each.args, "prefix": each.prefix},
@@ -106,11 +111,11 @@ class Ceph:
         return tuple(out for _, out, _ in answers)
 
     def get(self, prefix: str, **args: Any) -> Any:
-        """The answer to one question, as JSON values."""
+        """Run one command and return its parsed JSON output."""
         return json.loads(self.ask(Ask(prefix, args))[0])
 
     def images(self, pool: str) -> list[str]:
-        """The names of the RBD images in a pool. Raises `Silent`."""
+        """List the RBD images in a pool. Raises `Silent`."""
         return list(self._run(1, commands=[], images=pool))
 
     def _run(self, answers: int, **asked: Any) -> Any:

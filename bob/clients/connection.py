@@ -1,9 +1,8 @@
-"""As much of HTTP/1.1 as Consul and Nomad speak, on one connection.
+"""A minimal HTTP/1.1 connection, sufficient for Consul and Nomad.
 
-Daemons ask the agent of their own host many times a second for as long as the host runs. With a
-connection that is kept, and an answer of which no more is read than is used, a request takes a
-tenth of a millisecond of the processor; `http.client` takes 0.8 ms, and `requests` 2.5 ms and 8 MB
-of memory (measured, Python 3.11).
+Daemons continuously query their local agent many times a second. With keep-alive and minimal
+response parsing, a request costs 0.1 ms of CPU. `http.client` costs 0.8 ms, and `requests` 2.5 ms
+plus 8 MB of memory (measured on Python 3.11).
 """
 
 from __future__ import annotations
@@ -15,8 +14,8 @@ from collections.abc import Iterator, Mapping
 from http import HTTPStatus
 from typing import Any, BinaryIO
 
-CHUNK = 256 * 1024  # bytes of a large body that are held at once
-LINE = 64 * 1024  # bytes of a line of an answer, at most
+CHUNK = 256 * 1024  # buffer size for large bodies, in bytes
+LINE = 64 * 1024  # maximum length of a response line, in bytes
 SAFE_METHODS = frozenset({"GET", "HEAD"})
 NO_BODY = frozenset({HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED})
 
@@ -30,7 +29,7 @@ class Connection:
         self._answers = opened.makefile("rb")
 
     def is_idle(self) -> bool:
-        """Whether it can be used again: something to read is its end, or belongs to nobody."""
+        """Return whether the connection is reusable. A readable one has EOF or stray data."""
         if self._socket.fileno() < 0:
             return False
         waiting = select.poll()
@@ -44,7 +43,7 @@ class Connection:
     def send(
         self, method: str, target: str, headers: Mapping[str, str], data: Any, seconds: float
     ) -> None:
-        """Send a request; `data` is bytes, a file, or None. No byte may be late by `seconds`."""
+        """Send a request. `data` is bytes, a file or None; `seconds` is the socket timeout."""
         self._socket.settimeout(seconds)
         length = _length(data)
         fields = {"Host": self._host, **headers}
@@ -60,7 +59,7 @@ class Connection:
             self._socket.sendall(piece)
 
     def head(self) -> tuple[int, dict[str, str]]:
-        """Status and headers of the answer, by their names in small letters."""
+        """Read the response status and headers. Header names are lowercased."""
         version, _, rest = self._line().partition(" ")
         if not version.startswith("HTTP/1."):
             raise ValueError(f"the response is not HTTP: {version[:40]!r}")
@@ -71,7 +70,7 @@ class Connection:
         return int(rest[:3]), headers
 
     def body(self, method: str, status: int, headers: Mapping[str, str]) -> Iterator[bytes]:
-        """The body in pieces."""
+        """Yield the response body in chunks."""
         if method == "HEAD" or status in NO_BODY:
             return
         if headers.get("transfer-encoding", "").lower() == "chunked":
@@ -82,7 +81,7 @@ class Connection:
                 pass
         elif length := headers.get("content-length"):
             yield from self._read(int(length))
-        else:  # its end is that of the connection, which is then found not to be idle
+        else:  # read until EOF; `is_idle` then prevents reuse
             while piece := self._answers.read(CHUNK):
                 yield piece
 
@@ -104,7 +103,7 @@ class Connection:
 
 
 def _length(data: bytes | BinaryIO | None) -> int:
-    """Bytes from where a file stands to its end, or of bytes."""
+    """Return the body length in bytes; for a file, from its current position."""
     if data is None or isinstance(data, bytes):
         return len(data or b"")
     begin = data.tell()

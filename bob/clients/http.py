@@ -1,7 +1,7 @@
-"""HTTPS to the agents' APIs: deadlines, several candidate servers, certificates.
+"""HTTPS transport for the Consul and Nomad APIs, with timeouts and server failover.
 
-Consul and Nomad answer alike: JSON, an index in a header, plain text as the reason of a refusal.
-Errors are sorted by what the caller can do about them.
+Both APIs return JSON, an index in a header, and errors as plain text. Exceptions are classified by
+what the caller can do about them.
 """
 
 from __future__ import annotations
@@ -26,15 +26,15 @@ from bob.waiting import Deadline, sleep
 if TYPE_CHECKING:
     import ssl
 
-CONNECT_SECONDS = 1.5  # a live server of the same site takes milliseconds, a busy one a second
-SHARES = 3  # an equal share for each of hundreds of candidates would be too short for any
+CONNECT_SECONDS = 1.5  # a server on the same site takes milliseconds, or a second under load
+SHARES = 3  # split the timeout at most this many ways; there may be hundreds of candidates
 PORTS = {"http": 80, "https": 443}
-IN_PATHS = "/%!$&'()*+,:;=@~?"  # callers quote the rest where it would mean something
-# Texts of both products: the servers choose a leader, and have not carried the request out.
+IN_PATHS = "/%!$&'()*+,:;=@~?"  # not escaped here; callers escape these where needed
+# Consul and Nomad errors during a leader election. The request was not executed.
 NO_LEADER = "No cluster leader"
 LEADERLESS = (NO_LEADER, "Raft leader not found", "failed to get conn")
-LEADER_SECONDS = 0.5  # between two questions whether there is one
-OUTDATED = "certificate has expired"  # in the words of OpenSSL
+LEADER_SECONDS = 0.5  # retry interval while there is no leader
+OUTDATED = "certificate has expired"  # OpenSSL's message
 RENEW = (
     "Compare the workstation's clock with the hosts' (date). If they agree, the hosts were off "
     "when their certificates were due for renewal: bob init -f cluster.yaml renews them."
@@ -43,10 +43,10 @@ RENEW = (
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """What a server answered: HTTP status, body, and the index for blocking reads (0: none).
+    """An HTTP response: status, body, and the index for blocking reads (0 if none).
 
-    `header` is the text of the header in which the index comes, `digest` that of the header that
-    tells the body's checksum ("sha-256=<base64>").
+    `header` is the raw value of the index header. `digest` is the Digest header, the body's
+    checksum ("sha-256=<base64>").
     """
 
     where: str
@@ -57,7 +57,7 @@ class Answer:
     digest: str = ""
 
     def json(self) -> Any:
-        """The body as JSON. Raises `Permanent` when it is none: then something else answered."""
+        """Parse the body as JSON. Raises `Permanent` if invalid, which suggests a wrong port."""
         try:
             return json.loads(self.body)
         except ValueError as error:
@@ -68,10 +68,10 @@ class Answer:
 
 
 class Http:
-    """Requests to the first of `addresses` ("https://10.101.0.11:8501") that gives an answer.
+    """An HTTP client that fails over between `addresses` ("https://10.101.0.11:8501").
 
-    `timeout` (seconds) limits a whole call, whatever the number of candidates. The candidate that
-    answered last is asked first. May be used by several threads.
+    `timeout` limits a whole call, in seconds, regardless of the number of candidates. The candidate
+    that responded last is tried first. Thread-safe.
     """
 
     def __init__(
@@ -92,17 +92,19 @@ class Http:
         self._idle: dict[str, deque[Connection]] = {url: deque() for url in self.addresses}
         self._preferred = 0
         self.patience = 0.0
-        """Seconds for which a request is made again while the servers have no leader; a read also
-        when the server that took it gave no good answer."""
-        self.library: Any = None  # endpoints of a library that send their requests here
+        """Seconds to keep retrying while the servers have no leader.
+
+        Reads are also retried if a server received them but gave no usable response.
+        """
+        self.library: Any = None  # cached py-consul or python-nomad client using this transport
         self.before_write: Callable[[], object] = lambda: None
-        """Is called before each request that may change something; what it raises stops it."""
+        """Hook called before every write request. An exception aborts the request."""
         self.refused_early: Callable[[Http, str, Refused], bool] = lambda *_: False
         """Whether a refusal came from a starting server. With `patience`, it is then retried."""
 
     @property
     def address(self) -> str:
-        """The candidate that answered last, or the first one."""
+        """The candidate that responded last; initially the first."""
         return self.addresses[self._preferred]
 
     def request(
@@ -117,15 +119,15 @@ class Http:
         sink: BinaryIO | None = None,
         host: str = "",
     ) -> Answer:
-        """Send one request; `body` is bytes, a file to send, or an object to send as JSON.
+        """Send a request. `body` is bytes, a file, or an object to encode as JSON.
 
-        Only the candidate at the address `host` is asked, if it is one. A good answer's
-        body goes into the empty file `sink` if there is one, and `wait` limits then how long no
-        byte of it may come.
-        Returns answers with a status below 300 or listed in `accept`. `wait` (seconds) is how long
-        the server may hold a blocking read, on top of the timeout. Another candidate is tried when
-        the request cannot have been carried out, or only reads. Raises `Unreachable` (connection,
-        deadline, 5xx, 429) or `Refused` (other statuses).
+        `wait` is how many seconds the server may hold a blocking read, on top of the timeout. If
+        `host` is the IP address of a candidate, only that candidate is tried. With `sink`, an empty
+        file, a successful response is streamed into it and `wait` acts as an idle timeout.
+
+        Returns responses whose status is below 300 or in `accept`. Fails over only for reads, and
+        for writes that cannot have been applied. Raises `Unreachable` (connection error, timeout,
+        5xx, 429) or `Refused` (any other status).
         """
         limit = Deadline(self.patience)
         while True:
@@ -133,7 +135,7 @@ class Http:
                 return self._ask_in_turn(method, path, params, body, accept, wait, sink, host)
             except Unreachable as error:
                 unsent = not (error.sent or hasattr(body, "read")) and leaderless(error.message)
-                # A server may hold a read until there is a leader, for longer than we ask it.
+                # A server may hold a read past our timeout while it waits for a leader.
                 held = error.sent and method in SAFE_METHODS
                 if not (unsent or held) or limit.passed():
                     raise
@@ -154,7 +156,7 @@ class Http:
         sink: BinaryIO | None,
         host: str,
     ) -> Answer:
-        """What the first candidate says that gives a good answer."""
+        """Try the candidates in turn and return the first successful response."""
         deadline = Deadline(self.timeout)
         ready = body is None or isinstance(body, bytes) or hasattr(body, "read")
         data = body if ready else json.dumps(body).encode()
@@ -172,7 +174,7 @@ class Http:
                 break
             choice = candidates[(first + position) % count]
             left = max(deadline.left(), 0.001)
-            share = left / min(count - position, SHARES)  # a write has one try, so it may use all
+            share = left / min(count - position, SHARES)  # a write is sent once, so it gets all
             limits = (min(CONNECT_SECONDS, share), (share if safe else left) + wait)
             try:
                 answer = self._attempt(
@@ -205,8 +207,8 @@ class Http:
         limits: tuple[float, float],
         sink: BinaryIO | None,
     ) -> Answer:
-        """Ask one server; `limits` are the seconds to connect and to answer."""
-        import ssl  # here, since simulations run in a Python that has none
+        """Send the request to one server. `limits` is (connect, read) timeout in seconds."""
+        import ssl  # lazy: simulations run on a Python without ssl
 
         where, host = f"{method} {address}{path}", urlsplit(address).netloc
         target = quote(path, safe=IN_PATHS) + (f"?{urlencode(params)}" if params else "")
@@ -220,7 +222,7 @@ class Http:
             status, headers = connection.head()
             pieces = connection.body(method, status, headers)
             if sink is not None and status < HTTPStatus.MULTIPLE_CHOICES:
-                sink.seek(0)  # another candidate may have begun
+                sink.seek(0)  # discard a previous candidate's partial download
                 sink.truncate()
                 for piece in pieces:
                     _keep(sink, piece, where)
@@ -236,14 +238,14 @@ class Http:
         finally:
             if connection is not None and again:
                 self._idle[address].append(connection)
-            elif connection is not None:  # what is left of its answer would be taken for another's
+            elif connection is not None:  # unread data would corrupt the next response
                 connection.close()
         index = headers.get(self._index_header.lower(), "")
         number = int(index) if index.isdigit() else 0
         return Answer(where, status, body, number, index, headers.get("digest", ""))
 
     def _kept(self, address: str) -> Connection | None:
-        """One that waits for its next request. Another thread may take the last one."""
+        """Take an idle connection from the pool, if any. Other threads may be draining it."""
         with suppress(IndexError):
             while not (connection := self._idle[address].pop()).is_idle():
                 connection.close()
@@ -255,11 +257,11 @@ class Http:
         host = url.hostname or ""
         context = self._context(where) if url.scheme == "https" else None
         made = routes.connect(host, url.port or PORTS[url.scheme], seconds)
-        name = host.encode() if host.isascii() else host  # text would load the IDNA tables
+        name = host.encode() if host.isascii() else host  # a str would load the IDNA tables
         return context.wrap_socket(made, server_hostname=name) if context else made
 
     def _context(self, where: str) -> ssl.SSLContext:
-        """Whom we trust. Authorities may be replaced."""
+        """Return the TLS context, reloading it if the CA file has changed."""
         file = self._ca_file
         try:
             return _trusting(file, file.stat().st_mtime_ns if file else 0)
@@ -272,16 +274,16 @@ class Http:
 
 @lru_cache(maxsize=4)
 def _trusting(ca_file: Path | None, _version: int) -> ssl.SSLContext:
-    """Shared by all clients of a cluster: reading the file takes longer than a request."""
+    """Create a TLS context. Cached, because loading the CA file takes longer than a request."""
     import ssl
 
     return ssl.create_default_context(cafile=ca_file)
 
 
 class Unreachable(Temporary):
-    """No candidate gave a usable answer. `sent`: the request may have been carried out.
+    """No candidate gave a usable response.
 
-    After a write with `sent` true the caller reads before it tries again.
+    If `sent` is true, the request may have been applied: read the state before retrying a write.
     """
 
     def __init__(self, message: str, *, sent: bool, cure: str = "") -> None:
@@ -290,7 +292,7 @@ class Unreachable(Temporary):
 
 
 class Refused(Permanent):
-    """The server understood and said no. `status` is the HTTP status, 300 to 499."""
+    """The server rejected the request. `status` is the HTTP status, 300 to 499."""
 
     def __init__(self, message: str, *, status: int, cure: str = "") -> None:
         super().__init__(message, cure=cure)
@@ -302,7 +304,7 @@ class Untrusted(Permanent):
 
 
 def _untrusted(where: str, host: str, reason: str, ca_file: Path | None) -> BobError:
-    """The error for a server whose certificate is not of our authority, or not valid today."""
+    """Build the error for a certificate that is untrusted, expired or not yet valid."""
     if "not yet valid" in reason:
         return Permanent(
             f"{where}: the certificate of {host} is not valid yet, according to the local clock",
@@ -318,10 +320,10 @@ def _untrusted(where: str, host: str, reason: str, ca_file: Path | None) -> BobE
 
 
 def _keep(sink: BinaryIO, part: bytes, where: str) -> None:
-    """Write a part of an answer into a file. Raises `Permanent` when that cannot hold it."""
+    """Write a response chunk to `sink`. Raises `Permanent` on failure, such as a full disk."""
     try:
         sink.write(part)
-        sink.flush()  # what is held back would fail where nobody tells why
+        sink.flush()  # surface write errors here, where they get a clear message
     except OSError as error:
         raise Permanent(
             f"{where}: cannot save the response on {socket.gethostname()}: {error.strerror}",
@@ -330,12 +332,12 @@ def _keep(sink: BinaryIO, part: bytes, where: str) -> None:
 
 
 def leaderless(text: str) -> bool:
-    """Whether a server says that there is nobody who could carry a request out."""
+    """Return whether an error message means that the servers have no leader."""
     return any(each in text for each in LEADERLESS)
 
 
 def refusal(where: str, status: int, body: bytes) -> BobError:
-    """The error for an answer that is not the wanted one (status 300 or more)."""
+    """Build the error for a response with status 300 or above."""
     text = " ".join(body[:400].decode(errors="replace").split())
     message = f"{where}: {status} {text}"
     if status >= HTTPStatus.INTERNAL_SERVER_ERROR:

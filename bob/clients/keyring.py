@@ -1,6 +1,6 @@
-"""Gossip keys of a pool that runs: all nodes have the new one before it is used.
+"""Online gossip key rotation: a new key is installed on every node before it is used.
 
-Keys are secrets: they travel in bodies only, and nothing here is ever printed or logged.
+Keys are secrets. They are sent only in HTTP bodies and are never printed or logged.
 """
 
 from __future__ import annotations
@@ -12,53 +12,53 @@ from typing import Any, Protocol
 
 from bob.clients.http import Http, Refused, Unreachable
 
-# Every member answers with one packet, and Serf waits up to 10 s for those that are lost
+# Each member replies with one packet, and Serf waits up to 10 s for missing replies
 # (`DefaultQueryTimeout` in serf/query.go).
 PATIENCE = 15.0
-# How Serf tells an answer that it cannot read: as it is, with the keys in it.
+# Serf's error for a reply it cannot decode quotes that reply, including the keys.
 UNREADABLE = re.compile(r"(key query response[^:]*:).*", re.DOTALL)
-RELAYS = 5  # members that repeat an answer, so that no single packet counts; Consul allows no more
+RELAYS = 5  # members that relay each reply, to tolerate packet loss; Consul's maximum
 
 
 @dataclass(frozen=True)
 class Ring:
-    """How many of the `nodes` that answered have each key, and how many use it (if known)."""
+    """Keyring status: how many of the responding `nodes` have each key and, if known, use it."""
 
     nodes: int
     keys: Mapping[str, int] = field(repr=False)
     primary: Mapping[str, int] | None = field(default=None, repr=False)
 
     def has(self, key: str) -> bool:
-        """Every node has this key."""
+        """Return whether every node has this key."""
         return self.keys.get(key) == self.nodes
 
     def uses(self, key: str) -> bool | None:
-        """Every node encrypts with this key; None when that is not told."""
+        """Return whether this is the primary key on every node; None if unknown."""
         return None if self.primary is None else self.primary.get(key) == self.nodes
 
     def others(self, key: str) -> tuple[str, ...]:
-        """The other keys."""
+        """Return all installed keys except `key`."""
         return tuple(one for one in self.keys if one != key)
 
 
 class Keyring(Protocol):
-    """The keys of one pool. Changing them a second time changes nothing."""
+    """The keyring of one gossip pool. All changes are idempotent."""
 
     def ring(self) -> Ring:
-        """The keys as they are."""
+        """Return the current keyring status."""
 
     def install(self, key: str) -> None:
-        """Give the key to every node, beside those it has."""
+        """Add the key to every node's keyring."""
 
     def use(self, key: str) -> None:
-        """Have every node encrypt with this key."""
+        """Make this the primary key on every node."""
 
     def remove(self, key: str) -> None:
-        """Take a key away from every node. The one in use is refused."""
+        """Remove a key from every node. The primary key cannot be removed."""
 
 
 class ConsulKeyring:
-    """The LAN pool of one datacenter."""
+    """The keyring of a Consul datacenter's LAN pool."""
 
     def __init__(self, http: Http) -> None:
         from bob.clients.consul.library import Endpoints
@@ -81,7 +81,7 @@ class ConsulKeyring:
 
 
 class NomadKeyring:
-    """The pool of Nomad's servers; it does not tell which key is in use."""
+    """The keyring of the Nomad servers. Nomad does not report which key is primary."""
 
     def __init__(self, http: Http) -> None:
         self._http = http
@@ -106,7 +106,7 @@ class NomadKeyring:
 
 
 def _ask(call: Callable[..., Any], *what: object, **how: object) -> Any:
-    """Make a call; no error holds a key."""
+    """Invoke `call`, redacting keys from error messages."""
     try:
         return call(*what, **how)
     except (Refused, Unreachable) as error:

@@ -1,4 +1,4 @@
-"""A host by OpenSSH's own client, for terminals and bulk data, where paramiko is weak or slow."""
+"""OpenSSH command lines, for terminals and bulk transfers, where paramiko is weak or slow."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ ALIVE = ("ConnectTimeout=10", "ServerAliveInterval=15", "ServerAliveCountMax=4")
 
 
 def proxy_options(proxy: Proxy | None) -> tuple[str, ...]:
-    """For ssh and scp."""
+    """Return the ssh and scp options for connecting through `proxy`."""
     return () if not proxy else ("-J", proxy.jump) if proxy.jump else ("-o", str(proxy))
 
 
 def ssh(login: Login, *options: str) -> list[str]:
-    """The command line up to the remote command, with the cluster's key and pinned host keys."""
+    """Build the ssh argv up to the remote command, with the cluster's key and pinned host keys."""
     settings = [*ALIVE, f"StrictHostKeyChecking={'yes' if login.strict else 'accept-new'}"]
     settings += ["LogLevel=ERROR", "UpdateHostKeys=no"]
     settings += [f'UserKnownHostsFile="{login.pins}"'] if login.pins else []
@@ -34,7 +34,7 @@ def ssh(login: Login, *options: str) -> list[str]:
 
 
 def python_as_root(program: str, arguments: Sequence[object]) -> str:
-    """A remote command that runs `program` with `ARGS` set. It survives any login shell."""
+    """Build a command that runs `program` as root with `ARGS` set, under any login shell."""
     text = f"import json\nARGS = json.loads({json.dumps(arguments)!r})\n{program}"
     run = 'exec python3 -I -c "import base64,sys;exec(base64.b64decode(sys.argv[1]))"'
     encoded = base64.b64encode(text.encode()).decode()

@@ -1,6 +1,6 @@
 """OpenSSH's `ProxyCommand`, as a socket.
 
-fabric's own string gateway runs no shell, takes %p for 22, and spins when the command has exited.
+fabric's string gateway uses no shell, expands %p to 22, and busy-loops once the command exits.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ EXIT_SECONDS = 1.0
 
 
 class ProxyCommand:
-    """A command whose standard input and output lead to host:port. It ends with `socket`."""
+    """A subprocess whose stdin and stdout connect to host:port. Exits when `socket` is closed."""
 
     def __init__(self, proxy: Proxy, host: str, port: int) -> None:
         tokens = {"h": host, "n": host, "p": str(port), "r": proxy.user}
@@ -38,7 +38,7 @@ class ProxyCommand:
         self._reaper.start()
 
     def complaint(self) -> str:
-        """End the command; its last lines on standard error."""
+        """Kill the command and return the last lines of its stderr."""
         self.socket.close()
         self._reaper.join(EXIT_SECONDS)
         self._process.kill()

@@ -30,7 +30,7 @@ def use(find: Callable[[], Proxy]) -> None:
 
 
 def proxy() -> Proxy | None:
-    """The proxy in use."""
+    """Return the proxy in use, or None."""
     return (_finder[0]() or None) if _finder else None
 
 
@@ -38,7 +38,7 @@ def connect(host: str, port: int, seconds: float | None) -> socket.socket:
     """Like `socket.create_connection`. Raises `OSError`, or `BobError` for a jump host."""
     through = proxy()
     if through is None or host in LOCAL:
-        name: Any = host.encode() if host.isascii() else host  # text would load the IDNA tables
+        name: Any = host.encode() if host.isascii() else host  # a str would load the IDNA tables
         made = socket.create_connection((name, port), seconds)
         made.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return made
@@ -53,7 +53,7 @@ def connect(host: str, port: int, seconds: float | None) -> socket.socket:
 
 
 def _forwarded(through: Proxy, host: str, port: int, seconds: float | None) -> socket.socket:
-    """A channel of the jump host, behind a socket pair: TLS needs a file descriptor."""
+    """Open a jump host channel and wrap it in a socket pair, since TLS needs a file descriptor."""
     import paramiko
 
     from bob.clients.ssh_login import gateway
@@ -81,7 +81,7 @@ def _copy(source: Any, target: Any) -> None:
         while data := source.recv(CHUNK):
             target.sendall(data)
     with suppress(OSError, EOFError):
-        target.shutdown(socket.SHUT_RDWR)  # wakes the thread of the other direction
+        target.shutdown(socket.SHUT_RDWR)  # wakes the thread copying in the other direction
         source.close()
 
 
@@ -95,14 +95,14 @@ def follow(session: Any) -> None:
 
 
 def follow_pools(manager: Any) -> None:
-    """The same for a `urllib3.PoolManager`."""
+    """Send the requests of a `urllib3.PoolManager` through the proxy, if there is one."""
     if proxy() is not None:
         pools = manager.pool_classes_by_scheme
         manager.pool_classes_by_scheme = {scheme: _proxied(pool) for scheme, pool in pools.items()}
 
 
 def _proxied(pool: Any) -> type:
-    """urllib3 opens each socket in `_new_conn`; its SOCKS support overrides the same method."""
+    """Return a proxied subclass of `pool`. Overrides `_new_conn`, like urllib3's SOCKS support."""
 
     def open_socket(self: Any) -> socket.socket:
         seconds = self.timeout if isinstance(self.timeout, int | float) else None

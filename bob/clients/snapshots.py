@@ -1,4 +1,4 @@
-"""Whether a snapshot of a raft is whole: what Consul and Nomad check before they take it back."""
+"""Integrity check for Raft snapshots, matching what Consul and Nomad verify before a restore."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ import tarfile
 import zlib
 from typing import IO, Any, BinaryIO
 
-SUMS = "SHA256SUMS"  # the member with the checksums of all others
+SUMS = "SHA256SUMS"  # archive member that holds the other members' checksums
 CHUNK = 256 * 1024
 
 
 def snapshot_fault(archive: BinaryIO, digest: str = "") -> str:
-    """What is wrong with a snapshot, or "" when it is whole.
+    """Describe what is wrong with a snapshot; return "" if it is intact.
 
-    `digest` is the checksum of the file that came with it, if there was one.
+    `digest` is the checksum that the server sent with the file, if any.
     """
     archive.seek(0)
     if digest:
@@ -37,7 +37,7 @@ def snapshot_fault(archive: BinaryIO, digest: str = "") -> str:
                         told = part.read().decode(errors="replace")
                     else:
                         found_sums[member.name] = _sum_of(part).hexdigest()
-            while content.read(CHUNK):  # only at its end is the compression checked
+            while content.read(CHUNK):  # gzip verifies its checksum only at EOF
                 pass
     except (EOFError, OSError, tarfile.TarError, zlib.error) as error:
         return str(error) or type(error).__name__
@@ -50,5 +50,5 @@ def snapshot_fault(archive: BinaryIO, digest: str = "") -> str:
 
 
 def _sum_of(content: IO[bytes]) -> hashlib._Hash:
-    stream: Any = content  # a regular file or a member of an archive; the types know neither
+    stream: Any = content  # a file or a tar member; the type stubs accept neither
     return hashlib.file_digest(stream, "sha256")

@@ -1,8 +1,8 @@
-"""SSH to hosts, by fabric: every call has a deadline, and nothing secret is in an argv.
+"""SSH access to hosts through fabric, with a timeout on every call and no secrets in argv.
 
-A command and what it reads travel on the standard input of a shell, so they do not appear in the
-process list of the host. fabric's own runner is not used for commands because it offers no
-limit for opening a channel (fabric 1384) and no clean end of standard input.
+Commands and their input are sent to a shell's stdin, so they do not appear in the host's process
+list. fabric's own runner is not used, because it has no timeout for opening a channel and cannot
+close stdin cleanly.
 """
 
 from __future__ import annotations
@@ -35,15 +35,15 @@ T = TypeVar("T")
 CONNECT_TIMEOUT = 8.0
 COMMAND_TIMEOUT = 60.0
 SESSION_PAUSES = (0.05, 0.2, 0.5, 1.0)
-PARALLEL = 32  # k0sctl uses 30: more connections gain nothing and annoy sshd's MaxStartups
+PARALLEL = 32  # k0sctl uses 30; more connections gain nothing and trip sshd's MaxStartups
 
 
 class CommandFailed(Permanent):
-    """A command ended with a code other than 0."""
+    """A remote command exited with a non-zero status."""
 
 
 class Host:
-    """One host. Connects at the first use and again after a loss; safe to use from one thread."""
+    """An SSH connection to one host. Connects lazily and reconnects. Not thread-safe."""
 
     def __init__(self, login: Login) -> None:
         self.login = login
@@ -59,7 +59,7 @@ class Host:
         timeout: float = COMMAND_TIMEOUT,
         check: bool = True,
     ) -> Result:
-        """Run a shell script as root. Raises `CommandFailed` on another code than 0 if `check`."""
+        """Run a shell script as root. With `check`, a non-zero exit raises `CommandFailed`."""
         return self.feed("sh -s", [script.encode()], timeout=timeout, check=check)
 
     def feed(
@@ -97,24 +97,24 @@ class Host:
         return result
 
     def host_key(self) -> str:
-        """The key with which the host proves itself, as `Login.host_key` takes it."""
+        """Return the SSH host key, in the format of `Login.host_key`."""
         self.run(":")
         key = self._connection.transport.get_remote_server_key()
         return f"{key.get_name()} {key.get_base64()}"
 
     def interrupt(self) -> None:
-        """End the connection under a call that another thread makes, and refuse all later ones."""
+        """Abort a call running in another thread, and refuse all further calls."""
         self._interrupted = True
         self.close()
 
     def close(self) -> None:
-        """End the connection; the next call opens a new one."""
+        """Close the connection; the next call reconnects."""
         connection, self._connection = self._connection, None
         if connection is not None:
             connection.close()
 
     def _session(self, deadline: Deadline) -> paramiko.Channel:
-        """Some hosts allow one session at a time, and the last one has not quite ended."""
+        """Open a session, retrying in case the host allows only one and the last is closing."""
         import paramiko
 
         for pause in SESSION_PAUSES:
@@ -139,14 +139,14 @@ class Host:
             limit = min(CONNECT_TIMEOUT, max(deadline.left(), 1))
             self._connection, self.login = log_in(self.login, limit)
         connection = self._connection
-        if self._interrupted:  # while it was opened
+        if self._interrupted:  # interrupted while connecting
             connection.close()
         transport: paramiko.Transport = connection.transport
         return transport
 
 
 class Fleet:
-    """Many hosts at once: the same work on each, in parallel, and one error that names them all."""
+    """A set of hosts that run the same work in parallel, with errors combined into one."""
 
     def __init__(self, hosts: Iterable[Host]) -> None:
         self._hosts = {host.name: host for host in hosts}
@@ -158,10 +158,10 @@ class Fleet:
         return self._hosts[name]
 
     def each(self, work: Callable[[Host], T], names: Iterable[str] | None = None) -> dict[str, T]:
-        """Do `work` on the named hosts (default: all) in parallel; results by host name.
+        """Run `work` on the named hosts (default: all) in parallel; return results by name.
 
-        All hosts are tried. If some failed, one error names each of them with its reason; it is
-        `Temporary` only when every one of them was.
+        All hosts are tried. Failures are raised as one error that lists each host and its reason,
+        and that is `Temporary` only if all of them were.
         """
         results, errors = self.attempt(work, names)
         if errors:
@@ -171,7 +171,7 @@ class Fleet:
     def attempt(
         self, work: Callable[[Host], T], names: Iterable[str] | None = None
     ) -> tuple[dict[str, T], dict[str, BobError]]:
-        """Like `each`, but give the errors back by host name instead of raising."""
+        """Like `each`, but return the errors by host name instead of raising."""
         chosen = [self._hosts[name] for name in (self._hosts if names is None else names)]
         results: dict[str, T] = {}
         errors: dict[str, BobError] = {}
@@ -187,7 +187,7 @@ class Fleet:
                             results[name] = future.result()
                         except BobError as error:
                             errors[name] = error
-            except BaseException:  # interrupted: the pool would wait for what the hosts still do
+            except BaseException:  # on interrupt, the pool would wait for running commands
                 pool.shutdown(wait=False, cancel_futures=True)
                 for host in chosen:
                     host.interrupt()
@@ -195,15 +195,15 @@ class Fleet:
         return results, errors
 
     def close(self) -> None:
-        """End all connections."""
         for host in self:
             host.close()
 
 
 def prepare(ssh: Ssh, first: str) -> Proxy:
-    """Unlock the key, and route this process like the host `first`; the inventory's proxy.
+    """Unlock the SSH key, set up this process's proxy, and return the inventory's proxy.
 
-    Call it before anything else uses the terminal.
+    All connections use the proxy that applies to the host `first`. This may prompt for a
+    passphrase, so call it before anything else uses the terminal.
     """
     from bob.clients import ssh_keys
 
@@ -214,9 +214,9 @@ def prepare(ssh: Ssh, first: str) -> Proxy:
 
 
 def make_fleet(cluster: Cluster, folder: Path) -> Fleet:
-    """SSH logins to all nodes. Host keys: the inventory's file, else pinned at first contact.
+    """Create a `Fleet` of all nodes, prompting for a passphrase if no other key is usable.
 
-    Asks for the passphrase of the key if nothing else opens the hosts.
+    Host keys come from the inventory's known_hosts file, or are pinned on first contact.
     """
     prepare(cluster.ssh, str(cluster.nodes[0].addresses[NetworkName.MGMT]))
     return Fleet(map(Host, logins(cluster, folder)))
@@ -227,10 +227,10 @@ def _proxy(ssh: Ssh) -> Proxy:
 
 
 def logins(cluster: Cluster, folder: Path) -> tuple[Login, ...]:
-    """How to reach each node."""
+    """Return the SSH login for each node."""
     ssh = cluster.ssh
     strict = ssh.known_hosts is not None
-    # A second operator has the folder of the cluster, not the files of the first one.
+    # A second operator has the cluster directory, but not the first operator's known_hosts.
     given = ssh.known_hosts if ssh.known_hosts and ssh.known_hosts.exists() else None
     return tuple(
         Login(

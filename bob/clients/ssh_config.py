@@ -1,6 +1,7 @@
 """The operator's OpenSSH client configuration for a host.
 
-`ssh -G` evaluates it: the parser of fabric ignores `Include`, which Debian's default file uses.
+Evaluated with `ssh -G`, because fabric's parser ignores `Include`, which Debian's default file
+uses.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from pathlib import Path
 DEFAULT_KEYS = ("id_rsa", "id_ecdsa", "id_ed25519")
 SYSTEM = Path("/etc/ssh")
 SECONDS = 5.0
-# ssh takes the first value of each option, so the last block marks those that nobody has set.
+# ssh uses the first value of each option, so the last block only marks options that are unset.
 _UNSET = "unset"
 _CONFIG = f"""\
 Include "{{home}}/.ssh/config"
@@ -30,8 +31,11 @@ Host *
 
 @dataclass(frozen=True)
 class Proxy:
-    """`ProxyJump` or `ProxyCommand`; false without either. `user` and `key` are those of the hosts:
-    the first stands for %r, and the second is also offered to jump hosts."""
+    """A `ProxyJump` or `ProxyCommand` setting; falsy if neither is set.
+
+    `user` and `key` belong to the target hosts. `user` replaces %r, and `key` is also offered to
+    jump hosts.
+    """
 
     jump: str = ""
     command: str = ""
@@ -50,8 +54,11 @@ DIRECT = Proxy()
 
 @dataclass(frozen=True)
 class ClientConfig:
-    """How `ssh HOST` would connect. `user` is empty unless it is configured. `keys` are all key
-    files to try, and `named` only the configured ones."""
+    """The settings that `ssh HOST` would use.
+
+    `user` is empty unless configured. `keys` lists all key files to try, and `named` only the
+    configured ones.
+    """
 
     address: str
     user: str = ""
@@ -67,7 +74,7 @@ class ClientConfig:
 
 @functools.cache
 def client_config(host: str) -> ClientConfig:
-    """The configuration of a host; the defaults if there is no `ssh`."""
+    """Return the client configuration for a host, or the defaults if `ssh` is unavailable."""
     try:
         home = Path.home()
     except RuntimeError:  # a user without a home directory
@@ -88,12 +95,12 @@ def client_config(host: str) -> ClientConfig:
 
 
 def effective_proxy(given: Proxy, host: str) -> Proxy:
-    """The inventory's proxy, or else the one that the configuration has for a host."""
+    """Return the inventory's proxy if set, otherwise the host's proxy from ssh_config."""
     return given or replace(_configured_proxy(host), user=given.user, key=given.key)
 
 
 def _configured_proxy(host: str) -> Proxy:
-    """The proxy of a host. Starts no process unless a configuration file may name one."""
+    """Return the host's proxy from ssh_config. Runs `ssh` only if a file might define one."""
     system = (SYSTEM / "ssh_config", *SYSTEM.glob("ssh_config.d/*"))
     files = dict.fromkeys(system, rb"proxy") | {Path("~/.ssh/config"): rb"proxy|include"}
     for file, words in files.items():

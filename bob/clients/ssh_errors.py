@@ -1,4 +1,4 @@
-"""Why an SSH login failed, and what to do about it."""
+"""Error messages and suggested fixes for failed SSH logins."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class NoGreeting(Temporary):
 
 
 def unreachable(login: Login, error: Exception) -> Temporary:
-    """Why no connection came about, in words."""
+    """Translate a connection failure into an error with a suggested fix."""
     import paramiko
 
     said = str(error) or type(error).__name__
@@ -70,7 +70,7 @@ def unreachable(login: Login, error: Exception) -> Temporary:
 
 
 def no_keys_taken(login: Login, allowed: Sequence[str]) -> KeyRefused:
-    """The host has public key authentication turned off."""
+    """Build the error for a host that has public key authentication disabled."""
     return KeyRefused(
         f"{login}: the host accepts no SSH keys, only: {', '.join(allowed)}",
         cure="Set PubkeyAuthentication yes in its /etc/ssh/sshd_config, run systemctl reload ssh, "
@@ -81,8 +81,11 @@ def no_keys_taken(login: Login, allowed: Sequence[str]) -> KeyRefused:
 def refusal(
     login: Login, refused: Sequence[Offer], left: int, taken: str, obstacles: Sequence[Obstacle]
 ) -> BobError:
-    """Why the host did not let us in. `left` keys were not tried; `taken` are the kinds that it
-    says it accepts; `obstacles` kept other keys from being used."""
+    """Build the error for a failed authentication.
+
+    `left` is the number of untried keys, `taken` lists the key types that the server advertises,
+    and `obstacles` explains why other keys were unusable.
+    """
     problems = "".join(f"; {one.problem}" for one in obstacles)
     if not refused:
         if not obstacles:

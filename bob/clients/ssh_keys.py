@@ -1,6 +1,6 @@
 """The operator's SSH keys, from files and from the agent.
 
-An unusable key is no error while another one opens the host. It becomes an `Obstacle`, which is
+An unusable key is not an error as long as another one works. It becomes an `Obstacle`, which is
 reported only if the login fails. (fabric's own search stops at the first encrypted key.)
 """
 
@@ -48,7 +48,7 @@ class Unusable(Exception):
 
 
 class Locked(Unusable):
-    """It needs its passphrase."""
+    """The key's passphrase is missing or wrong."""
 
 
 @dataclass(frozen=True)
@@ -68,13 +68,13 @@ class Ring:
     obstacles: list[Obstacle] = field(default_factory=list)
 
     def add(self, offer: Offer) -> None:
-        """Each key once: sshd limits the number of attempts."""
+        """Add a key unless it is a duplicate, since sshd limits the number of attempts."""
         if offer.key.asbytes() not in [known.key.asbytes() for known in self.offers]:
             self.offers.append(offer)
 
 
 def ring(key: Path | None, config: Callable[[], ClientConfig]) -> Ring:
-    """The given key alone, or those that `ssh` would try."""
+    """Collect the keys to try: just `key` if it exists, otherwise those that `ssh` would try."""
     found = Ring()
     if key and key.exists():
         _add_file(key, _agent_keys("", found), found)
@@ -123,7 +123,7 @@ _loading = threading.Lock()
 
 
 def load(file: Path, passphrase: str = "") -> paramiko.PKey:
-    """The private key in a file, read once for all hosts. Raises `Unusable`."""
+    """Load a private key, caching it for all hosts. Raises `Unusable`."""
     with _loading:
         if file not in _loaded:
             _loaded[file] = _load(file, passphrase.encode() or None)
@@ -149,7 +149,7 @@ def _load(file: Path, secret: bytes | None) -> paramiko.PKey:
         if b"BEGIN OPENSSH" not in data:
             return _from_pem(file, data, secret)
         return paramiko.PKey.from_path(file, secret)  # type: ignore[arg-type]  # needs bytes
-    except (UnsupportedAlgorithm, paramiko.pkey.UnknownKeyType):  # also: it is in a token
+    except (UnsupportedAlgorithm, paramiko.pkey.UnknownKeyType):  # includes hardware keys
         raise Unusable(f"only an SSH agent can use the key {file}", ssh_add) from None
     except (TypeError, ValueError, paramiko.SSHException) as error:
         if secret:
@@ -160,7 +160,7 @@ def _load(file: Path, secret: bytes | None) -> paramiko.PKey:
 
 
 def _from_pem(file: Path, data: bytes, secret: bytes | None) -> paramiko.PKey:
-    """paramiko does not read PKCS #8, which OpenSSL writes."""
+    """Load a PEM key by converting it: paramiko cannot read PKCS #8, which OpenSSL writes."""
     raw = forms.load_pem_private_key(data, secret)
     text = raw.private_bytes(forms.Encoding.PEM, forms.PrivateFormat.OpenSSH, forms.NoEncryption())
     edwards = isinstance(raw, ed25519.Ed25519PrivateKey)
@@ -173,7 +173,7 @@ def _from_pem(file: Path, data: bytes, secret: bytes | None) -> paramiko.PKey:
 
 
 def _public(file: Path) -> bytes:
-    """The public key in or next to a file; empty if there is none."""
+    """Return the public key from `file` or its .pub file; empty if there is none."""
     for place in (file, f"{file}.pub"):
         with suppress(OSError, ValueError, paramiko.SSHException):
             return bytes(paramiko.pkey.PublicBlob.from_file(str(place)).key_blob)
@@ -181,7 +181,7 @@ def _public(file: Path) -> bytes:
 
 
 def _add_file(file: Path, agent: Sequence[Offer], found: Ring) -> None:
-    """Take a key from its file, or else from the agent."""
+    """Add a key to `found` from its file, falling back to the agent's copy."""
     try:
         found.add(Offer(str(file), load(file), file))
     except Unusable as error:
@@ -197,7 +197,10 @@ def _add_file(file: Path, agent: Sequence[Offer], found: Ring) -> None:
 
 
 class _Agent(AgentSSH):
-    """`paramiko.Agent` knows neither `IdentityAgent` nor timeouts, and hides a dead agent."""
+    """An SSH agent client.
+
+    `paramiko.Agent` supports neither `IdentityAgent` nor timeouts, and hides a dead agent.
+    """
 
     _connect: Callable[[socket.socket], None]
 

@@ -29,13 +29,13 @@ from bob.waiting import sleep
 
 SSH_PORT = 22
 KEEPALIVE = 5
-# A host that lost its power is silent. The kernel drops the connection when a keepalive stays
-# unacknowledged for this long; its default is 15 minutes.
+# A host that loses power never closes the connection. The kernel drops it once a keepalive has gone
+# unacknowledged for this long; the default is 15 minutes.
 SILENCE_MS = 15_000
 # With paramiko's defaults a 40 MB file takes three times as long.
 WINDOW_BYTES = 64 * 1024 * 1024
 PACKET_BYTES = 512 * 1024
-GREETINGS = 3  # MaxStartups drops logins at random while many are in progress
+GREETINGS = 3  # connection attempts; MaxStartups drops logins at random under load
 GREETING_PAUSE = 0.7
 JUMP_SECONDS = 8.0
 MAX_HOPS = 8
@@ -43,14 +43,14 @@ HOP = re.compile(
     r"(?:ssh://)?(?:(?P<user>.+)@)?(?:\[(?P<ip>.+)]|(?P<name>[^:]+))(?::(?P<port>\d+))?"
 )
 
-# Without a handler it prints a traceback for each unreachable host.
+# Without a handler, paramiko prints a traceback for each unreachable host.
 logging.getLogger("paramiko").addHandler(logging.NullHandler())
 
 
 def log_in(login: Login, timeout: float) -> tuple[Any, Login]:
-    """A fabric connection, and the login that worked.
+    """Connect to a host; return the fabric connection and the login that worked.
 
-    If the inventory's user or port fails, those of ~/.ssh/config are tried.
+    If the inventory's user or port fails, those from ~/.ssh/config are tried.
     """
     if login.identity:
         key = paramiko.Ed25519Key.from_private_key(io.StringIO(login.identity))
@@ -77,7 +77,7 @@ _jumping = threading.RLock()
 
 
 def gateway(proxy: Proxy, hops: int = 0) -> Any:
-    """The connection to the last jump host. All hosts share it: a bastion limits logins."""
+    """Return the connection to the last jump host. Shared, because bastions limit logins."""
     with _jumping:
         if proxy not in _gateways or not _gateways[proxy].is_connected:
             login, config = _jump_host(proxy)
@@ -89,7 +89,7 @@ def gateway(proxy: Proxy, hops: int = 0) -> Any:
             try:
                 _gateways[proxy] = _open(login, JUMP_SECONDS, ssh_keys.ring(None, config))
             except BobError as error:
-                # Not its own class: the caller would take it for an answer of the host behind.
+                # Use a base class, or the caller would attribute the error to the target host.
                 kind = Temporary if isinstance(error, Temporary) else Permanent
                 cure = f"Make this work first: ssh {shlex.quote(login.name)} true"
                 raise kind(f"jump host {error}", cure=cure) from error
@@ -124,7 +124,7 @@ def _open(login: Login, timeout: float, keys: Ring) -> Any:
     while True:
         try:
             return _connect(login, timeout, keys)
-        except _CannotSign:  # that ended the connection; the key is out of the ring now
+        except _CannotSign:  # the connection is closed; retry without that key
             continue
         except NoGreeting:
             if greetings == GREETINGS:
@@ -193,11 +193,11 @@ def _explained(login: Login, error: Exception, complaint: str) -> BobError:
 
 
 class _CannotSign(Exception):
-    """A key was not usable after all."""
+    """A key failed to sign the authentication request."""
 
 
 class _Strategy:
-    """Tries the keys; paramiko calls it when the host has proved who it is."""
+    """An auth strategy that tries each key. paramiko calls it after verifying the host key."""
 
     def __init__(self, login: Login, ring: Ring) -> None:
         self._login = login
@@ -250,7 +250,7 @@ def _fast_transport(sock: Any, **options: Any) -> paramiko.Transport:
         sock, default_window_size=WINDOW_BYTES, default_max_packet_size=PACKET_BYTES, **options
     )
     security = transport.get_security_options()
-    # AES-GCM first: it needs no separate MAC, half the processor time of CTR + HMAC.
+    # Prefer AES-GCM: it needs no separate MAC and takes half the CPU time of CTR + HMAC.
     gcm = [name for name in security.ciphers if "gcm" in name]
     security.ciphers = (*gcm, *(name for name in security.ciphers if name not in gcm))
     return transport

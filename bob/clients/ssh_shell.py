@@ -1,9 +1,9 @@
-"""How a command reaches `/bin/sh` as root, whatever the login shell is and says.
+"""Runs a command under `/bin/sh` as root, regardless of the login shell and its output.
 
-Hosts talk at each login: `.bashrc`, forced banners, sudo; and the login shell may be any. So a
-constant line, which each shell reads alike, starts `/bin/sh`. That says a word of this call on both
-streams, only then it is sent the command, and it says the word again, with the exit code, when that
-has ended. What is not between the two words is no answer.
+The login shell can be anything, and `.bashrc`, banners or sudo may print text at each login. A
+fixed command line that every shell parses the same way therefore starts `/bin/sh`. That shell
+prints a per-call marker on both streams, receives and runs the command, and prints the marker again
+with the exit code. Only the text between the markers counts as output.
 """
 
 from __future__ import annotations
@@ -22,9 +22,9 @@ from bob.waiting import Deadline
 if TYPE_CHECKING:
     import paramiko
 
-# Neither line holds ' \\ ! or a line break: csh and fish would read them in another way. What the
-# login shell has set must not change what a command does: umask, language, PATH without sbin,
-# variables that make other shells read files, print, or give up waiting.
+# Neither command line contains ' \\ ! or a newline, which csh and fish parse differently. They also
+# neutralise login shell settings that could affect a command: the umask, the locale, a PATH without
+# sbin, and variables that make shells read files, print output or time out.
 WIDE_PATH = "PATH=$PATH:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin; export PATH; "
 AS_ROOT = (
     f"{WIDE_PATH}LC_ALL=C; export LC_ALL; "
@@ -43,7 +43,7 @@ SHELL = (
 
 @dataclass(frozen=True)
 class Result:
-    """What a command left behind."""
+    """The exit code and output of a remote command."""
 
     code: int
     stdout: str
@@ -51,7 +51,7 @@ class Result:
 
 
 def quote(word: str) -> str:
-    """A word as the shell reads it back unchanged."""
+    """Quote a word for the shell."""
     return shlex.quote(word)
 
 
@@ -62,7 +62,7 @@ def converse(
     deadline: Deadline,
     user: str = "root",
 ) -> Result:
-    """Send, then read until the command ends. Output is drained while sending (no deadlock)."""
+    """Run `command` with `chunks` as its stdin, draining output meanwhile to avoid deadlock."""
     word, name = secrets.token_hex(8), command.split()[0]
     shell = SHELL.replace("WORD", word)
     line = f"/bin/sh -c {quote(shell)}"
@@ -88,7 +88,7 @@ def converse(
             _send(channel, chunk, deadline)
         channel.shutdown_write()
     except OSError:
-        # The command may have ended before it read everything; its exit code tells.
+        # The command may have exited without reading all input; rely on its exit code.
         if deadline.passed():
             raise
     for answer in (out, err):
@@ -105,14 +105,14 @@ def _send(channel: paramiko.Channel, data: bytes, deadline: Deadline) -> None:
 
 
 class _Answer:
-    """One stream of a call: what came before the word, the answer, and the code after it.
+    """A reader that splits one stream into login noise, command output and the exit code.
 
-    It ends with the second word, also when something that was left behind holds the stream open.
+    Reading stops at the second marker, even if a background process keeps the stream open.
     """
 
     def __init__(self, word: str, read: Callable[[int], bytes]) -> None:
         self.begun = threading.Event()
-        """The answer began, or will not come."""
+        """Set when the first marker arrives, or the stream ends without one."""
         self.ended = threading.Event()
         self.text_began = False
         self.before = b""
@@ -122,7 +122,7 @@ class _Answer:
         threading.Thread(target=self._drain, args=(read,), daemon=True).start()
 
     def text(self) -> str:
-        """The answer. Not every host speaks UTF-8."""
+        """Return the command's output, decoded leniently since it may not be UTF-8."""
         return self._data.decode(errors="replace")
 
     def _drain(self, read: Callable[[int], bytes]) -> None:
@@ -157,13 +157,16 @@ class _Answer:
 
 
 def _told(out: _Answer, err: _Answer) -> str:
-    """What a host says instead of an answer."""
+    """Return the tail of what the host printed before the first marker."""
     both = (err.before + b"\n" + out.before).decode(errors="replace")
     return " ".join(both.split())[-500:]
 
 
 def no_shell(user: str, said: str) -> Permanent:
-    """Why a login that was let in runs no commands as root. `said` is all that came instead."""
+    """Build the error for a user who can log in but cannot run commands as root.
+
+    `said` is the host's output, from which the cause is inferred.
+    """
     line = f"echo '{user} ALL=(ALL) NOPASSWD: ALL'"
     sudoers = f"{line} > /etc/sudoers.d/bob"
     if "you must have a tty" in said:

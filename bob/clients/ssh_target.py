@@ -1,4 +1,4 @@
-"""Where and as whom to log in by SSH, and which host key to expect."""
+"""SSH login parameters and host key pinning."""
 
 from __future__ import annotations
 
@@ -18,11 +18,13 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Login:
-    """How to reach one host. `pins` is the known-hosts file; a key not in it is added at the
-    first contact unless `strict`, and one that differs from it is always refused.
+    """The SSH connection parameters for one host.
 
-    Instead of these files: `identity` is the private key itself (OpenSSH text), and `host_key`
-    ("ssh-ed25519 AAAA…") the only one that is taken for the host's.
+    `pins` is the known_hosts file. An unknown host key is added on first contact unless `strict` is
+    set; a changed key is always rejected.
+
+    As alternatives to files, `identity` holds the private key in OpenSSH format, and `host_key`
+    ("ssh-ed25519 AAAA…") holds the only accepted host key.
     """
 
     name: str
@@ -37,18 +39,20 @@ class Login:
     proxy: Proxy = DIRECT
 
     def __str__(self) -> str:
-        """As messages call it."""
         return f"{self.user}@{self.address}:{self.port}"
 
 
 def known_as(login: Login) -> str:
-    """The host in a known-hosts file."""
+    """Return the host's name as it appears in a known_hosts file."""
     return login.address if login.port == 22 else f"[{login.address}]:{login.port}"
 
 
 def pin(known: paramiko.HostKeys, login: Login) -> None:
-    """Tell paramiko which key the host has. Its own reader stops at a line that it cannot read, and
-    takes patterns for names."""
+    """Add the host's pinned keys to `known`.
+
+    paramiko's own known_hosts parser stops at a malformed line and treats patterns as literal
+    names.
+    """
     import paramiko
 
     place = known_as(login)
@@ -66,7 +70,7 @@ def pin(known: paramiko.HostKeys, login: Login) -> None:
         hashed = names.startswith("|1|")
         if hashed and paramiko.HostKeys.hash_host(place, names) != names:
             continue
-        patterns = names.replace("[", "[[]").split(",")  # brackets are letters here
+        patterns = names.replace("[", "[[]").split(",")  # brackets are literal in known_hosts
         if not hashed and not any(fnmatch.fnmatchcase(place, one) for one in patterns):
             continue
         try:
@@ -80,7 +84,7 @@ _pin_lock = threading.Lock()
 
 
 class PinPolicy:
-    """Trust at first use: write the key down, so that any later change is noticed."""
+    """Trust on first use: record an unknown host key, so that any later change is detected."""
 
     def __init__(self, login: Login) -> None:
         self._login = login

@@ -1,4 +1,5 @@
-"""The machine on which Bob is run: its programs, its Debian mirror, and cached folders.
+"""Utilities for the local machine: subprocesses, its Debian mirror and cached directories.
 
-Imports nothing here: the mainboard of each emulated host uses this package and must stay small.
+Keep this file free of imports: each emulated host's mainboard process uses the package and must
+stay small.
 """

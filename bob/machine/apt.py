@@ -1,4 +1,4 @@
-"""Where Debian packages come from: the mirror in the machine's own apt sources, never ours."""
+"""Access to Debian packages through the machine's own apt sources; Bob has no built-in mirror."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from bob.machine.programs import run
 MIRROR_VARIABLE = "BOB_DEBIAN_MIRROR"
 KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
 UNREACHABLE_CURE = "Check that the Debian mirror can be reached, then run the command again."
-LOCK_SECONDS = 600  # another package manager may be at work on a host
+LOCK_SECONDS = 600  # another package manager may hold the dpkg lock
 _SOURCES = Path("/etc/apt")
 _NAMES = "(bullseye|bookworm|trixie|forky|sid|(old)*stable|testing|unstable)"
 _RELEASES = re.compile(_NAMES)
@@ -27,10 +27,10 @@ _ARMOUR = re.compile(r"-----BEGIN PGP PUBLIC KEY BLOCK-----(.*?)-----END", re.DO
 
 
 def mirror(sources: Path = _SOURCES) -> str:
-    """Address of a Debian mirror.
+    """Return the URL of a Debian mirror.
 
-    Taken from $BOB_DEBIAN_MIRROR, else from the first apt source that carries `main` of a Debian
-    release. Raises `PreflightRefused` when there is none, as on other distributions.
+    Uses $BOB_DEBIAN_MIRROR, or else the first apt source with the `main` component of a Debian
+    release. Raises `PreflightRefused` if there is none, as on other distributions.
     """
     if own := os.environ.get(MIRROR_VARIABLE):
         return own
@@ -44,9 +44,9 @@ def mirror(sources: Path = _SOURCES) -> str:
 
 
 def source_lines(release: str, sources: Path = _SOURCES, keys: str | Path = KEYRING) -> str:
-    """A sources.list of that release, with its security updates if this machine gets its own.
+    """Return a sources.list for `release`, with security updates if this machine has them.
 
-    `keys` are those that may have signed it. Raises `PreflightRefused` like `mirror`.
+    `keys` is the `signed-by` keyring. Raises `PreflightRefused` like `mirror`.
     """
     options = f"signed-by={keys}{' trusted=yes' if unsigned(sources) else ''}"
     lines = [f"deb [{options}] {mirror(sources)} {release} main\n"]
@@ -56,16 +56,16 @@ def source_lines(release: str, sources: Path = _SOURCES, keys: str | Path = KEYR
 
 
 def unsigned(sources: Path = _SOURCES) -> bool:
-    """Who looks after this machine takes packages of its mirror without a signature."""
+    """Return whether this machine's Debian source skips signature checks (`trusted=yes`)."""
     found = _debian(_texts(sources), _RELEASES)
     return found is not None and found.options.get("trusted", "").lower() in ("yes", "true", "1")
 
 
 def keyring(target: Path, sources: Path = _SOURCES) -> Path:
-    """Write the keys by which this machine trusts its Debian packages into one file.
+    """Merge this machine's apt keys into one keyring for gpgv, debootstrap and apt.
 
-    Debian's own, those that its sources name, and those that hold for every source: a mirror may
-    sign anew what it hands on. gpgv takes such a file, debootstrap and apt do so, too.
+    Includes Debian's keys, each source's `signed-by` keys and the globally trusted keys, since a
+    mirror may re-sign the archive.
     """
     found = [Path(KEYRING), sources / "trusted.gpg", *sorted((sources / "trusted.gpg.d").glob("*"))]
     texts = []
@@ -81,7 +81,7 @@ def keyring(target: Path, sources: Path = _SOURCES) -> Path:
 
 
 def _dearmoured(keys: bytes) -> bytes:
-    """Keys as bytes, whichever form they have."""
+    """Convert ASCII-armoured keys to binary; return binary keys unchanged."""
     blocks = _ARMOUR.findall(keys.decode("latin-1"))
     if not blocks:
         return keys
@@ -91,14 +91,15 @@ def _dearmoured(keys: bytes) -> bytes:
 
 
 def security_mirror(sources: Path = _SOURCES) -> str | None:
-    """Where this machine gets the security updates of Debian; None when it gets none."""
+    """Return this machine's mirror for Debian security updates, or None if it has none."""
     return find_mirror(_texts(sources), _SECURITY)
 
 
 def date_checks() -> str:
-    """This machine's own settings about the dates of its sources, as lines of an apt.conf.
+    """Return this machine's apt date-check settings as apt.conf lines.
 
-    Who uses an archive of the past has switched them off, and has to do so wherever it is used.
+    A snapshot archive only works with these checks disabled, so the settings must be copied to
+    wherever that archive is used.
     """
     dump = run("apt-config", "dump", check=False)
     wanted = ("Acquire::Check-Valid-Until ", "Acquire::Check-Date ")
@@ -106,7 +107,7 @@ def date_checks() -> str:
 
 
 def private(folder: Path, sources: str) -> list[str]:
-    """Options for an apt of our own in `folder`, which knows nothing of the machine's packages."""
+    """Set up apt state in `folder`, isolated from the machine's, and return apt's options."""
     for name in ("lists/partial", "cache/archives/partial"):
         (folder / name).mkdir(parents=True, exist_ok=True)
     (folder / "sources.list").write_text(sources)
@@ -116,13 +117,13 @@ def private(folder: Path, sources: str) -> list[str]:
         f"-oDir::State::lists={folder / 'lists'}",
         f"-oDir::Cache={folder / 'cache'}",
         "-oDir::State::status=/dev/null",
-        "-oAPT::Sandbox::User=root",  # apt's own user may not enter our cache
+        "-oAPT::Sandbox::User=root",  # apt's unprivileged user cannot access our cache
         "-oAcquire::Languages=none",
     ]
 
 
 def find_mirror(texts: Iterable[str], wanted: re.Pattern[str] = _RELEASES) -> str | None:
-    """First archive with `main` of a Debian release in texts of either apt source format."""
+    """Return the URL of the first source with Debian's `main`, in either apt source format."""
     found = _debian(texts, wanted)
     return found.uri.rstrip("/") if found else None
 
@@ -140,9 +141,9 @@ def _texts(sources: Path) -> list[str]:
 
 
 def have(programs: Mapping[str, str], say: Callable[[str], None]) -> None:
-    """Install what is missing on this host of these programs, each with its package.
+    """Install any missing `programs`, given as a mapping from program to package.
 
-    Raises `Permanent` when the host gets no packages.
+    Raises `Permanent` if the host cannot download packages.
     """
     path = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"
     missing = [package for name, package in programs.items() if not shutil.which(name, path=path)]
@@ -162,13 +163,13 @@ def have(programs: Mapping[str, str], say: Callable[[str], None]) -> None:
 
 
 def architecture() -> str:
-    """Debian's name of this machine's architecture."""
+    """Return this machine's Debian architecture name."""
     machine = platform.machine()
     return {"x86_64": "amd64", "aarch64": "arm64"}.get(machine, machine)
 
 
 def proxy_environment() -> dict[str, str]:
-    """This process's environment plus apt's own proxies, for programs that do not read apt.conf."""
+    """Return the environment plus apt's proxies, for programs that do not read apt.conf."""
     environment = dict(os.environ)
     for scheme in ("http", "https"):
         answer = run("apt-config", "shell", "proxy", f"Acquire::{scheme}::Proxy", check=False)
@@ -178,7 +179,7 @@ def proxy_environment() -> dict[str, str]:
 
 
 class _Source(NamedTuple):
-    """One archive; `options` by their names in lower case, like "signed-by"."""
+    """An apt source. The keys of `options` are lowercase, such as "signed-by"."""
 
     uri: str
     suites: list[str]
@@ -211,7 +212,7 @@ def _deb822_sources(text: str) -> Iterator[_Source]:
         for line in stanza.splitlines():
             if line.startswith("#"):
                 continue
-            if line[:1] in (" ", "\t"):  # it goes on, like a key; a dot stands for an empty line
+            if line[:1] in (" ", "\t"):  # continuation, as in an inline key; "." is an empty line
                 more = line.strip()
                 fields[name] = f"{fields.get(name, '')}\n{'' if more == '.' else more}"
                 continue

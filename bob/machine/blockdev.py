@@ -1,9 +1,9 @@
-"""Block devices: what they hold, and the only function that erases one.
+"""Block device inspection, and the only function in Bob that erases a disk.
 
-Uses the standard library alone, because hosts also run it as a script:
+Uses only the standard library, because hosts also run this file as a script:
 
-    blockdev.py link DIRECTORY       before an OSD starts: point `block` at the disk with its label
-    blockdev.py erase DIRECTORY...   `bob reset`: erase the disks that carry these OSDs' labels
+- `blockdev.py link DIRECTORY`: before an OSD starts, point `block` at the disk with its label.
+- `blockdev.py erase DIRECTORY...`: for `bob reset`, erase the disks with these OSDs' labels.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ from pathlib import Path
 
 MIB = 2**20
 EDGE = 16 * MIB
-"""Partition tables, superblocks and labels lie within so many bytes of a disk's ends."""
+"""Partition tables, superblocks and labels lie within this many bytes of a disk's ends."""
 HEAD = MIB
-"""The part that a fingerprint covers."""
+"""The number of leading bytes that a fingerprint covers."""
 SPARE_LABELS = tuple(count * 2**30 for count in (1, 10, 100, 1000))  # BlueStore, since Squid
 LABEL = re.compile(rb"bluestore block device\n([0-9a-f-]{36})\n")
 IDENTITY_FILES = ("wwid", "device/wwid", "dm/uuid", "serial", "device/serial")
@@ -39,10 +39,10 @@ class Refused(Exception):
 
 @dataclass(frozen=True)
 class Target:
-    """A disk to erase, as it was when a person named it.
+    """A disk to erase, as it was when the operator selected it.
 
-    `identity` is its WWID or serial, "" when it has none. It must still carry the label of `osd`,
-    or still have this `fingerprint`.
+    `identity` is its WWID or serial, or "" if it has none. The disk must still carry the label of
+    `osd`, or still match `fingerprint`.
     """
 
     path: str
@@ -52,20 +52,20 @@ class Target:
 
 
 class Devices:
-    """The disks of the host whose file system begins at `root`."""
+    """A host's disks, found through /sys and /dev under `root`."""
 
     def __init__(self, root: Path = Path("/")) -> None:
         self._root = root
 
     def identity(self, disk: Path) -> str:
-        """The WWID or serial of a disk; "" when it has none."""
+        """Return a disk's WWID or serial, or "" if it has none."""
         for name in IDENTITY_FILES:
             if words := _text(self._sysfs(disk) / name).split():
                 return "_".join(words)
         return ""
 
     def label(self, disk: Path) -> str:
-        """The UUID of the OSD on a disk; "" without one. Raises `OSError`."""
+        """Return the UUID of the OSD on a disk, or "" if there is none. Raises `OSError`."""
         with _opened(disk, os.O_RDONLY) as device:
             return _label(device)
 
@@ -75,9 +75,9 @@ class Devices:
             return _is_blank(device)
 
     def find(self, osd: str, likely: Path | None = None) -> Path | None:
-        """The disk with an OSD's label. Others are read only if the `likely` one has changed.
+        """Find the disk with an OSD's label, scanning all disks only if `likely` lacks it.
 
-        Raises `Refused` when two different disks carry it.
+        Raises `Refused` if the scan finds the label on two different disks.
         """
         disks = self._disks()
         if likely and likely.resolve() in disks and self._carries(likely, osd):
@@ -88,9 +88,10 @@ class Devices:
         return found[0] if found else None
 
     def erase(self, target: Target) -> None:
-        """Zero both ends of a disk, after checking it through the descriptor that writes.
+        """Zero both ends of a disk, after verifying it through the same file descriptor.
 
-        Safe to repeat. Raises `Refused` when the disk is in use or is another one, and `OSError`.
+        Idempotent. Raises `Refused` if the disk is in use or no longer matches `target`, and
+        `OSError` on I/O errors.
         """
         disk = Path(target.path).resolve()
         with _exclusive(disk) as device:
@@ -106,7 +107,7 @@ class Devices:
             spans = [(size - EDGE, size), *((at, at + MIB) for at in SPARE_LABELS), (0, EDGE)]
             for start, end in spans:
                 _zero(device, max(start, HEAD), min(end, size))
-            # The head goes last: after an interruption the disk is still recognised.
+            # Zero the head last, so that the disk is still recognised after an interruption.
             os.fsync(device)
             _zero(device, 0, min(HEAD, size))
             os.fsync(device)
@@ -127,7 +128,7 @@ class Devices:
             return False
 
     def _disks(self) -> list[Path]:
-        """Whole disks. A multipath device stands for its paths."""
+        """List whole disks. A multipath device is listed instead of its paths."""
         found = []
         for entry in sorted((self._root / "sys/block").iterdir()):
             mapped = entry.name.startswith("dm-") and not _is_multipath(entry)
@@ -163,7 +164,7 @@ def _text(file: Path) -> str:
 def _opened(disk: Path, flags: int) -> Iterator[int]:
     device = os.open(disk, flags)
     try:
-        # Ceph writes past the page cache, which may still hold what the disk had before.
+        # Ceph bypasses the page cache, so cached data may be stale.
         os.posix_fadvise(device, 0, 0, os.POSIX_FADV_DONTNEED)
         yield device
     finally:
@@ -172,7 +173,10 @@ def _opened(disk: Path, flags: int) -> Iterator[int]:
 
 @contextmanager
 def _exclusive(disk: Path) -> Iterator[int]:
-    """O_EXCL fails for a disk that is mounted, swap, or part of LVM or RAID. Ceph and QEMU lock."""
+    """Open a disk for exclusive writing. Raises `Refused` if it is in use.
+
+    O_EXCL detects mounts, swap, LVM and RAID. File locks detect Ceph and QEMU.
+    """
     in_use = Refused(f"{disk} is mounted or in use")
     try:
         with _opened(disk, os.O_RDWR | os.O_EXCL) as device:
@@ -198,7 +202,7 @@ def _lock(device: int) -> bool:
 
 def _size(device: int) -> int:
     size = os.lseek(device, 0, os.SEEK_END)
-    if not size:  # it went offline
+    if not size:  # the disk went offline
         raise OSError(errno.ENOMEDIUM, os.strerror(errno.ENOMEDIUM))
     return size
 
@@ -231,7 +235,7 @@ def _zero(device: int, start: int, end: int) -> None:
 
 
 def main(verb: str, *directories: str) -> int:
-    """See the module. OSDs on files have no disk."""
+    """Run `link` or `erase` on OSD directories, skipping file-backed OSDs."""
     devices, failed = Devices(), False
     for directory in map(Path, directories):
         if not (directory / "block").is_symlink():
@@ -241,7 +245,7 @@ def main(verb: str, *directories: str) -> int:
             if verb == "erase":
                 devices.erase(Target(str(disk), osd=_text(directory / "fsid").strip()))
             else:
-                shutil.chown(disk, "ceph", "ceph")  # it belongs to root after each boot
+                shutil.chown(disk, "ceph", "ceph")  # ownership reverts to root at each boot
         except (Refused, OSError) as error:
             sys.stderr.write(f"{directory}: {error}\n")
             failed = True

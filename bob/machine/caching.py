@@ -1,4 +1,4 @@
-"""Building a folder of the cache once: locked, into a temporary place, renamed when complete."""
+"""Builds a cache directory once: under a lock, in a temporary location, renamed when complete."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ Say = Callable[[str], None]
 
 
 def build_once(target: Path, build: Callable[[Path, IO[str]], None], say: Say) -> Path:
-    """Return `target`, after `build(temporary folder, lock)` has made it if it was missing.
+    """Return `target`, first creating it with `build(temporary directory, lock)` if missing.
 
-    Only one process builds; others wait for it and use its result. A build that fails or is
-    interrupted leaves nothing. Programs that the build starts should inherit the lock
-    (`pass_fds=[lock.fileno()]`): then one that outlives a killed parent still keeps others away.
+    Only one process builds; others wait and use its result. A failed or interrupted build leaves
+    nothing behind. Subprocesses should inherit the lock (`pass_fds=[lock.fileno()]`), so that it
+    stays held if one outlives a killed parent.
     """
     if target.is_dir():
         return target

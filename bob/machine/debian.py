@@ -8,7 +8,7 @@ from bob.errors import UsageError
 
 
 class Debian(NamedTuple):
-    """`split_off` are packages that Bob needs and that earlier releases had within others."""
+    """A Debian release. `split_off` lists needed packages that used to be part of others."""
 
     version: str
     codename: str

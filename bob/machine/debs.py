@@ -1,6 +1,7 @@
-"""Programs out of Debian packages that are not installed: unpacked into a folder of the cache.
+"""Unpacks Debian packages into a cache directory instead of installing them.
 
-An installed package might start a service on the operator's machine, and belongs to its release.
+Installing could start a service on the operator's machine, and would tie the package to that
+machine's release.
 """
 
 from __future__ import annotations
@@ -22,10 +23,10 @@ def fetch(
     lock: IO[str],
     verify: Callable[[Path], object] = lambda package: None,
 ) -> None:
-    """Put the files of packages ("name" or "name=version") below `folder`.
+    """Download packages ("name" or "name=version") and unpack them into `folder`.
 
-    `sources` is a sources.list. apt's processes hold `lock` too. `verify` sees each package before
-    it is unpacked, and raises if it may not be used. Raises `Permanent` when apt fails.
+    `sources` is the text of a sources.list. apt inherits `lock`. `verify` is called on each package
+    before unpacking and raises to reject it. Raises `Permanent` if apt fails.
     """
     private = folder / "apt"
     options = apt.private(private, sources)

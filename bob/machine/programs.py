@@ -1,4 +1,4 @@
-"""Running programs: each has a time limit, and whatever it has started ends with it."""
+"""Runs subprocesses with a timeout that kills their whole process group."""
 
 from __future__ import annotations
 
@@ -13,17 +13,17 @@ from pathlib import Path
 
 from bob.errors import DeadlinePassed, Permanent
 
-SECONDS = 1800.0  # for programs whose time depends on a disk or a mirror
-DEATH_SECONDS = 0.2  # a killed program is gone by then, unless it hangs in the kernel
+SECONDS = 1800.0  # default timeout, sized for programs that depend on a disk or a mirror
+DEATH_SECONDS = 0.2  # enough for a killed process to exit, unless it is stuck in the kernel
 
 
 class NoProgram(Permanent):
-    """It is not installed."""
+    """The program is not installed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Ended:
-    """How a program ended. `errors` is empty when both of its streams were read as one."""
+    """A program's exit code and output. `errors` is empty if stderr was merged into stdout."""
 
     code: int
     output: str
@@ -39,10 +39,10 @@ def run(
     keep_open: Collection[int] = (),
     cure: str = "",
 ) -> str:
-    """Output of a program that reads `text`; it inherits the files `keep_open`.
+    """Run a program with `text` as its stdin and return its stdout.
 
-    Raises `Permanent` with its error output and `cure` when it fails, unless `check` is false, and
-    `DeadlinePassed`.
+    The program inherits the descriptors in `keep_open`. With `check`, a non-zero exit raises
+    `Permanent` with the error output and `cure`. Raises `DeadlinePassed` on timeout.
     """
     ended = attempt(*argv, text=text, seconds=seconds, cwd=cwd, keep_open=keep_open)
     if check and ended.code:
@@ -59,7 +59,7 @@ def attempt(
     keep_open: Collection[int] = (),
     one_stream: bool = False,
 ) -> Ended:
-    """The same, whatever its exit code. Raises `NoProgram` and `DeadlinePassed`."""
+    """Run a program without checking its exit code. Raises `NoProgram` or `DeadlinePassed`."""
     child = start(argv, cwd=cwd, keep_open=keep_open, one_stream=one_stream)
     ended = end(child, seconds, text)
     if ended is None:
@@ -75,7 +75,7 @@ def start(
     keep_open: Collection[int] = (),
     one_stream: bool = False,
 ) -> subprocess.Popen[str]:
-    """Start a program in a process group of its own. Raises `NoProgram`."""
+    """Start a program in its own process group. Raises `NoProgram`."""
     try:
         return subprocess.Popen(
             argv,
@@ -98,10 +98,10 @@ def start(
 
 
 def end(child: subprocess.Popen[str], seconds: float, text: str = "") -> Ended | None:
-    """What a program says until its end; None if that did not come in time, and it was killed.
+    """Wait for a program and return its result. On timeout, kill it and return None.
 
-    One that hangs in the kernel, like on a mount whose server is gone, does not even die then: it
-    is not waited for.
+    A process stuck in the kernel, for example on a dead network mount, survives the kill and is
+    abandoned.
     """
     try:
         output, errors = child.communicate(text, timeout=seconds)
@@ -110,21 +110,21 @@ def end(child: subprocess.Popen[str], seconds: float, text: str = "") -> Ended |
         with contextlib.suppress(subprocess.TimeoutExpired):
             child.wait(DEATH_SECONDS)
         return None
-    except BaseException:  # such as Ctrl-C, which a process group of its own does not get
+    except BaseException:  # such as Ctrl-C, which does not reach the child's process group
         kill(child)
         raise
     return Ended(child.returncode, output, errors or "")
 
 
 def kill(child: subprocess.Popen[str]) -> None:
-    """Kill a program with its group, unless it has ended: its number may belong to others then."""
+    """Kill a program's process group, unless it has exited and its PID may have been reused."""
     if child.poll() is None:
         with contextlib.suppress(ProcessLookupError):
             os.killpg(child.pid, signal.SIGKILL)
 
 
 def own_module(module: str, home: Path = Path(__file__).parents[2]) -> tuple[str, ...]:
-    """The argv that runs one of Bob's modules: on a node by its launcher, else from the sources."""
+    """Return the argv to run a Bob module: via the launcher on a node, otherwise from source."""
     launcher = home / "bob-agent"
     return (
         (str(launcher), "--part", module) if launcher.exists() else (sys.executable, "-m", module)

@@ -1,8 +1,8 @@
-"""Who has which rights in Consul: the tokens of a cluster, with the policies that they need.
+"""The Consul ACL tokens and policies of a cluster.
 
-`consul_access` is what one datacenter needs before its agents work; `workload_access` is how jobs
-of Nomad prove who they are, and can be created only when Nomad answers. Nomad itself has one policy
-besides its management token: that of the healthcheck, which looks only.
+`consul_access` defines what a datacenter needs before its agents can work. `workload_access`
+defines how Nomad jobs authenticate to Consul, and can only be applied once Nomad is up. Nomad
+itself has a management token and a single policy: a read-only one for healthcheck.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from bob.provision.policies import (
 from bob.provision.secrets import Secrets
 from inventory import Cluster, NetworkName
 
-MANAGEMENT_POLICY = "global-management"  # Consul's own
+MANAGEMENT_POLICY = "global-management"  # built into Consul
 AUTH_METHOD = "nomad-workloads"
 TASK_ROLE = "nomad-default-tasks"
 _ACCESSORS = uuid.UUID("5b0c6d0e-6d7c-4a52-8f0b-3d6f4f5d7c21")
@@ -43,7 +43,7 @@ _ACCESSORS = uuid.UUID("5b0c6d0e-6d7c-4a52-8f0b-3d6f4f5d7c21")
 
 @dataclass(frozen=True)
 class Access:
-    """Policies and tokens of one datacenter; policies first."""
+    """The policies and tokens of one datacenter. Policies must be created first."""
 
     policies: tuple[Policy, ...]
     tokens: tuple[Token, ...]
@@ -51,7 +51,7 @@ class Access:
 
 @dataclass(frozen=True)
 class WorkloadAccess:
-    """How workloads of Nomad log in to Consul (main datacenter), in the order of creation."""
+    """The ACL objects for Nomad workload logins to the main datacenter, in creation order."""
 
     policy: Policy
     role: Role
@@ -62,7 +62,7 @@ class WorkloadAccess:
 def consul_access(
     cluster: Cluster, network: NetworkName, servers: Sequence[str], secrets: Secrets
 ) -> Access:
-    """Policies and tokens of the datacenter of one network. `servers` are names of nodes."""
+    """Return the policies and tokens for one network's datacenter. `servers` are node names."""
     policies = [agent_policy(node.name) for node in cluster.nodes]
     policies.append(OPERATOR_POLICY)
     dc = datacenter(cluster, network)
@@ -124,7 +124,7 @@ def consul_access(
 
 
 def workload_access(nomad_authority: KeyPair) -> WorkloadAccess:
-    """The same as `nomad setup consul` makes, with a JWKS address that does not name one server."""
+    """Return the equivalent of `nomad setup consul`, with a JWKS URL not tied to one server."""
     return WorkloadAccess(
         policy=TASK_POLICY,
         role=Role(TASK_ROLE, (TASK_POLICY.name,)),
@@ -153,7 +153,7 @@ def workload_access(nomad_authority: KeyPair) -> WorkloadAccess:
 
 
 def _health_policies(node: str, network: NetworkName, *, server: bool) -> tuple[str, ...]:
-    """The policies of a healthcheck. Those of servers may watch the cluster, one at a time."""
+    """Return a healthcheck token's policies. Servers also run cluster checks, one at a time."""
     own = health_policy(node, network).name
     whole = server and network is NetworkName.MGMT
     return (own, CLUSTERCHECK_POLICY.name) if whole else (own,)
@@ -162,14 +162,14 @@ def _health_policies(node: str, network: NetworkName, *, server: bool) -> tuple[
 def node_accessors(
     cluster: Cluster, network: NetworkName, node: str, generation: int
 ) -> tuple[str, ...]:
-    """Accessor ids of the tokens that `consul_access` makes for a node alone."""
+    """Return the accessor ids of the node-specific tokens in `consul_access`."""
     dc = datacenter(cluster, network)
     agents = ("Consul agent", "bob-agent", "Nomad agent", "healthcheck", HA_UNIT)
     return tuple(_accessor(dc, f"{agent} of {node}", generation) for agent in agents)
 
 
 def node_policies(node: str) -> tuple[str, ...]:
-    """Names of the policies that `consul_access` makes for a node alone."""
+    """Return the names of the node-specific policies in `consul_access`."""
     health = health_policy(node, NetworkName.MGMT)
     return agent_policy(node).name, node_policy(node).name, health.name, ha_policy_name(node)
 
@@ -179,7 +179,7 @@ def _binding(kind: str, name: str, selector: str) -> BindingRule:
 
 
 def _accessor(dc: str, purpose: str, generation: int) -> str:
-    """The same for the same token; one that is replaced keeps its purpose, so its age counts."""
+    """Derive a token's accessor id. `generation` distinguishes a token from its replacement."""
     age = f"/{generation}" if generation else ""
     return str(uuid.uuid5(_ACCESSORS, f"{dc}/{purpose}{age}"))
 
@@ -187,7 +187,7 @@ def _accessor(dc: str, purpose: str, generation: int) -> str:
 def rights_of(
     cluster: Cluster, network: NetworkName, node: str, servers: Sequence[str], secrets: Secrets
 ) -> Access:
-    """What exists for this node and no other, in the datacenter of `network`."""
+    """Return the policies and tokens specific to one node in the datacenter of `network`."""
     nobody = cluster.model_copy(update={"nodes": ()})
     alone = cluster.model_copy(update={"nodes": (cluster.node(node),)})
     general = consul_access(nobody, network, servers, secrets)
@@ -201,19 +201,19 @@ def rights_of(
 def surplus(
     cluster: Cluster, network: NetworkName, node: str, servers: Sequence[str], secrets: Secrets
 ) -> frozenset[str]:
-    """Accessor ids of tokens that the node may have, and has no use for beside these servers."""
+    """Return the accessor ids of node tokens that are unneeded with this set of servers."""
     wanted = rights_of(cluster, network, node, servers, secrets)
     known = frozenset(node_accessors(cluster, network, node, secrets.generation))
     return known - {token.accessor_id for token in wanted.tokens}
 
 
 def missing(acl: Acl, rights: Access) -> bool:
-    """Whether a token is not there."""
+    """Return whether any token in `rights` is missing from Consul."""
     return bool({token.accessor_id for token in rights.tokens} - acl.accessors())
 
 
 def grant(acl: Acl, rights: Access) -> None:
-    """Create or correct them."""
+    """Create or update the policies and tokens in `rights`."""
     for policy in rights.policies:
         acl.ensure_policy(policy)
     for token in rights.tokens:

@@ -1,6 +1,6 @@
-"""What Bob's daemons have to know before they can ask anybody. Each reads its own at its start.
+"""The startup configuration files of bob-agent, computeha and healthcheck.
 
-`bob init` writes these files, and the robot after it.
+`bob init` writes these files first; the robot maintains them afterwards.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ NO_WATCHDOG = "none"
 
 
 class AgentConfig(BaseModel):
-    """The agents of Consul are on the loopback address, one port per network."""
+    """bob-agent's configuration. Consul is reached on loopback, with one port per network."""
 
     model_config = ConfigDict(frozen=True, extra="forbid", hide_input_in_errors=True)
 
@@ -52,13 +52,13 @@ class AgentConfig(BaseModel):
     token: Secret
     """Consul token of this node, valid on mgmt."""
     robot: FrozenMap[NetworkName, Secret] = FrozenMapping({})
-    """Consul token with the right to do everything, by network: on servers only."""
+    """Consul management tokens by network. Set on servers only."""
 
     @classmethod
     def of(
         cls, cluster: Cluster, node: Node, servers: Sequence[str], secrets: Secrets
     ) -> AgentConfig:
-        """The configuration of one node. `servers` are names of nodes."""
+        """Build the configuration for one node. `servers` are node names."""
         networks = cluster.network_names()
         leads = node.name in servers
         return cls(
@@ -71,19 +71,19 @@ class AgentConfig(BaseModel):
 
     @classmethod
     def load(cls, path: Path) -> AgentConfig:
-        """Read it on the node. Raises `Permanent`, or `Exposed` when others may read the file."""
+        """Load the configuration. Raises `Permanent`, or `Exposed` if others can read it."""
         cure = "Write it again with bob init on the workstation."
         content = read_private(path)
         if content is None:
             raise Permanent(f"{path} does not exist", cure=cure)
         try:
             return cls.model_validate_json(content)
-        except ValidationError as error:  # its text is not shown: it may hold values
+        except ValidationError as error:  # hide the message, which may contain secrets
             places = ", ".join(".".join(map(str, one["loc"])) for one in error.errors())
             raise Permanent(f"{path} is damaged (at {places or 'its start'})", cure=cure) from None
 
     def content(self) -> bytes:
-        """What the file holds; the same configuration gives the same bytes."""
+        """Serialise the configuration deterministically."""
         document = {
             "cluster": self.cluster,
             "node": self.node,
@@ -101,11 +101,9 @@ def _spelled(token: SecretStr) -> str:
 def ha_config(
     cluster: Cluster, node: Node, secrets: Secrets, wanted: ComputeHa, *, server: bool
 ) -> bytes:
-    """The configuration of `computeha` on one node.
+    """Render a node's `computeha` configuration, including its token and the event key.
 
-    A server observes the others, and one of them leads.
-
-    The same inputs give the same bytes. It holds the token and the key of events.
+    Servers observe the other nodes, and one of them is the leader. The output is deterministic.
     """
     events = secrets.compute_ha_events
     document = {
@@ -148,10 +146,9 @@ def ha_config(
 
 
 def health_config(cluster: Cluster, node: Node, servers: Sequence[str], token: SecretStr) -> bytes:
-    """The configuration of `healthcheck` on one node. `servers` are names of nodes; one of them
-    watches the cluster.
+    """Render a node's `healthcheck` configuration, including its token.
 
-    The same inputs give the same bytes. It holds the token.
+    `servers` are node names; one of them runs the cluster checks. The output is deterministic.
     """
     agents = consul_agents(cluster)
     units = own_units(cluster, node, server=node.name in servers)
@@ -180,5 +177,5 @@ def health_config(cluster: Cluster, node: Node, servers: Sequence[str], token: S
 
 
 def own_node() -> str:
-    """The name of the node that this runs on."""
+    """Return the name of the local node."""
     return AgentConfig.load(Path(CONFIG_FILE)).node

@@ -1,11 +1,12 @@
-"""The agents of a node as data: their units, folders and ports, and which unit reads a file.
+"""The systemd units, directories and ports of a node's agents.
 
-One Consul agent per network (each a gossip pool and a datacenter of its own), one Nomad agent, and
-Bob's own: bob-agent, which only shows its metrics on the loopback address, healthcheck, and where
-the inventory asks for it computeha.
+A node runs one Consul agent per network (each with its own gossip pool and datacenter), one Nomad
+agent, and Bob's daemons: bob-agent, which listens only for metrics on loopback, healthcheck, and
+computeha if the inventory enables it.
+
 Gossip and RPC use the same ports on every network, since each agent binds its own network's
-address. HTTP ports differ, since all agents share the loopback address; a step of 10 keeps them
-apart from each other and from DNS (a step of 100 would meet Consul's usual DNS port 8600).
+address. HTTP ports differ because all agents share the loopback address. They are 10 apart; a step
+of 100 would collide with Consul's default DNS port, 8600.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ CONFIG_ROOT = PurePosixPath("/etc/bob")
 DATA_ROOT = PurePosixPath("/var/lib/bob")
 UNIT_DIR = PurePosixPath("/etc/systemd/system")
 
-CONSUL_USER = "consul"  # system user and group that run the Consul agents; made by the installer
+CONSUL_USER = "consul"  # system user and group of the Consul agents; created by the installer
 LOOPBACK = "127.0.0.1"
 
 CONSUL_RPC_PORT = 8300
@@ -34,13 +35,12 @@ DNS_PORT = 53
 _PORT_STEP = 10
 _FIRST_HTTP_PORT = 8500
 
-# How long autopilot calls a server healthy that it has not heard: as long as the server itself
-# waits before it stands for election (raft_multiplier 1). With the default of 200 ms every busy
-# moment of a host made the cluster degraded (measured).
+# How long autopilot considers a server healthy without contact. Matches the Raft election timeout
+# at raft_multiplier 1. With the default of 200 ms, every load spike on a host degraded the cluster
+# (measured).
 LAST_CONTACT = "1s"
 
-# Serf tells for 3 s that an agent leaves; then a server waits up to 5 s to hear that it is in no
-# raft any more.
+# Serf broadcasts a leave for 3 s; a server then waits up to 5 s for its removal from Raft.
 LEAVE_SECONDS = 10
 
 NOMAD_UNIT = "nomad"
@@ -57,7 +57,7 @@ BOB_SNAPSHOTS = BOB_DATA_DIR / "snapshots"
 BOB_RUN_DIR = PurePosixPath("/run/bob/agent")
 BOB_METRICS_PORT = 8590
 
-# The cluster's own registry of images (`jobs/registry`), as every host calls it.
+# The cluster's image registry (`jobs/registry`), as addressed from every host.
 REGISTRY_SERVICE = "registry"
 REGISTRY_HOST = f"{REGISTRY_SERVICE}.service.consul"
 REGISTRY_PORT = 8595
@@ -69,7 +69,7 @@ HEALTH_UNIT = "healthcheck"
 HEALTH_CONFIG_DIR = CONFIG_ROOT / HEALTH_UNIT
 HEALTH_RUN_DIR = PurePosixPath("/run/bob/healthcheck")
 HEALTH_METRICS_PORT = 8591
-HEALTH_ECHO_PORT = 8592  # on every network: neighbours ask whether they are heard
+HEALTH_ECHO_PORT = 8592  # on every network, for connectivity probes from neighbours
 
 HA_UNIT = "computeha"
 HA_CONFIG_DIR = CONFIG_ROOT / HA_UNIT
@@ -77,10 +77,10 @@ HA_RUN_DIR = PurePosixPath("/run/bob/computeha")
 HA_DATA_DIR = DATA_ROOT / HA_UNIT
 HA_METRICS_PORT = 8593
 
-# Bob's agent tells by these services how the daemons of the storage on its host are.
+# Consul services through which bob-agent reports the health of its host's Ceph daemons.
 CEPH_SERVICES = ("ceph-mon", "ceph-mgr", "ceph-osd")
 
-# It registers this one while its firewall is not as it should be.
+# bob-agent registers this service while the host's firewall is not in the desired state.
 FIREWALL_SERVICE = "firewall"
 
 # InfluxDB on the servers, while monitoring is deployed.
@@ -90,7 +90,7 @@ STORE_UNIT, STORE_SERVICE = "bob-influxdb", "monitoring-store"
 WEB_UNIT, WEB_PORT = "bob-web", 8006
 WEB_CONFIG_FILE = CONFIG_ROOT / WEB_UNIT / "config.json"
 
-# They run Bob itself, and restart when all else has.
+# The units that run Bob itself. They are restarted last.
 OWN_UNITS = (BOB_UNIT, HEALTH_UNIT, HA_UNIT)
 
 Protocol = Literal["tcp", "udp"]
@@ -98,13 +98,13 @@ Protocol = Literal["tcp", "udp"]
 
 @dataclass(frozen=True)
 class ConsulAgent:
-    """Where the Consul agent of one network lives on every node."""
+    """The unit, directories and ports of one network's Consul agent."""
 
     network: NetworkName
     http_port: int
     """Plain HTTP, bound to the loopback address only."""
     https_port: int
-    """HTTPS, on servers only and bound to the mgmt address, so that one network reaches all."""
+    """HTTPS, on servers only. Bound to the mgmt address, so all agents are reachable there."""
     dns_port: int | None
     """The mgmt agent answers DNS on the loopback address; the others do not."""
 
@@ -115,18 +115,18 @@ class ConsulAgent:
 
     @property
     def config_dir(self) -> PurePosixPath:
-        """Folder with the configuration and certificates of this agent alone."""
+        """The directory for this agent's configuration and certificates."""
         return CONFIG_ROOT / self.unit
 
     @property
     def data_dir(self) -> PurePosixPath:
-        """Folder with the agent's state; never a folder of configuration (Consul #21364)."""
+        """The agent's state directory, which must not also be a configuration directory."""
         return DATA_ROOT / self.unit
 
 
 @dataclass(frozen=True)
 class Listener:
-    """A port that a unit of ours opens on a node."""
+    """A port on which one of Bob's units listens."""
 
     address: str
     port: int
@@ -135,7 +135,7 @@ class Listener:
 
 
 def consul_agent(network: NetworkName) -> ConsulAgent:
-    """The Consul agent of a network: the same on every node of every cluster."""
+    """Return a network's Consul agent layout, which is the same on every node and cluster."""
     http_port = _FIRST_HTTP_PORT + _PORT_STEP * list(NetworkName).index(network)
     return ConsulAgent(
         network=network,
@@ -146,28 +146,28 @@ def consul_agent(network: NetworkName) -> ConsulAgent:
 
 
 def consul_agents(cluster: Cluster) -> tuple[ConsulAgent, ...]:
-    """The Consul agents of each node, mgmt first."""
+    """Return the Consul agents that each node runs, mgmt first."""
     return tuple(consul_agent(network) for network in cluster.network_names())
 
 
 def datacenter(cluster: Cluster, network: NetworkName) -> str:
-    """Consul's datacenter of a network. A foreign one is refused at join: a safety net."""
+    """Return a network's Consul datacenter name. Consul rejects joins from other datacenters."""
     return f"{cluster.name}-{network.value}"
 
 
 def runs_ha(cluster: Cluster, node: Node, *, server: bool) -> bool:
-    """Whether computeha runs on a node: compute nodes are kept by it, servers watch them."""
+    """Return whether computeha runs on a node. It protects compute nodes; servers observe them."""
     return cluster.compute_ha is not None and (server or COMPUTE in node.roles)
 
 
 def own_units(cluster: Cluster, node: Node, *, server: bool) -> tuple[str, ...]:
-    """Those of `OWN_UNITS` that a node has."""
+    """Return the `OWN_UNITS` that run on this node."""
     lacking = () if runs_ha(cluster, node, server=server) else (HA_UNIT,)
     return tuple(unit for unit in OWN_UNITS if unit not in lacking)
 
 
 def listeners(cluster: Cluster, node: Node, *, server: bool) -> tuple[Listener, ...]:
-    """Every port that our units open on this node. Ports must be free before installation."""
+    """List every port that Bob's units open on a node. All must be free before installation."""
     mgmt = str(node.addresses[NetworkName.MGMT])
     found: list[Listener] = []
 
@@ -197,7 +197,7 @@ def listeners(cluster: Cluster, node: Node, *, server: bool) -> tuple[Listener, 
 
 
 def units_reading(paths: Iterable[str]) -> frozenset[str]:
-    """Names of the units whose configuration or own file is among `paths`."""
+    """Return the units whose configuration or unit file is among `paths`."""
     found = set()
     for path in map(PurePosixPath, paths):
         if path.is_relative_to(BOB_CONFIG_DIR):

@@ -14,7 +14,7 @@ from bob.provision.certificates import CLOCK_TOLERANCE, KeyPair, create_authorit
 TRUST, SIGN, RETIRE = STAGES = "trust", "sign", "retire"
 _PEM = re.compile(rb"-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----\n", re.DOTALL)
 _DATED = re.compile(r" \d{8}T\d{6}$")
-NAME_LENGTH = 48  # a common name has 64 characters at most, with the date
+NAME_LENGTH = 48  # leaves room for the date in a 64-character common name
 
 
 def split(bundle: bytes) -> list[bytes]:
@@ -23,7 +23,7 @@ def split(bundle: bytes) -> list[bytes]:
 
 
 def successor(ca: KeyPair, now: datetime, *, same_name: bool = False) -> KeyPair:
-    """Create the CA that replaces `ca`. It is the newer one even if our clock is behind."""
+    """Create the CA that replaces `ca`, dated after it even if the local clock is behind."""
     from cryptography import x509
 
     old = x509.load_pem_x509_certificate(ca.certificate)

@@ -1,16 +1,15 @@
-"""The cluster's certificate authorities, which certificates a node has, and how these are issued.
+"""The cluster's CAs and the certificates that they issue to nodes.
 
-Two authorities per cluster, one for Consul and one for Nomad, so that a key stolen from one part
-opens nothing in the other. The operator has all of them as files: each certificate lies beside its
-key, `name.pem` and `name-key.pem`.
+Consul and Nomad have separate CAs, so a key stolen from one gives no access to the other. The
+operator keeps each certificate next to its key, as `name.pem` and `name-key.pem`.
 
-Consul and Nomad take an agent for a server only when its certificate says so:
-`server.<datacenter>.consul` and `server.<region>.nomad` (verify_server_hostname). A client's
-certificate names `client.…` instead, so a stolen one cannot pose as a server.
+Consul and Nomad accept an agent as a server only if its certificate names
+`server.<datacenter>.consul` or `server.<region>.nomad` (verify_server_hostname). Client
+certificates name `client.…` instead, so a stolen one cannot impersonate a server.
 
-What a certificate must name is data (a `LeafRequest`), and whether one must be issued again is the
-pure `renewal_reason`. ECDSA P-256 throughout. The library behind it takes 10 MB of memory, so each
-function loads what it needs: an idle bob-agent has no use for it.
+A `LeafRequest` lists a certificate's names, and the pure function `renewal_reason` decides when to
+reissue it. All keys are ECDSA P-256. `cryptography` takes 10 MB of memory and an idle bob-agent
+does not need it, so each function imports it lazily.
 """
 
 from __future__ import annotations
@@ -39,7 +38,7 @@ AUTHORITY_NAMES = ("consul", "nomad")
 AUTHORITY_LIFE = timedelta(days=3650)
 LEAF_LIFE = timedelta(days=365)
 RENEW_BEFORE = timedelta(days=30)
-CLOCK_TOLERANCE = timedelta(days=1)  # a host's clock may be behind ours, by a time zone too
+CLOCK_TOLERANCE = timedelta(days=1)  # a host's clock may lag ours, even by a time zone offset
 
 
 @dataclass(frozen=True)
@@ -51,39 +50,40 @@ class KeyPair:
 
     @classmethod
     def from_bundle(cls, text: str) -> KeyPair:
-        """The halves of what `bundle` made."""
+        """Split the output of `bundle` into certificate and key."""
         certificate, mark, key = text.partition("-----BEGIN PRIVATE KEY-----")
         return cls(certificate.encode(), (mark + key).encode())
 
     def bundle(self) -> str:
-        """Both in one text, which can be replaced atomically."""
+        """Concatenate certificate and key, so that they can be replaced atomically."""
         return (self.certificate + self.key).decode()
 
 
 @dataclass(frozen=True)
 class LeafRequest:
-    """What a certificate must name. The first DNS name is also its common name."""
+    """A certificate's subject alternative names. The first DNS name is also the common name."""
 
     dns_names: tuple[str, ...]
     addresses: tuple[IPv4Address, ...] = ()
 
 
 class PkiUnusable(BobError):
-    """Files of an authority or certificate are damaged or do not belong together."""
+    """The files of a CA or certificate are corrupt or do not match."""
 
 
 @dataclass(frozen=True)
 class Authorities:
-    """The two authorities of a cluster."""
+    """A cluster's two CAs."""
 
     consul: KeyPair
     nomad: KeyPair
 
 
 def load_or_create_authorities(folder: Path, cluster: str, now: datetime) -> Authorities:
-    """The authorities kept in `folder`, made there when they do not exist yet.
+    """Load the CAs from `folder`, creating any that do not exist.
 
-    Raises `PkiUnusable` when only half of one exists: making a new one would cut off every agent.
+    Raises `PkiUnusable` if a CA's key is missing or does not match, since a new CA would lock out
+    every agent.
     """
     with locked(folder):
         consul, nomad = (_authority(folder, cluster, name, now) for name in AUTHORITY_NAMES)
@@ -93,7 +93,7 @@ def load_or_create_authorities(folder: Path, cluster: str, now: datetime) -> Aut
 def load_or_issue(
     folder: Path, name: str, authority: KeyPair, request: LeafRequest, now: datetime
 ) -> KeyPair:
-    """The certificate kept as `folder/name.pem`, issued (again) when `renewal_reason` says so."""
+    """Load `folder/name.pem`, issuing a new certificate if it is missing or needs renewal."""
     with locked(folder):
         existing = _read_pair(folder / f"{name}.pem")
         if existing is not None and renewal_reason(existing, authority, request, now) is None:
@@ -124,7 +124,7 @@ def _read_pair(path: Path) -> KeyPair | None:
 
 
 def _write_pair(path: Path, pair: KeyPair, *, durable: bool) -> None:
-    """Write both; the certificate comes last, so a key alone means that nobody has used it."""
+    """Write the key, then the certificate, so that a lone key is known to be unused."""
     write_private(_key_path(path), pair.key, durable=durable)
     write_private(path, pair.certificate, durable=durable)
 
@@ -144,10 +144,9 @@ class NodeCertificates:
 def consul_request(
     cluster: Cluster, node: Node, network: NetworkName, *, server: bool
 ) -> LeafRequest:
-    """What the certificate of a Consul agent names.
+    """Return the names for a Consul agent's certificate.
 
-    The mgmt address is among the addresses on every network, since the HTTPS port of all agents is
-    bound to it.
+    The mgmt address is included on every network, since all agents bind HTTPS to it.
     """
     suffix = f"{datacenter(cluster, network)}.{CONSUL_DOMAIN}"
     names = (
@@ -158,10 +157,7 @@ def consul_request(
 
 
 def nomad_request(node: Node, *, server: bool) -> LeafRequest:
-    """What the certificate of a Nomad agent names.
-
-    An instance of the cluster's registry shows it, too.
-    """
+    """Return the names for a Nomad agent's certificate, which the image registry also uses."""
     role = "server" if server else "client"
     return LeafRequest(
         (f"{role}.{NOMAD_REGION}.nomad", "localhost", REGISTRY_HOST),
@@ -178,7 +174,7 @@ def node_certificates(
     *,
     server: bool,
 ) -> NodeCertificates:
-    """The certificates of a node, kept below `folder` and issued when missing or outdated."""
+    """Load a node's certificates from `folder`, issuing any that are missing or outdated."""
     own = folder / node.name
     consul = {
         network: load_or_issue(
@@ -195,7 +191,7 @@ def node_certificates(
 
 
 def create_authority(common_name: str, now: datetime) -> KeyPair:
-    """A new authority that may sign certificates of hosts, but no further authority."""
+    """Create a CA that can sign leaf certificates but no intermediate CAs."""
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes
     from cryptography.hazmat.primitives.asymmetric import ec
@@ -215,7 +211,7 @@ def create_authority(common_name: str, now: datetime) -> KeyPair:
 def issue(
     authority: KeyPair, request: LeafRequest, now: datetime, life: timedelta = LEAF_LIFE
 ) -> KeyPair:
-    """A new certificate for both ends of a connection: every agent is client and server."""
+    """Issue a certificate for TLS server and client authentication; every agent needs both."""
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes
     from cryptography.hazmat.primitives.asymmetric import ec
@@ -231,7 +227,7 @@ def issue(
     builder = (
         _certificate(subject, issuer.subject, key, now, life)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-        # libvirt would ask for the usage of RSA keys in a critical extension.
+        # If this extension were critical, libvirt would require RSA key usages.
         .add_extension(_key_usage(authority=False), critical=False)
         .add_extension(usages, critical=False)
         .add_extension(_alternative_names(request), critical=False)
@@ -247,7 +243,7 @@ def issue(
 def renewal_reason(
     existing: KeyPair, authority: KeyPair, request: LeafRequest, now: datetime
 ) -> str | None:
-    """Why the certificate must be issued again, or None when it is good."""
+    """Return why the certificate must be reissued, or None if it is still good."""
     from cryptography import x509
     from cryptography.exceptions import InvalidSignature
 
@@ -271,7 +267,7 @@ def renewal_reason(
 
 
 def belong_together(pair: KeyPair) -> bool:
-    """True when both halves can be read and the key is the certificate's."""
+    """Return whether the certificate and key can be parsed and match each other."""
     from cryptography import x509
     from cryptography.hazmat.primitives import serialization
 
@@ -284,7 +280,7 @@ def belong_together(pair: KeyPair) -> bool:
 
 
 def end_of(certificates: bytes) -> datetime:
-    """Until when all of these certificates (PEM) are good, in UTC."""
+    """Return the earliest expiry time of these PEM certificates, in UTC."""
     from cryptography import x509
 
     return min(one.not_valid_after_utc for one in x509.load_pem_x509_certificates(certificates))

@@ -42,11 +42,11 @@ def consul_config(
     recursors: Sequence[str] = (),
     bootstrap: bool = True,
 ) -> Config:
-    """The JSON configuration of a node's Consul agent on one network.
+    """Build the JSON configuration of a node's Consul agent on one network.
 
-    `servers` are the names of all server nodes; `recursors` the resolvers to which the mgmt agent
-    forwards names outside `consul`; `bootstrap` is true only while the cluster is being made (a
-    server that comes later finds the others and must never elect itself).
+    `servers` are the names of all server nodes. `recursors` are the resolvers to which the mgmt
+    agent forwards names outside `consul`. `bootstrap` is true only during cluster creation: a
+    server added later joins the others and must never elect itself.
     """
     agent = consul_agent(network)
     address = str(node.addresses[network])
@@ -66,17 +66,18 @@ def consul_config(
         "retry_join": [str(cluster.node(name).addresses[network]) for name in servers],
         "retry_interval": "2s",  # default 30 s: a late first server would cost half a minute
         "rejoin_after_leave": True,
-        # By default both sides of a cut forget each other after 72 h, and `retry_join` has ended by
-        # then: the network would stay cut. Who is removed is pruned (see `bob.agent.leading`).
+        # By default, the sides of a partition forget each other after 72 h. `retry_join` has
+        # stopped by then, so the partition would never heal. Removed nodes are pruned explicitly
+        # (see `bob.agent.leading`).
         "reconnect_timeout": FOREVER,
-        # A stop or reboot is not a departure: the node keeps its registrations and is seen as
-        # failed while it is away (client's default: true). SIGINT is the way to leave, for servers
-        # too: one that becomes a client has to (see `bob.agent.tasks.configure`).
+        # Do not leave on stop or reboot, as clients do by default: the node keeps its registrations
+        # and shows as failed while it is down. SIGINT triggers a leave, also on servers, which must
+        # leave to become clients (see `bob.agent.tasks.configure`).
         "leave_on_terminate": False,
         "skip_leave_on_interrupt": False,
         "performance": {
             "raft_multiplier": 1,  # new leader after 2.3 s; 5-15 s with the default 5
-            "leave_drain_time": "500ms",  # default 5 s: all of ours ask another server by then
+            "leave_drain_time": "500ms",  # default 5 s; Bob's clients have failed over by then
         },
         "gossip_lan": gossip(len(cluster.nodes)),
         "ports": {
@@ -92,14 +93,14 @@ def consul_config(
         "acl": {
             "enabled": True,
             "default_policy": "deny",
-            # Tokens come from this file only; one set through the API would silently outlive it.
+            # Tokens come only from this file. A persisted API token would silently override it.
             "enable_token_persistence": False,
             "tokens": _tokens(node, network, secrets, dialect, server=server),
         },
         "tls": _tls(str(agent.config_dir)),
         "connect": {"enabled": False},
-        # All users of a node share the loopback address: Nomad with its templates, robot, checks.
-        # The default of 200 connections per address is met by a hundred blocking readers.
+        # Nomad and its templates, the robot and the checks all connect from loopback. A hundred
+        # blocking readers reach the default limit of 200 connections per address.
         "limits": {"http_max_conns_per_client": 1000},
         "telemetry": {"prometheus_retention_time": "60s", "disable_hostname": True},
         "disable_update_check": True,
@@ -107,10 +108,11 @@ def consul_config(
     }
     if server:
         config["addresses"] = {"https": str(node.addresses[NetworkName.MGMT])}
-        if dialect.limits_rejoin_age:  # by default one that was off for a week refuses to start
+        if dialect.limits_rejoin_age:  # by default, a server that was down a week refuses to start
             config["server_rejoin_age_max"] = FOREVER
         config["ui_config"] = {"enabled": network is NetworkName.MGMT}
-        # Without it a server that reboots is pruned, and the next loss ends the quorum (measured).
+        # Without min_quorum, a rebooting server is pruned and the next failure loses quorum
+        # (measured).
         config["autopilot"] = {
             "min_quorum": len(servers),
             "last_contact_threshold": LAST_CONTACT,
@@ -118,16 +120,16 @@ def consul_config(
         if bootstrap:
             config["bootstrap_expect"] = len(servers)
     if network is NetworkName.MGMT and recursors:
-        # Of an address with a NIC, as routers announce theirs, Consul wants the port as well.
+        # Consul needs an explicit port for scoped IPv6 addresses, such as routers advertise.
         config["recursors"] = [f"[{one}]:53" if "%" in one else one for one in recursors]
     return config
 
 
 def gossip(nodes: int) -> Config:
-    """Failure detection on the local network.
+    """Return the LAN gossip timings for a cluster of this size.
 
-    Small clusters: a dead host is known after 2.3 s instead of 5.8 s (measured). Larger ones keep
-    Consul's defaults (1 s, 500 ms, 4), which were tuned for them.
+    Small clusters detect a dead host after 2.3 s instead of 5.8 s (measured). Larger ones keep
+    Consul's defaults (1 s, 500 ms, 4), which are tuned for them.
     """
     if nodes <= FAST_GOSSIP_NODES:
         return {"probe_interval": "500ms", "probe_timeout": "200ms", "suspicion_mult": 3}
@@ -135,18 +137,17 @@ def gossip(nodes: int) -> Config:
 
 
 def node_id(cluster: str, network: NetworkName, node: str) -> str:
-    """A node id that survives reinstallation.
+    """Derive a node id that survives reinstallation.
 
-    With a new id the old name is refused until its failure has been noticed (Consul #9939).
+    Consul rejects a known name with a new id until it has marked the old node as failed.
     """
     return str(uuid.uuid5(_NODE_IDS, f"{cluster}/{network.value}/{node}"))
 
 
 def recovery_token(agent: SecretStr) -> str:
-    """With this one an agent can be told whom to join while no server knows any token.
+    """Derive the agent recovery token, which allows a join while no server can resolve tokens.
 
-    It follows from the agent's own, and may not be that one: the agent would no longer be allowed
-    to register itself.
+    The result must differ from the agent token, or the agent could no longer register itself.
     """
     digest = hmac.digest(agent.get_secret_value().encode(), b"agent_recovery", "sha256")
     return str(uuid.UUID(bytes=digest[:16], version=4))
@@ -155,7 +156,7 @@ def recovery_token(agent: SecretStr) -> str:
 def _tokens(
     node: Node, network: NetworkName, secrets: Secrets, dialect: Dialect, *, server: bool
 ) -> Config:
-    """Tokens the agent holds. A request without a token gets nothing, but see `Dialect`."""
+    """Return the agent's `acl.tokens`. Anonymous requests are denied, but see `Dialect`."""
     own = secrets.consul_agents[node.name][network]
     tokens = {"agent": own.get_secret_value(), "agent_recovery": recovery_token(own)}
     if network is NetworkName.MGMT:
@@ -175,5 +176,5 @@ def _tls(folder: str) -> Config:
             "verify_outgoing": True,
         },
         "internal_rpc": {"verify_server_hostname": True},
-        "https": {"verify_incoming": False},  # browsers have no certificate; the token protects it
+        "https": {"verify_incoming": False},  # browsers have no certificate; tokens protect the API
     }

@@ -1,7 +1,7 @@
-"""What a bare host says about itself: one shell script, one frozen answer.
+"""Gathers facts about a host with one shell script and parses them into a `HostReport`.
 
-The script needs nothing but a POSIX shell and coreutils; listening ports come from /proc, so a
-host without `ss` is fine. Its output is one `key<TAB>value` line per fact.
+The script needs only a POSIX shell and coreutils. Listening ports come from /proc, so `ss` is
+optional. The output is one `key<TAB>value` line per fact.
 """
 
 from __future__ import annotations
@@ -23,10 +23,10 @@ COMMANDS = ("systemctl", "tar", "gzip", "sha256sum", "useradd", "ip", "bash", "d
 CLAIM_FILE = "/etc/bob/cluster"
 SANDBOX_MARK = "/etc/sandbox-host"  # only the hosts of `bob sandbox` have this file
 RAFT = f"{consul_agent(NetworkName.MGMT).data_dir}/raft/peers.info"  # clients have none
-KNOCKING = "/run/bob-ports.pid"  # who tries our ports at the moment, for some seconds (see `ports`)
-WIPE_UNIT = "bob-wipe"  # runs while a host that was removed becomes bare
-WIPING = "/run/bob-wiping.pid"  # who makes it bare, also by order of `bob reset`
-# Debian's python3-minimal has no ssl: it counts as no Python.
+KNOCKING = "/run/bob-ports.pid"  # PID of the short-lived port probe listener (see `ports`)
+WIPE_UNIT = "bob-wipe"  # active while a removed host is being wiped
+WIPING = "/run/bob-wiping.pid"  # PID of the wipe script, also under `bob reset`
+# Debian's python3-minimal has no ssl module, so it is treated as missing Python.
 PYTHON_VERSION = 'import ssl, sys; print("%d.%d" % sys.version_info[:2])'
 DISKS = ("/opt", "/var/lib", "/etc")
 # Prints `lower<TAB>NIC BELOW` for each VLAN, bond and bridge, and `vlan<TAB>NIC ID`.
@@ -37,9 +37,9 @@ awk -F ' *[|] *' 'NR > 2 { print "vlan\t" $1, $2 }' /proc/net/vlan/config 2>/dev
 
 
 def stop_listener(pid_file: str, grace: int = 0) -> str:
-    """Return a script that stops the port probe's listener, and waits until its ports are free.
+    """Return a script that stops the port probe's listener and waits until its ports are free.
 
-    One of another run gets `grace` seconds to finish. After that its run must have been killed.
+    A listener from another run gets `grace` seconds to exit; after that it is considered orphaned.
     """
     return f"""p=$(cat {pid_file} 2>/dev/null)
 await_exit() {{
@@ -113,8 +113,7 @@ true
 
 @dataclass(frozen=True)
 class Listener:
-    """A port somebody listens on. `address` is None for all addresses; `program` is who, if that
-    is known."""
+    """A listening socket. `address` is None for the wildcard; `program` is "" if unknown."""
 
     protocol: str
     address: IPv4Address | None
@@ -124,20 +123,27 @@ class Listener:
 
 @dataclass(frozen=True)
 class HostReport:
-    """One host as it was found. `clock_offset`: its clock is ahead by so many seconds at least, or
-    behind if it is negative; 0.0 when it may agree with ours. `disks` maps a folder to its free
-    bytes; `nics` maps an address to the name of its NIC. `python` is like 3.11, empty when there is
-    none with its whole standard library. `wiping`: what a cluster left there is being deleted.
-    `lacks`: Debian packages whose work nothing does there (see `packages.NEEDS`).
-    `names_fixed`: /etc/resolv.conf cannot be changed, and does not name Consul first.
-    `server`: it has its part of what the servers of a cluster know.
-    `docker_off`: docker is installed, and does not run.
-    `noexec`: a folder where no program may be started, and the mount point that says so.
-    `lower`: pairs of a VLAN, bond or bridge and a NIC that carries it.
-    `vlans`: the id of each VLAN interface. `emulates`: a real host without KVM.
-    `unsynchronized`: no time service has set its clock.
-    `own_address`: services may get the inventory's address alone. Not where an older Bob let them
-    have any of the same NIC: while one runs at such an address, Nomad would start no other."""
+    """The facts gathered from one host.
+
+    - `python`: a version such as 3.11; empty if there is no Python with a full standard library.
+    - `clock_offset`: the minimum number of seconds by which the clock is ahead of ours (negative:
+      behind); 0.0 if within measurement error.
+    - `disks`: free bytes by directory.
+    - `nics`: NIC names by address.
+    - `wiping`: a previous cluster's data is being deleted.
+    - `lacks`: needed Debian packages with no equivalent installed (see `packages.NEEDS`).
+    - `names_fixed`: /etc/resolv.conf is read-only and does not list Consul first.
+    - `server`: the host has a Consul server's Raft data.
+    - `docker_off`: Docker is installed but not running.
+    - `noexec`: (directory, mount point) pairs where programs cannot be executed.
+    - `lower`: (VLAN, bond or bridge, underlying NIC) pairs.
+    - `own_address`: services can be restricted to the inventory's address. False if an older Bob
+      allowed any address of that NIC: while a service runs on such an address, the restriction
+      would stop Nomad from starting others.
+    - `vlans`: VLAN ids by interface.
+    - `emulates`: a real host without KVM.
+    - `unsynchronized`: no time service has set the clock.
+    """
 
     name: str
     uid: int
@@ -169,21 +175,24 @@ class HostReport:
 
 
 def is_ours_to_ask(report: HostReport, claim: str) -> bool:
-    """Whether more can be asked of a host: it is not another cluster's, and has what that takes."""
+    """Return whether further checks can run: we have root and bash, and no foreign claim."""
     return report.uid == 0 and report.claim in ("", claim) and "bash" in report.commands
 
 
 def gather(host: Host) -> HostReport:
-    """Ask one host. Raises what `Host.run` raises."""
-    host.run(":")  # connects: the less time the answer takes, the more exact is its clock
+    """Gather the facts of one host. Raises the same errors as `Host.run`."""
+    host.run(":")  # connect first: a shorter round trip gives a more precise clock offset
     sent = time.time()
     answer = host.run(SCRIPT, timeout=30).stdout
     return parse(host.name, answer, sent, time.time())
 
 
 def parse(name: str, answer: str, sent: float, received: float) -> HostReport:
-    """Read the script's output. `sent` and `received` are our clock (Unix seconds) before and after
-    it ran: a host that was slow has told its time at any moment in between."""
+    """Parse the script's output.
+
+    `sent` and `received` are the local Unix times before and after the run. The host may have read
+    its clock at any point in between.
+    """
     found: dict[str, list[str]] = defaultdict(list)
     for line in answer.splitlines():
         key, _, value = line.partition("\t")
@@ -228,7 +237,7 @@ def parse(name: str, answer: str, sent: float, received: float) -> HostReport:
 
 
 def _programs(entries: Iterable[str]) -> dict[tuple[str, int], str]:
-    """Who listens, by protocol and port."""
+    """Map (protocol, port) to the name of the listening program."""
     rows = (entry.split(" ", 2) for entry in entries)
     return {(protocol, int(port)): program for protocol, port, program in rows}
 
@@ -236,9 +245,9 @@ def _programs(entries: Iterable[str]) -> dict[tuple[str, int], str]:
 def _listeners(
     entries: Iterable[str], programs: Mapping[tuple[str, int], str]
 ) -> Iterable[Listener]:
-    """Decode /proc/net: `tcp 0100007F:1F90` is 127.0.0.1:8080, in host (little) byte order.
+    """Decode /proc/net entries: `tcp 0100007F:1F90` is 127.0.0.1:8080 (little-endian).
 
-    Addresses of tcp6 are taken only when they are the wildcard: it also covers IPv4.
+    IPv6 sockets are included only if bound to the wildcard address, which also covers IPv4.
     """
     for entry in entries:
         protocol, _, place = entry.partition(" ")

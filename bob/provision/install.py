@@ -1,8 +1,8 @@
-"""Putting files, programs and folders of files on a host so that a second time changes nothing.
+"""Idempotent installation of files, programs and directory trees on a host.
 
-A program travels once, is checked against its SHA-256 on the host and only then takes its place
-under `STORE`, whose folders are named by content; `BIN` holds links into it. So the probe is a look
-at names, and a broken transfer can never be started.
+A program is transferred once, verified against its SHA-256 on the host, and only then moved into a
+content-addressed directory under `STORE`. `BIN` holds symlinks into the store. A probe therefore
+only needs to check names, and a corrupt transfer is never executed.
 """
 
 from __future__ import annotations
@@ -24,49 +24,49 @@ from bob.provision.agents import BIN_DIR as BIN
 from bob.provision.rendering import NodeFile
 
 STORE = "/opt/bob/store"
-# Holds an empty file for each unit whose configuration was replaced since it started, so that a
-# run that was killed in between is made up for. A reboot empties it, and starts the units anew.
+# Holds a marker file for each unit whose configuration changed after it started, so that an
+# interrupted run can finish the restarts. A reboot clears the markers and restarts the units.
 STALE = "/run/bob/stale"
-NEW = ".bob-new"  # ending of a file that has arrived, but is not in its place yet
-# Two packets of sshd. For each packet paramiko copies what is left of a chunk: with 1 MB that took
-# as long as all the rest of sending.
+NEW = ".bob-new"  # suffix of an uploaded file before it is renamed into place
+# Two sshd packets. paramiko copies the rest of a chunk for every packet, which doubled the transfer
+# time with 1 MB chunks.
 CHUNK = 2 * (32 * 1024 - 64)
 
 
 class Program(Protocol):
-    """Something that is started by a link in `BIN`, and travels as a Debian archive."""
+    """A program that is transferred as a Debian archive and run through a symlink in `BIN`."""
 
     @property
     def name(self) -> str:
-        """Name of the link."""
+        """The name of the symlink."""
 
     @property
     def packed(self) -> Path:
-        """The archive."""
+        """The local path of the archive."""
 
     @property
     def place(self) -> str:
-        """Where the link leads: an executable file that is never empty."""
+        """The symlink's target, a non-empty executable file."""
 
     @property
     def whole(self) -> str:
-        """Shell condition: what was installed has lost nothing."""
+        """A shell test that succeeds if the installed files are intact."""
 
     @property
     def keep(self) -> str:
-        """Shell script that reads the archive from its input and puts it into `STORE`.
+        """A shell script that verifies the archive on its stdin and unpacks it into `STORE`.
 
-        It verifies what arrived. It is safe to repeat and to interrupt.
+        The script is idempotent and safe to interrupt.
         """
 
     @property
     def link(self) -> str:
-        """Shell script that has everybody start what was put there."""
+        """A shell script that activates the stored program by updating the symlink."""
 
 
 @dataclass(frozen=True)
 class Binary:
-    """A program in one file: the sum of the file, and a Debian archive that holds it."""
+    """A single-file program: its SHA-256 and the Debian archive that contains it."""
 
     name: str
     sha256: str
@@ -74,18 +74,20 @@ class Binary:
 
     @property
     def place(self) -> str:
-        """Where the program lies on a host."""
         return f"{STORE}/{self.name}-{self.sha256[:16]}/{self.name}"
 
     @property
     def whole(self) -> str:
-        """See `Program`. A power loss can leave the name of a file without its content."""
+        """A test that the file is not empty, as it can be after a power loss."""
         return f"[ -s {quote(self.place)} ]"
 
     @property
     def keep(self) -> str:
-        """See `Program`. The sum of the archive is checked: that of the program, four times as
-        large, would cost more than its transfer. Who made the archive has checked the program."""
+        """A script that verifies the archive and unpacks the binary into `STORE`.
+
+        The binary itself was verified when the archive was built. It is four times as large, so
+        hashing it again would take longer than the transfer.
+        """
         folder = self.place.rsplit("/", 1)[0]
         return (
             f"set -e; umask 022; mkdir -p {folder}; cd {folder}; rm -rf .part.*; t=.part.$$; "
@@ -100,7 +102,7 @@ class Binary:
 
 
 def _sum(file: Path) -> str:
-    """The SHA-256 of an archive, read once however many hosts get it."""
+    """Return an archive's SHA-256, computed once for all hosts."""
     state = file.stat()
     with _one_sum:
         return _sum_of(file, state.st_size, state.st_mtime_ns)
@@ -116,9 +118,9 @@ def _sum_of(file: Path, size: int, changed: int) -> str:
 
 
 def verify(file: str, sha256: str, name: str) -> str:
-    """Shell script that removes the file and ends with an error unless it has this sum."""
+    """Return a script that deletes the file and fails if its SHA-256 does not match."""
     return (
-        # openssl uses the processor's SHA instructions; sha256sum takes three times as long.
+        # openssl uses the CPU's SHA instructions; sha256sum takes three times as long.
         f"if command -v openssl >/dev/null; then s=$(openssl dgst -sha256 -r {file}); "
         f"else s=$(sha256sum {file}); fi; "
         f'if [ "${{s%% *}}" != {sha256} ]; then rm -f {file}; '
@@ -127,7 +129,7 @@ def verify(file: str, sha256: str, name: str) -> str:
 
 
 def missing_programs(host: Host, programs: Iterable[Program]) -> tuple[Program, ...]:
-    """Those that are not in their place, or to which the link in `BIN` does not lead."""
+    """Return the programs that are not both intact in `STORE` and linked from `BIN`."""
     programs = tuple(programs)
     lines = []
     for number, program in enumerate(programs):
@@ -138,13 +140,13 @@ def missing_programs(host: Host, programs: Iterable[Program]) -> tuple[Program, 
 
 
 def send_program(host: Host, program: Program, timeout: float) -> None:
-    """Copy the program, verify it on the host, put it in place. Safe to repeat and to interrupt."""
+    """Copy, verify and activate a program. Idempotent and safe to interrupt."""
     script = f"{program.keep}; {program.link}"
     host.feed(f"sh -c {quote(script)}", _read(program.packed), timeout=timeout)
 
 
 def absent_programs(host: Host, programs: Iterable[Program]) -> tuple[Program, ...]:
-    """Those that are not in `STORE`, whatever the links in `BIN` lead to."""
+    """Return the programs that are missing from `STORE`, ignoring the symlinks in `BIN`."""
     programs = tuple(programs)
     tests = [f"{{ [ -x {quote(p.place)} ] && {p.whole}; }}" for p in programs]
     script = "".join(f"{test} || echo {number}\n" for number, test in enumerate(tests))
@@ -152,7 +154,7 @@ def absent_programs(host: Host, programs: Iterable[Program]) -> tuple[Program, .
 
 
 def keep_program(host: Host, program: Program, timeout: float) -> None:
-    """Copy the program into `STORE` and verify it there; nothing starts it yet."""
+    """Copy a program into `STORE` and verify it, without activating it."""
     host.feed(f"sh -c {quote(program.keep)}", _read(program.packed), timeout=timeout)
 
 
@@ -163,7 +165,7 @@ def _read(path: Path) -> Iterator[bytes]:
 
 
 def differing(host: Host, files: Iterable[NodeFile]) -> tuple[str, ...]:
-    """Paths whose content, mode or owner on the host is not as wanted."""
+    """Return the paths whose content, mode or owner on the host differs from `files`."""
     files = tuple(files)
     paths = " ".join(quote(file.path) for file in files)
     script = (
@@ -183,9 +185,9 @@ def _looks(file: NodeFile) -> list[str]:
 
 
 def send_files(host: Host, files: Iterable[NodeFile], units: Iterable[str] = ()) -> None:
-    """Put the files in their places, each replaced whole. One connection, one archive, no argv.
+    """Upload files in one archive over stdin, and replace each one atomically.
 
-    `units` read these files: they are marked as stale before the first file is replaced.
+    `units` are the units that read these files. They are marked stale before any file is replaced.
     """
     files = tuple(files)
     mark = "".join(f"&& : >{STALE}/{unit} " for unit in units)
@@ -213,14 +215,14 @@ def _archive(files: Iterable[NodeFile]) -> bytes:
 
 
 def stale_units(host: Host) -> tuple[str, ...]:
-    """Units that may run with a configuration that was replaced."""
+    """List the units that may be running with an outdated configuration."""
     return tuple(host.run(f"ls {STALE} 2>/dev/null || :").stdout.split())
 
 
 def reload_units(host: Host) -> tuple[str, ...]:
-    """Let systemd read the units again; return those that run and are stale.
+    """Run `systemctl daemon-reload` and return the stale units that are running.
 
-    One that does not run is no longer stale: it will start with what is there.
+    A stopped unit loses its marker, since it will start with the current files.
     """
     script = (
         f"systemctl daemon-reload && cd {STALE} && for u in *; do "
@@ -230,7 +232,7 @@ def reload_units(host: Host) -> tuple[str, ...]:
 
 
 def restart_script(names: Iterable[str]) -> str:
-    """Shell script that restarts those units that run and are stale; it waits for each."""
+    """Return a script that restarts the stale, running units one at a time."""
     return "".join(
         f"! [ -e {STALE}/{name} ] || {{ systemctl try-restart {name} && rm {STALE}/{name}; }}"
         " || exit 1\n"
@@ -239,7 +241,7 @@ def restart_script(names: Iterable[str]) -> str:
 
 
 def running_script(names: Iterable[str]) -> str:
-    """Shell script that fails unless every unit is ready and runs with what is there."""
+    """Return a script that fails unless every unit is active and not stale."""
     return "".join(
         f"! [ -e {STALE}/{name} ] && systemctl is-active --quiet {name} || exit 1\n"
         for name in names
@@ -247,11 +249,11 @@ def running_script(names: Iterable[str]) -> str:
 
 
 def start_script(names: Iterable[str]) -> str:
-    """Shell script that starts units now and at each boot, without waiting for them.
+    """Return a script that enables and starts units without waiting for them.
 
-    A unit that failed before is forgiven first: it has a new configuration now. One that does not
-    run is no longer stale, or the next `restart_script` would start it a second time. Reading all
-    units anew takes 0.4 s of a processor, so that is left to hosts where one has changed.
+    Failed units are reset first, since they have a new configuration. Stopped units lose their
+    stale marker, or the next `restart_script` would restart them needlessly. `daemon-reload` costs
+    0.4 s of CPU, so it only runs if a unit file has changed.
     """
     units = " ".join(names)
     return (
@@ -265,11 +267,11 @@ def start_script(names: Iterable[str]) -> str:
 
 @dataclass(frozen=True)
 class Tree:
-    """A folder with an executable `name` at its top, and no empty file anywhere.
+    """A program that is a directory, with the executable `name` at the top and no empty files.
 
-    `digest` names its content; `sha256` is of the tar archive inside the Debian archive `packed`.
-    The unit `name`, and `others` that run from the same folder, are marked as stale when it is put
-    in place.
+    `digest` identifies its content; `sha256` is the hash of the tar file inside the Debian archive
+    `packed`. Activation marks as stale the unit `name` and the `others` that run from the same
+    directory.
     """
 
     name: str
@@ -280,22 +282,21 @@ class Tree:
 
     @property
     def folder(self) -> str:
-        """Where its files lie on a host."""
+        """The installation directory on a host."""
         return f"{STORE}/bob-{self.digest[:16]}"
 
     @property
     def place(self) -> str:
-        """Its executable on a host."""
         return f"{self.folder}/{self.name}"
 
     @property
     def whole(self) -> str:
-        """See `Program`. A power loss can leave the names of files without their content."""
+        """A test that no file is empty, as files can be after a power loss."""
         return f'[ -z "$(find {self.folder} -type f -empty -print -quit)" ]'
 
     @property
     def keep(self) -> str:
-        """See `Program`. What was there under the same name is put aside first: it is damaged."""
+        """A script that verifies and unpacks the tree, replacing any damaged copy."""
         return (
             f"set -e; umask 022; mkdir -p {STORE}; cd {STORE}; rm -rf .tree.*; "
             "t=.tree.$$; mkdir $t; dpkg-deb --fsys-tarfile - >$t/tar; "
@@ -306,7 +307,7 @@ class Tree:
 
     @property
     def link(self) -> str:
-        """See `Program`. Units are marked before: they run something else until they restart."""
+        """A script that marks the units stale, then updates the symlink."""
         marks = "".join(f"; : >{STALE}/{unit}" for unit in (self.name, *self.others))
         mark = f"mkdir -p {BIN} {STALE}{marks}"
         return f"{mark}; ln -sfn {self.place} {BIN}/{self.name}"

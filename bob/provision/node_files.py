@@ -1,8 +1,8 @@
-"""Every file Bob puts on a node, except the programs: a pure function of its inputs.
+"""Renders every file that Bob puts on a node, except the programs.
 
-The same inputs give the same bytes, so a probe can compare checksums and copy nothing twice.
-Nothing that holds a secret is readable by others: Consul's files belong to root and are readable
-by Consul's group, Nomad's by root alone.
+The output is deterministic, so a probe can compare checksums and skip unchanged files. No file with
+a secret is world-readable: Consul's files are owned by root and readable by its group, and Nomad's
+are readable only by root.
 """
 
 from __future__ import annotations
@@ -56,16 +56,16 @@ HA_FILES = (
     f"{UNIT_DIR}/{HA_UNIT}.service",
     f"{UNIT_DIR}/*.service.d/{HA_UNIT}.conf",
 )
-"""Patterns of what a node has for computeha alone, whatever unit nova-compute had before."""
+"""Glob patterns for computeha's files, including drop-ins for any earlier compute unit."""
 HA_STATE = (f"{HA_DATA_DIR}/*", f"{HA_RUN_DIR}/*")
-"""Patterns of what computeha itself keeps there."""
+"""Glob patterns for the state that computeha writes."""
 
 WAIT_SCRIPT = BIN_DIR / "wait-for-consul"
 SECRETS_SCRIPT = BIN_DIR / "secrets-in-memory"
-SECRETS_MEGABYTES = 16  # at most; Nomad gives a task one unless its job asks for more
+SECRETS_MEGABYTES = 16  # upper limit; Nomad gives a task 1 MB unless its job asks for more
 WAIT_SECONDS = 60  # a cold start of the whole cluster elects a leader in 4-6 s (measured)
 
-PERMIT = "open"  # what computeha puts into its folder when nova-compute may run
+PERMIT = "open"  # file that computeha creates in its run directory when nova-compute may start
 
 # systemd's StateDirectory and RuntimeDirectory are relative to these.
 _VAR_LIB = PurePosixPath("/var/lib")
@@ -85,11 +85,11 @@ def files_for(
     bootstrap: bool = True,
     own_address: bool = True,
 ) -> tuple[NodeFile, ...]:
-    """The files of one node in the order in which they are written.
+    """Return one node's files, in the order in which they are written.
 
-    `servers` and `bootstrap` as in `consul_config`, `own_address` as in `nomad_config`. The
-    group `consul` must exist on the host. Folders need no special mode: what is private in them is
-    private by itself.
+    See `consul_config` for `servers` and `bootstrap`, and `nomad_config` for `own_address`. The
+    group `consul` must exist on the host. Directories need no special mode, since each private file
+    has its own.
     """
     consul = (
         file
@@ -122,7 +122,7 @@ def files_for(
     return (
         *consul,
         *_nomad_files(nomad, authorities.nomad, certificates.nomad),
-        # Docker reads it at each pull from the cluster's registry.
+        # Docker reads this CA on each pull from the cluster's registry.
         NodeFile(str(DOCKER_TRUST / "ca.crt"), authorities.nomad.certificate),
         NodeFile(str(AGENT_CONFIG_FILE), own.content(), 0o600),
         text_file(f"{UNIT_DIR}/{BOB_UNIT}.service", bob_unit()),
@@ -134,7 +134,7 @@ def files_for(
 def health_files(
     cluster: Cluster, node: Node, servers: Sequence[str], secrets: Secrets
 ) -> tuple[NodeFile, ...]:
-    """None in a cluster whose secrets were made before there was a healthcheck."""
+    """Return healthcheck's files, or nothing if the cluster's secrets predate healthcheck."""
     token = secrets.healthchecks.get(node.name)
     if token is None:
         return ()
@@ -148,7 +148,7 @@ def health_files(
 def ha_files(
     cluster: Cluster, node: Node, servers: Sequence[str], secrets: Secrets
 ) -> tuple[NodeFile, ...]:
-    """None where computeha does not run. All of them match `HA_FILES`."""
+    """Return computeha's files, if it runs on this node. All of them match `HA_FILES`."""
     wanted, server = cluster.compute_ha, node.name in servers
     if wanted is None or not runs_ha(cluster, node, server=server):
         return ()
@@ -164,7 +164,7 @@ def ha_files(
 
 
 def certificate_files(cluster: Cluster, certificates: NodeCertificates) -> tuple[NodeFile, ...]:
-    """The certificates of a node's agents, and nothing else of what they have."""
+    """Return only the certificate and key files of a node's agents."""
     consul = (
         file
         for agent in consul_agents(cluster)
@@ -203,7 +203,7 @@ def _of_nomad(pair: KeyPair) -> tuple[NodeFile, ...]:
     return (
         _nomad_file(nomad_config.CERTIFICATE_FILE, pair.certificate),
         _nomad_file(nomad_config.KEY_FILE, pair.key),
-        # Docker shows it to the cluster's registry.
+        # Docker's client certificate for the cluster's registry.
         NodeFile(str(DOCKER_TRUST / "client.cert"), pair.certificate, 0o600),
         NodeFile(str(DOCKER_TRUST / "client.key"), pair.key, 0o600),
     )
@@ -227,11 +227,11 @@ def _json(config: dict[str, object]) -> bytes:
 
 
 def consul_unit(agent: ConsulAgent) -> str:
-    """The systemd unit of a Consul agent."""
+    """Render the systemd unit of a Consul agent."""
     return render(
         "consul.service.j2",
         agent=agent,
-        # The file, not the folder: for each certificate in a folder the agent would warn twice.
+        # Pass the file: given the directory, Consul warns twice about each certificate in it.
         config_file=agent.config_dir / consul_config.CONFIG_FILE,
         user=CONSUL_USER,
         bin_dir=BIN_DIR,
@@ -240,7 +240,7 @@ def consul_unit(agent: ConsulAgent) -> str:
 
 
 def nomad_unit() -> str:
-    """The systemd unit of the Nomad agent, the same on every node."""
+    """Render the Nomad agent's systemd unit, which is the same on every node."""
     return render(
         "nomad.service.j2",
         consul_unit=consul_agent(NetworkName.MGMT).unit,
@@ -254,7 +254,7 @@ def nomad_unit() -> str:
 
 
 def bob_unit() -> str:
-    """The systemd unit of bob-agent, the same on every node."""
+    """Render bob-agent's systemd unit, which is the same on every node."""
     return render(
         "bob-agent.service.j2",
         consul_unit=consul_agent(NetworkName.MGMT).unit,
@@ -266,7 +266,7 @@ def bob_unit() -> str:
 
 
 def health_unit() -> str:
-    """The systemd unit of healthcheck, the same on every node."""
+    """Render healthcheck's systemd unit, which is the same on every node."""
     return render(
         "healthcheck.service.j2",
         consul_unit=consul_agent(NetworkName.MGMT).unit,
@@ -277,7 +277,7 @@ def health_unit() -> str:
 
 
 def ha_unit(compute_unit: str) -> str:
-    """The systemd unit of computeha; on a compute node it is there before `compute_unit`."""
+    """Render computeha's systemd unit, which is ordered before `compute_unit`."""
     return render(
         "computeha.service.j2",
         consul_unit=consul_agent(NetworkName.MGMT).unit,
@@ -290,12 +290,12 @@ def ha_unit(compute_unit: str) -> str:
 
 
 def ha_gate(*, closed: bool) -> str:
-    """What is added to the unit of nova-compute. `closed`: it waits until computeha opens it."""
+    """Render the nova-compute drop-in. If `closed`, starting requires computeha's permit."""
     return render("compute-gate.conf.j2", closed=closed, permit=HA_RUN_DIR / PERMIT)
 
 
 def wait_script() -> str:
-    """The script that delays Nomad until Consul can serve it; needs bash and coreutils."""
+    """Render the script that delays Nomad until Consul is ready. Needs bash and coreutils."""
     return render(
         "wait-for-consul.j2",
         config=NOMAD_CONFIG_DIR / nomad_config.CONFIG_FILE,
@@ -307,7 +307,7 @@ def wait_script() -> str:
 
 
 def secrets_script() -> str:
-    """The script that gives the secrets of tasks their memory again after a reboot."""
+    """Render the script that remounts the tasks' secrets directories as tmpfs after a reboot."""
     return render(
         "secrets-in-memory.j2",
         unit=NOMAD_UNIT,

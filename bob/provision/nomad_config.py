@@ -26,49 +26,49 @@ from inventory.names import NetworkName
 
 CA_FILE, CERTIFICATE_FILE, KEY_FILE = "ca.pem", "agent.pem", "agent-key.pem"
 CONFIG_FILE = "nomad.json"
-OTHER_ADDRESSES = "other-addresses"  # a host network, as Nomad calls it, that no service uses
-CONSUL_AUDIENCE = "consul.io"  # what Nomad puts into, and Consul demands of, a workload's identity
+OTHER_ADDRESSES = "other-addresses"  # a Nomad host network that no service uses
+CONSUL_AUDIENCE = "consul.io"  # workload identity audience, set by Nomad and required by Consul
 
-# Nodes up to which a time to live after a change of leader is used, and that time in seconds.
-# A client may beat as rarely as every 2 x max(2, nodes / 50) seconds, and one that calls the lost
-# server first gives up after 8-10 s (Nomad's limit for a connection is 10 s). With 4 s a healthy
-# node was taken for lost, and its jobs replaced, each time a leader's host lost power (measured).
+# (maximum node count, heartbeat TTL in seconds after a leader change). A client's heartbeats can be
+# 2 x max(2, nodes / 50) seconds apart, and a client that tries the dead server first gives up after
+# 8-10 s (Nomad's dial timeout is 10 s). With 4 s, every power loss of the leader got a healthy node
+# marked down and its jobs rescheduled (measured).
 FAILOVER_TTL = ((50, 12), (100, 20))
-LARGER_FAILOVER_TTL = 35  # up to the size at which the sum above, and some room, is more
+LARGER_FAILOVER_TTL = 35  # minimum for larger clusters; see `failover_ttl`
 DIAL, ROOM = 10, 5
 
-# A node whose agent restarts registers at once, but sends its first heartbeat up to 10 s later
-# (initialHeartbeatStagger in nomad/client/client.go); the server waits for it the TTL and the
-# grace. With 2 + 3 s a restart could end all that ran on the node (measured). Hosts that are gone
-# are not waited for: the robot's duty `lost-nodes` hears of them by gossip.
+# A restarted agent registers immediately, but sends its first heartbeat up to 10 s later
+# (initialHeartbeatStagger in nomad/client/client.go). The server waits for TTL plus grace. With 2 +
+# 3 s, a restart could kill every allocation on the node (measured). This does not delay failover:
+# the robot's `lost-nodes` duty detects dead hosts through gossip.
 HEARTBEAT_TTL = 2
 FIRST_HEARTBEAT = 10
 HEARTBEAT_GRACE = FIRST_HEARTBEAT - HEARTBEAT_TTL
-HEARTBEATS = 50  # a second, of all nodes together; Nomad's default
+HEARTBEATS = 50  # per second, across all nodes; Nomad's default
 
-# A server judges a client before it has a leader, by the keys in its own last raft snapshot. When
-# all hosts start at once and that snapshot has no keys, the client of the next leader is refused
-# and tries again only after 15-30 s: it is down meanwhile (measured). With Nomad's defaults (8192
-# entries, 2 min) a young cluster has no snapshot at all. A small state is written in milliseconds.
+# Until there is a leader, a server authenticates clients with the keys in its last Raft snapshot.
+# If all hosts start at once and that snapshot has no keys, the future leader's client is rejected
+# and stays down until it retries 15-30 s later (measured). With Nomad's defaults (8192 entries, 2
+# min), a new cluster has no snapshot at all. A small snapshot takes milliseconds to write.
 SNAPSHOT_ENTRIES = 16
-SNAPSHOT_INTERVAL = "15s"  # the server adds a random part of the same length
+SNAPSHOT_INTERVAL = "15s"  # the server adds up to the same amount of jitter
 
-# A host that loses power says no goodbye: connections to its server stay open, and calls over them
-# wait for this. With Nomad's defaults (30 + 10 s) the schedulers of the other servers went on
-# asking the lost leader for work, and nodes that beat to it were taken for lost themselves.
+# A server that loses power leaves its connections open, and RPCs on them hang until these timeouts.
+# With Nomad's defaults (30 + 10 s), the other servers' schedulers kept polling the dead leader, and
+# nodes that sent it their heartbeats were marked down too.
 KEEP_ALIVE = {"keep_alive_interval": "1s", "connection_write_timeout": "3s"}
 
-# A task may begin once the Consul server that its node asks knows the token made for it. The first
-# look comes a millisecond after the leader made it, which on all hosts but one is too early, and by
-# default the second one a second later, for each task of a group in turn (measured).
-TOKEN_LOOKS = {"consul.token_preflight_check.base": "20ms"}  # doubled after the first
+# A task starts once its Consul token has replicated to the server that its node queries. The first
+# check comes a millisecond after the leader creates the token, too early on all hosts but one. By
+# default the retry comes a second later, for each task of a group in turn (measured).
+TOKEN_LOOKS = {"consul.token_preflight_check.base": "20ms"}  # initial backoff, then doubled
 
 Config = dict[str, Any]
 
 
 @dataclass(frozen=True)
 class HostLimits:
-    """What a client may give to jobs, for hosts that share one machine (a sandbox)."""
+    """The resources a client may give to jobs, for sandbox hosts that share one machine."""
 
     cpu_mhz: int
     memory_mib: int
@@ -84,10 +84,11 @@ def nomad_config(
     bootstrap: bool = True,
     own_address: bool = True,
 ) -> Config:
-    """The JSON configuration of a node's Nomad agent; a server is a client too.
+    """Build the JSON configuration of a node's Nomad agent. Every server is also a client.
 
-    `servers` and `bootstrap` as in `consul_config`. Clients find the servers through Consul.
-    `own_address`: services get the inventory's address, and no other of the same NIC.
+    See `consul_config` for `servers` and `bootstrap`. Clients find the servers through Consul.
+    `own_address` restricts services to the inventory's address, excluding the NIC's other
+    addresses.
     """
     address = str(node.addresses[NetworkName.MGMT])
     server = node.name in servers
@@ -97,12 +98,12 @@ def nomad_config(
         "datacenter": cluster.name,
         "data_dir": str(NOMAD_DATA_DIR),
         "bind_addr": address,
-        # The loopback address too: Consul asks its own Nomad for the keys of workload identities.
-        # With one server's address there, its loss stopped every new allocation (measured).
+        # Also bind loopback: Consul fetches the workload identity keys from its local Nomad. With
+        # one fixed server instead, losing that server blocked all new allocations (measured).
         "addresses": {"http": f"{LOOPBACK} {address}"},
         "advertise": {"http": address, "rpc": address, "serf": address},
         "ports": {"http": NOMAD_HTTP_PORT, "rpc": NOMAD_RPC_PORT, "serf": NOMAD_GOSSIP_PORT},
-        # A stop or reboot is not a departure, and tasks run on while the agent restarts.
+        # Do not leave the cluster on stop or reboot. Tasks keep running while the agent restarts.
         "leave_on_interrupt": False,
         "leave_on_terminate": False,
         "rpc": KEEP_ALIVE,
@@ -115,8 +116,8 @@ def nomad_config(
             "prometheus_metrics": True,
             "publish_allocation_metrics": True,
             "publish_node_metrics": True,
-            # Docker is asked about each container as often. With Nomad's own second that takes a
-            # seventh of what the hosts of a cloud do at rest (measured).
+            # Also the interval for polling Docker about each container. At the default of 1 s, that
+            # is a seventh of an idle cloud's load (measured).
             "collection_interval": "60s",
         },
         "disable_update_check": True,
@@ -124,7 +125,8 @@ def nomad_config(
     }
     if server:
         config["server"] = _server(cluster, servers, secrets, bootstrap=bootstrap)
-        # Without it a server that reboots is pruned, and the next loss ends the quorum (measured).
+        # Without min_quorum, a rebooting server is pruned and the next failure loses quorum
+        # (measured).
         config["autopilot"] = {
             "min_quorum": len(servers),
             "last_contact_threshold": LAST_CONTACT,
@@ -133,7 +135,7 @@ def nomad_config(
 
 
 def failover_ttl(nodes: int) -> int:
-    """Seconds that nodes have to report to a new leader before it counts them as down."""
+    """Return how many seconds a new leader waits for a heartbeat before marking a node down."""
     for limit, seconds in FAILOVER_TTL:
         if nodes <= limit:
             return seconds
@@ -151,14 +153,14 @@ def _server(
         "heartbeat_grace": f"{HEARTBEAT_GRACE}s",
         "max_heartbeats_per_second": HEARTBEATS,  # so from 100 nodes on the TTL is nodes / 50
         "failover_heartbeat_ttl": f"{failover_ttl(len(cluster.nodes))}s",  # default 5 min
-        # Not through Consul: servers that start at once look there before any has registered, find
-        # nobody, and look again only after 45-67 s (peersPollInterval in nomad/server.go).
+        # Do not rely on Consul discovery: servers that start together query it before any has
+        # registered, and retry only after 45-67 s (peersPollInterval in nomad/server.go).
         "server_join": {
             "retry_join": [str(cluster.node(s).addresses[NetworkName.MGMT]) for s in servers],
             "retry_interval": "1s",
         },
-        # By default one host is filled after another: it then does the work of all, and its loss is
-        # that of most services. After a power cut the others waited four minutes for it (measured).
+        # The default, binpack, concentrates the load on one host, whose failure takes down most
+        # services. After a power cut, the other hosts waited four minutes for it (measured).
         "default_scheduler_config": {
             "scheduler_algorithm": SPREAD,
             "memory_oversubscription_enabled": True,  # see shared/blocks.j2 of the jobs
@@ -178,15 +180,15 @@ def _client(node: Node, limits: HostLimits | None) -> Config:
         "meta": {"zone": node.zone} | TOKEN_LOOKS,
         "network_interface": interface_of(str(node.addresses[NetworkName.MGMT])),
         "preferred_address_family": "ipv4",
-        # A bare host is none of these; each would ask 169.254.169.254 and wait for no answer.
+        # Not a public cloud: each of these would query 169.254.169.254 and time out.
         "options": {
             "fingerprint.denylist": "env_aws,env_azure,env_digitalocean,env_gce",
             "driver.denylist": "mock_driver",  # conda-forge's build has this test driver
         },
-        "max_kill_timeout": "5m",  # 30 s by default, whatever a job asks for: a database needs more
+        "max_kill_timeout": "5m",  # the default caps every job at 30 s; a database needs more
         "gc_max_allocs": 50,  # Nomad's default; finished allocations kept for their logs
-        # A template that cannot reach Consul, or Nomad for its variables, waits. By default it
-        # gives up after 12 attempts, 5 min, and Nomad kills the task: an outage would end services.
+        # Retry indefinitely when a template cannot reach Consul or Nomad. By default Nomad kills
+        # the task after 12 attempts (5 min), so a control plane outage would stop services.
         "template": {"consul_retry": {"attempts": 0}, "nomad_retry": {"attempts": 0}},
         "cni_path": "/usr/lib/cni",  # where Debian's containernetworking-plugins puts them
         # `exec` copies these into each task: the default copies /usr too, 10-14 s for an image of
@@ -214,18 +216,18 @@ def _client(node: Node, limits: HostLimits | None) -> Config:
 
 
 def interface_of(address: str) -> str:
-    """Template (go-sockaddr) for the name of the NIC that holds `address` when the agent starts.
+    """Return a go-sockaddr template for the NIC that holds `address` when the agent starts.
 
-    Nomad takes a NIC by name; names change with hardware and kernels, the address does not.
+    Nomad needs a NIC name, but names change with hardware and kernels while the address does not.
     """
     pattern = address.replace(".", "[.]")
     return f'{{{{ GetAllInterfaces | include "address" "^{pattern}(/|$)" | attr "name" }}}}'
 
 
 def _own_address(address: str) -> Config:
-    """Have all ports of the NIC's other addresses taken, those that come later included.
+    """Reserve all ports on the NIC's other addresses, including any added later.
 
-    Nomad knows services by the name of a NIC, and gives them its first address with a free port.
+    Nomad selects a network by NIC name, and gives a service the first address with a free port.
     """
     others = IPv4Network("0.0.0.0/0").address_exclude(IPv4Network(IPv4Address(address)))
     network = {
@@ -255,12 +257,12 @@ def _tls() -> Config:
         "cert_file": str(NOMAD_CONFIG_DIR / CERTIFICATE_FILE),
         "key_file": str(NOMAD_CONFIG_DIR / KEY_FILE),
         "verify_server_hostname": True,
-        "verify_https_client": False,  # browsers have no certificate; the token protects it
+        "verify_https_client": False,  # browsers have no certificate; tokens protect the API
     }
 
 
 def _plugins() -> list[Config]:
-    """Task drivers. In JSON each block is a list of objects, and so is each `config` in it."""
+    """Configure the task drivers. In JSON, each block and its `config` is a list of objects."""
     docker = {
         "volumes": {"enabled": True},
         # Images may exist on this host only; Nomad must not remove one when its last task ends.

@@ -1,11 +1,11 @@
-"""What each part may do in Consul: policies as data, the least that works.
+"""Least-privilege Consul ACL policies for each of Bob's components.
 
-What computeha may use, and people who tell it something:
+The keys used by computeha and by operators who control it:
 
-computeha/lease/<node>     on every network: what a compute node promises
-computeha/orders/<node>    on every network: what it is told to do
-computeha/…              on mgmt: what the servers see, decide and report
-bob/secret/parts/computeha/{bmc,nova}    how it logs in to BMCs and to Nova
+- `computeha/lease/<node>`, on every network: a compute node's lease
+- `computeha/orders/<node>`, on every network: orders to that node
+- `computeha/…`, on mgmt: the servers' observations, decisions and reports
+- `bob/secret/parts/computeha/{bmc,nova}`: credentials for the BMCs and Nova
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ REQUESTS = (OPERATIONS, ACTIVE, SERVICES, HISTORY)
 Rule = tuple[str, str, str]
 """Resource, segment, disposition: ("key", "bob/leader", "read")."""
 HA_FOLDERS = (HA_SIGHTINGS, HA_HOSTS, HA_EVACUATIONS, HA_ASKED)
-"""On mgmt: each holds a key for a node."""
+"""The key prefixes on mgmt that hold one key per node."""
 HA_REQUESTS: tuple[Rule, ...] = (
     ("key_prefix", HA_ASKED, "write"),
     ("key", HA_PAUSE_KEY, "write"),
@@ -77,7 +77,7 @@ _REACHING: tuple[Rule, ...] = (
 
 
 def hcl(rules: Sequence[Rule], **whole: str) -> str:
-    """HCL of rules, and of resources without segments."""
+    """Render rules as HCL. `whole` sets resources that have no segments, such as `operator`."""
     lines = [f'{kind} "{segment}" {{ policy = "{policy}" }}' for kind, segment, policy in rules]
     lines += [f'{kind} = "{policy}"' for kind, policy in whole.items()]
     return "\n".join(lines) + "\n"
@@ -88,7 +88,7 @@ def _policy(name: str, description: str, rules: str) -> Policy:
 
 
 def agent_policy(node: str) -> Policy:
-    """A Consul agent writes its own node and nothing else, and reads services."""
+    """Return a Consul agent's policy: write its own node, and read services."""
     return _policy(
         f"bob-agent-{node}",
         f"Consul agent of {node}",
@@ -97,7 +97,7 @@ def agent_policy(node: str) -> Policy:
 
 
 def node_policy(node: str) -> Policy:
-    """bob-agent does the tasks of its own node and tells what it is; nothing of another node."""
+    """Return bob-agent's policy: run tasks and publish facts for its own node only."""
     return _policy(
         f"bob-node-{node}",
         f"bob-agent of {node}",
@@ -124,7 +124,7 @@ def node_policy(node: str) -> Policy:
 
 
 def health_policy(node: str, network: NetworkName) -> Policy:
-    """The healthcheck of a node sees who is there; on mgmt it tells how its own node is."""
+    """Return healthcheck's policy: list nodes and, on mgmt, report its own node's health."""
     rules = [("node_prefix", "", "read")]
     if network is NetworkName.MGMT:
         rules += [
@@ -138,12 +138,15 @@ def health_policy(node: str, network: NetworkName) -> Policy:
 
 
 def requests_policy(cluster: Cluster) -> Policy:
-    """The command line writes requests, never the leader's lock, which a plain write breaks."""
+    """Return the CLI's policy for submitting requests.
+
+    The policy excludes writes to the leader lock, which a plain write would break.
+    """
     rules = [
         *_SEE_ALL_BUT_SECRETS,
         ("key", PAUSE_KEY, "write"),
-        # In a transaction Consul asks for the right to write even where it only looks: there
-        # the request makes sure that its operation is not finished already.
+        # Consul requires write permission even for the checks in a transaction. A request uses such
+        # a check to make sure that its operation has not already finished.
         *(("key_prefix", folder, "write") for folder in REQUESTS),
         *(HA_REQUESTS if cluster.compute_ha else ()),
     ]
@@ -152,18 +155,18 @@ def requests_policy(cluster: Cluster) -> Policy:
 
 
 def ha_policy(node: Node, network: NetworkName, *, server: bool) -> Policy:
-    """The policy of one node's computeha in the datacenter of a network.
+    """Return the policy of one node's computeha in a network's datacenter.
 
-    A compute node writes its own lease and reads its own order. Servers judge all of them: on mgmt
-    they keep everything about it, on other networks they read leases and give orders.
+    A compute node writes its own lease and reads its own orders. Servers monitor all compute nodes:
+    they write all of computeha's state on mgmt, and read leases and write orders on other networks.
     """
     mgmt = network is NetworkName.MGMT
     rules: list[Rule] = [("node_prefix", "", "read")]
-    rules.append(("agent", node.name, "write"))  # to join a pool again that it has lost
+    rules.append(("agent", node.name, "write"))  # to rejoin a gossip pool
     rules.append(("event", HA_EVENT, "write" if server else "read"))
     if COMPUTE in node.roles:
         rules.append(("key", f"{HA_LEASES}{node.name}", "write"))
-        # The rule of a key counts more than that of a folder around it.
+        # A key rule overrides a prefix rule, so servers need "write" here too.
         rules.append(("key", f"{HA_ORDERS}{node.name}", "write" if server else "read"))
     if mgmt:
         rules.append(("service", HA_EVENT, "write"))
@@ -175,7 +178,7 @@ def ha_policy(node: Node, network: NetworkName, *, server: bool) -> Policy:
 
 
 def ha_policy_name(node: str) -> str:
-    """The same on every network."""
+    """Return the name of a node's computeha policy, which is the same on every network."""
     return f"bob-{HA_UNIT}-{node}"
 
 

@@ -1,7 +1,6 @@
-"""A file on a node, and its text out of a template.
+"""The `NodeFile` type, and rendering of the packaged templates in `templates/node`.
 
-Texts are rendered from the folder `templates/node`, which travels with the program. The library
-behind that is loaded at the first text: an idle bob-agent has no use for it.
+Jinja is imported on first use, since an idle bob-agent does not need it.
 """
 
 from __future__ import annotations
@@ -27,12 +26,12 @@ class NodeFile:
 
 
 def text_file(path: str, content: str, mode: int = 0o644) -> NodeFile:
-    """A file of text; everybody may read it unless `mode` says otherwise."""
+    """Create a `NodeFile` from text, world-readable by default."""
     return NodeFile(path, content.encode(), mode)
 
 
 def render(template: str, **values: Any) -> str:
-    """The text of a template. A value that the template names and nobody gives is an error."""
+    """Render a template. An undefined variable is an error."""
     return _environment().get_template(template).render(**values)
 
 

@@ -1,7 +1,7 @@
-"""New tokens in place of all that agents and people use. Pure, but for the randomness.
+"""Rotation of the tokens that agents and operators use. Pure, apart from randomness.
 
-The management tokens stay: they are the way in when everything else fails, and Consul's servers
-make theirs again from their configuration whenever it is missing.
+Management tokens are not rotated. They are the access of last resort, and Consul servers recreate
+theirs from their configuration whenever it is missing.
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ from inventory.model import Cluster
 from inventory.names import NetworkName
 from inventory.values import FrozenMapping
 
-PEOPLE = ("operator", "requests")  # purposes of tokens that people's machines hold
-REMEMBERED = 3  # generations whose tokens are looked for when old ones are taken away
+PEOPLE = ("operator", "requests")  # descriptions of the tokens kept on workstations
+REMEMBERED = 3  # how many past generations to search for tokens to revoke
 
 
 def renewed(known: Secrets, make: Callable[[], SecretStr]) -> Secrets:
-    """The same secrets with new tokens, one generation later."""
+    """Return a copy of the secrets with new tokens and the next generation number."""
     agents = {
         node: FrozenMapping({network: make() for network in tokens})
         for node, tokens in known.consul_agents.items()
@@ -52,8 +52,10 @@ def outdated_accessors(
     people: bool,
     remembered: int = REMEMBERED,
 ) -> frozenset[str]:
-    """Accessor ids of the tokens of the generations `remembered` before this one: of people, or of
-    agents and the robot."""
+    """Return the accessor ids of tokens from the previous `remembered` generations.
+
+    `people` selects the operators' tokens; otherwise those of the agents and the robot.
+    """
     first = max(0, known.generation - remembered)
     return frozenset(
         token.accessor_id

@@ -1,4 +1,4 @@
-"""Who answers a host's questions for names: Consul first, and behind it who did so before."""
+"""Host DNS configuration: Consul first, then the host's previous resolvers."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from bob.provision.agents import LOOPBACK
 from bob.provision.rendering import NodeFile, render, text_file
 
 RESOLV_CONF = "/etc/resolv.conf"
-# The last one counts, whatever the site calls its own.
+# Named to sort last, so that it overrides the site's own drop-ins.
 RESOLVED_DROP_IN = "/etc/systemd/resolved.conf.d/zz-bob.conf"
 FORMER_DROP_IN = "/etc/systemd/resolved.conf.d/bob.conf"
 STUB = "127.0.0.53"  # systemd-resolved itself
@@ -19,34 +19,34 @@ MAX_NAMESERVERS = 3  # libc ignores further ones (MAXNS in resolv.h)
 
 @dataclass(frozen=True)
 class Resolver:
-    """How a host resolved names before ours took over."""
+    """A host's DNS configuration before Bob changed it."""
 
     upstream: tuple[str, ...] = ()
-    """Addresses of its resolvers, best first."""
+    """Nameserver addresses, in order of preference."""
     search: tuple[str, ...] = ()
-    """Its search domains."""
+    """Search domains."""
     resolved: bool = False
-    """/etc/resolv.conf is a link to systemd-resolved."""
+    """Whether /etc/resolv.conf is a symlink managed by systemd-resolved."""
 
     def recursors(self) -> tuple[str, ...]:
-        """Resolvers to which Consul forwards: never itself or who asks it, and no more than `file`
-        keeps.
+        """Return the upstream resolvers to which Consul forwards.
 
-        So a look at the host after our change gives the same answer as one before it. What libc
-        skips in silence would keep Consul from starting.
+        Excludes Consul itself and the systemd-resolved stub, and keeps only as many as `file` does,
+        so the result is the same before and after Bob changes the host. Also drops invalid entries,
+        which libc ignores but which would stop Consul from starting.
         """
         others = dict.fromkeys(one for one in self.upstream if _is_other(one))
         return tuple(others)[: MAX_NAMESERVERS - 1]
 
     def file(self) -> tuple[str, str]:
-        """Path and content of the file that makes libc ask Consul.
+        """Return the path and content of the file that makes libc query Consul.
 
-        With systemd-resolved: a drop-in that takes effect when that service restarts. Resolvers of
-        the site that are set for all NICs would get questions for `*.consul`, too: Consul takes
-        their place and forwards the rest to them. Those of single NICs stay.
+        With systemd-resolved, this is a drop-in that takes effect when the service restarts. The
+        site's global resolvers would also receive `*.consul` queries, so Consul replaces them and
+        forwards other queries to them. Per-link resolvers stay.
 
-        Without: /etc/resolv.conf with Consul first, and behind it the former resolvers for the time
-        when Consul is down.
+        Otherwise it is /etc/resolv.conf, with Consul first and the previous resolvers as a
+        fallback.
         """
         if self.resolved:
             return RESOLVED_DROP_IN, render(
@@ -57,7 +57,7 @@ class Resolver:
 
 
 def uses_resolved(link: str) -> bool:
-    """Whether /etc/resolv.conf, a link to this, is the work of systemd-resolved."""
+    """Return whether this symlink target of /etc/resolv.conf belongs to systemd-resolved."""
     return "systemd/resolve" in link
 
 
@@ -69,7 +69,7 @@ def _is_other(resolver: str) -> bool:
 
 
 def read_resolver(text: str) -> Resolver:
-    """What a resolv.conf says. Of `search` and `domain` the last line counts, as for libc."""
+    """Parse a resolv.conf. As in libc, the last `search` or `domain` line wins."""
     rows = [line.split() for line in text.splitlines()]
     domains = [row[1:] for row in rows if row[:1] in (["search"], ["domain"])]
     return Resolver(
@@ -79,6 +79,6 @@ def read_resolver(text: str) -> Resolver:
 
 
 def resolver_file(resolver: Resolver) -> NodeFile:
-    """The file that makes the host ask Consul; written last, when Consul answers."""
+    """Return the file that points the host at Consul. Write it last, once Consul responds."""
     path, content = resolver.file()
     return text_file(path, content)

@@ -1,9 +1,9 @@
-"""The cluster's random secrets: made once, kept in one private file, never made twice.
+"""The cluster's random secrets, generated once and kept in one private file.
 
-A cluster that already runs knows its secrets, so a value that exists never changes here; values
-are only added, for nodes and networks that are new. Values are `SecretStr`: a `repr`, a log line
-or a traceback shows asterisks. The library behind the robot's SSH key is loaded when a key is made
-or read: bob-agent has no use for it, and little memory.
+A running cluster depends on its secrets, so this module never changes an existing value. It only
+adds values for new nodes and networks. Values are `SecretStr`, which masks them in reprs, logs and
+tracebacks. `cryptography` is only needed for the robot's SSH key, and is imported lazily to keep
+bob-agent small.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ from inventory.names import NetworkName
 from inventory.values import FrozenMap, FrozenMapping
 
 SCHEMA = "bob/secrets/1"
-GOSSIP_KEY_BYTES = 32  # AES-256, the longest key that Consul and Nomad take
+GOSSIP_KEY_BYTES = 32  # AES-256, the longest key that Consul and Nomad accept
 ROBOT_FIELDS = ("bob_agents", "robot", "requests", "ssh_key")  # older files lack them
-# An older Bob can read the secrets of a cluster that has no compute HA.
+# Omitted when empty, so that an older Bob can read the secrets of a cluster without compute HA.
 COMPUTE_HA_FIELDS = ("compute_ha", "compute_ha_events")
 
 Key = TypeVar("Key")
@@ -45,23 +45,23 @@ class Secrets(BaseModel):
 
     cluster: str
     generation: int = 0
-    """How often the tokens were replaced: part of their accessor ids."""
+    """Number of token rotations so far. Accessor ids are derived from it."""
     consul_gossip: FrozenMap[NetworkName, Secret]
     """Gossip key of each network."""
     nomad_gossip: Secret
     """Gossip key of the Nomad servers."""
     consul_management: FrozenMap[NetworkName, Secret]
-    """Consul token that may do everything, one per datacenter."""
+    """Consul management token of each datacenter."""
     nomad_management: Secret
-    """Nomad token that may do everything."""
+    """Nomad management token."""
     consul_agents: FrozenMap[str, FrozenMap[NetworkName, Secret]]
     """Token of each Consul agent: by node, then by network."""
     nomad_agents: FrozenMap[str, Secret]
     """Consul token of each node's Nomad agent."""
     dns: Secret
-    """Consul token with which the mgmt agents answer DNS."""
+    """Consul token that the mgmt agents use for DNS queries."""
     operator: Secret
-    """Consul token with which people look and the command line asks; valid on every network."""
+    """Read-only Consul token for operators and the CLI, valid on every network."""
     bob_agents: FrozenMap[str, Secret]
     """Consul token of each node's bob-agent, for its own tasks and facts (mgmt only)."""
     healthchecks: FrozenMap[str, Secret] = FrozenMapping({})
@@ -69,21 +69,20 @@ class Secrets(BaseModel):
     compute_ha: FrozenMap[str, Secret] = FrozenMapping({})
     """Consul token of each node's computeha, valid on every network; none without compute HA."""
     compute_ha_events: Secret | None = None
-    """With it computeha knows that an event is from the cluster."""
+    """Key that computeha uses to authenticate events."""
     robot: FrozenMap[NetworkName, Secret]
-    """Consul token of the robot, which may do everything, one per datacenter."""
+    """The robot's Consul management token for each datacenter."""
     requests: Secret
-    """Consul token with which the command line records what an operator requests (mgmt only)."""
+    """Consul token that the CLI uses to submit requests (mgmt only)."""
     ssh_key: Secret
-    """Private key (OpenSSH text) with which the robot brings bare hosts in."""
+    """Private key, in OpenSSH format, that the robot uses to provision new hosts."""
 
 
 def load_or_create(path: Path, cluster: Cluster) -> Secrets:
-    """Read the secrets, add those that are missing for this cluster, and return all.
+    """Load the secrets, generating and saving any that this cluster is missing.
 
-    Safe against a crash (the file is replaced whole) and against a second process (a lock beside
-    it). Raises `SecretsUnusable` when the file is damaged or of another cluster, `Exposed` when
-    others may read it.
+    The file is replaced atomically and under a lock. Raises `SecretsUnusable` if it is corrupt or
+    belongs to another cluster, and `Exposed` if other users can read it.
     """
     with locked(path.parent):
         content = _content(path)
@@ -113,7 +112,7 @@ def load(path: Path, cluster_name: str) -> Secrets:
 
 
 def complete(existing: Secrets | None, cluster: Cluster) -> Secrets:
-    """The secrets that `cluster` needs: existing ones as they are, missing ones new."""
+    """Return all secrets that `cluster` needs, keeping existing ones and generating the rest."""
     networks = cluster.network_names()
     names = [node.name for node in cluster.nodes]
     agents = dict(existing.consul_agents) if existing else {}
@@ -147,35 +146,35 @@ def complete(existing: Secrets | None, cluster: Cluster) -> Secrets:
 
 
 def dump(secrets: Secrets) -> bytes:
-    """What is kept in a file or in Consul. It spells the secrets out: never print or log it."""
+    """Serialise the secrets for a file or Consul, in plain text. Never print or log the result."""
     known = {name: value for name, value in secrets if value or name not in COMPUTE_HA_FIELDS}
     content = {"schema": SCHEMA} | {name: _plain(value) for name, value in known.items()}
     return json.dumps(content, indent=2).encode() + b"\n"
 
 
 def parse(content: bytes, where: str) -> Secrets:
-    """Read what `dump` made; `where` names its place. Raises `SecretsUnusable`."""
+    """Parse the output of `dump`. `where` names the source in errors. Raises `SecretsUnusable`."""
     return _validated(_document(content, where), where)
 
 
 def new_gossip_key() -> SecretStr:
-    """A fresh key for a gossip pool, in the base64 that the agents take."""
+    """Generate a base64-encoded gossip key."""
     return SecretStr(base64.b64encode(random.token_bytes(GOSSIP_KEY_BYTES)).decode())
 
 
 def new_token() -> SecretStr:
-    """A fresh secret of a token: 128 random bits in the shape of a UUID, as both systems ask."""
+    """Generate a token secret: a random UUID, as Consul and Nomad require."""
     return SecretStr(str(uuid.UUID(bytes=random.token_bytes(16), version=4)))
 
 
 def _content(path: Path) -> dict[str, object] | None:
-    """The document in the file; None when there is no file."""
+    """Read and parse the secrets file; return None if it does not exist."""
     content = read_private(path)
     return None if content is None else _document(content, str(path))
 
 
 def _document(content: bytes, where: str) -> dict[str, object]:
-    """A document of the format that is read here."""
+    """Parse the JSON and check its schema version."""
     try:
         values = json.loads(content)
     except ValueError:
@@ -191,7 +190,7 @@ def _document(content: bytes, where: str) -> dict[str, object]:
 
 
 def _upgraded(content: dict[str, object]) -> dict[str, object]:
-    """The document with new values for what an older version of Bob did not write."""
+    """Fill in the fields that older versions of Bob did not write."""
     made: dict[str, object] = {"bob_agents": {}, "robot": {}}
     made |= {"requests": new_token(), "ssh_key": new_ssh_key()}
     return made | content
@@ -201,7 +200,7 @@ def _validated(content: dict[str, object], where: str) -> Secrets:
     values = {name: value for name, value in content.items() if name != "schema"}
     try:
         return Secrets.model_validate(values)
-    except ValidationError as error:  # its text is not shown: it may hold values
+    except ValidationError as error:  # hide the message, which may contain secrets
         places = ", ".join(".".join(map(str, one["loc"])) for one in error.errors())
         raise SecretsUnusable(f"{where} is damaged (at {places})", cure=_copy_of(where)) from None
 
@@ -222,13 +221,13 @@ def _copy_of(where: str | Path) -> str:
 def _extended(
     existing: Mapping[Key, SecretStr] | None, keys: Iterable[Key], make: Callable[[], SecretStr]
 ) -> Mapping[Key, SecretStr]:
-    """`existing` with a new value for each of `keys` that has none."""
+    """Return `existing` plus a new value for each missing key."""
     known = dict(existing or {})
     return FrozenMapping(known | {key: make() for key in keys if key not in known})
 
 
 def _plain(value: object) -> object:
-    """What goes into the file: the only place where secrets are spelled out."""
+    """Convert a value to JSON types, unmasking its secrets."""
     if isinstance(value, SecretStr):
         return value.get_secret_value()
     if isinstance(value, Mapping):
@@ -237,7 +236,7 @@ def _plain(value: object) -> object:
 
 
 def new_ssh_key() -> SecretStr:
-    """A new private key as the text of a key file."""
+    """Generate an Ed25519 private key in OpenSSH format."""
     from cryptography.hazmat.primitives import serialization as form
     from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
@@ -248,7 +247,7 @@ def new_ssh_key() -> SecretStr:
 
 
 def public_line(private: SecretStr, comment: str) -> str:
-    """The public half as a line of `authorized_keys`, without the end of the line."""
+    """Return the public key as an `authorized_keys` line, without a newline."""
     from cryptography.hazmat.primitives import serialization as form
 
     key = form.load_ssh_private_key(private.get_secret_value().encode(), password=None)

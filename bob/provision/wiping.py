@@ -1,4 +1,4 @@
-"""Making a host bare again, as it was before Bob came; the packages it was given stay."""
+"""Scripts that remove Bob from a host. Debian packages stay installed."""
 
 from __future__ import annotations
 
@@ -26,20 +26,20 @@ from bob.provision.rendering import render
 from bob.provision.resolver import FORMER_DROP_IN, RESOLV_CONF, RESOLVED_DROP_IN
 
 COMPUTE_HOME = DATA_ROOT / "compute"
-"""Is there where the service `compute` has made the host run virtual machines."""
+"""Exists on hosts that the `compute` service has set up to run VMs."""
 LIBVIRT_CONFIG = "/etc/libvirt/libvirtd.conf"
 OF_ANOTHER_CLUSTER = 3
-"""How the script ends on a host that belongs to another cluster; it is left as it is."""
+"""The script's exit code on a host of another cluster, which it leaves untouched."""
 BARE, WIPED = "bare", "wiped"
-"""What the script says: the host was bare before, or is now."""
+"""The script's output: the host was already clean, or has now been wiped."""
 
 
 def let_go_script(claim: str) -> str:
-    """Shell script that ends compute HA on a host that holds `claim`; it says and changes no more.
+    """Return a script that only stops compute HA, silently, on a host that holds `claim`.
 
-    Nothing counts on the host any more afterwards, and its watchdog does not reset it. For a whole
-    cluster it has to end everywhere before any host is touched: those that are left would take the
-    others for lost, and have them switched off.
+    Afterwards nothing relies on the host, and its watchdog does not reset it. When wiping a whole
+    cluster, run this on every host first. Otherwise the remaining hosts would consider the wiped
+    ones failed and power them off.
     """
     held = f'[ "$(cat {CLAIM_FILE} 2>/dev/null)" != {quote(claim)} ]'
     return f"{held} || {{\n{_let_go()}}}\n:\n"
@@ -54,17 +54,18 @@ def _end_vms() -> str:
 
 
 def blockdev_script() -> str:
-    """`bob.machine.blockdev`, for a host's own Python."""
+    """Return the source of `bob.machine.blockdev`, to run with a host's system Python."""
     return resources.files("bob.machine").joinpath("blockdev.py").read_text(encoding="utf-8")
 
 
 def wipe_script(claim: str, *, leave: bool = False, erase_osds: bool = False) -> str:
-    """Shell script that makes a host bare, provided that it holds `claim` ("<cluster> <id>").
+    """Return a script that wipes a host, provided that it holds `claim` ("<cluster> <id>").
 
-    It prints `BARE` or `WIPED`, fails with a reason when something could not be removed, and may
-    be repeated. `leave`: Consul's agents say goodbye first, so that nobody takes the node for lost;
-    for a node that is no server. Takes a few seconds, 90 s more for each unit that hangs.
-    The disks of OSDs keep their data, unless `erase_osds`.
+    The script is idempotent. It prints `BARE` or `WIPED`, or fails with a reason if something
+    cannot be removed. It takes a few seconds, plus 90 s for each unit that hangs.
+
+    With `leave` (not for servers), the Consul agents first leave gracefully, so the node is not
+    reported as failed. OSD disks keep their data unless `erase_osds` is set.
     """
     return render(
         "wipe.sh.j2",

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 def _silent(_: str) -> None:
-    """Say nothing."""
+    """Discard a progress message."""
 
 
 def up(
@@ -35,14 +35,14 @@ def up(
 
 
 def down(name: str, say: Callable[[str], None] = _silent) -> bool:
-    """Remove all of a sandbox. False when there was nothing."""
+    """Remove a sandbox completely. Return False if it did not exist."""
     from bob.sandbox import lifecycle
 
     return lifecycle.down(name, say)
 
 
 def load(name: str) -> Sandbox:
-    """A sandbox that exists. Raises `UsageError` when there is none of that name."""
+    """Load an existing sandbox. Raises `UsageError` if there is none with that name."""
     from bob.sandbox.record import Sandbox
 
     return Sandbox.load(name)

@@ -13,7 +13,7 @@ from bob.sandbox import helper, simulator
 from bob.sandbox.cgroups import Hierarchies
 from bob.sandbox.layout import BMC_PORT, BMC_USER, NodeLayout
 
-# Seconds before a host that does not end is killed: SIGTERM after the first, SIGKILL after both.
+# Seconds to wait for a host to power off before SIGTERM, and then before SIGKILL.
 _POWER_OFF_WAIT, _KILL_WAIT = 20, 2
 _SESSIONS = 10  # ipmi_sim's limit for one user
 
@@ -31,26 +31,25 @@ mc_enable 0x20
 
 @dataclass(frozen=True)
 class Bmc:
-    """Talks to a BMC with ipmitool. `password_file` has mode 0600."""
+    """An ipmitool client for one BMC. `password_file` has mode 0600."""
 
     address: str
     user: str
     password_file: Path
 
     def power(self, action: str) -> None:
-        """Chassis power: on, off (hard), cycle, reset, soft. Returns when the BMC has accepted."""
+        """Request a power action without waiting for it: on, off (hard), cycle, reset or soft."""
         self.run("chassis", "power", action)
 
     def is_on(self) -> bool:
-        """The power state the BMC reports."""
         return self.run("chassis", "power", "status").strip().endswith("on")
 
     def run(self, *arguments: str, seconds: float = 10.0) -> str:
-        """Output of an ipmitool command. Raises `Temporary` when the BMC does not answer well."""
+        """Run an ipmitool command and return its output. Raises `Temporary` on any failure."""
         command = [
             "ipmitool", "-I", "lanplus", "-H", self.address, "-U", self.user,
             "-f", str(self.password_file),
-            "-C", "3",  # else ipmitool asks for cipher suites for ten seconds
+            "-C", "3",  # otherwise ipmitool probes cipher suites for ten seconds
             *arguments,
         ]  # fmt: skip
         try:
@@ -60,12 +59,12 @@ class Bmc:
 
 
 def of(node: NodeLayout) -> Bmc:
-    """The BMC of a host."""
+    """Return a client for a host's BMC."""
     return Bmc(node.bmc_address, BMC_USER, node.bmc_password_file)
 
 
 def configuration(node: NodeLayout, password: str, startcmd: str) -> str:
-    """ipmi_sim's lan.conf."""
+    """Render ipmi_sim's lan.conf."""
     levels = "\n".join(
         f"    allowed_auths_{level} none md2 md5 straight"
         for level in ("callback", "user", "operator", "admin")
@@ -89,7 +88,7 @@ set_working_mc 0x20
 
 
 def start(node: NodeLayout, switch_netns: str, sim: Path, hierarchies: Hierarchies) -> None:
-    """Start a BMC, which powers its host on at once. `sim` is the simulator's folder."""
+    """Start a BMC, which immediately powers on its host. `sim` is ipmi_sim's directory."""
     cgroup = hierarchies.make_unified(node.helper_cgroup)
     config, emulation, state = (node.bmc / name for name in ("lan.conf", "sim.emu", "state"))
     state.mkdir(exist_ok=True)
@@ -115,10 +114,10 @@ def start(node: NodeLayout, switch_netns: str, sim: Path, hierarchies: Hierarchi
 
 
 def running(node: NodeLayout) -> bool:
-    """True when the process of the BMC lives (it may hang)."""
+    """Return whether the BMC process exists, even if it is hung."""
     return pid(node) is not None
 
 
 def pid(node: NodeLayout) -> int | None:
-    """The BMC's process id, unless that process is gone or its number belongs to another one."""
+    """Return the BMC's PID, or None if the process has exited or the PID was reused."""
     return helper.pid(node.bmc_pid_file, str(node.bmc / "lan.conf"))

@@ -1,4 +1,4 @@
-"""The mainboard's line to its BMC: commands that come in, IPMI requests that go out."""
+"""The mainboard's connection to its BMC: incoming commands and outgoing IPMI requests."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ GET_SYSTEM_GUID = 0x06, 0x37
 
 
 class BmcLink:
-    """Speaks the VM codec over one TCP connection. Requests may come from several threads.
+    """A TCP connection that speaks ipmi_sim's VM codec. Requests are thread-safe.
 
-    `guid` is what the BMC calls itself on the LAN: ipmi_sim does not tell it to its own host.
+    `guid` is the GUID that the BMC reports over the LAN; ipmi_sim does not report it in-band.
     """
 
     def __init__(self, connection: socket.socket, guid: bytes) -> None:
@@ -32,7 +32,7 @@ class BmcLink:
         connection.sendall(vmcodec.GREETING)
 
     def commands(self) -> Iterator[int]:
-        """Yield the BMC's commands until it goes away; answers are handed to those who asked."""
+        """Yield the BMC's commands until it disconnects, and deliver responses to `ask`."""
         decoder = vmcodec.Decoder()
         while data := self._receive():
             for end, frame in decoder.feed(data):
@@ -44,7 +44,7 @@ class BmcLink:
                         self._answered.notify_all()
 
     def send(self, netfn: int, command: int, data: bytes = b"") -> int:
-        """Send a request without waiting for its answer; return its sequence number."""
+        """Send a request without waiting for the response; return its sequence number."""
         with self._sending:
             sequence = next(self._sequence)
             try:
@@ -54,7 +54,7 @@ class BmcLink:
         return sequence
 
     def ask(self, netfn: int, command: int, data: bytes = b"") -> bytes | None:
-        """Completion code and data of the answer; None when none came within three seconds."""
+        """Send a request; return the completion code and data, or None after three seconds."""
         if (netfn, command) == GET_SYSTEM_GUID and self._guid:
             return b"\0" + self._guid
         with self._asking, self._answered:
@@ -63,9 +63,10 @@ class BmcLink:
             return self._answers.pop(sequence, None)
 
     def serve(self, path: Path) -> None:
-        """In-band IPMI for programs in the host: a line `netfn command data…` in hex each.
+        """Serve in-band IPMI to programs in the host, on a Unix socket.
 
-        Answered by a line of hex beginning with the completion code, or by `timeout`.
+        A request is one line of hex: `netfn command data…`. The response is a line of hex that
+        starts with the completion code, or `timeout`.
         """
         path.unlink(missing_ok=True)
         server = socket.socket(socket.AF_UNIX)

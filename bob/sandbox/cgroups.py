@@ -1,7 +1,8 @@
-"""Control groups of the emulated hosts, on hybrid (v1 + unified) and pure v2 machines.
+"""Cgroups for the emulated hosts, on hybrid (v1 + unified) and pure v2 machines.
 
-Each host has one cgroup in every hierarchy, so that it can be killed and frozen as a whole. They
-lie below the cgroups of the process that made the sandbox, hence within its limits.
+Each host has one cgroup in every hierarchy, so it can be killed or frozen as a whole. On hybrid
+machines these are children of the creating process's cgroups, and share its limits. On pure v2 they
+are created under the root.
 """
 
 from __future__ import annotations
@@ -19,10 +20,11 @@ CPU_PERIOD = 20_000
 
 
 class Hierarchies:
-    """The directories below which a sandbox makes its cgroups.
+    """The parent directories of a sandbox's cgroups.
 
-    `unified` belongs to cgroup v2 (it alone can kill and tell what is populated), `others` maps the
-    controllers of each v1 hierarchy ("cpu", "name=systemd") to its directory; empty on pure v2.
+    `unified` is in cgroup v2, the only hierarchy that can kill a cgroup and report whether it is
+    populated. `others` maps each v1 hierarchy's controllers ("cpu", "name=systemd") to its
+    directory, and is empty on pure v2.
     """
 
     def __init__(self, unified: Path, others: dict[str, Path]) -> None:
@@ -31,14 +33,14 @@ class Hierarchies:
 
     @classmethod
     def of_this_process(cls) -> Hierarchies:
-        """Read them from /proc/self. Raises `LookupError` without a cgroup v2 mount."""
+        """Read the hierarchies from /proc/self. Raises `LookupError` without a v2 mount."""
         return cls.parse(
             Path("/proc/self/cgroup").read_text(), Path("/proc/self/mountinfo").read_text()
         )
 
     @classmethod
     def parse(cls, cgroup: str, mountinfo: str) -> Hierarchies:
-        """From the texts of /proc/self/cgroup and /proc/self/mountinfo."""
+        """Parse the contents of /proc/self/cgroup and /proc/self/mountinfo."""
         mounts = dict(_mounts(mountinfo))
         if "" not in mounts:
             raise LookupError("no cgroup v2 file system is mounted")
@@ -49,46 +51,45 @@ class Hierarchies:
                 own = unified / path.lstrip("/")
             elif controllers in mounts:
                 others[controllers] = mounts[controllers] / path.lstrip("/")
-        # On pure v2 a cgroup that holds processes cannot hand controllers to its children; the
-        # root can.
+        # On pure v2, use the root: no other cgroup with processes can delegate controllers to its
+        # children.
         return cls(own if others else unified, others)
 
     @classmethod
     def from_json(cls, record: dict[str, str]) -> Hierarchies:
-        """The inverse of `to_json`."""
         others = {name: Path(path) for name, path in record.items() if name}
         return cls(Path(record[""]), others)
 
     def to_json(self) -> dict[str, str]:
-        """Controllers -> directory; the unified one has an empty name."""
+        """Map controllers to directories. The unified hierarchy has the key ""."""
         return {"": str(self.unified)} | {name: str(path) for name, path in self.others.items()}
 
     def unified_dir(self, cgroup: str) -> Path:
-        """The v2 directory of a cgroup, with cgroup.kill, cgroup.events and cgroup.procs."""
+        """Return a cgroup's v2 directory, with cgroup.kill, cgroup.events and cgroup.procs."""
         return self.unified / cgroup
 
     def freezer_file(self, cgroup: str) -> tuple[Path, str, str]:
-        """The file that freezes a cgroup, with the words for frozen and for running."""
+        """Return a cgroup's freezer control file, and the values that freeze and thaw it."""
         if "freezer" in self.others:
             return self.others["freezer"] / cgroup / "freezer.state", "FROZEN", "THAWED"
         return self.unified / cgroup / "cgroup.freeze", "1", "0"
 
     def dirs(self, cgroup: str) -> list[Path]:
-        """The directories of a cgroup in all hierarchies."""
+        """Return a cgroup's directories in all hierarchies."""
         return [self.unified / cgroup, *(parent / cgroup for parent in self.others.values())]
 
     def make(self, cgroup: str) -> list[Path]:
-        """Make a cgroup (and its parents) in all hierarchies; return its directories."""
+        """Create a cgroup and its parents in all hierarchies; return its directories."""
         return [_make(top, cgroup) for top in (self.unified, *self.others.values())]
 
     def make_unified(self, cgroup: str) -> Path:
-        """Make a cgroup in the unified hierarchy alone: enough to find and kill processes."""
+        """Create a cgroup in v2 only, which is enough to find and kill its processes."""
         return _make(self.unified, cgroup)
 
     def limit_cpus(self, cgroup: str, cpus: float) -> None:
-        """Give a cgroup and all below it the time of so many CPUs; 0: no limit.
+        """Limit a cgroup and its descendants to `cpus` CPUs; 0 removes the limit.
 
-        Raises `OSError` when this machine has no CPU controller for us.
+        Raises `OSError` if the CPU controller is unavailable.
         """
         quota = round(cpus * CPU_PERIOD)
         legacy = next((top for name, top in self.others.items() if "cpu" in name.split(",")), None)
@@ -100,10 +101,10 @@ class Hierarchies:
         (group / "cpu.cfs_quota_us").write_text(str(quota or -1))
 
     def kill(self, cgroup: str, seconds: float = 5.0) -> None:
-        """Kill everything in a cgroup, frozen or not, and wait until nothing is left.
+        """Kill all processes in a cgroup, even if frozen, and wait until they are gone.
 
-        Kill first, thaw after: a frozen host that is thawed first still answers for 100 ms.
-        Raises `DeadlinePassed` when something is still alive after `seconds`.
+        Kill before thawing: a host that is thawed first still responds for 100 ms. Raises
+        `DeadlinePassed` if a process is still alive after `seconds`.
         """
         group = self.unified / cgroup
         if not group.is_dir():
@@ -122,11 +123,11 @@ class Hierarchies:
         )
 
     def populated(self, cgroup: str) -> bool:
-        """True while a process lives in the cgroup or below it."""
+        """Return whether the cgroup or any descendant contains a process."""
         return _event(self.unified / cgroup, "populated")
 
     def frozen(self, cgroup: str) -> bool:
-        """True when the cgroup is frozen, by either mechanism."""
+        """Return whether the cgroup is frozen, by the v1 or the v2 freezer."""
         if _event(self.unified / cgroup, "frozen"):
             return True
         file, _, running = self.freezer_file(cgroup)
@@ -135,7 +136,7 @@ class Hierarchies:
         return False
 
     def remove(self, cgroup: str) -> None:
-        """Remove a cgroup and all below it, in all hierarchies. What is still in use stays."""
+        """Remove a cgroup and its descendants from all hierarchies, skipping any in use."""
         for path in self.dirs(cgroup):
             for folder, _, _ in os.walk(path, topdown=False):
                 with contextlib.suppress(OSError):
@@ -143,7 +144,7 @@ class Hierarchies:
 
 
 def _mounts(mountinfo: str) -> Iterable[tuple[str, Path]]:
-    """Controllers ("" for v2, "name=systemd" for a named one) -> mount point."""
+    """Yield (controllers, mount point): "" for v2, "name=systemd" for a named hierarchy."""
     for line in mountinfo.splitlines():
         left, _, right = line.partition(" - ")
         kind, _, options = right.split(" ", 2)
@@ -172,14 +173,14 @@ def _make(top: Path, cgroup: str) -> Path:
 
 
 def _hand_down_controllers(path: Path) -> None:
-    """On v2: let the children of `path` have every controller that it has itself."""
+    """On v2, enable all of the cgroup's controllers for its children."""
     with contextlib.suppress(OSError):
         for controller in (path / "cgroup.controllers").read_text().split():
             _write(path / "cgroup.subtree_control", f"+{controller}")
 
 
 def _inherit_cpuset(path: Path) -> None:
-    """On v1: a new cpuset is empty and takes no process until it names processors and memory."""
+    """On v1, copy the parent's CPUs and memory nodes: an empty cpuset accepts no processes."""
     for name in ("cpuset.cpus", "cpuset.mems"):
         with contextlib.suppress(OSError):
             if not (path / name).read_text().strip():

@@ -1,4 +1,4 @@
-"""The inventory of a sandbox, as `bob init` wants it."""
+"""Generates a sandbox's inventory for `bob init`."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ COMPUTE_HA, FIREWALL, VERSIONS = "compute_ha", "firewall", "versions"
 
 
 def write(layout: Layout, equipment: Equipment = _STANDARD) -> None:
-    """Write cluster.yaml atomically. It keeps its `compute_ha`, `firewall` and `versions`."""
+    """Write cluster.yaml atomically, preserving `compute_ha`, `firewall` and `versions`."""
     known = _read(layout)
     if not known and (versions := sandbox_versions()):
         known = {VERSIONS: versions}
@@ -26,7 +26,7 @@ def write(layout: Layout, equipment: Equipment = _STANDARD) -> None:
 
 
 def ask_for_compute_ha(layout: Layout) -> None:
-    """Have the file ask that VMs are kept alive; what it says of that already stays."""
+    """Enable compute HA in the inventory, keeping any existing `compute_ha` settings."""
     known = _read(layout)
     if COMPUTE_HA not in known:
         _replace(layout, known | {COMPUTE_HA: {}})
@@ -46,12 +46,12 @@ def _replace(layout: Layout, content: dict[str, Any]) -> None:
 
 
 def document(layout: Layout, equipment: Equipment = _STANDARD) -> dict[str, Any]:
-    """The content of the file. Paths in it are relative to its folder."""
+    """Build the inventory. Its paths are relative to the inventory's directory."""
 
     def inside(path: Any) -> str:
         return str(path.relative_to(layout.dir))
 
-    # Docker on a bare host is nobody's yet: it trusts no registry that speaks plain HTTP.
+    # Docker on a bare host is unconfigured, so it does not trust a plain HTTP registry.
     registry = {} if equipment.bare else {"registry": layout.registry_address}
     reduced = {
         "servers": 1,

@@ -1,7 +1,7 @@
-"""One emulated host as a running container: plug in its NICs, boot it, kill it.
+"""Runs one emulated host as a container: plugs in its NICs, boots it and kills it.
 
-Used by the mainboard only, which lives in the switch namespace: interfaces without a namespace in
-the commands below are the switch's.
+Used only by the mainboard, which runs in the switch's network namespace. Commands that name no
+namespace therefore act on the switch.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from bob.machine.programs import run
 from bob.sandbox import drives
 from bob.sandbox.cgroups import Hierarchies
 
-REBOOT_EXIT_CODE = 133  # systemd-nspawn: the guest wants to be started again
+REBOOT_EXIT_CODE = 133  # systemd-nspawn's exit code when the guest reboots
 _NSPAWN_SETTINGS = {"SYSTEMD_SECCOMP": "0", "SYSTEMD_NSPAWN_API_VFS_WRITABLE": "network"}
 _GRACEFUL = signal.SIGRTMIN + 4  # systemd as PID 1: power off
 
@@ -30,7 +30,7 @@ class Nic:
 
     name: str
     mac: str
-    address: str  # with prefix length; "" for one that nobody has configured
+    address: str  # with prefix length; "" if unconfigured
     port: str
     bridge: str
     parked: str
@@ -38,7 +38,7 @@ class Nic:
 
 @dataclass(frozen=True)
 class Host:
-    """All that a mainboard must know about its host; it reads this from a file."""
+    """A host's configuration, which its mainboard reads from a file."""
 
     name: str
     netns: str
@@ -47,23 +47,22 @@ class Host:
     cgroup: str
     hierarchies: dict[str, str]
     dir: str  # holds upper, work, root, docker, drives, run, console.log, host.pid
-    image: str  # lower folders of the overlay, the highest first, with colons between
-    binds: tuple[str, ...]  # "folder of the machine:path in the host"
+    image: str  # the overlay's lowerdir: colon-separated, top layer first
+    binds: tuple[str, ...]  # "directory on the machine:path in the host"
     serial_port: int
     drives: tuple[
         str, ...
-    ] = ()  # names of files in the folder `drives`, and of devices in the host
+    ] = ()  # file names in the `drives` directory, and device names in the host
     readonly_binds: tuple[str, ...] = ()
 
     def save(self, path: Path) -> None:
-        """Write it for the mainboard, completely or not at all."""
+        """Write the configuration file atomically."""
         temporary = path.with_suffix(".new")
         temporary.write_text(json.dumps(asdict(self), indent=1))
         temporary.rename(path)
 
     @classmethod
     def load(cls, path: Path) -> Host:
-        """The inverse of `save`."""
         record = json.loads(path.read_text())
         nics = tuple(Nic(**nic) for nic in record["nics"])
         lists = {
@@ -80,12 +79,12 @@ class Container:
         self.dir = Path(host.dir)
         self.hierarchies = Hierarchies.from_json(host.hierarchies)
         self.process: subprocess.Popen[bytes] | None = None
-        # Held open as long as this process lives: its end takes the devices away.
+        # Kept open for the life of this process; the loop devices detach when it exits.
         files = [self.dir / "drives" / name for name in host.drives]
         self._drives = drives.attach(host.name, files, self.dir / "devices", self.dir / "run/sys")
 
     def start(self) -> None:
-        """Boot the host, as after pressing the power button."""
+        """Boot the host."""
         self._plug_in()
         self._mount_root()
         with (self.dir / "console.log").open("ab") as console:
@@ -100,10 +99,10 @@ class Container:
         (self.dir / "host.pid").write_text(str(self.process.pid))
 
     def kill(self) -> None:
-        """End the host at once, frozen or not. It may already be dead.
+        """Kill the host immediately, even if it is frozen or already dead.
 
-        First its NICs are unplugged: a host without power falls silent, while the kernel would
-        close the connections of processes that end.
+        The NICs are unplugged first. A host that loses power just goes silent, whereas the kernel
+        would close the connections of killed processes.
         """
         self._unplug()
         self.hierarchies.kill(self.host.cgroup)
@@ -113,7 +112,7 @@ class Container:
         self.hierarchies.remove(self.host.cgroup)
 
     def ask_to_shut_down(self) -> None:
-        """Press the power button softly: PID 1 of the host powers off by itself."""
+        """Signal the host's PID 1 to power off gracefully."""
         if self.process is not None and (init := init_pid(self.process.pid)):
             os.kill(init, _GRACEFUL)
 
@@ -144,9 +143,9 @@ class Container:
         run("mount", "-t", "overlay", "overlay", "-o", layers, str(root))
 
     def _plug_in(self) -> None:
-        """A fresh namespace with the NICs: like any machine, a host forgets its rules and routes.
+        """Move the NICs into a new network namespace, so a reboot clears rules and routes.
 
-        The ports on the switch stay, and with them what a fault did to them.
+        The switch ports are kept, along with any faults on them.
         """
         self._unplug()
         host = self.host
@@ -175,13 +174,13 @@ class Container:
         moves = [
             f"link set {nic.name} netns {host.switch_netns} name {nic.parked}" for nic in host.nics
         ]
-        # A host may have renamed or removed a NIC: what does not move is made anew at power on.
+        # The host may have renamed or removed a NIC. Such a NIC is recreated at power-on.
         run("ip", "-n", host.netns, "-force", "-batch", "-", text="\n".join(moves), check=False)
         run("ip", "netns", "del", host.netns, check=False)
 
 
 def init_pid(supervisor: int) -> int | None:
-    """PID 1 of the container, as the machine numbers it: the only child of its systemd-nspawn."""
+    """Return the outer PID of a container's init, the only child of its systemd-nspawn."""
     try:
         children = Path(f"/proc/{supervisor}/task/{supervisor}/children").read_text().split()
     except OSError:
@@ -190,14 +189,17 @@ def init_pid(supervisor: int) -> int | None:
 
 
 def in_cgroups(dirs: Sequence[Path]) -> list[str]:
-    """Prefix of a command that runs it inside these cgroup directories."""
+    """Return an argv prefix that runs a command in these cgroup directories."""
     join = 'echo 0 > "$1/cgroup.procs" || exit 1'
     script = f'while [ "$1" != -- ]; do {join}; shift; done; shift; exec "$@"'
     return ["/bin/sh", "-c", script, "in-cgroups", *map(str, dirs), "--"]
 
 
 def _devices() -> list[str]:
-    """Bob uses KVM only with VT-x or AMD-V. A /dev/kvm that libvirt sees but may not open makes it
-    probe QEMU again at every call."""
+    """List the devices to pass into a host.
+
+    /dev/kvm is included only with VT-x or AMD-V, which Bob requires for KVM. If libvirt sees a
+    /dev/kvm that it cannot open, it re-probes QEMU on every call.
+    """
     has_kvm = {"vmx", "svm"} & {*Path("/proc/cpuinfo").read_text().split()}
     return [each for each in ("/dev/net/tun", *["/dev/kvm"] * bool(has_kvm)) if Path(each).exists()]

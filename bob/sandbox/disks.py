@@ -1,4 +1,4 @@
-"""What makes a host itself: directories, name and keys, written once onto its empty disk."""
+"""Initialises an emulated host's disk with its directories, host name and keys."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ from bob.sandbox.record import Sandbox
 from bob.waiting import wait_for
 
 _HOST_KEY = "etc/ssh/ssh_host_ed25519_key"
-_DRIVE_BYTES = 100 << 30  # it takes only what is written
+_DRIVE_BYTES = 100 << 30  # a sparse file
 _UNMOUNT_SECONDS = 60.0
 
 
 def make_operator_key(layout: Layout) -> None:
-    """Make the SSH key that root of every host accepts."""
+    """Generate the SSH key for logging in to the hosts, unless it exists."""
     if not layout.ssh_key.exists():
         layout.ssh_key.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         _generate_key(layout.ssh_key, f"sandbox {layout.name}")
@@ -32,10 +32,10 @@ def make_operator_key(layout: Layout) -> None:
 def prepare(
     sandbox: Sandbox, node: NodeLayout, image: str, layers: Iterable[Sequence[Layer]] = ()
 ) -> None:
-    """Make what is missing of a host: directories, disk, BMC password.
+    """Create a host's directories, disk and BMC password, where missing.
 
-    Empty disks get `image`: lower folders of an overlay, with colons between. Their Docker gets the
-    `layers` of container images.
+    A new disk is based on `image`, a colon-separated list of overlay lower directories, and its
+    Docker is preloaded with the image `layers`.
     """
     shared = [sandbox.layout.shared(path) for path in sandbox.equipment.shared]
     for folder in (node.work, node.root, node.docker, node.run, node.bmc, *shared):
@@ -48,10 +48,10 @@ def prepare(
     if not node.bmc_password_file.exists():
         node.bmc_password_file.touch(0o600)
         node.bmc_password_file.write_text(secrets.token_hex(8))  # IPMI 2.0 allows 20 bytes
-    node.host_pid_file.unlink(missing_ok=True)  # of an earlier life of this machine
+    node.host_pid_file.unlink(missing_ok=True)  # may be left over from before a reboot
     installed = node.upper.exists()
     if installed:
-        image = Host.load(node.host_file).image  # a disk belongs to the image below it
+        image = Host.load(node.host_file).image  # an existing disk must keep its base image
     describe(sandbox, node, image).save(node.host_file)
     if not installed:
         docker_layers.register(node.docker, layers)
@@ -59,7 +59,7 @@ def prepare(
 
 
 def describe(sandbox: Sandbox, node: NodeLayout, image: str) -> Host:
-    """The host as its mainboard must know it."""
+    """Build the host configuration for a node's mainboard."""
     nics = tuple(
         Nic(
             name=node.interface(network),
@@ -89,18 +89,18 @@ def describe(sandbox: Sandbox, node: NodeLayout, image: str) -> Host:
 
 
 def erase(node: NodeLayout) -> None:
-    """Remove what a switched-off host has written to its system's disk: it is installed anew."""
+    """Erase a powered-off host's system disk, so that it gets reinstalled."""
     unmount([node.root])
     for folder in (node.upper, node.work, node.docker):
         shutil.rmtree(folder, ignore_errors=True)
 
 
 def write_known_hosts(layout: Layout) -> None:
-    """Write the host keys of all hosts, which we know since we made them."""
+    """Write a known_hosts file with the generated keys of all hosts."""
     lines = []
     for node in layout:
         public = node.upper / f"{_HOST_KEY}.pub"
-        if public.exists():  # not yet, on a host that an interrupted `up` did not finish
+        if public.exists():  # missing if `up` was interrupted
             kind, key, *_ = public.read_text().split()
             lines += [f"{address} {kind} {key}\n" for address in node.addresses.values()]
     layout.known_hosts.write_text("".join(lines))
@@ -110,8 +110,8 @@ def unmount(below: Iterable[Path]) -> None:
     """Unmount everything at or below these directories, the newest first."""
     tops = [str(path.resolve()) for path in below]
     for mount in reversed(_mounts(tops)):
-        # At the end of an overlay the kernel writes down all that any program of this machine has
-        # not written yet: minutes on a busy one. The mount is gone before, which is enough.
+        # Unmounting an overlay flushes the whole machine's dirty data, which takes minutes under
+        # load. The mount disappears before that, so do not wait for umount to exit.
         behind = 'umount --lazy "$1" </dev/null >/dev/null 2>&1 &'
         run("sh", "-c", behind, "sh", Path(mount).name, cwd=Path(mount).parent)
     wait_for(
@@ -123,7 +123,7 @@ def unmount(below: Iterable[Path]) -> None:
 
 
 def _mounts(tops: Sequence[str]) -> list[str]:
-    """What is mounted at or below these directories, the oldest first."""
+    """List the mounts at or below these directories, oldest first."""
     mounts = [
         line.split(" ")[4].replace("\\040", " ")
         for line in Path("/proc/self/mountinfo").read_text().splitlines()
@@ -141,7 +141,7 @@ def _install(sandbox: Sandbox, node: NodeLayout, image: str) -> None:
         path.write_text(file.text)
         path.chmod(file.mode)
         os.chown(path, file.owner, file.group)
-        if path.parent.name == ".ssh":  # in somebody's home
+        if path.parent.name == ".ssh":  # in a user's home directory
             for private in (path.parent, path.parent.parent):
                 private.chmod(0o700)
                 os.chown(private, file.owner, file.group)

@@ -32,9 +32,9 @@ def shared() -> Path:
 
 
 def ensure(say: Say) -> list[tuple[Layer, ...]]:
-    """Share the layers of all built images, and return each image's, the lowest first.
+    """Share the layers of all built images; return each image's layers, base first.
 
-    They are hard links, because a rebuild deletes the layer that it supersedes.
+    The files are hard-linked, because a rebuild deletes the layer that it supersedes.
     """
     images = [
         layers

@@ -1,7 +1,7 @@
-"""Drives of an emulated host: files of the machine that it sees as /dev/vdb, /dev/vdc, …
+"""File-backed drives that an emulated host sees as /dev/vdb, /dev/vdc, …
 
-The kernel shows every container all block devices of the machine. So a host also gets a /sys/block
-of its own with its drives alone: what lists drives there (lsblk, udev's users) finds real ones.
+The kernel shows all of the machine's block devices to every container. Each host therefore gets its
+own /sys/block, in which lsblk and udev clients see only its drives, as if they were real.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ CONTROL = Path("/dev/loop-control")
 _GET_FREE, _CONFIGURE = 0x4C82, 0x4C0A  # linux/loop.h
 _AUTOCLEAR = 4
 _LOOP_MAJOR = 7
-# loop_config: file, block size, loop_info64 (its flags are the thirteenth number), reserved words.
+# struct loop_config: fd, block size, loop_info64 (including lo_flags), reserved words.
 _CONFIG = "=II5Q4I64s64s32s2Q8Q"
 
 
 def stable_name(host: str, drive: str) -> str:
-    """The link that udev would make for a drive."""
+    """Return the /dev/disk/by-id path that udev would create for a drive."""
     return f"/dev/disk/by-id/virtio-{_serial(host, drive)}"
 
 
@@ -33,9 +33,10 @@ def _serial(host: str, drive: str) -> str:
 
 
 def attach(host: str, files: Sequence[Path], folder: Path, sysfs: Path) -> list[int]:
-    """Make block devices of the files: nodes and `disk/by-id` in `folder`, and the host's `sysfs`.
+    """Attach the files as loop devices and return their file descriptors.
 
-    They exist as long as somebody holds the returned file descriptors open, or uses them.
+    Creates the device nodes and `disk/by-id` in `folder`, and their entries in `sysfs`. A device
+    exists as long as its descriptor is open or it is in use.
     """
     shutil.rmtree(sysfs, ignore_errors=True)
     for part in ("block", "dev"):
@@ -53,7 +54,7 @@ def attach(host: str, files: Sequence[Path], folder: Path, sysfs: Path) -> list[
 
 
 def _loop(file: Path, node: Path) -> tuple[int, int]:
-    """Number of a loop device in front of `file`, and its descriptor."""
+    """Attach `file` to a free loop device; return the device's number and descriptor."""
     control = os.open(CONTROL, os.O_RDWR)
     backing = os.open(file, os.O_RDWR)
     try:
@@ -69,7 +70,7 @@ def _loop(file: Path, node: Path) -> tuple[int, int]:
                 fcntl.ioctl(device, _CONFIGURE, config)
             except OSError as error:
                 os.close(device)
-                if error.errno != errno.EBUSY:  # another process was quicker
+                if error.errno != errno.EBUSY:  # EBUSY: another process took the device first
                     raise
             else:
                 return number, device
@@ -79,13 +80,13 @@ def _loop(file: Path, node: Path) -> tuple[int, int]:
 
 
 def _describe(name: str, number: int, sysfs: Path, serial: str) -> None:
-    """What /sys says of a drive: copied from the loop device, but with a drive's name and model."""
+    """Write a drive's sysfs entry: a copy of the loop device's, with a drive's name and model."""
     real, shown = Path(f"/sys/block/loop{number}"), sysfs / "block" / name
     for folder in ("queue", "holders", "slaves", "device"):
         (shown / folder).mkdir(parents=True)
     for file in (*real.glob("*"), *real.glob("queue/*")):
         if file.is_file():
-            with contextlib.suppress(OSError):  # some can only be written
+            with contextlib.suppress(OSError):  # some attributes are write-only
                 (shown / file.relative_to(real)).write_bytes(file.read_bytes())
     device = f"{_LOOP_MAJOR}:{number}"
     (shown / "uevent").write_text(

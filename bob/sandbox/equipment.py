@@ -1,4 +1,4 @@
-"""What hosts of a sandbox are like: how they were installed, and what they have beyond that."""
+"""Installation and hardware options for a sandbox's hosts."""
 
 from __future__ import annotations
 
@@ -16,20 +16,20 @@ ADMIN = "admin"
 
 @dataclass(frozen=True)
 class Equipment:
-    """Chosen when a sandbox is made; its hosts keep it, also when they are reinstalled.
+    """Host options, chosen when a sandbox is created and kept across reinstalls.
 
-    `layers` are folders of the machine that lie over the image, the first one on top; hosts read
-    them and never write to them. Each path in `shared` is one folder for all hosts, as if a file
-    server had it: empty at first, and gone with the sandbox.
-
-    `bare` hosts have what a hoster delivers, the others also all that Bob needs. `debian` is the
-    release. Hosts with a `firewall` let only SSH and ping in. `resolved` hosts ask the site's DNS
-    server by systemd-resolved. `sudo` hosts have a user `admin` instead of root, and do not know
-    their own name. `one_nic` hosts have mgmt alone. Hosts have one empty drive, and a second one
-    when they are `bare` or have a `spare_drive`.
-
-    With `preload`, hosts of the standard image start with a cloud's packages and image layers. The
-    inventory of a `reduced` sandbox has one server, and what a cloud needs.
+    - `layers`: read-only directories overlaid on the image, top layer first.
+    - `shared`: directories shared by all hosts, as if on a file server. They start empty and are
+      deleted with the sandbox.
+    - `bare`: only what a hosting provider installs, without Bob's prerequisites.
+    - `debian`: the Debian release.
+    - `firewall`: allow only SSH and ping inbound.
+    - `resolved`: query the site's DNS server through systemd-resolved.
+    - `sudo`: log in as `admin` instead of root. These hosts cannot resolve their own name.
+    - `one_nic`: only the mgmt network.
+    - `spare_drive`: two empty drives instead of one, as `bare` hosts have.
+    - `preload`: hosts with the standard image start with a cloud's packages and image layers.
+    - `reduced`: the inventory has a single server, plus the settings that a cloud needs.
     """
 
     layers: tuple[str, ...] = ()
@@ -45,7 +45,7 @@ class Equipment:
     reduced: bool = False
 
     def check(self) -> None:
-        """Raise `UsageError` for what no host can be."""
+        """Raise `UsageError` if an option is invalid."""
         if self.debian not in recipe.RELEASES:
             raise UsageError(
                 f"Debian {self.debian!r} is not available for the hosts",
@@ -66,7 +66,7 @@ class Equipment:
 
     @property
     def recipe(self) -> Recipe:
-        """The recipe of the image below."""
+        """The recipe of the base image."""
         return recipe.of(self.debian, bare=self.bare, resolved=self.resolved)
 
     @property
@@ -93,9 +93,9 @@ class Equipment:
 
     @property
     def has_nameserver(self) -> bool:
-        """Whether hosts know the DNS server of the site."""
+        """Whether hosts are configured with the site's DNS server."""
         return self.bare or self.resolved
 
     def over(self, image: Path, preloaded: Sequence[Path] = ()) -> str:
-        """The lower folders of a host's overlay, the highest first, with colons between."""
+        """Return the overlay's lowerdir: colon-separated directories, top layer first."""
         return ":".join([*self.layers, *map(str, preloaded), str(image)])

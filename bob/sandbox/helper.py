@@ -1,4 +1,4 @@
-"""Processes that serve the hosts from outside: started in a cgroup of their own, found again."""
+"""Starts and finds helper processes, which serve the hosts from outside in their own cgroups."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ def start(
     log: Path,
     environment: Mapping[str, str],
 ) -> None:
-    """Start it and return at once; it outlives us."""
-    # The process itself notes its number: it is found even if we die right here.
+    """Start a detached helper process and return immediately."""
+    # The child writes its own PID file, so it can be found even if we crash here.
     note = ["/bin/sh", "-c", 'echo $$ > "$1"; shift; exec "$@"', "note", str(pid_file)]
     with log.open("ab") as output:
         subprocess.Popen(
@@ -33,9 +33,9 @@ def start(
 
 
 def pid(pid_file: Path, argument: str) -> int | None:
-    """Its process id, unless it is gone or its number belongs to another one.
+    """Return a helper's PID, or None if it has exited.
 
-    Its command line tells: one of its arguments is `argument`.
+    To guard against PID reuse, the process must have `argument` on its command line.
     """
     try:
         number = int(pid_file.read_text())
@@ -46,7 +46,7 @@ def pid(pid_file: Path, argument: str) -> int | None:
 
 
 def python_environment() -> dict[str, str]:
-    """Our environment, with which `python -m bob.…` finds this Bob from every folder."""
+    """Return an environment in which `python -m bob.…` finds this Bob from any directory."""
     import bob
 
     return os.environ | {"PYTHONPATH": str(Path(bob.__file__).parent.parent)}

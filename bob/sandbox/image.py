@@ -23,10 +23,10 @@ _STANDARD = Recipe()
 
 
 def ensure(say: Say, wanted: Recipe = _STANDARD) -> Path:
-    """The image's root directory, built if this recipe was not built yet (about a minute).
+    """Return the image's root directory, building it if necessary (about a minute).
 
-    `say` receives progress lines. Raises `PreflightRefused` without a mirror, `Permanent` when
-    debootstrap fails.
+    `say` receives progress lines. Raises `PreflightRefused` if there is no mirror, and `Permanent`
+    if debootstrap fails.
     """
     folder = paths.cache_dir() / "image"
     return (
@@ -46,7 +46,7 @@ def _build(folder: Path, lock: IO[str], *, wanted: Recipe, say: Say) -> None:
 def _debootstrap(wanted: Recipe, root: Path, lock: IO[str], say: Say) -> None:
     packages = paths.cache_dir() / "image" / "debs"
     packages.mkdir(exist_ok=True)
-    # The namespaces take its mounts and all its children away when it ends, however it ends.
+    # The namespaces clean up debootstrap's mounts and child processes, however it exits.
     process = subprocess.Popen(
         [
             "unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc",
@@ -74,7 +74,7 @@ def _debootstrap(wanted: Recipe, root: Path, lock: IO[str], say: Say) -> None:
 
 
 def phases(lines: Iterable[str]) -> Iterator[str]:
-    """Turn debootstrap's output into one line for each phase that begins."""
+    """Reduce debootstrap's output to one progress line per phase."""
     words = {
         "Retrieving": "downloading packages",
         "Extracting": "extracting the base system",
@@ -99,11 +99,12 @@ def _remember(lines: Iterable[str], last: deque[str]) -> Iterator[str]:
 def _customise(wanted: Recipe, root: Path) -> None:
     for pattern in recipe.REMOVED:
         folder, name = (root / pattern).parent, Path(pattern).name
-        for path in folder.glob("*"):  # by name alone: a link may lead nowhere out here
+        for path in folder.glob("*"):  # match by name: symlinks may dangle outside the image
             if fnmatch(path.name, name):
                 path.unlink()
     for link in root.glob("etc/systemd/system/**/*.service"):
-        # An alias like dbus-org.freedesktop.resolve1.service starts it, too.
+        # Also remove aliases such as dbus-org.freedesktop.resolve1.service, which would start the
+        # unit.
         if link.is_symlink() and link.readlink().name in wanted.disabled:
             link.unlink()
     for name, text in wanted.files.items():

@@ -1,4 +1,4 @@
-"""What an installer wrote onto the disk of a host: its name, who may log in, where packages are."""
+"""The files that an OS installer would write on a host: host name, logins and apt sources."""
 
 from __future__ import annotations
 
@@ -14,16 +14,16 @@ from bob.sandbox.record import Sandbox
 
 _ADMIN_ID = 1000
 
-# The kernel lists all drives of the machine to every container: a host shall see its own.
+# The kernel shows all of the machine's drives to every container; show a host only its own.
 _OWN_DRIVES = """\
 [Service]
 ExecStart=-/bin/mount --bind /run/bmc/sys/block /sys/block
 ExecStart=-/bin/mount --bind /run/bmc/sys/dev /sys/dev/block
 """
 
-# Below a hybrid machine systemd leaves processor time alone, whatever units say of it. These shares
-# come close to those of a host of its own: services first, then containers, then machines. When
-# containers had as much as services, Nomad got so little that a busy host counted as lost.
+# On a hybrid cgroup machine, systemd ignores the units' CPU settings. These shares approximate a
+# real host: services first, then containers, then VMs. With equal shares for containers and
+# services, Nomad starves and a busy host is marked as lost.
 _CPU_SHARES = """\
 [Service]
 ExecStart=-/bin/sh -c 'cd /sys/fs/cgroup/cpu && \
@@ -32,8 +32,8 @@ echo 4096 >system.slice/cpu.shares && echo 2048 >docker/cpu.shares && \
 echo 410 >machine.slice/cpu.shares'
 """
 
-# From systemd 254 on, services with a root of their own find there which system the host has. In a
-# container that is told by its manager, and nobody else may write there: no such service started.
+# Since systemd 254, services with their own root directory get the host's os-release in /run/host.
+# In a container only the container manager may write there, so such services would fail to start.
 _OWN_RUN = """\
 [Service]
 ExecStart=-/bin/umount --recursive --lazy /run/host
@@ -77,7 +77,7 @@ class File:
 
 
 def files(sandbox: Sandbox, node: NodeLayout, image: str) -> dict[str, File]:
-    """The files of a new host, by their path without the first slash. `image` lies below them."""
+    """Return a new host's files by path relative to /. They are overlaid on `image`."""
     like, layout = sandbox.equipment, sandbox.layout
     own_name = "" if like.sudo else f"127.0.1.1 {node.name}\n"
     found = {
@@ -104,7 +104,7 @@ def files(sandbox: Sandbox, node: NodeLayout, image: str) -> dict[str, File]:
 
 
 def links(sandbox: Sandbox) -> Mapping[str, str]:
-    """The symbolic links of a new host, by their path without the first slash."""
+    """Return a new host's symlinks by path relative to /."""
     like = sandbox.equipment
     return (_ENABLED_FIREWALL if like.firewall else {}) | (
         _ENABLED_RESOLVED if like.resolved else {}
@@ -116,7 +116,7 @@ def _root(key: str) -> dict[str, File]:
 
 
 def _admin(key: str, image: str) -> dict[str, File]:
-    """A user of his own with sudo, as cloud images have; root may not log in."""
+    """Return the files that add a sudo user and disable root login, as on cloud images."""
     accounts = {
         "passwd": File(f"{ADMIN}:x:{_ADMIN_ID}:{_ADMIN_ID}::/home/{ADMIN}:/bin/bash\n"),
         "group": File(f"{ADMIN}:x:{_ADMIN_ID}:\n"),
@@ -135,7 +135,7 @@ def _admin(key: str, image: str) -> dict[str, File]:
 
 
 def _below(image: str, path: str) -> str:
-    """The text of a file as the layers of the image have it."""
+    """Read a file from the topmost image layer that has it."""
     return next(
         file.read_text() for layer in image.split(":") if (file := Path(layer, path)).exists()
     )

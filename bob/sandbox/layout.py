@@ -1,17 +1,16 @@
-"""Names of everything a sandbox consists of: directories, namespaces, ports, addresses, cgroups.
+"""The names of a sandbox's directories, namespaces, ports, addresses and cgroups.
 
-Pure: nothing here touches the machine. Whoever makes, breaks or removes a part of a sandbox takes
-its name from here, so that `down` finds all of it without having seen `up`.
+Nothing here touches the machine. All code that creates, breaks or removes part of a sandbox takes
+its names from this module, so `down` can find everything without state from `up`.
 
-    machine ── bobS ──┐                        (veth, .253 on the mgmt subnet, with the package
-                      │                         mirror at port 3142)
-                      │
-        netns bob-NAME: bridges mgmt, storage, tenant (.254 each), BMCs on mgmt (.110+N, port 623),
-                      │                       the registry on mgmt (.254, port 5000); .200 is left
-                      │                       for an address that hosts share
-                      │ n1-mgmt, n1-storage, n1-tenant, n2-mgmt, …
-        netns bob-NAME-n1: eth0, eth1, eth2 (.10+N each); a bare host also has eth3, without an
-                      address, on the bridge spare
+Network topology, for slot S and host N:
+    machine            .253 on mgmt, with the package mirror on port 3142
+      │ veth bobS
+    netns bob-NAME     bridges mgmt, storage, tenant (.254 each); on mgmt also the BMCs
+      │                (.110+N, port 623) and the registry (.254, port 5000); .200 is for a VIP
+      │ n1-mgmt, n1-storage, n1-tenant, n2-mgmt, …
+    netns bob-NAME-n1  eth0, eth1, eth2 (.10+N each); a bare host also has eth3, without an
+                       address, on the bridge spare
 """
 
 from __future__ import annotations
@@ -37,9 +36,9 @@ __all__ = [
 ]
 
 SLOTS = range(10)  # sandboxes that can exist at once: each has its own three subnets
-BRIDGE = 254  # the last byte of each bridge's own address
+BRIDGE = 254  # last octet of each bridge's own address
 REGISTRY_PORT = 5000
-MIRROR_PORT = 3142  # as apt-cacher-ng
+MIRROR_PORT = 3142  # same as apt-cacher-ng
 MAX_NODES = 89  # host addresses end at .99, BMC addresses start at .111
 
 _NAME = re.compile(r"[a-z]([a-z0-9-]{0,22}[a-z0-9])?")
@@ -63,7 +62,7 @@ class Layout:
             raise UsageError(f"a sandbox has 1 to {MAX_NODES} hosts, not {self.nodes}")
 
     def node(self, name: str) -> NodeLayout:
-        """The host of that name. Raises `UsageError` when the sandbox has no such host."""
+        """Return the named host. Raises `UsageError` if it does not exist."""
         for node in self:
             if node.name == name:
                 return node
@@ -85,12 +84,12 @@ class Layout:
 
     @property
     def dir(self) -> Path:
-        """Everything of this sandbox on the machine's file system."""
+        """The directory that holds all of this sandbox's files."""
         return self.base / self.name
 
     @property
     def record(self) -> Path:
-        """What exists: name, slot, nodes. Written before anything else is made."""
+        """The state file (name, slot, nodes), written before anything else is created."""
         return self.dir / "sandbox.json"
 
     @property
@@ -100,36 +99,36 @@ class Layout:
 
     @property
     def faults(self) -> Path:
-        """The faults in force, a JSON list."""
+        """The JSON file that lists the active faults."""
         return self.dir / "faults.json"
 
     @property
     def registry(self) -> Path:
-        """Configuration, log and process id of the container registry; its data is in the cache."""
+        """The directory for the registry's config, log and PID file. Its data is in the cache."""
         return self.dir / "registry"
 
     @property
     def registry_address(self) -> str:
-        """Where hosts and the machine reach the registry, as image names begin."""
+        """The registry's "ip:port" for hosts and the machine, used as the image name prefix."""
         return f"{self.bridge_address('mgmt')}:{REGISTRY_PORT}"
 
     @property
     def mirror(self) -> Path:
-        """Log and process id of the package mirror; what it fetched is in the cache."""
+        """The directory for the package mirror's log and PID file. Its data is in the cache."""
         return self.dir / "mirror"
 
     @property
     def mirror_address(self) -> str:
-        """Where hosts reach the package mirror: it runs on the machine, which has a way out."""
+        """The package mirror's "ip:port". The mirror runs on the machine, for outside access."""
         return f"{self.machine_address}:{MIRROR_PORT}"
 
     def shared(self, path: str) -> Path:
-        """The folder behind a path that all hosts share."""
+        """Return the directory on the machine that backs a path shared by all hosts."""
         return self.dir / "shared" / path.lstrip("/")
 
     @property
     def ssh_key(self) -> Path:
-        """Private key that root of every host accepts."""
+        """The private key for logging in to the hosts."""
         return self.dir / "ssh" / "id_ed25519"
 
     @property
@@ -164,15 +163,15 @@ class Layout:
 
     @property
     def shared_address(self) -> str:
-        """An address on the mgmt network that is left for keepalived."""
+        """A VIP on the mgmt network, reserved for keepalived."""
         return address(self.slot, "mgmt", 200)
 
     def cidr(self, network: str) -> str:
-        """Subnet of a network, always a /24."""
+        """Return a network's subnet, always a /24."""
         return f"{address(self.slot, network, 0)}/24"
 
     def bridge_address(self, network: str) -> str:
-        """Address of the bridge itself, inside the switch namespace."""
+        """Return the bridge's own address in the switch namespace."""
         return address(self.slot, network, BRIDGE)
 
 

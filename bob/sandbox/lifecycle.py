@@ -1,4 +1,4 @@
-"""Bringing sandboxes up and taking them down, safely repeated and safely interrupted."""
+"""Brings sandboxes up and down. Both are idempotent and safe to interrupt."""
 
 from __future__ import annotations
 
@@ -41,12 +41,13 @@ SLOTS_LOCK = ".slots.lock"
 
 
 def up(name: str, nodes: int | None, say: Say, equipment: Equipment | None = None) -> Sandbox:
-    """Bring up a sandbox, or complete one that exists; return when all its hosts are ready.
+    """Create a sandbox or complete an existing one, and wait until its hosts are ready.
 
-    `nodes` is the number of hosts: None keeps what exists (three for a new one), more adds hosts.
-    Hosts that somebody switched off stay off. `equipment` is for a new sandbox (None keeps what
-    one that exists has). What this call made is removed again when it fails
-    or is interrupted. Raises `PreflightRefused`, `UsageError`, `ScopeHeld`, `DeadlinePassed`.
+    `nodes` is the host count: None keeps the current count (three for a new sandbox), and a higher
+    count adds hosts. Powered-off hosts stay off. `equipment` applies to a new sandbox; None keeps
+    an existing one's. On failure or interrupt, whatever this call created is rolled back.
+
+    Raises `PreflightRefused`, `UsageError`, `ScopeHeld` or `DeadlinePassed`.
     """
     check_name(name)
     requirements.check()
@@ -61,7 +62,7 @@ def up(name: str, nodes: int | None, say: Say, equipment: Equipment | None = Non
             _make(sandbox, before, parts, say)
         except BaseException as error:
             with teardown.uninterrupted():
-                made = _existing(name)  # an interrupt may come as soon as it is written down
+                made = _existing(name)  # re-read: an interrupt may arrive right after the save
                 if made and isinstance(error, DeadlinePassed):
                     _keep_last_words(made)
                     error.cure = "Read the log: it has the last lines of each host and its BMC."
@@ -78,7 +79,7 @@ def up(name: str, nodes: int | None, say: Say, equipment: Equipment | None = Non
 
 
 def down(name: str, say: Say) -> bool:
-    """Remove all of a sandbox, also what a crash left of it. False when there was nothing."""
+    """Remove a sandbox, including leftovers from a crash. Return False if nothing existed."""
     check_name(name)
     requirements.check_root()
     with locked(name), teardown.uninterrupted():
@@ -87,14 +88,14 @@ def down(name: str, say: Say) -> bool:
             return False
         say(f"removing sandbox {name}")
         teardown.remove(name, sandbox)
-        _lock_file(name).unlink()  # while we hold it: see `exclusive`
+        _lock_file(name).unlink()  # unlink while holding the lock; see `exclusive`
     return True
 
 
 def reinstall(sandbox: Sandbox, node: NodeLayout, say: Say) -> None:
-    """Give a host an empty disk and boot it, as if somebody had installed it anew.
+    """Erase a host's system disk and boot it as a fresh installation.
 
-    It gets new SSH host keys, which known_hosts then names.
+    The host gets new SSH host keys, and known_hosts is updated.
     """
     requirements.check()
     with locked(sandbox.name):
@@ -115,7 +116,7 @@ def _existing(name: str) -> Sandbox | None:
 def _record(
     name: str, nodes: int | None, equipment: Equipment | None, before: Sandbox | None
 ) -> Sandbox:
-    """Decide what the sandbox shall be and write it down, before anything is made."""
+    """Determine the desired sandbox and save its record, before anything is created."""
     if before is None:
         if network.namespaces(name):
             raise Permanent(
@@ -146,7 +147,7 @@ def _record(
 
 
 def free_slot(taken: Sequence[int], interfaces: Sequence[str]) -> int:
-    """The lowest slot that no recorded sandbox has and whose link bobS the machine has not."""
+    """Return the lowest slot that is not taken and has no `bob<slot>` interface."""
     for slot in SLOTS:
         if slot not in taken and f"bob{slot}" not in interfaces:
             return slot
@@ -157,13 +158,13 @@ def free_slot(taken: Sequence[int], interfaces: Sequence[str]) -> int:
 
 
 def _living(hierarchies: Hierarchies) -> Hierarchies:
-    """The recorded hierarchies, unless the session they belonged to is gone."""
+    """Return the recorded hierarchies, or this process's if their login session is gone."""
     parents = [hierarchies.unified, *hierarchies.others.values()]
     return hierarchies if all(p.is_dir() for p in parents) else Hierarchies.of_this_process()
 
 
 class _Parts(NamedTuple):
-    """What sandboxes share, in the cache."""
+    """Cached artifacts shared by all sandboxes."""
 
     sim: Path
     root: str
@@ -184,13 +185,13 @@ def _make(sandbox: Sandbox, before: Sandbox | None, parts: _Parts, say: Say) -> 
     grown = before is None or before.layout != layout
     sandbox.hierarchies.make_unified(layout.helper_cgroup)
     missing = [node for node in layout if not bmc.running(node)]
-    teardown.end_hosts(missing, sandbox.hierarchies)  # what a dead BMC left of its host
+    teardown.end_hosts(missing, sandbox.hierarchies)  # kill hosts orphaned by a dead BMC
     network.make_switch(layout)
     disks.make_operator_key(layout)
     with ThreadPoolExecutor(8) as pool:
         list(pool.map(lambda node: disks.prepare(sandbox, node, parts.root, parts.layers), missing))
     disks.write_known_hosts(layout)
-    if grown or not layout.inventory.exists():  # else it may hold settings of the operator
+    if grown or not layout.inventory.exists():  # otherwise preserve the operator's edits
         cluster_file.write(layout, sandbox.equipment)
     if missing:
         say(f"starting {', '.join(node.name for node in missing)}")
@@ -204,7 +205,7 @@ def _make(sandbox: Sandbox, before: Sandbox | None, parts: _Parts, say: Say) -> 
 
 
 def _keep_last_words(sandbox: Sandbox) -> None:
-    """Copy the end of every log into ours: the files go with the hosts."""
+    """Copy the tail of each sandbox log into Bob's log, before cleanup deletes the files."""
     for pattern in ("nodes/*/console.log", "nodes/*/bmc/log", "*/log"):
         for file in sorted(sandbox.layout.dir.glob(pattern)):
             with contextlib.suppress(OSError):

@@ -1,9 +1,11 @@
-"""The mainboard of one emulated host: what the BMC switches on and off.
+"""The mainboard of an emulated host: the process that the BMC powers on and off.
 
-ipmi_sim starts this process to power the host on; while it lives, the host is powered. It boots the
-container, obeys the BMC, and gives the host two devices: /dev/watchdog (a FIFO) and in-band IPMI
-(/run/bmc/ipmi.sock). Run as `python -m bob.sandbox.mainboard HOST.json GUID`; one of these runs for
-each host, so it imports little.
+ipmi_sim starts this process at power-on, and the host has power for as long as it runs. The
+mainboard boots the container, executes the BMC's commands, and provides two devices: /dev/watchdog
+(a FIFO) and in-band IPMI (/run/bmc/ipmi.sock).
+
+Run as `python -m bob.sandbox.mainboard HOST.json GUID`. There is one process per host, so keep the
+imports small.
 """
 
 from __future__ import annotations
@@ -26,16 +28,16 @@ _APPLICATION, _SET_WATCHDOG = 0x06, 0x24
 
 
 class Mainboard:
-    """Power logic: every change of the host's power goes through one lock."""
+    """Controls a host's power state, serialising all changes with one lock."""
 
     def __init__(self, host: Host, link: BmcLink) -> None:
         self.container = Container(host)
         self.link = link
-        self.off = threading.Event()  # set once, by the first who wants the host off
+        self.off = threading.Event()  # set by the first power-off request; never cleared
         self._power = threading.RLock()
 
     def power_on(self) -> None:
-        """Boot the host, and again whenever it reboots; return when it is off."""
+        """Boot the host and handle its reboots; return once it is off."""
         with self._power:
             self.container.kill()  # a mainboard that died may have left its host behind
             self.container.start()
@@ -45,21 +47,21 @@ class Mainboard:
             code = process.wait()
             with self._power:
                 if self.off.is_set() or self.container.process is not process:
-                    continue  # the BMC ended it, or has started it again
+                    continue  # the BMC powered it off or reset it
                 if code != REBOOT_EXIT_CODE:
                     break
                 self.reset()
         self.power_off()
 
     def power_off(self) -> None:
-        """End the host at once. Returns when nothing of it runs any more."""
+        """Kill the host and wait until all of its processes are gone."""
         self.off.set()
         with self._power:
             self._disarm()
             self.container.kill()
 
     def reset(self) -> None:
-        """End the host at once and boot it again."""
+        """Kill the host and boot it again."""
         with self._power:
             if not self.off.is_set():
                 self._disarm()
@@ -67,7 +69,7 @@ class Mainboard:
                 self.container.start()
 
     def obey(self) -> None:
-        """Carry out the BMC's commands; a BMC that goes away pulls the cord."""
+        """Execute the BMC's commands. Power off if the BMC disconnects."""
         for command in self.link.commands():
             if command == vmcodec.POWER_OFF:
                 break
@@ -78,9 +80,9 @@ class Mainboard:
         self.power_off()
 
     def _disarm(self) -> None:
-        """A timer armed by a system that no longer runs must not hit the next one.
+        """Stop the watchdog timer, so that it cannot fire during the next boot.
 
-        Does not wait for the answer: this may run on the thread that reads it.
+        Does not wait for the response, because this may run on the thread that reads responses.
         """
         self.link.send(_APPLICATION, _SET_WATCHDOG, vmcodec.set_watchdog(0, running=False))
 
@@ -94,7 +96,7 @@ def main() -> None:
     (run / "watchdog").unlink(missing_ok=True)
     os.mkfifo(run / "watchdog", 0o600)
     connection = socket.create_connection(("127.0.0.1", host.serial_port), timeout=10)
-    link = BmcLink(connection, bytes.fromhex("".join(sys.argv[2:])))  # an older sandbox has none
+    link = BmcLink(connection, bytes.fromhex("".join(sys.argv[2:])))  # older sandboxes pass no GUID
     board = Mainboard(host, link)
     signal.signal(signal.SIGTERM, lambda *_: _in_background(board.power_off))
     for work in (

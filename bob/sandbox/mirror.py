@@ -1,8 +1,8 @@
-"""The package mirror of a sandbox: hands this machine's own apt sources to the hosts.
+"""A caching proxy that serves this machine's apt sources to a sandbox's hosts.
 
-Hosts have no way out. They ask the machine's address on their mgmt network, and this process
-fetches what is missing with the machine's apt, so with its proxy, its certificates and its logins.
-What it fetched is in the cache, for all sandboxes. Run as `python -m bob.sandbox.mirror ADDRESS`.
+Hosts have no outside access, so they request packages from the machine's mgmt address. Missing
+files are fetched with the machine's apt, and thus with its proxy, certificates and credentials. All
+sandboxes share the cache. Run as `python -m bob.sandbox.mirror ADDRESS`.
 """
 
 from __future__ import annotations
@@ -38,12 +38,12 @@ _ARCHIVES = {"debian": apt.mirror, "debian-security": apt.security_mirror}
 _WANTED = re.compile(rf"/({'|'.join(_ARCHIVES)})/((?:dists|pool)/.+[^/])")
 _NEVER_CHANGES = re.compile(r"/(pool|by-hash)/")
 
-# A host waits for the first byte until the whole file is here.
+# A long timeout, because the mirror sends nothing until it has fetched the whole file.
 _APT_SETTINGS = f'Acquire::http::Timeout "{FETCH_SECONDS:.0f}";\n'
 
 
 def configuration(layout: Layout, release: str) -> dict[str, str]:
-    """The files of a host that make its apt ask this mirror."""
+    """Return the files that point a host's apt at this mirror."""
     address = f"http://{layout.mirror_address}"
     trusted = "[trusted=yes] " if apt.unsigned() else ""
     lines = [f"deb {trusted}{address}/debian {release} main\n"]
@@ -56,7 +56,7 @@ def configuration(layout: Layout, release: str) -> dict[str, str]:
 
 
 def start(layout: Layout, hierarchies: Hierarchies) -> None:
-    """Start the mirror unless it runs; return when it answers. Raises `DeadlinePassed`."""
+    """Start the mirror if needed, and wait until it listens. Raises `DeadlinePassed`."""
     folder, cgroup = layout.mirror, hierarchies.make_unified(f"{layout.helper_cgroup}/mirror")
     log = folder / "log"
     if helper.pid(folder / "pid", layout.mirror_address) is None:
@@ -89,10 +89,10 @@ class NotThere(Exception):
 
 
 def get(request: str, folder: Path) -> Path:
-    """The file for the path of a request, fetched if it is missing or may have changed.
+    """Return the cached file for a request path, fetching it if it is missing or mutable.
 
-    What may change is asked for each time; if the archive does not answer, the last copy is used.
-    Raises `NotThere`, and `Permanent` when there is no copy either.
+    If fetching fails, the last cached copy is used. Raises `NotThere` if the archive has no such
+    file, and `Permanent` if fetching fails and there is no copy.
     """
     path = unquote(request)
     match = _WANTED.fullmatch(path)
@@ -102,7 +102,7 @@ def get(request: str, folder: Path) -> Path:
     if kept.exists() and _NEVER_CHANGES.search(path):
         return kept
     folder.mkdir(parents=True, exist_ok=True)
-    # Hosts of several sandboxes ask for the same package at the same time.
+    # Hosts in several sandboxes may request the same package at the same time.
     with exclusive(kept.with_suffix(".lock"), seconds=FETCH_SECONDS) as lock:
         if not (kept.exists() and _NEVER_CHANGES.search(path)):
             archive = _ARCHIVES[match[1]]()
@@ -154,16 +154,16 @@ class _Handler(SimpleHTTPRequestHandler):
         return str(self._file)
 
     def log_request(self, code: object = "-", size: object = "-") -> None:
-        """Only what fails is logged."""
+        """Suppress the access log; only errors are logged."""
 
 
 def data() -> Path:
-    """Where all sandboxes keep what was fetched."""
+    """Return the download cache directory, shared by all sandboxes."""
     return paths.cache_dir() / "mirror"
 
 
 def main() -> None:
-    """Serve until somebody ends us."""
+    """Serve requests until killed."""
     address, _, port = sys.argv[1].partition(":")
     ThreadingHTTPServer((address, int(port)), _Handler).serve_forever()
 

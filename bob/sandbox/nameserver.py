@@ -1,4 +1,4 @@
-"""The DNS server of the site in which a sandbox stands: it knows the hosts by name, nothing else.
+"""An emulated site DNS server, which resolves only the sandbox's host names.
 
 Run in the switch's namespace as `python -m bob.sandbox.nameserver ADDRESS NAME=ADDRESS,…`.
 """
@@ -21,12 +21,12 @@ _SECONDS = 60
 
 
 def address(layout: Layout) -> str:
-    """Where hosts ask for names."""
+    """Return the DNS server's address."""
     return layout.bridge_address("mgmt")
 
 
 def start(layout: Layout, hierarchies: Hierarchies) -> None:
-    """Start the server unless it runs for these hosts."""
+    """Start the server, unless it is already running with the current host list."""
     known = ",".join(f"{name}={address}" for name, address in layout.mgmt_addresses.items())
     folder = layout.dir / "nameserver"
     if helper.pid(folder / "pid", known) is not None:
@@ -34,7 +34,7 @@ def start(layout: Layout, hierarchies: Hierarchies) -> None:
     folder.mkdir(exist_ok=True)
     cgroup = hierarchies.make_unified(f"{layout.helper_cgroup}/nameserver")
     if any((cgroup / "cgroup.procs").read_text().split()):
-        hierarchies.kill(f"{layout.helper_cgroup}/nameserver")  # it knows fewer hosts
+        hierarchies.kill(f"{layout.helper_cgroup}/nameserver")  # its host list is outdated
     helper.start(
         [
             "nsenter", f"--net=/run/netns/{layout.netns}",
@@ -48,7 +48,7 @@ def start(layout: Layout, hierarchies: Hierarchies) -> None:
 
 
 def answer(query: bytes, hosts: Mapping[str, str]) -> bytes | None:
-    """The answer to a query, by RFC 1035; None to what is no query with one question."""
+    """Build the response to a query (RFC 1035); None unless it is valid with one question."""
     try:
         number, flags, questions = struct.unpack_from("!HHH", query)
         end, labels = 12, []
@@ -65,11 +65,11 @@ def answer(query: bytes, hosts: Mapping[str, str]) -> bytes | None:
     code = 0 if found or ".".join(labels) == DOMAIN else _NO_SUCH_NAME
     records = b""
     if found and kind in (_A, _ANY) and family == _INTERNET:
-        # 0xC00C: the name that the question holds
+        # 0xC00C is a compression pointer to the name in the question.
         records = struct.pack("!HHHIH", 0xC00C, _A, _INTERNET, _SECONDS, 4) + socket.inet_aton(
             found
         )
-    # An answer of an authority that also offers recursion, as the DNS server of a site does.
+    # Flags: authoritative answer with recursion available, like a real site DNS server.
     head = struct.pack(
         "!HHHHHH", number, 0x8480 | (flags & 0x7900) | code, 1, 1 if records else 0, 0, 0
     )
@@ -77,7 +77,7 @@ def answer(query: bytes, hosts: Mapping[str, str]) -> bytes | None:
 
 
 def main() -> None:
-    """Serve until somebody ends us."""
+    """Serve queries until killed."""
     hosts = dict(pair.split("=") for pair in sys.argv[2].split(","))
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as server:
         server.bind((sys.argv[1], 53))

@@ -1,6 +1,6 @@
-"""The switch of a sandbox: a namespace with its bridges, and the machine's link to mgmt.
+"""A sandbox's switch: a namespace with its bridges, and the machine's link to mgmt.
 
-The hosts plug themselves in (see `container`). Everything here can be repeated: what exists stays.
+Hosts attach their own NICs (see `container`). All functions here are idempotent.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ _MACHINE_PORT = "machine"  # the switch's end of the machine's link
 
 
 def make_switch(layout: Layout) -> None:
-    """Make the namespace, the bridges, the BMC addresses and the machine's link, where missing."""
+    """Create the namespace, bridges, BMC addresses and the machine's link, where missing."""
     if not Path("/run/netns", layout.netns).exists():
         _ip("netns", "add", layout.netns)
     have = _addresses("-n", layout.netns)
@@ -28,7 +28,7 @@ def make_switch(layout: Layout) -> None:
 
 
 def bridge_commands(layout: Layout, have: dict[str, list[str]]) -> list[str]:
-    """`ip` commands for the switch; `have` maps its interfaces to their addresses. Pure."""
+    """Return the `ip` commands to set up the switch, given its current addresses by interface."""
     commands = ["link set lo up"]
     for number, network in enumerate((*NETWORKS, SPARE), 1):
         if network not in have:
@@ -50,7 +50,7 @@ def bridge_commands(layout: Layout, have: dict[str, list[str]]) -> list[str]:
 
 
 def machine_commands(layout: Layout, have: dict[str, list[str]]) -> list[str]:
-    """`ip` commands for the machine's own end; `have` as for `bridge_commands`. Pure."""
+    """Return the `ip` commands to set up the machine's link; see `bridge_commands` for `have`."""
     link = layout.machine_link
     commands = []
     if link not in have:
@@ -74,7 +74,7 @@ def remove_node(layout: Layout, node: NodeLayout) -> None:
 
 
 def remove(name: str, machine_link: str | None) -> None:
-    """Remove every namespace of the sandbox and the machine's link. Nothing must run in them."""
+    """Remove the sandbox's namespaces, which must have no processes, and the machine's link."""
     if machine_link and machine_link in _addresses():
         _ip("link", "del", machine_link, check=False)
     for netns in namespaces(name):
@@ -82,7 +82,7 @@ def remove(name: str, machine_link: str | None) -> None:
 
 
 def namespaces(name: str, existing: Collection[str] | None = None) -> list[str]:
-    """Names of the namespaces that belong to the sandbox `name`, by their names alone."""
+    """List a sandbox's network namespaces, identified by name alone."""
     if existing is None:
         existing = [path.name for path in Path("/run/netns").glob("bob-*")]
     prefix = f"bob-{name}-n"
@@ -95,7 +95,7 @@ def namespaces(name: str, existing: Collection[str] | None = None) -> list[str]:
 
 
 def processes(name: str) -> list[int]:
-    """Processes inside the sandbox's namespaces, wherever they came from."""
+    """List the PIDs of all processes in the sandbox's namespaces, including unrelated ones."""
     inside = set()
     for netns in namespaces(name):
         with contextlib.suppress(OSError):
@@ -109,12 +109,12 @@ def processes(name: str) -> list[int]:
 
 
 def interfaces() -> Collection[str]:
-    """Names of the machine's own interfaces."""
+    """Return the names of the machine's own interfaces."""
     return _addresses().keys()
 
 
 def _addresses(*where: str) -> dict[str, list[str]]:
-    """Interface -> its addresses."""
+    """Map each interface to its addresses."""
     answer = _ip(*where, "-json", "address", "show")
     return {
         link["ifname"]: [entry["local"] for entry in link["addr_info"]]

@@ -1,4 +1,4 @@
-"""The names of everything one emulated host consists of; pure. See `layout` for the whole."""
+"""The names, addresses and paths of one emulated host. See `layout` for the whole sandbox."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ _OCTETS_PER_SLOT = 10
 
 
 def address(slot: int, network: str, last: int) -> str:
-    """The address with that last byte on a network of the sandbox in that slot."""
+    """Return the address with last octet `last` on a network of the sandbox in `slot`."""
     return f"10.{_FIRST_OCTET + _OCTETS_PER_SLOT * slot + NETWORKS.index(network)}.0.{last}"
 
 
 @dataclass(frozen=True)
 class NodeLayout:
-    """Names and paths of one emulated host. `number` is N of 1 … 89."""
+    """Names and paths of one emulated host. `number` ranges from 1 to 89."""
 
     sandbox: str
     slot: int
@@ -68,19 +68,19 @@ class NodeLayout:
 
     @property
     def serial_port(self) -> int:
-        """TCP port on which the BMC waits for the mainboard, inside the switch namespace."""
+        """TCP port on which the BMC listens for the mainboard, inside the switch namespace."""
         return _SERIAL_PORT_BASE + self.number
 
     def port(self, network: str) -> str:
-        """The host's port on the switch: an interface in the switch namespace."""
+        """Return the name of the host's switch port, an interface in the switch namespace."""
         return f"{self.name}-{network}"
 
     def interface(self, network: str) -> str:
-        """The host's own interface of that network: eth0, eth1, eth2 or eth3."""
+        """Return the host's interface on a network: eth0, eth1, eth2 or eth3."""
         return f"eth{_NICS.index(network)}"
 
     def mac(self, network: str) -> str:
-        """Fixed MAC of that interface: a restarted host must not wait for its peers' ARP caches."""
+        """Return the interface's MAC. Fixed, so that peers' ARP caches survive a restart."""
         return f"02:6b:00:{self.slot:02x}:{self.number:02x}:{_NICS.index(network) + 1:02x}"
 
     @property
@@ -95,17 +95,17 @@ class NodeLayout:
 
     @property
     def dir(self) -> Path:
-        """Everything that belongs to this host on the machine's file system."""
+        """The directory that holds all of this host's files."""
         return self.sandbox_dir / "nodes" / self.name
 
     @property
     def upper(self) -> Path:
-        """What the host has written over the image: its disk. Removed = a reinstalled machine."""
+        """The overlay's upper directory: the host's disk. Deleting it reinstalls the host."""
         return self.dir / "upper"
 
     @property
     def work(self) -> Path:
-        """Work directory that overlayfs wants beside `upper`."""
+        """The work directory that overlayfs requires alongside `upper`."""
         return self.dir / "work"
 
     @property
@@ -120,12 +120,12 @@ class NodeLayout:
 
     @property
     def drives(self) -> Path:
-        """The files behind the host's empty drives, each named as the host's device."""
+        """The directory of the drives' backing files, each named after its device."""
         return self.dir / "drives"
 
     @property
     def run(self) -> Path:
-        """Shared with the running host as /run/bmc: watchdog, IPMI socket, what /sys has of it."""
+        """The host's /run/bmc, with the watchdog, the IPMI socket and its sysfs entries."""
         return self.dir / "run"
 
     @property
@@ -160,10 +160,9 @@ class NodeLayout:
 
     @property
     def host_file(self) -> Path:
-        """What the mainboard must know about its host."""
+        """The mainboard's configuration file."""
         return self.dir / "host.json"
 
     @property
     def console_log(self) -> Path:
-        """What the host wrote to its console."""
         return self.dir / "console.log"

@@ -21,7 +21,7 @@ PACKAGES = (
     "libvirt-daemon-system", "ovmf", "python3-rbd", "qemu-block-extra", "qemu-utils", "restic",
     "smartmontools", "swtpm-tools",
 )  # fmt: skip
-# Bob does this only when it installs the packages itself.
+# Masked here, because Bob only masks these units when it installs the packages itself.
 MASKED = (
     "ceph-crash.service",
     "influxdb.service",

@@ -1,4 +1,4 @@
-"""Waiting until hosts are ready: sshd says hello, and dockerd answers where it is installed."""
+"""Waits until hosts are ready: sshd sends its banner, and dockerd responds if installed."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _POLL = 0.05
 
 
 def wait_until_ready(nodes: Sequence[NodeLayout], seconds: float, *, docker: bool = True) -> None:
-    """Return when every host is ready. Raises `DeadlinePassed` that names those that are not."""
+    """Wait until every host is ready. Raises `DeadlinePassed` naming those that are not."""
     if not nodes:
         return
     deadline, stop = Deadline(seconds), threading.Event()
@@ -29,7 +29,7 @@ def wait_until_ready(nodes: Sequence[NodeLayout], seconds: float, *, docker: boo
             wait = partial(_wait_for_one, questions=questions, deadline=deadline, stop=stop)
             results = list(pool.map(wait, nodes))
         finally:
-            stop.set()  # an interrupt of ours must not wait for the hosts
+            stop.set()  # on interrupt, stop waiting for the hosts
     if late := [f"{node.name} ({why})" for node, why in zip(nodes, results, strict=True) if why]:
         raise DeadlinePassed(
             f"not ready within {seconds:.0f} s: {', '.join(late)}",
@@ -40,7 +40,7 @@ def wait_until_ready(nodes: Sequence[NodeLayout], seconds: float, *, docker: boo
 def _wait_for_one(
     node: NodeLayout, questions: Sequence[_Question], deadline: Deadline, stop: threading.Event
 ) -> str:
-    """What the host still lacks at the deadline; empty when it is ready, or after `stop`."""
+    """Wait for one host; return the check that timed out, or "" if ready or stopped."""
     for lacking, answers in questions:
         ready = partial(_stopped_or, answers, node, stop)
         try:
@@ -65,10 +65,10 @@ def _ssh_banner(node: NodeLayout) -> bool:
 
 
 def _docker_answers(node: NodeLayout) -> bool:
-    """Ask dockerd through the host's own socket.
+    """Ping dockerd through the host's Docker socket.
 
-    systemd holds that socket from early on and starts dockerd behind it, so one request waits for
-    the answer; there is no polling of a machine that is busy booting.
+    The socket is activated by systemd early in boot, so a request blocks while dockerd starts. This
+    avoids rapidly polling a host that is busy booting.
     """
     with contextlib.suppress(OSError, ValueError):
         init = init_pid(int(node.host_pid_file.read_text()))
@@ -81,5 +81,5 @@ def _docker_answers(node: NodeLayout) -> bool:
     return False
 
 
-_Question = tuple[str, Callable[[NodeLayout], bool]]  # what is lacking until the answer is yes
+_Question = tuple[str, Callable[[NodeLayout], bool]]  # (failure label, readiness check)
 _QUESTIONS: tuple[_Question, ...] = (("no ssh", _ssh_banner), ("no docker", _docker_answers))

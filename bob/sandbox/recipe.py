@@ -1,4 +1,4 @@
-"""What is in the image of the emulated hosts: a Debian that is quick to boot as a container."""
+"""The contents of the emulated hosts' image: a Debian that boots quickly as a container."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ PACKAGES = (
     "qemu-system-x86", "openvswitch-switch",
 )  # fmt: skip
 
-# What hosters add to Debian's own minimum. Some hosts resolve names with systemd-resolved.
+# What hosting providers add to a minimal Debian. Some hosts resolve names with systemd-resolved.
 BARE_PACKAGES = ("systemd-sysv", "dbus", "openssh-server", "sudo", "systemd-resolved")
 BARE_DISABLED = ("systemd-resolved.service",)
 
@@ -49,7 +49,8 @@ MASKED = (
     "systemd-pcrphase-sysinit.service", "systemd-initctl.socket", "keyboard-setup.service",
 )  # fmt: skip
 
-# On a cgroup v1 machine nspawn hands the controllers over read-only; docker and Nomad write them.
+# On a cgroup v1 machine, nspawn mounts the controllers read-only, but Docker and Nomad write to
+# them.
 _CGROUPS_UNIT = """\
 [Unit]
 Description=Make the cgroup controllers writable
@@ -71,7 +72,7 @@ _DOCKER_CONFIG = {
     "exec-opts": ["native.cgroupdriver=cgroupfs"],
     "storage-driver": "overlay2",
     "log-opts": {"max-size": "10m"},
-    # The sandbox's own registry, in whichever slot this host will be, speaks plain HTTP.
+    # The sandbox registry uses plain HTTP, and the image must work in every slot.
     "insecure-registries": [f"{address(slot, 'mgmt', BRIDGE)}/32" for slot in SLOTS],
 }
 
@@ -100,7 +101,7 @@ FILES: dict[str, str] = {
     "etc/containerd/config.toml": _CONTAINERD_CONFIG,
 }
 
-# Left by the installation: a host makes or gets its own. logind is started when it is asked for.
+# Installation leftovers; each host gets its own. logind is started on demand instead of at boot.
 REMOVED = (
     "lib/systemd/system/multi-user.target.wants/systemd-logind.service",
     "etc/hostname",
@@ -122,9 +123,9 @@ LINKS: dict[str, str] = {
 
 @dataclass(frozen=True)
 class Recipe:
-    """One kind of image.
+    """The definition of a host image.
 
-    `variant` is debootstrap's: "minbase", or "" for what Debian's installer puts onto every host.
+    `variant` is the debootstrap variant: "minbase", or "" for Debian's default base system.
     """
 
     release: str = RELEASES[0]
@@ -134,13 +135,13 @@ class Recipe:
     files: dict[str, str] = field(default_factory=lambda: FILES)
 
     def digest(self) -> str:
-        """Changes whenever an image built from this recipe would."""
+        """Return the cache key of the image that this recipe builds."""
         parts = [self.release, self.packages, self.disabled, self.files, REMOVED, LINKS]
         return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).hexdigest()[:16]
 
 
 def of(release: str, *, bare: bool, resolved: bool) -> Recipe:
-    """The image of hosts as a hoster delivers them, or of those that have all that Bob needs."""
+    """Return the recipe for bare hosts, or for hosts with Bob's prerequisites installed."""
     if bare:
         return Recipe(release, "", BARE_PACKAGES, BARE_DISABLED, BARE_FILES)
     added = {"docker-cli": release != RELEASES[0], "systemd-resolved": resolved}

@@ -1,4 +1,4 @@
-"""One sandbox as it exists on this machine: its record, its hosts, a shell in them."""
+"""An existing sandbox: its saved record, its hosts, and SSH access to them."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ DEFAULT_NAME = "sandbox"
 
 @dataclass(frozen=True)
 class Sandbox:
-    """A sandbox that was brought up. Everything it is called is in `layout`."""
+    """An existing sandbox. Its names and paths are in `layout`."""
 
     layout: Layout
     hierarchies: Hierarchies
@@ -40,7 +40,7 @@ class Sandbox:
         return sandbox
 
     def save(self) -> None:
-        """Write the record, completely or not at all."""
+        """Write the record atomically."""
         layout = self.layout
         record = {
             "name": layout.name,
@@ -66,26 +66,24 @@ class Sandbox:
 
     @property
     def name(self) -> str:
-        """The sandbox's name."""
         return self.layout.name
 
     @property
     def nodes(self) -> list[NodeLayout]:
-        """All hosts."""
         return list(self.layout)
 
     def node(self, name: str) -> NodeLayout:
-        """The host of that name. Raises `UsageError` when there is none."""
+        """Return the named host. Raises `UsageError` if it does not exist."""
         return self.layout.node(name)
 
     def bmc(self, name: str) -> Bmc:
-        """The BMC of a host."""
+        """Return a client for a host's BMC."""
         return bmc.of(self.node(name))
 
     def ssh_command(self, name: str, argv: list[str] | None = None) -> list[str]:
-        """The ssh command line that runs `argv` in a host as root; interactive without `argv`.
+        """Build the ssh command that runs `argv` as root in a host, or else opens a shell.
 
-        The words of `argv` arrive there as they are: they are quoted for the shell in between.
+        The arguments are quoted, so they pass through the remote shell unchanged.
         """
         options = {
             "IdentityFile": str(self.layout.ssh_key),
@@ -95,7 +93,7 @@ class Sandbox:
             "StrictHostKeyChecking": "yes",
             "BatchMode": "yes",
             "ConnectTimeout": "15",
-            # A host that loses its power says no goodbye.
+            # A host that loses power does not close the connection.
             "ServerAliveInterval": "5",
             "ServerAliveCountMax": "3",
             "LogLevel": "ERROR",
@@ -110,7 +108,7 @@ class Sandbox:
         return ["ssh", "-F", "none", *words, *command]
 
     def power(self, name: str) -> str:
-        """What the host really does, not what its BMC says: on, off, or hung (frozen)."""
+        """Return the host's actual state, regardless of its BMC: on, off, or hung (frozen)."""
         cgroup = self.node(name).cgroup
         if not self.hierarchies.populated(cgroup):
             return "off"
@@ -118,7 +116,7 @@ class Sandbox:
 
 
 def read(path: Path) -> Sandbox | None:
-    """The sandbox of a record file; None when there is no such file."""
+    """Load a sandbox from its record file; return None if the file does not exist."""
     try:
         record = json.loads(path.read_text())
     except FileNotFoundError:
@@ -131,11 +129,11 @@ def read(path: Path) -> Sandbox | None:
 
 
 def names() -> list[str]:
-    """Names of all sandboxes of this machine."""
+    """List the names of all sandboxes on this machine."""
     return sorted(path.parent.name for path in paths.sandbox_dir().glob("*/sandbox.json"))
 
 
 def all_records() -> list[Sandbox]:
-    """All sandboxes of this machine."""
+    """Load all sandboxes on this machine."""
     found = [read(paths.sandbox_dir() / name / "sandbox.json") for name in names()]
     return [sandbox for sandbox in found if sandbox]  # one may have been removed meanwhile

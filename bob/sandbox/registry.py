@@ -1,8 +1,8 @@
-"""The container registry of a sandbox: one docker-registry on the mgmt network of the switch.
+"""A sandbox's container registry: one docker-registry on the switch's mgmt network.
 
-Its data is in the cache and shared by all sandboxes: an image is sent once, also when the sandbox
-is new. The program is Debian's, unpacked into the cache: the installed package would start a
-registry on the operator's machine that is open to everyone.
+All sandboxes share its data in the cache, so an image is pushed only once. The binary is unpacked
+from Debian's package, because installing that would start an open registry on the operator's
+machine.
 """
 
 from __future__ import annotations
@@ -31,18 +31,21 @@ _PACKAGE = "docker-registry"
 
 
 def ensure(say: Say) -> Path:
-    """The program, fetched if missing (about ten seconds). Raises `Permanent` when apt fails."""
+    """Return the registry binary, fetching it if missing (about ten seconds).
+
+    Raises `Permanent` if apt fails.
+    """
     target = paths.cache_dir() / _PACKAGE / f"{_RELEASE}-{apt.architecture()}"
     return build_once(target, partial(_fetch, say=say), say) / "usr/bin" / _PACKAGE
 
 
 def data() -> Path:
-    """Where all sandboxes keep their images."""
+    """Return the image storage directory, shared by all sandboxes."""
     return paths.cache_dir() / "registry"
 
 
 def configuration(address: str, data: Path, secret: str) -> str:
-    """The configuration of a registry at `address` ("host:port"); `secret` signs its uploads."""
+    """Render the configuration for a registry at "host:port". `secret` signs upload state."""
     document = {
         "version": 0.1,
         "log": {"level": "warn", "accesslog": {"disabled": True}},
@@ -53,7 +56,7 @@ def configuration(address: str, data: Path, secret: str) -> str:
 
 
 def start(layout: Layout, program: Path, hierarchies: Hierarchies) -> None:
-    """Start the registry unless it runs; return when it answers. Raises `DeadlinePassed`."""
+    """Start the registry if needed, and wait until it responds. Raises `DeadlinePassed`."""
     folder, cgroup = layout.registry, hierarchies.make_unified(f"{layout.helper_cgroup}/registry")
     if not running(layout):
         data().mkdir(parents=True, exist_ok=True)
@@ -78,12 +81,12 @@ def start(layout: Layout, program: Path, hierarchies: Hierarchies) -> None:
 
 
 def running(layout: Layout) -> bool:
-    """True when the process lives, not another one with its number."""
+    """Return whether the registry process is running, guarding against PID reuse."""
     return helper.pid(layout.registry / "pid", str(layout.registry / "config.yml")) is not None
 
 
 def answers(address: str) -> bool:
-    """True when a registry speaks there."""
+    """Return whether a registry responds at `address`."""
     connection = HTTPConnection(address, timeout=1)
     with contextlib.suppress(OSError, HTTPException), contextlib.closing(connection):
         connection.request("GET", "/v2/")

@@ -1,4 +1,4 @@
-"""What the sandbox needs from the machine, and the command that brings it."""
+"""Checks the sandbox's prerequisites on this machine, and suggests how to install them."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 
 from bob.errors import PreflightRefused
 
-# Debian package -> a file or program by which we see that it is there.
+# Debian package -> a file or program that shows it is installed.
 _EVIDENCE: dict[str, str] = {
     "apt": "apt-config",
     "debootstrap": "debootstrap",
@@ -25,7 +25,7 @@ PACKAGES: tuple[str, ...] = tuple(sorted(_EVIDENCE))
 
 
 def check() -> None:
-    """Raise `PreflightRefused` unless we are root and every package is there."""
+    """Raise `PreflightRefused` unless we are root and have all packages and overlayfs."""
     check_root()
     if missing := missing_packages():
         raise PreflightRefused(
@@ -48,7 +48,7 @@ def check_root() -> None:
 
 
 def missing_packages() -> list[str]:
-    """Packages of `PACKAGES` of which nothing is seen on this machine."""
+    """List the required packages that are not installed."""
     return [package for package in PACKAGES if not _present(_EVIDENCE[package])]
 
 

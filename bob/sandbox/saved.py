@@ -73,7 +73,7 @@ def save(sandbox: Sandbox, say: Say) -> Path:
 
 
 def load(name: str, say: Say) -> Sandbox:
-    """Recreate a saved sandbox and boot its hosts. It overwrites no sandbox and no cluster."""
+    """Restore a saved sandbox and boot its hosts. Never overwrites a sandbox or a cluster."""
     check_name(name)
     requirements.check()
     source, state = home() / name, paths.cluster_dir(name)
@@ -151,7 +151,7 @@ def _require_room(sandbox: Sandbox) -> None:
 
 
 def _copy(source: Path, target: Path, *patterns: str) -> None:
-    """Copy what matches, with holes, owners and the attributes of overlayfs."""
+    """Copy the matching files, preserving holes, owners and overlayfs attributes."""
     target.mkdir(parents=True, exist_ok=True)
     names = [str(each.relative_to(source)) for glob in patterns for each in source.glob(glob)]
     options = "--archive", "--parents", "--sparse=always", f"--target-directory={target.absolute()}"

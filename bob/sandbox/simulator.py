@@ -1,7 +1,7 @@
-"""The BMC simulator: OpenIPMI's ipmi_sim of Debian 13, unpacked into the cache.
+"""The BMC simulator: OpenIPMI's ipmi_sim from Debian 13, unpacked into the cache.
 
-Debian 12's own 2.0.33 cannot be used: its watchdog fires although it is fed. The two versions print
-the same version text, so the packages are pinned by checksum.
+Debian 12's version, 2.0.33, is unusable because its watchdog fires even when fed. Both print the
+same version string, so the packages are pinned by checksum.
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ _SHA256 = {
 
 
 def ensure(say: Say) -> Path:
-    """The folder with the unpacked simulator, fetched if missing (about ten seconds).
+    """Return the simulator's directory, fetching it if missing (about ten seconds).
 
-    Raises `PreflightRefused` on a machine that is not amd64, `Permanent` when apt fails or a
-    package is not the pinned one.
+    Raises `PreflightRefused` on architectures other than amd64, and `Permanent` if apt fails or a
+    checksum does not match.
     """
     if apt.architecture() != "amd64":
         raise PreflightRefused(
@@ -44,7 +44,7 @@ def ensure(say: Say) -> Path:
 
 
 def command(folder: Path) -> list[str]:
-    """How to start ipmi_sim from that folder, without its arguments."""
+    """Return the argv prefix that runs ipmi_sim from `folder`."""
     libraries = folder / "usr/lib/x86_64-linux-gnu"
     return ["env", f"LD_LIBRARY_PATH={libraries}", str(folder / "usr/bin/ipmi_sim")]
 

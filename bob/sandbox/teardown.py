@@ -1,4 +1,4 @@
-"""Taking things away again: hosts, or a whole sandbox, whatever state they are in."""
+"""Removes hosts or a whole sandbox, whatever state they are in."""
 
 from __future__ import annotations
 
@@ -21,20 +21,20 @@ from bob.sandbox.record import Sandbox
 
 
 def end_hosts(nodes: Sequence[NodeLayout], hierarchies: Hierarchies) -> None:
-    """End BMCs, mainboards and hosts, frozen or not, with nothing left of them that runs."""
+    """Kill all processes of these hosts and their BMCs and mainboards, even if frozen."""
     for cgroup in (group for node in nodes for group in (node.helper_cgroup, node.cgroup)):
         hierarchies.kill(cgroup)
         hierarchies.remove(cgroup)
 
 
 def remove(name: str, sandbox: Sandbox | None) -> None:
-    """Remove all of a sandbox; without a record (None) what its names alone tell."""
+    """Remove a sandbox completely. Without a record, remove what can be found by name."""
     hierarchies = sandbox.hierarchies if sandbox else Hierarchies.of_this_process()
     top, folder = f"bob-{name}", paths.sandbox_dir() / name
     part = partial(logs.timed, "sandbox removed", sandbox=name)
     with part(part="processes"):
         hierarchies.kill(top, 15)
-        for process in network.processes(name):  # a shell or a capture that somebody left there
+        for process in network.processes(name):  # such as a leftover shell or packet capture
             with contextlib.suppress(ProcessLookupError):
                 os.kill(process, signal.SIGKILL)
     with part(part="mounts"):
@@ -43,21 +43,21 @@ def remove(name: str, sandbox: Sandbox | None) -> None:
         network.remove(name, sandbox.layout.machine_link if sandbox else None)
     with part(part="cgroups"):
         hierarchies.remove(top)
-    # The record goes last: until then `down` can be repeated with all it must know.
+    # Delete the record last, so that an interrupted `down` can be retried.
     with part(part="files"):
         _discard(folder)
 
 
 def _discard(folder: Path) -> None:
-    """Remove a folder while others go on: images that hosts have unpacked take a minute.
+    """Delete a directory in the background, since the hosts' unpacked images take a minute.
 
-    What an interrupted removal has left goes with it.
+    Also deletes leftovers from interrupted removals.
     """
     removed = paths.sandbox_dir() / ".removed"
     removed.mkdir(parents=True, exist_ok=True)
     with contextlib.suppress(FileNotFoundError):
         folder.rename(removed / f"{folder.name}-{uuid.uuid4()}")
-    # What is still mounted there is not of the sandbox.
+    # Anything still mounted there does not belong to the sandbox, hence --one-file-system.
     remove = ["setsid", "--fork", "nice", "-n", "19", "rm", "-rf", "--one-file-system"]
     subprocess.run(
         [*remove, *removed.iterdir()],
@@ -69,7 +69,7 @@ def _discard(folder: Path) -> None:
 
 
 def undo(sandbox: Sandbox, before: Sandbox | None) -> None:
-    """Bring back the sandbox `before` an `up`: none at all, or one with fewer hosts."""
+    """Roll back a failed `up` to `before`: no sandbox at all, or one with fewer hosts."""
     if before is None:
         remove(sandbox.name, sandbox)
         return
@@ -81,14 +81,14 @@ def undo(sandbox: Sandbox, before: Sandbox | None) -> None:
     for node in added:
         shutil.rmtree(node.dir, ignore_errors=True)
     before.save()
-    if added:  # else the cluster file is as it was, with settings of the operator perhaps
+    if added:  # otherwise leave the inventory alone; the operator may have edited it
         disks.write_known_hosts(before.layout)
         cluster_file.write(before.layout, before.equipment)
 
 
 @contextlib.contextmanager
 def uninterrupted() -> Iterator[None]:
-    """Let clean-up finish: Ctrl-C and SIGTERM are ignored meanwhile."""
+    """Ignore SIGINT, SIGTERM and SIGHUP, so that cleanup can finish."""
     if threading.current_thread() is not threading.main_thread():
         yield
         return

@@ -1,8 +1,8 @@
-"""The protocol between a BMC (ipmi_sim) and its mainboard, as QEMU speaks it; pure.
+"""Codec for QEMU's protocol between a BMC (ipmi_sim) and its mainboard. Performs no I/O.
 
-A stream of frames in both directions. A frame is an IPMI message ended by A0 or a command ended by
-A1; those two bytes and the escape byte AA travel escaped. Sources: lanserv/serial_ipmi.c (codec
-"VM") of OpenIPMI, hw/ipmi/ipmi_bmc_extern.c of QEMU.
+Each direction is a stream of frames. A frame is an IPMI message terminated by A0, or a command
+terminated by A1. Those two bytes and the escape byte AA are escaped within a frame. Sources:
+OpenIPMI's lanserv/serial_ipmi.c (codec "VM") and QEMU's hw/ipmi/ipmi_bmc_extern.c.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 MESSAGE_END, COMMAND_END, ESCAPE = 0xA0, 0xA1, 0xAA
 
-# Commands of the BMC. It knows more (attention, interrupts, NMI); a mainboard may ignore those.
+# Commands from the BMC. A mainboard may ignore the others (attention, interrupts, NMI).
 POWER_OFF, RESET, SHUTDOWN = 0x03, 0x04, 0x09
 
 _VERSION, _CAPABILITIES = 0xFF, 0x08
@@ -29,7 +29,7 @@ GREETING = bytes(
 
 
 class Decoder:
-    """Cuts the byte stream into frames; keeps an incomplete frame for the next bytes."""
+    """Splits the byte stream into frames, buffering any incomplete frame."""
 
     def __init__(self) -> None:
         self._frame = bytearray()
@@ -49,21 +49,21 @@ class Decoder:
 
 
 def request(sequence: int, netfn: int, command: int, data: bytes) -> bytes:
-    """An in-band IPMI request, ready to send."""
+    """Encode an in-band IPMI request."""
     message = bytes((sequence, netfn << 2, command)) + data
     checked = message + bytes((-sum(message) & 0xFF,))
     return escape(checked) + bytes((MESSAGE_END,))
 
 
 def response(frame: bytes) -> tuple[int, bytes] | None:
-    """(sequence, completion code + data) of a message frame; None when its checksum is wrong."""
+    """Decode a message frame into (sequence, completion code + data); None if it is corrupt."""
     if len(frame) < 5 or sum(frame) & 0xFF:
         return None
     return frame[0], frame[3:-1]
 
 
 def escape(data: bytes) -> bytes:
-    """Hide the three special bytes."""
+    """Escape the three framing bytes."""
     out = bytearray()
     for byte in data:
         if byte in (MESSAGE_END, COMMAND_END, ESCAPE):
@@ -74,7 +74,7 @@ def escape(data: bytes) -> bytes:
 
 
 def set_watchdog(seconds: float, *, running: bool) -> bytes:
-    """Data of Set Watchdog Timer (IPMI 2.0, 27.6): use SMS/OS; action hard reset, or none."""
+    """Encode Set Watchdog Timer (IPMI 2.0, 27.6): timer use SMS/OS, action hard reset or none."""
     ticks = round(seconds * 10)
     use = 0x44 if running else 0x04  # 0x40: do not stop the timer
     return bytes((use, 0x01 if running else 0x00, 0, 0x10)) + ticks.to_bytes(2, "little")

@@ -21,7 +21,7 @@ _APPLICATION, _RESET_WATCHDOG, _SET_WATCHDOG = 0x06, 0x22, 0x24
 
 
 class Watchdog:
-    """Serves one FIFO for ever."""
+    """Translates opens, writes and closes of a FIFO into BMC watchdog commands."""
 
     def __init__(self, fifo: Path, link: BmcLink, timeout: float = TIMEOUT_SECONDS) -> None:
         self.fifo = fifo
@@ -29,19 +29,19 @@ class Watchdog:
         self.timeout = timeout
 
     def run(self) -> None:
-        """Serve one opener after the other."""
-        # One reader for ever: the FIFO keeps what somebody writes who comes and goes meanwhile.
+        """Serve one writer after another; never returns."""
+        # Keep the read end open, so that data from a short-lived writer is not lost.
         reader = os.open(self.fifo, os.O_RDONLY | os.O_NONBLOCK)
         while True:
             try:
                 written = os.read(reader, _CHUNK)
-            except BlockingIOError:  # somebody has it open and has written nothing yet
+            except BlockingIOError:  # a writer has it open but has not written yet
                 self._serve_one(reader, b"")
                 continue
             if written:
                 self._serve_one(reader, written)
             else:
-                time.sleep(LOOK_SECONDS)  # poll(2) does not tell of somebody who only opens it
+                time.sleep(LOOK_SECONDS)  # poll(2) does not signal when a writer merely opens it
 
     def _serve_one(self, reader: int, written: bytes) -> None:
         self._set(running=True)

@@ -1,6 +1,6 @@
-"""A typed client of one Consul datacenter's HTTP API.
+"""A typed client for the HTTP API of one Consul datacenter.
 
-What has to do with rights is loaded by those who ask for it: a command that only looks is quick.
+The ACL module is imported lazily, so that read-only commands start quickly.
 """
 
 from __future__ import annotations
@@ -108,7 +108,7 @@ def _refused_early(http: Http, path: str, refusal: Refused) -> bool:
 
 
 class Consul(Api):
-    """Calls to a Consul agent: `Consul("https://10.101.0.11:8501", token, ca_file)`."""
+    """A client for a Consul agent: `Consul("https://10.101.0.11:8501", token, ca_file)`."""
 
     token_header = "X-Consul-Token"  # noqa: S105 - the name of a header
     index_header = "X-Consul-Index"
@@ -130,9 +130,9 @@ class Consul(Api):
         return Acl(self.http)
 
     def leader(self) -> str:
-        """Address "ip:8300" of the leader as the asked agent sees it, or "" without one."""
+        """Return the leader's "ip:8300" as the queried agent sees it, or "" if there is none."""
         return str(endpoints(self.http).any_server.status.leader())
 
     def txn(self) -> Txn:
-        """An empty transaction; add operations and `commit()` it."""
+        """Start a transaction; add operations, then call `commit()`."""
         return Txn(self.http)

@@ -1,6 +1,6 @@
-"""Tokens, policies, roles, auth methods and binding rules; a second call changes nothing.
+"""Idempotent management of Consul tokens, policies, roles, auth methods and binding rules.
 
-Each `ensure_…` reads what is there, writes only a difference, and returns whether it wrote.
+Each `ensure_…` method writes only if the current state differs, and returns whether it wrote.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ TOKEN_ABSENT = "token does not exist"  # noqa: S105  how Consul says it, with st
 
 
 class Acl(Calls):
-    """The ACL calls; all but `self` need `acl:read` and `acl:write`."""
+    """The ACL endpoints. All except `self` need `acl:read` and `acl:write`."""
 
     def self(self) -> TokenInfo | None:
-        """The token of this client, or None when the cluster does not know it (yet).
+        """Return this client's token, or None if the cluster does not know it (yet).
 
-        With the management token: None means that ACLs are not bootstrapped.
+        For the management token, None means that ACLs are not bootstrapped.
         """
         try:
             body = self._consul.acl.token.read_self()
@@ -38,16 +38,15 @@ class Acl(Calls):
         return _token_info(body)
 
     def accessors(self) -> frozenset[str]:
-        """Accessor ids of all tokens."""
+        """Return the accessor ids of all tokens."""
         return frozenset(token["AccessorID"] for token in self._consul.acl.token.list())
 
     def has_auth_method(self, name: str) -> bool:
-        """Whether an auth method of that name exists."""
         return self._found(self._consul.acl.auth_method.read, name) is not None
 
     def ensure_policy(self, policy: Policy) -> bool:
-        """Create or correct a policy, found by its name."""
-        # py-consul writes rules as a JSON text, which spoils HCL, and finds no policy by its name.
+        """Create or update a policy, identified by name."""
+        # py-consul JSON-encodes the rules, which breaks HCL, and cannot look up a policy by name.
         wanted = {
             "Name": policy.name,
             "Rules": policy.rules,
@@ -62,7 +61,7 @@ class Acl(Calls):
         )
 
     def ensure_role(self, role: Role) -> bool:
-        """Create or correct a role, found by its name."""
+        """Create or update a role, identified by name."""
         wanted = {
             "Name": role.name,
             "Policies": _links(role.policies),
@@ -78,9 +77,9 @@ class Acl(Calls):
         )
 
     def ensure_token(self, token: Token) -> bool:
-        """Create or correct a token, found by its accessor id.
+        """Create or update a token, identified by accessor id.
 
-        Raises `Permanent` when that accessor id exists with another secret: it cannot be changed.
+        Raises `Permanent` if the token exists with a different secret, since secrets are immutable.
         """
         wanted: dict[str, Any] = {
             "AccessorID": token.accessor_id,
@@ -113,7 +112,7 @@ class Acl(Calls):
         return True
 
     def ensure_auth_method(self, method: AuthMethod) -> bool:
-        """Create or correct an auth method, found by its name. Its type cannot be changed."""
+        """Create or update an auth method, identified by name. Its type is immutable."""
         wanted = {
             "Name": method.name,
             "Type": method.type,
@@ -130,7 +129,7 @@ class Acl(Calls):
         )
 
     def ensure_binding_rule(self, rule: BindingRule) -> bool:
-        """Create or correct a binding rule, found by auth method, bind type and bind name."""
+        """Create or update a binding rule, identified by auth method, bind type and bind name."""
         wanted = {
             "AuthMethod": rule.auth_method,
             "BindType": rule.bind_type,
@@ -152,12 +151,12 @@ class Acl(Calls):
         )
 
     def delete_token(self, accessor_id: str) -> None:
-        """Take a token away; one that does not exist is no error."""
+        """Delete a token, if it exists."""
         if self._found(self._consul.acl.token.read, accessor_id) is not None:
             self._consul.acl.token.delete(accessor_id)
 
     def delete_policy(self, name: str) -> None:
-        """Delete a policy, found by its name; one that does not exist is no error."""
+        """Delete a policy, if it exists."""
         if found := self._found(self._policy, name):
             self._consul.acl.policy.delete(found["ID"])
 
@@ -165,7 +164,7 @@ class Acl(Calls):
         return self._http.request("GET", f"/v1/acl/policy/name/{name}").json()
 
     def _found(self, read: Callable[[str], Any], name: str) -> Mapping[str, Any] | None:
-        """What `read` finds by that name, or None."""
+        """Return `read(name)`, or None if the object does not exist."""
         try:
             found: Mapping[str, Any] = read(name)
         except Refused as refusal:
@@ -183,7 +182,7 @@ def _ensure(
     create: Callable[[], object],
     update: Callable[[str], object],
 ) -> bool:
-    """Have it made, or corrected by its id; whether one of them was needed."""
+    """Create or update an ACL object as needed; return whether anything was written."""
     if found is None:
         create()
     elif _same(found, wanted):
@@ -202,7 +201,7 @@ def _names(links: object) -> tuple[str, ...]:
 
 
 def _same(found: Mapping[str, Any], wanted: Mapping[str, Any]) -> bool:
-    """Whether every wanted field is there with that value; links are compared by name."""
+    """Return whether `found` matches every wanted field. Links are compared by name."""
     for key, value in wanted.items():
         if key in ("Policies", "Roles"):
             if _names(found.get(key)) != _names(value):
@@ -233,7 +232,7 @@ class Policy:
 
 @dataclass(frozen=True, slots=True)
 class Token:
-    """A token whose secret we chose. An accessor id that exists already needs no `secret_id`."""
+    """A token with a secret chosen by Bob. `secret_id` may be empty for an existing token."""
 
     accessor_id: str
     secret_id: str = field(repr=False)
@@ -244,7 +243,7 @@ class Token:
 
 @dataclass(frozen=True, slots=True)
 class TokenInfo:
-    """What the servers tell about a token, without its secret."""
+    """A token's metadata, without its secret."""
 
     accessor_id: str
     description: str
@@ -264,7 +263,7 @@ class Role:
 
 @dataclass(frozen=True, slots=True)
 class AuthMethod:
-    """A way to log in; `config` in the form of the API, like {"JWKSURL": …}."""
+    """A Consul auth method. `config` is in API format, such as {"JWKSURL": …}."""
 
     name: str
     type: str
@@ -274,7 +273,7 @@ class AuthMethod:
 
 @dataclass(frozen=True, slots=True)
 class BindingRule:
-    """What a login gives. One rule exists per auth method, `bind_type` and `bind_name`."""
+    """A rule that grants privileges on login; unique per auth method, bind type and bind name."""
 
     auth_method: str
     bind_type: str

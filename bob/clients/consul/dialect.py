@@ -1,4 +1,4 @@
-"""Where Consul 1.14, which sandboxes may run, differs from the version that Bob is written for."""
+"""Differences between Consul 1.14, which sandboxes may run, and the version Bob targets."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ ACL_NOT_FOUND = "ACL not found"
 
 @dataclass(frozen=True)
 class Dialect:
-    """The configuration keys of one version.
+    """The configuration keys that a Consul version supports.
 
-    `dns_token` is the key below `acl.tokens` whose token answers DNS queries. Where that is
-    `default`, a request without a token can list nodes and services, too.
-    `limits_rejoin_age`: it knows `server_rejoin_age_max`.
+    `dns_token` is the key under `acl.tokens` for the token used by DNS queries. If that is
+    `default`, anonymous requests can also list nodes and services. `limits_rejoin_age` is true if
+    the version supports `server_rejoin_age_max`.
     """
 
     dns_token: str
@@ -23,7 +23,7 @@ class Dialect:
 
 
 def dialect_of(version: str) -> Dialect:
-    """The dialect of a version like 1.22.3."""
+    """Return the dialect for a version such as 1.22.3."""
     release = tuple(int(part) for part in version.split(".")[:2])
     return Dialect(
         dns_token="dns" if release >= (1, 17) else "default",

@@ -1,7 +1,6 @@
-"""The key-value store: compare-and-set, blocking reads, transactions, and what locks are bound to.
+"""Consul's KV store: compare-and-set, blocking reads, transactions, sessions and locks.
 
-Of a transaction all operations happen, or none does. When a session ends, Consul frees its locks by
-itself.
+Transactions are atomic. When a session ends, Consul releases its locks automatically.
 """
 
 from __future__ import annotations
@@ -18,21 +17,21 @@ from bob.clients.http import Http, Refused, Unreachable, refusal
 from bob.errors import BobError, Permanent
 
 T = TypeVar("T")
-WAIT_SECONDS = 25.0  # below the 30 s after which some releases and proxies cut a silent request
-GONE = "invalid session"  # said with status 500 about a lock for a session that has ended
+WAIT_SECONDS = 25.0  # some releases and proxies drop an idle request after 30 s
+GONE = "invalid session"  # returned with status 500 when locking with an invalidated session
 NANOSECONDS = 1_000_000_000
-MAX_OPERATIONS = 128  # limit of Consul since 1.14
-MAX_BYTES = 512 * 1024  # of the whole request, in which values take a third more (base64)
-DENIED = "Permission denied"  # said with the status of a comparison that failed
+MAX_OPERATIONS = 128  # Consul's limit since 1.14
+MAX_BYTES = 512 * 1024  # per request; base64 makes values a third larger
+DENIED = "Permission denied"  # returned with the same status as a failed compare-and-set
 
 
 @dataclass(frozen=True, slots=True)
 class KvEntry:
-    """A key and its value. `modify_index` is what `cas` takes; `session` is "" when unlocked.
+    """A key and its value. Pass `modify_index` as `cas`; `session` is "" if unlocked.
 
-    `lock_index` counts the holders so far: it rises when another session takes the lock, not when
-    its holder takes it again, and stays when the lock is released. Deleting the key, or writing it
-    without `acquire`, starts the count again (measured, Consul 1.22).
+    `lock_index` counts the lock's holders so far. It increases when a different session acquires
+    the lock, but not on reacquisition or release. Deleting the key, or writing it without
+    `acquire`, resets the count (measured on Consul 1.22).
     """
 
     key: str
@@ -44,17 +43,17 @@ class KvEntry:
     session: str
 
     def json(self) -> Any:
-        """The value as JSON. Raises `ValueError` when it is none."""
+        """Parse the value as JSON. Raises `ValueError` if it is invalid."""
         return json.loads(self.value)
 
 
 def leader_of(lock: KvEntry | None) -> str:
-    """The node whose agent holds a lock by which Bob's parts elect a leader, or ""."""
+    """Return the name of the node that holds a leader election lock, or ""."""
     if lock is None or not lock.session:
         return ""
     try:
         return str(lock.json()["node"])
-    except (ValueError, KeyError, TypeError):  # taken, and its name is not written yet
+    except (ValueError, KeyError, TypeError):  # held, but the name is not written yet
         return "somebody"
 
 
@@ -67,22 +66,22 @@ class Indexed(Generic[T]):
 
 
 class Kv(Calls):
-    """Calls on keys. Use `[A-Za-z0-9_.,/-]` only: some releases refuse the rest."""
+    """The KV endpoints. Use only `[A-Za-z0-9_.,/-]` in keys: some releases reject the rest."""
 
     def get(self, key: str, *, consistent: bool = False) -> KvEntry | None:
-        """The entry, or None.
+        """Return the entry, or None if the key does not exist.
 
-        For a moment a new leader may answer from before what the former one confirmed. With
-        `consistent` it makes sure of its place first: for when absence leads to a conclusion.
+        A new leader may briefly miss writes that its predecessor committed. With `consistent` it
+        confirms its leadership first; use that when acting on a key's absence.
         """
         return self.read(key, consistent=consistent).value
 
     def list(self, prefix: str) -> tuple[KvEntry, ...]:
-        """All entries whose key begins with `prefix`, ordered by key."""
+        """Return all entries whose key starts with `prefix`, sorted by key."""
         return self.read_all(prefix).value
 
     def lists(self, prefixes: Sequence[str]) -> dict[str, tuple[KvEntry, ...]]:
-        """What `list` gives for each of several prefixes, as one request and of one moment."""
+        """List the entries under several prefixes in one atomic request."""
         body = [{"KV": {"Verb": "get-tree", "Key": prefix}} for prefix in prefixes]
         answer = self._http.request("PUT", "/v1/txn", body=body).json()
         found = [parse_entry(result["KV"]) for result in answer["Results"] or ()]
@@ -92,21 +91,22 @@ class Kv(Calls):
         }
 
     def keys(self, prefix: str) -> tuple[str, ...]:
-        """All keys that begin with `prefix`, without their values."""
+        """Return all keys that start with `prefix`, without their values."""
         return tuple(self._consul.kv.get(prefix, keys=True)[1] or ())
 
     def version(self, prefix: str) -> int:
-        """Changes when a key below `prefix` does; 0 without keys. Any server may answer."""
+        """Return an index that changes with any key under `prefix`; 0 if none. May be stale."""
         index, found = self._consul.any_server.kv.get(prefix.rstrip("/"), keys=True, separator="/")
         return int(index) if found else 0
 
     def read(
         self, key: str, *, index: int = 0, wait: float = WAIT_SECONDS, consistent: bool = False
     ) -> Indexed[KvEntry | None]:
-        """The entry, or None; with `index` only once it differs, at most after `wait` seconds.
+        """Read an entry. With `index`, block until it changes, for up to `wait` seconds.
 
-        `consistent` as in `get`. An absent key has the index of the whole store, so any write since
-        `index` makes the read return at once. To block, repeat it without a pause.
+        See `get` for `consistent`. A missing key yields None and has the index of the whole store,
+        so any write since `index` makes the read return immediately. To block, repeat the read
+        without a pause.
         """
         leader = self._consul.kv.get
         if consistent:
@@ -125,20 +125,21 @@ class Kv(Calls):
         return Indexed(tuple(map(_entry, found or ())), next_index(index, answered))
 
     def put(self, key: str, value: bytes | str, *, cas: int | None = None, flags: int = 0) -> bool:
-        """Store `value`. With `cas` only if the entry still has that modify_index (0: is absent).
+        """Store `value`; return False if the compare-and-set failed.
 
-        False when the comparison failed.
+        With `cas`, write only if the entry still has that modify_index (0: does not exist).
         """
         return bool(self._consul.kv.put(key, value, cas=cas, flags=flags))
 
     def delete(self, key: str, *, cas: int | None = None, recurse: bool = False) -> bool:
-        """Delete a key, or all keys below it. False when `cas` failed; absence is no error."""
+        """Delete a key or a subtree, if it exists. Return False if `cas` failed."""
         return bool(self._consul.kv.delete(key, recurse=recurse, cas=cas))
 
     def acquire(self, key: str, value: bytes | str, session: str) -> bool:
-        """Lock the key for `session` and store `value`; the holder may do so again.
+        """Lock the key for `session` and store `value`. The holder may call this again.
 
-        False when another session holds it, or its lock delay has not passed. Raises `SessionGone`.
+        Returns False if another session holds the lock or the lock delay has not expired. Raises
+        `SessionGone`.
         """
         try:
             return bool(self._consul.kv.put(key, value, acquire=session))
@@ -148,12 +149,12 @@ class Kv(Calls):
             raise
 
     def release(self, key: str, value: bytes | str, session: str) -> bool:
-        """Unlock the key and store `value`; no lock delay follows. False for another's lock."""
+        """Unlock the key without a lock delay and store `value`. False if not the holder."""
         return bool(self._consul.kv.put(key, value, release=session))
 
 
 def blocking(index: int, wait: float) -> dict[str, Any]:
-    """Arguments of a read that returns once something differs from `index`; 0: it returns now."""
+    """Return the arguments for a read that blocks on `index`; 0 means do not block."""
     return {"index": index, "wait": f"{int(wait * 1000)}ms"} if index else {}
 
 
@@ -165,11 +166,11 @@ def since(
     *what: object,
     **how: object,
 ) -> tuple[int, Any]:
-    """Index and result of a blocking read. Any server may answer: it is no older than `index`.
+    """Run a blocking read and return its index and result, which is no older than `index`.
 
-    From the leader it would hang for the whole of `wait` when that loses power, since nothing ends
-    the connection. A server that lags behind `index`, or indexes that went back, lead to a plain
-    read.
+    The read allows any server to respond. If forwarded to the leader, it would hang for all of
+    `wait` when the leader loses power, since nothing closes the connection. If the server lags
+    behind `index`, or the index went backwards, fall back to a plain read from the leader.
     """
     if index:
         answered, found = any_server(*what, **how, **blocking(index, wait))
@@ -180,17 +181,17 @@ def since(
 
 
 def next_index(asked: int, answered: int) -> int:
-    """The index for the next blocking read: from the start when the servers' index went back."""
+    """Return the index for the next blocking read; 0 if the server's index went backwards."""
     return 0 if answered < asked else max(answered, 1)
 
 
 def parse_entry(body: Mapping[str, Any]) -> KvEntry:
-    """One entry as a transaction gives it (the value is base64, or null)."""
+    """Parse an entry from a transaction result, where the value is base64 or null."""
     return _entry({**body, "Value": base64.b64decode(body["Value"] or "")})
 
 
 def _entry(body: Mapping[str, Any]) -> KvEntry:
-    """One entry as py-consul gives it; an empty value is None."""
+    """Parse an entry from py-consul, which returns None for an empty value."""
     return KvEntry(
         key=body["Key"],
         value=body["Value"] or b"",
@@ -203,7 +204,7 @@ def _entry(body: Mapping[str, Any]) -> KvEntry:
 
 
 class SessionGone(BobError):
-    """The session ended: its time ran out, a check failed, or somebody destroyed it."""
+    """The session is no longer valid: its TTL expired, a check failed, or it was destroyed."""
 
     def __init__(self, session: str) -> None:
         super().__init__(f"session {session} is gone", cure="Create a new one.")
@@ -212,7 +213,7 @@ class SessionGone(BobError):
 
 @dataclass(frozen=True, slots=True)
 class SessionInfo:
-    """A session as the servers hold it; it dies with any of its `checks`. Times in seconds."""
+    """A Consul session, invalidated if any of its `checks` fails. Times are in seconds."""
 
     id: str
     name: str
@@ -224,18 +225,18 @@ class SessionInfo:
 
 
 class Session(Calls):
-    """Calls on sessions. They belong to the node whose agent is asked."""
+    """The session endpoints. A session belongs to the node of the agent that created it."""
 
     def create(
         self, name: str, *, ttl: float, lock_delay: float, checks: Sequence[str] = ()
     ) -> str:
-        """Make a session and return its id. When it ends, its locks are released, not deleted.
+        """Create a session and return its id. On expiry its locks are released, not deleted.
 
-        It ends between `ttl` and twice `ttl` seconds after the last renewal, or at once when a
-        check of its node in `checks` ("serfHealth") is critical. Its keys then cannot be locked
-        for `lock_delay` seconds (at most 60).
+        The session expires between `ttl` and twice `ttl` seconds after the last renewal, or as soon
+        as a node check in `checks` (such as "serfHealth") turns critical. Its keys then cannot be
+        locked for `lock_delay` seconds (at most 60).
         """
-        # py-consul refuses a `ttl` below 10 s, which is for the agents' configuration to say.
+        # py-consul rejects a `ttl` below 10 s, although the agents' configuration sets that limit.
         wanted = {
             "Name": name,
             "TTL": f"{round(ttl * 1000)}ms",
@@ -246,7 +247,7 @@ class Session(Calls):
         return str(self._http.request("PUT", "/v1/session/create", body=wanted).json()["ID"])
 
     def renew(self, session: str) -> None:
-        """Start the session's time anew. Raises `SessionGone`."""
+        """Reset the session's TTL. Raises `SessionGone`."""
         try:
             self._consul.session.renew(session)
         except Refused as refusal:
@@ -255,11 +256,11 @@ class Session(Calls):
             raise SessionGone(session) from refusal
 
     def destroy(self, session: str) -> None:
-        """End the session; the lock delay begins. No error when it is gone."""
+        """Destroy the session, if it exists. This starts the lock delay."""
         self._consul.session.destroy(session)
 
     def info(self, session: str) -> SessionInfo | None:
-        """The session, or None when it is gone."""
+        """Return the session, or None if it no longer exists."""
         _, found = self._consul.session.info(session)
         if not found:
             return None
@@ -275,7 +276,7 @@ class Session(Calls):
 
 
 def _seconds(text: str) -> float:
-    """A TTL comes back as it was sent, and `create` sends milliseconds; "" is no TTL."""
+    """Parse a TTL into seconds; "" means none. Consul echoes the unit that `create` sent."""
     if text.endswith("ms"):
         return float(text.removesuffix("ms")) / 1000
     return float(text.removesuffix("s") or 0)
@@ -283,7 +284,7 @@ def _seconds(text: str) -> float:
 
 @dataclass(frozen=True, slots=True)
 class TxnOperation:
-    """One operation on a key, in the words of Consul's API; None is left out."""
+    """One KV operation in a transaction. Fields that are None are not sent."""
 
     verb: str
     key: str
@@ -292,7 +293,7 @@ class TxnOperation:
     session: str | None = None
 
     def document(self) -> dict[str, Any]:
-        """The operation as it is sent."""
+        """Return the operation in API format."""
         fields: dict[str, Any] = {"Verb": self.verb, "Key": self.key}
         if self.value is not None:
             fields["Value"] = base64.b64encode(self.value).decode()
@@ -305,10 +306,10 @@ class TxnOperation:
 
 @dataclass(frozen=True, slots=True)
 class TxnResult:
-    """`ok` with the entries touched, or not `ok` with the reasons; then nothing was changed.
+    """A transaction's result: the affected entries if `ok`, otherwise the errors.
 
-    `failed` are the positions of the operations that could not be done. Only entries that were
-    asked for by `get` have a value.
+    A failed transaction changes nothing; `failed` holds the positions of the operations that
+    failed. Only entries requested with `get` have a value.
     """
 
     ok: bool
@@ -318,22 +319,21 @@ class TxnResult:
 
 
 class Txn(Calls):
-    """Collects operations; `commit` sends them as one request."""
+    """A transaction builder. `commit` sends all operations in one request."""
 
     def __init__(self, http: Http) -> None:
         super().__init__(http)
         self.operations: list[TxnOperation] = []
 
     def set(self, key: str, value: bytes | str) -> Txn:
-        """Store a value, whatever is there."""
+        """Store a value unconditionally."""
         return self._add(TxnOperation("set", key, _bytes(value)))
 
     def cas(self, key: str, value: bytes | str, index: int) -> Txn:
-        """Store a value if the entry still has this modify_index (0: is absent)."""
+        """Store a value if the entry still has this modify_index (0: does not exist)."""
         return self._add(TxnOperation("cas", key, _bytes(value), index))
 
     def delete(self, key: str) -> Txn:
-        """Delete a key."""
         return self._add(TxnOperation("delete", key))
 
     def delete_cas(self, key: str, index: int) -> Txn:
@@ -345,9 +345,9 @@ class Txn(Calls):
         return self._add(TxnOperation("delete-tree", prefix))
 
     def get(self, key: str) -> Txn:
-        """Read an entry, as it is then; one that is absent comes back with the modify_index 0.
+        """Read an entry at this point in the transaction. A missing one has modify_index 0.
 
-        It is left out without the right to read it.
+        The result omits the entry if the token may not read it.
         """
         return self._add(TxnOperation("get-or-empty", key))
 
@@ -364,11 +364,11 @@ class Txn(Calls):
         return self._add(TxnOperation("check-session", key, session=session))
 
     def commit(self) -> TxnResult:
-        """Carry the operations out. Raises `ValueError` beyond 128 of them.
+        """Execute the transaction.
 
-        Raises `Permanent` when their values are too large for one request.
-        Raises `Refused` when the token may not do one of them: nobody else changed anything, and
-        another attempt ends alike.
+        Raises `ValueError` for more than 128 operations, and `Permanent` if the values are too
+        large for one request. Raises `Refused` if the token lacks permission for an operation: that
+        is not a write conflict, so a retry would fail too.
         """
         if len(self.operations) > MAX_OPERATIONS:
             raise ValueError(
@@ -400,7 +400,7 @@ class Txn(Calls):
 
 
 def encoded(*values: bytes | str) -> int:
-    """Bytes that these values take in a request."""
+    """Return the total size of the values after base64 encoding, in bytes."""
     return sum(4 * len(_bytes(value)) // 3 for value in values)
 
 

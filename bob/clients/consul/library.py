@@ -1,8 +1,8 @@
-"""py-consul's endpoint classes over our own transport.
+"""py-consul's endpoint classes on top of Bob's HTTP transport.
 
-The library knows Consul's calls: paths, parameters, and how an answer is written. Connections are
-ours: fail-over, deadlines, certificates, the token on every request, and errors that tell whether a
-change may have been carried out.
+The library supplies paths, parameters and response parsing. The transport supplies failover,
+timeouts, TLS, the token on every request, and errors that say whether a write may have been
+applied.
 """
 
 from __future__ import annotations
@@ -19,18 +19,18 @@ from urllib.parse import quote
 from bob.clients.http import Http
 from bob.errors import Permanent
 
-JITTER = 1 / 16  # Consul adds up to this part of its `wait` to a blocking read (its API docs)
-# What is an answer here though its status is not 200, by the beginning of the path.
+JITTER = 1 / 16  # Consul extends a blocking read by up to this fraction of `wait` (API docs)
+# Statuses other than 200 that are not errors, by path prefix.
 ANSWERS = {
-    "/v1/kv/": HTTPStatus.NOT_FOUND,  # there is no such key; its index tells since when
+    "/v1/kv/": HTTPStatus.NOT_FOUND,  # no such key; the response still has an index
     "/v1/txn": HTTPStatus.CONFLICT,  # nothing was changed, and the body says why
 }
 
 
 def _without_transport() -> Any:
-    """Load py-consul's endpoints, not the package: that loads `requests` for its own transport.
+    """Import py-consul's endpoints without its `__init__`, which imports `requests`.
 
-    Small daemons do without those 9 MB (measured, Python 3.11).
+    This saves each small daemon 9 MB (measured on Python 3.11).
     """
     if "consul" not in sys.modules:
         spec = find_spec("consul")
@@ -51,7 +51,7 @@ ConsulException: Any = import_module("consul.exceptions").ConsulException
 
 
 class Transport:
-    """What py-consul calls its `HTTPClient`. The headers it wants are left out: ours has them."""
+    """A replacement for py-consul's `HTTPClient`. Ignores its headers; `Http` sets them."""
 
     def __init__(self, http: Http, *, stale: bool, patience: float) -> None:
         self._http = http
@@ -61,7 +61,7 @@ class Transport:
     def get(
         self, callback: Callable[[Any], Any], path: str, params: Any = None, **_: object
     ) -> Any:
-        """Read; a blocking read may take as long as it asks for."""
+        """Send a GET request. A blocking read extends the timeout by its `wait`."""
         return self._request("GET", callback, path, params)
 
     def put(
@@ -72,7 +72,6 @@ class Transport:
         data: str | bytes = b"",
         **_: object,
     ) -> Any:
-        """Change something."""
         return self._request("PUT", callback, path, params, data)
 
     def post(
@@ -83,7 +82,6 @@ class Transport:
         data: str | bytes = b"",
         **_: object,
     ) -> Any:
-        """Change something."""
         return self._request("POST", callback, path, params, data)
 
     def delete(
@@ -94,7 +92,6 @@ class Transport:
         data: str | bytes = b"",
         **_: object,
     ) -> Any:
-        """Take something away."""
         return self._request("DELETE", callback, path, params, data)
 
     def _request(
@@ -120,7 +117,7 @@ class Transport:
             accept={status for start, status in ANSWERS.items() if path.startswith(start)},
             wait=patience,
         )
-        # For the library a refused transaction is an exception that has lost the reasons.
+        # On a 409, py-consul would raise and discard the transaction's errors.
         status = 200 if answer.status == HTTPStatus.CONFLICT else answer.status
         headers = {"X-Consul-Index": str(answer.index)}
         try:
@@ -133,7 +130,7 @@ class Transport:
 
 
 class Endpoints(Consul):  # type: ignore[misc]  # the library has no types
-    """All endpoints of py-consul; nothing of what the environment says about Consul counts."""
+    """All py-consul endpoints, ignoring Consul's environment variables."""
 
     def __init__(self, http: Http, *, stale: bool = False, patience: float = 0.0) -> None:
         self._transport = Transport(http, stale=stale, patience=patience)
@@ -143,18 +140,18 @@ class Endpoints(Consul):  # type: ignore[misc]  # the library has no types
 
     @cached_property
     def any_server(self) -> Endpoints:
-        """The same for reads that any server may answer, also without a leader."""
+        """The same endpoints with stale reads, which also work without a leader."""
         return Endpoints(self._http, stale=True)
 
     def http_connect(self, *_: object, **__: object) -> Transport:
-        """The transport that all endpoints share."""
+        """Return the transport shared by all endpoints."""
         return self._transport
 
 
 def endpoints(http: Http) -> Any:
-    """All endpoints for calls over `http`, made with the first of them.
+    """Return the py-consul endpoints for `http`, creating them on first use.
 
-    Their `any_server` are the same for reads that any server may answer, also without a leader.
+    Use their `any_server` attribute for stale reads, which also work without a leader.
     """
     if http.library is None:
         http.library = Endpoints(http)
@@ -162,7 +159,7 @@ def endpoints(http: Http) -> Any:
 
 
 class Calls:
-    """A group of calls."""
+    """Base class for a group of Consul endpoints."""
 
     def __init__(self, http: Http) -> None:
         self._http = http

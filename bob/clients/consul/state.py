@@ -1,7 +1,7 @@
-"""What Consul knows of nodes and services.
+"""Consul's agent, event, operator and catalog endpoints.
 
-The agent that is asked tells its own view of the gossip pool, and the pool's events and keys; the
-servers tell nodes, services and their checks.
+Gossip membership, events and keys come from the queried agent. Nodes, services and health checks
+come from the servers.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from bob.clients.consul.library import Calls, endpoints
 from bob.clients.http import Refused, Unreachable
 
 NO_MEMBER = "No node found"
-MAX_PAYLOAD = 300  # bytes; Consul refuses more since 1.22
+MAX_PAYLOAD = 300  # bytes; Consul's limit since 1.22
 SERF_HEALTH = "serfHealth"
 PASSING = "passing"
 
@@ -34,12 +34,12 @@ class MemberStatus(enum.StrEnum):
     FAILED = "failed"
 
 
-SERF_STATUS = tuple(MemberStatus)  # the API gives serf's number, in this order
+SERF_STATUS = tuple(MemberStatus)  # indexed by Serf's numeric status, which the API returns
 
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """An agent of the gossip pool. `server`: it takes part in raft."""
+    """A member of the gossip pool. `server` is true for Raft participants."""
 
     name: str
     address: str
@@ -48,8 +48,10 @@ class Member:
 
 
 def failed_everywhere(networks: Iterable[Iterable[Member]]) -> frozenset[str]:
-    """Names of the hosts that gossip calls failed on every network: they have no power, or none
-    that is of use to anybody."""
+    """Return the hosts that gossip reports as failed on every network.
+
+    Such a host is either powered off or completely cut off.
+    """
     failed = [
         frozenset(member.name for member in members if member.status is MemberStatus.FAILED)
         for members in networks
@@ -58,10 +60,10 @@ def failed_everywhere(networks: Iterable[Iterable[Member]]) -> frozenset[str]:
 
 
 class Agent(Calls):
-    """Calls that the asked agent answers by itself; they work without a leader."""
+    """Endpoints that the queried agent serves itself, so they work without a leader."""
 
     def members(self) -> tuple[Member, ...]:
-        """All agents this one knows. Without `node:read` the list is silently empty."""
+        """List the gossip members. Without `node:read`, the list is silently empty."""
         return tuple(
             Member(
                 name=member["Name"],
@@ -73,30 +75,30 @@ class Agent(Calls):
         )
 
     def self(self) -> dict[str, Any]:
-        """Configuration and state of the agent, as it prints them."""
+        """Return the agent's raw configuration and state."""
         found: dict[str, Any] = self._consul.agent.self()
         return found
 
     def join(self, address: str) -> None:
-        """Join the gossip pool of `address` now; serf alone may take half a minute."""
+        """Join the gossip pool at `address` now; Serf's own retry can take half a minute."""
         self._consul.agent.join(address)
 
     def force_leave(self, node: str) -> None:
-        """Have a member that failed or left forgotten by everybody; one not known is no error."""
+        """Prune a failed or departed member from the gossip pool, if it is listed."""
         try:
             self._consul.agent.force_leave(node, prune=True)
-        except Unreachable as error:  # how Consul says it: status 500
+        except Unreachable as error:  # Consul returns status 500 for an unknown member
             if NO_MEMBER not in error.message:
                 raise
 
     def register_service(
         self, name: str, ttl: int, notes: str, status: str, **service: Any
     ) -> None:
-        """Register service and check `name` on this node; both have `name` as their id.
+        """Register a service with a TTL check on this node; both use `name` as their id.
 
-        The check turns critical `ttl` seconds after its last `update_check`. One that is known
-        already keeps status and output, and what differs reaches the servers at once.
-        `service` may have a `port` and `tags`.
+        The check turns critical `ttl` seconds after the last `update_check`. An existing check
+        keeps its status and output, and any changes sync to the servers immediately. `service` may
+        contain `port` and `tags`.
         """
         check = {
             "CheckID": name,
@@ -108,7 +110,7 @@ class Agent(Calls):
         self._consul.agent.service.register(name, service_id=name, check=check, **service)
 
     def deregister_service(self, service_id: str) -> None:
-        """Take a service of this node away, with its checks; one not known is no error."""
+        """Deregister a service and its checks from this node, if it is registered."""
         try:
             self._consul.agent.service.deregister(service_id)
         except Refused as refusal:
@@ -116,17 +118,17 @@ class Agent(Calls):
                 raise
 
     def update_check(self, check: str, status: str, output: str) -> None:
-        """Say how a check with a TTL is. Raises `Refused` (404) for one that is not registered."""
-        # py-consul has only the older calls, which carry the output in the address.
+        """Set the status of a TTL check. Raises `Refused` (404) if it is not registered."""
+        # py-consul only has the older endpoints, which pass the output in the URL.
         self._http.request(
             "PUT", f"/v1/agent/check/update/{check}", body={"Status": status, "Output": output}
         )
 
     def renew_token(self, purpose: str, token: str) -> None:
-        """Take a token away from the agent and give it back, so that it registers itself again.
+        """Clear and reset one of the agent's tokens, to make the agent register again.
 
-        An agent whose token did not exist when it started tries again only after a minute; giving
-        it the same token has no effect. `purpose` is agent, default, dns or replication.
+        An agent whose token did not exist at startup waits a minute before it retries, and setting
+        the same token has no effect. `purpose` is agent, default, dns or replication.
         """
         for value in ("", token):
             self._http.request("PUT", f"/v1/agent/token/{purpose}", body={"Token": value})
@@ -134,17 +136,17 @@ class Agent(Calls):
 
 @dataclass(frozen=True, slots=True)
 class UserEvent:
-    """An event as an agent has received it. `id` is the same on every agent."""
+    """A user event received by an agent. `id` is the same on every agent."""
 
     id: str
     payload: bytes
 
 
 class Event(Calls):
-    """Calls on user events."""
+    """The user event endpoints."""
 
     def fire(self, name: str, payload: Mapping[str, str]) -> None:
-        """Tell all agents. Raises `ValueError` when the payload is too long for one packet."""
+        """Broadcast an event. Raises `ValueError` if the payload does not fit in one packet."""
         document = json.dumps(payload, separators=(",", ":")).encode()
         if len(document) > MAX_PAYLOAD:
             raise ValueError(f"event {name}: {len(document)} bytes; the limit is {MAX_PAYLOAD}")
@@ -153,11 +155,11 @@ class Event(Calls):
     def read(
         self, name: str, *, index: int = 0, wait: float = WAIT_SECONDS
     ) -> Indexed[tuple[UserEvent, ...]]:
-        """The last events of that name that the asked agent has received, the newest at the end.
+        """Return the agent's recent events with this name, oldest first.
 
-        It remembers 256 of all names. With `index` only once the newest is another one, at most
-        after `wait` seconds; the index is no number that rises. Without the right to read them
-        there are none.
+        The agent keeps 256 events across all names. With `index`, block until a new event arrives,
+        for up to `wait` seconds; this index is not monotonic. Without read permission, the result
+        is empty.
         """
         answered, found = self._consul.event.list(name, **blocking(index, wait))
         events = tuple(UserEvent(event["ID"], event["Payload"] or b"") for event in found)
@@ -166,7 +168,7 @@ class Event(Calls):
 
 @dataclass(frozen=True, slots=True)
 class Keyring:
-    """Gossip keys of one pool: how many of its `nodes` have each key, and the one in use."""
+    """A pool's gossip keys: how many of its `nodes` have each key, and how many use it."""
 
     datacenter: str
     wan: bool
@@ -176,13 +178,13 @@ class Keyring:
 
 
 class Operator(api.Operator):
-    """Calls about raft, autopilot, snapshots and the keyring."""
+    """The Raft, autopilot, snapshot and keyring endpoints."""
 
     transfer = ("POST", "/v1/operator/raft/transfer-leader")
     snapshot_path = "/v1/snapshot"
 
     def keyrings(self) -> tuple[Keyring, ...]:
-        """The gossip keys in use. They are secrets: never print or log them."""
+        """Return the installed gossip keys. They are secrets: never print or log them."""
         return tuple(
             Keyring(
                 datacenter=ring["Datacenter"],
@@ -220,7 +222,6 @@ class Check:
 
     @property
     def passing(self) -> bool:
-        """Neither warning nor critical."""
         return self.status == PASSING
 
     @property
@@ -230,13 +231,13 @@ class Check:
 
     @property
     def began(self) -> bool:
-        """Consul has asked at least once: until then a check of its own is critical."""
+        """Whether the check has run yet. HTTP and TCP checks are critical until they have."""
         return self.type not in ("http", "tcp") or self.passing or bool(self.output)
 
 
 @dataclass(frozen=True, slots=True)
 class ServiceInstance:
-    """A service on a node with the checks of both. `address` falls back to the node's."""
+    """A service instance with its own and its node's checks. `address` defaults to the node's."""
 
     node: str
     id: str
@@ -254,7 +255,7 @@ class ServiceInstance:
 
 @dataclass(frozen=True, slots=True)
 class NodeService:
-    """A service as its node has registered it."""
+    """A service registered on a node."""
 
     name: str
     port: int
@@ -262,42 +263,42 @@ class NodeService:
 
 
 class Catalog(Calls):
-    """The catalog and health calls. `stale` lets any server answer, also without a leader."""
+    """The catalog and health endpoints. `stale` reads also work without a leader."""
 
     def nodes(self, *, stale: bool = False) -> tuple[CatalogNode, ...]:
-        """All registered nodes."""
+        """List all registered nodes."""
         return tuple(
             CatalogNode(id=node["ID"], name=node["Node"], address=node["Address"])
             for node in self._reads(stale).catalog.nodes()[1]
         )
 
     def services(self, *, stale: bool = False) -> dict[str, tuple[str, ...]]:
-        """Names of all services with the tags in use."""
+        """Return the tags of every service, by service name."""
         _, found = self._reads(stale).catalog.services()
         return {name: tuple(tags) for name, tags in found.items()}
 
     def service(self, name: str, *, stale: bool = False) -> tuple[ServiceInstance, ...]:
-        """All instances of a service, whatever their health."""
+        """List all instances of a service, healthy or not."""
         _, entries = self._reads(stale).health.service(name)
         return tuple(_instance(entry) for entry in entries)
 
     def node_checks(self, node: str, *, stale: bool = False) -> tuple[Check, ...]:
-        """All checks on a node: its own and those of its services."""
+        """List a node's checks, including those of its services."""
         _, found = self._reads(stale).health.node(node)
         return tuple(_check(check) for check in found)
 
     def checks(self, *, stale: bool = False) -> tuple[Check, ...]:
-        """Every check of the datacenter."""
+        """List every check in the datacenter."""
         _, found = self._reads(stale).health.state("any")
         return tuple(_check(check) for check in found)
 
     def failing(self, *, stale: bool = False) -> tuple[Check, ...]:
-        """The critical checks of services."""
+        """List the critical service checks."""
         _, found = self._reads(stale).health.state("critical")
         return tuple(_check(check) for check in found if check["ServiceID"])
 
     def serf_health(self, node: str, *, stale: bool = False) -> str:
-        """ "passing" or "critical" by gossip, "" for a node without that check."""
+        """Return a node's serfHealth status: "passing", "critical", or "" if it has none."""
         for check in self.node_checks(node, stale=stale):
             if check.id == SERF_HEALTH:
                 return check.status
@@ -306,10 +307,9 @@ class Catalog(Calls):
     def failed_nodes(
         self, *, index: int = 0, wait: float = WAIT_SECONDS
     ) -> Indexed[frozenset[str]]:
-        """Names of the nodes that gossip calls failed.
+        """Return the names of the nodes that gossip reports as failed.
 
-        With `index` only once some check is or was critical that was not, at most after `wait`
-        seconds.
+        With `index`, block until the set of critical checks changes, for up to `wait` seconds.
         """
         answered, found = since(
             index, wait, self._consul.any_server.health.state, self._consul.health.state, "critical"
@@ -320,7 +320,7 @@ class Catalog(Calls):
     def node_services(
         self, node: str, *, index: int = 0, wait: float = WAIT_SECONDS
     ) -> Indexed[tuple[NodeService, ...]]:
-        """The services of a node; with `index` once they differ, at most after `wait` seconds."""
+        """List a node's services. With `index`, block up to `wait` seconds for a change."""
         answered, found = since(
             index, wait, self._consul.any_server.catalog.node, self._consul.catalog.node, node
         )
@@ -331,11 +331,11 @@ class Catalog(Calls):
         return Indexed(services, next_index(index, answered))
 
     def deregister(self, node: str) -> None:
-        """Forget a node with its services and checks. An agent that lives registers them again."""
+        """Deregister a node, its services and its checks. A live agent registers them again."""
         self._consul.catalog.deregister(node)
 
     def deregister_service(self, node: str, service_id: str) -> None:
-        """Forget one service of a node, with its checks. Its agent may register it again."""
+        """Deregister a node's service and its checks. The agent may register it again."""
         self._consul.catalog.deregister(node, service_id=service_id)
 
 
@@ -360,7 +360,7 @@ def _instance(body: Mapping[str, Any]) -> ServiceInstance:
         id=service["ID"],
         name=service["Service"],
         address=service["Address"] or body["Node"]["Address"],
-        port=service.get("Port", 0),  # left out when there is none
+        port=service.get("Port", 0),  # omitted for services without a port
         tags=tuple(service["Tags"] or ()),
         checks=tuple(_check(check) for check in body["Checks"]),
     )

@@ -1,6 +1,6 @@
-"""A typed client of Nomad's HTTP API.
+"""A typed client for Nomad's HTTP API.
 
-What changes something is loaded by those who ask for it: a command that only looks is quick.
+Modules with write endpoints are imported lazily, so that read-only commands start quickly.
 """
 
 from __future__ import annotations
@@ -87,7 +87,7 @@ def __getattr__(name: str) -> Any:
 
 
 class Nomad(Api):
-    """Calls to a Nomad agent: `Nomad("https://10.101.0.11:4646", token, ca_file)`."""
+    """A client for a Nomad agent: `Nomad("https://10.101.0.11:4646", token, ca_file)`."""
 
     token_header = "X-Nomad-Token"  # noqa: S105 - the name of a header
     index_header = "X-Nomad-Index"
@@ -105,34 +105,33 @@ class Nomad(Api):
 
     @cached_property
     def jobs(self) -> Jobs:
-        """Jobs are planned, registered and stopped."""
+        """Endpoints to plan, register and stop jobs."""
         from bob.clients.nomad.jobs import Jobs
 
         return Jobs(self.http)
 
     @cached_property
     def nodes(self) -> Nodes:
-        """Client nodes are drained and forgotten."""
+        """Endpoints to drain and purge client nodes."""
         from bob.clients.nomad.jobs import Nodes
 
         return Nodes(self.http)
 
     @cached_property
     def rollouts(self) -> Rollouts:
-        """How new versions of jobs get on."""
+        """Endpoints to follow deployments."""
         from bob.clients.nomad.jobs import Rollouts
 
         return Rollouts(self.http)
 
     @cached_property
     def variables(self) -> Variables:
-        """Nomad's own store of values."""
         from bob.clients.nomad.jobs import Variables
 
         return Variables(self.http)
 
     def leader(self) -> str:
-        """Address "ip:4647" of the leader as the asked agent sees it, or "" without one."""
+        """Return the leader's "ip:4647" as the queried agent sees it, or "" if there is none."""
         try:
             answer = self.http.request("GET", "/v1/status/leader", params={"stale": ""})
         except Unreachable as error:
@@ -142,6 +141,6 @@ class Nomad(Api):
         return str(answer.json())
 
     def peers(self) -> frozenset[str]:
-        """Addresses "ip:4647" of the raft peers; asked without a token, like `leader`."""
+        """Return the "ip:4647" of each Raft peer. Like `leader`, this needs no token."""
         answer = self.http.request("GET", "/v1/status/peers", params={"stale": ""})
         return frozenset(answer.json() or ())

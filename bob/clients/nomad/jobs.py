@@ -1,7 +1,7 @@
-"""What changes something: jobs, the variables that tasks read, and nodes that leave service.
+"""Nomad's endpoints for jobs, deployments, variables and node drains.
 
-A job's text is parsed and planned, and exactly what was planned is registered. Another group of
-calls tells how a registered one comes up.
+A job specification is parsed and planned, and then registered exactly as planned. `Rollouts`
+reports the progress of its deployment.
 """
 
 from __future__ import annotations
@@ -17,15 +17,15 @@ from bob.clients.nomad.library import Calls, found, name
 from bob.clients.nomad.state import Allocation, allocation
 from bob.waiting import wait_for
 
-INDEX_DIFFERS = "Enforcing job modify index"  # how Nomad begins that answer, with status 500
+INDEX_DIFFERS = "Enforcing job modify index"  # start of Nomad's error message (status 500)
 
 Job = dict[str, Any]
-"""A job in the form of the API, as `parse` returns it."""
+"""A job in API format, as returned by `parse`."""
 LOG_BYTES = 2000
 STDOUT, STDERR = "stdout", "stderr"
 KILLING, STARTED = "Killing", "Started"
 PREPARATION = frozenset({"Received", "Task Setup", "Template", "Driver"})
-# Types of events that follow from an earlier one and do not tell why.
+# Event types that result from an earlier event and do not explain the cause.
 CONSEQUENCES = frozenset(
     {"Alloc Unhealthy", "Killed", KILLING, "Not Restarting", "Restarting", STARTED}
 )
@@ -33,16 +33,16 @@ SIBLING = "Sibling Task Failed"
 NANOSECONDS = 1_000_000_000
 NAMESPACE = "default"
 STOP_SECONDS = 60.0
-# Nomad puts this into every group at each registration, also beside the one that it has put there.
+# Nomad adds this constraint to every group on each registration, even if it is already there.
 IMPLIED = {"LTarget": "${attr.nomad.version}", "RTarget": ">= 1.7.0-a", "Operand": "semver"}
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """What a registration would do.
+    """The result of a dry-run job registration.
 
-    `diff_type` is None, Added or Edited (Nomad's words); `unplaced` holds the groups for which no
-    node fits, with Nomad's reasons; `index` is what `register` takes.
+    `diff_type` is Nomad's "None", "Added" or "Edited". `unplaced` maps each group that fits on no
+    node to Nomad's reasons. Pass `index` to `register`.
     """
 
     diff_type: str
@@ -54,13 +54,13 @@ class Plan:
 
     @property
     def changes(self) -> bool:
-        """Whether the job on the servers differs."""
+        """Whether the planned job differs from the registered one."""
         return self.diff_type != "None"
 
 
 @dataclass(frozen=True, slots=True)
 class Registration:
-    """An accepted change: the evaluation that carries it out and the job's new index."""
+    """An accepted job change: its evaluation id and the job's new modify index."""
 
     evaluation: str
     index: int
@@ -68,30 +68,30 @@ class Registration:
 
 
 class Jobs(Calls):
-    """Calls that read or change one job."""
+    """Endpoints that read or change one job."""
 
     def get(self, job: str) -> Job | None:
-        """The job as somebody registered it, or None: registered again it is no other one."""
+        """Return the job as submitted, so that registering it again is a no-op; or None."""
         registered: Job | None = found(self._nomad.job.get_job, name(job))
         return _as_given(registered) if registered else None
 
     def versions(self, job: str) -> tuple[Job, ...]:
-        """The versions of a job that are remembered (six), the newest first."""
+        """Return the job versions that Nomad retains (six), newest first."""
         known = (found(self._nomad.job.get_versions, name(job)) or {}).get("Versions") or ()
         return tuple(_as_given(version) for version in known)
 
     def parse(self, text: str, variables: str = "") -> Job:
-        """The job that an HCL text describes, with Nomad's defaults filled in.
+        """Parse an HCL job specification and fill in Nomad's defaults.
 
-        `variables` is in the form of a variables file. Raises `Refused` with Nomad's reason.
+        `variables` is the text of a variables file. Raises `Refused` with Nomad's error message.
         """
-        # python-nomad sends no variables.
+        # python-nomad cannot pass variables.
         body = {"JobHCL": text, "Variables": variables, "Canonicalize": True}
         job: Job = self._http.request("POST", "/v1/jobs/parse", body=body).json()
         return job
 
     def plan(self, job: Mapping[str, Any]) -> Plan:
-        """What registering `job` would change."""
+        """Return what registering `job` would change."""
         body = self._nomad.job.plan_job(name(job["ID"]), {"Job": job}, diff=True)
         return Plan(
             diff_type=body["Diff"]["Type"],
@@ -103,9 +103,9 @@ class Jobs(Calls):
         )
 
     def register(self, job: Mapping[str, Any], index: int | None = None) -> Registration:
-        """Register `job`; with `index` only if the job still has it (0: does not exist yet).
+        """Register `job`. With `index`, only if its modify index matches (0: does not exist).
 
-        Raises `Refused` when the index differs: someone changed the job since it was planned.
+        Raises `Refused` on a mismatch, which means that the job changed after it was planned.
         """
         body: dict[str, Any] = {"Job": job}
         if index is not None:
@@ -122,10 +122,10 @@ class Jobs(Calls):
             ) from error
 
     def deregister(self, job: str, *, purge: bool = False) -> Registration:
-        """Stop a job; `purge` also forgets it.
+        """Stop a job; with `purge`, also delete it.
 
-        A server of Nomad 1.11 crashes when a job is gone for which it still plans. So the job is
-        forgotten only when Nomad has done all that was asked for it.
+        A Nomad 1.11 server crashes if a job is purged while it is being scheduled, so purging waits
+        for the job's evaluations to finish.
         """
         stopped = _registration(self._nomad.job.deregister_job(name(job), purge=False))
         if not purge:
@@ -140,7 +140,7 @@ class Jobs(Calls):
         return _registration(self._nomad.job.deregister_job(name(job), purge=True))
 
     def _is_over(self, evaluation: str) -> bool:
-        """Those of one job are carried out one after another."""
+        """Return whether an evaluation has finished. A job's evaluations run in order."""
         found: str = self._nomad.evaluation.get_evaluation(name(evaluation))["Status"]
         return found != "pending"
 
@@ -163,7 +163,7 @@ def _registration(body: Mapping[str, Any]) -> Registration:
 
 @dataclass(frozen=True, slots=True)
 class Deployment:
-    """The change to one version of a job. `status` is running, successful, failed, cancelled, …"""
+    """The rollout of one job version. `status` is running, successful, failed, cancelled, …"""
 
     version: int
     status: str
@@ -172,7 +172,7 @@ class Deployment:
 
 @dataclass(frozen=True, slots=True)
 class TaskEvent:
-    """The last telling event of a task, in Nomad's words."""
+    """A task's last informative event, with Nomad's message."""
 
     allocation: str
     node_name: str
@@ -192,19 +192,19 @@ class TaskPlace:
 
 
 class Rollouts(Calls):
-    """Reads about the progress of one job."""
+    """Endpoints for a job's deployments, tasks and logs."""
 
     def deployment(self, job: str) -> Deployment | None:
-        """The newest deployment of a job, or None when it never had one."""
+        """Return the job's latest deployment, or None if it never had one."""
         body = found(self._nomad.job.get_deployment, name(job))
         if not body:
             return None
         return Deployment(body["JobVersion"], body["Status"], body["StatusDescription"])
 
     def events(self, job: str) -> tuple[TaskEvent, ...]:
-        """What happened to the tasks of the newest allocation on each node, by node.
+        """Return the last informative event of each task in each node's newest allocation.
 
-        Not to those that ended because another one failed: that one knows why.
+        Sorted by node. Skips tasks killed because a sibling failed: the sibling has the cause.
         """
         newest = self._newest(job)
         return tuple(
@@ -215,7 +215,7 @@ class Rollouts(Calls):
         )
 
     def tasks(self, job: str) -> tuple[TaskPlace, ...]:
-        """The tasks of the newest allocation on each node, by node."""
+        """List the tasks in each node's newest allocation, sorted by node."""
         newest = self._newest(job)
         return tuple(
             TaskPlace(newest[node]["ID"], node, task, state["State"])
@@ -233,7 +233,7 @@ class Rollouts(Calls):
         self._http.request("PUT", f"/v1/client/allocation/{name(allocation)}/signal", body=body)
 
     def log(self, allocation: str, task: str, stream: str, last: int) -> str:
-        """The last bytes of a log of a task ("stdout" or "stderr"); fetched from its node."""
+        """Fetch the `last` bytes of a task's "stdout" or "stderr" from its node."""
         logs = self._nomad.client.stream_logs
         text = found(
             logs.stream, name(allocation), task, stream, offset=last, origin="end", plain=True
@@ -270,44 +270,45 @@ def _message(events: Sequence[Mapping[str, Any]]) -> tuple[str, str]:
 
 
 def _tells(event: Mapping[str, Any]) -> bool:
-    """The event says why. A template that cannot be rendered does so in the order to kill."""
+    """Return whether an event states a cause. Template errors appear in the Killing event."""
     reason = event["Type"] == KILLING and event.get("FailsTask")
     return bool(reason) or event["Type"] not in CONSEQUENCES
 
 
 class Nodes(Calls):
-    """Calls about one node, which is named by its id."""
+    """Endpoints for one client node, identified by its id."""
 
     def drain(self, node: str, seconds: float) -> None:
-        """Have the instances of a node moved away and no new ones placed there.
+        """Start migrating a node's allocations away, and mark it ineligible.
 
-        What is left after `seconds` is stopped. Jobs of the type `system` stay: they serve the
-        node itself. The servers carry it out, also when nobody waits for it. Never drain a node
-        that is down: the replacements of its instances would wait for it (measured: for ever).
+        Allocations that remain after `seconds` are stopped. `system` jobs stay, since they serve
+        the node itself. The servers finish the drain even if the caller does not wait. Never drain
+        a node that is down: replacement allocations would wait for it (indefinitely, when
+        measured).
         """
         spec = {"Deadline": int(seconds * NANOSECONDS), "IgnoreSystemJobs": True}
         self._nomad.node.drain_node_with_spec(name(node), spec, mark_eligible=False)
 
     def end_drain(self, node: str, *, eligible: bool) -> None:
-        """Stop draining; `eligible`: new instances may be placed there again."""
+        """Stop draining. With `eligible`, the node accepts new allocations again."""
         self._nomad.node.drain_node_with_spec(name(node), None, mark_eligible=eligible)
 
     def set_eligible(self, node: str, eligible: bool) -> None:
-        """Whether new instances may be placed on a node; those it has stay. Not while draining."""
+        """Allow or forbid new allocations on a node that is not draining. Existing ones stay."""
         self._nomad.node.eligible_node(name(node), eligible=eligible)
 
     def purge(self, node: str) -> None:
-        """Forget a node. One that still lives registers again."""
+        """Remove a node from Nomad's state. A live node registers again."""
         self._nomad.node.purge_node(name(node))
 
     def allocations(self, node: str) -> tuple[Allocation, ...]:
-        """Every allocation on a node, also finished ones that are not yet garbage collected."""
+        """List a node's allocations, including finished ones not yet garbage collected."""
         return tuple(map(allocation, self._nomad.node.get_allocations(name(node))))
 
 
 @dataclass(frozen=True, slots=True)
 class Variable:
-    """A variable. `modify_index` is what `cas` takes."""
+    """A Nomad variable. Pass `modify_index` as `cas`."""
 
     path: str
     items: Mapping[str, str] = field(repr=False)
@@ -315,19 +316,18 @@ class Variable:
 
 
 class Variables(Calls):
-    """Calls on variables."""
+    """The Nomad variable endpoints."""
 
     def get(self, path: str) -> Variable | None:
-        """The variable, or None."""
         body = found(self._nomad.variable.get_variable, quote(path), namespace=NAMESPACE)
         if body is None:
             return None
         return Variable(path=body["Path"], items=body["Items"], modify_index=body["ModifyIndex"])
 
     def put(self, path: str, items: Mapping[str, str], *, cas: int | None = None) -> bool:
-        """Store `items`; with `cas` only if the variable still has that index (0: is absent).
+        """Store `items`; return False if the compare-and-set failed.
 
-        False when the comparison failed.
+        With `cas`, write only if the variable still has that index (0: does not exist).
         """
         body = {"Namespace": NAMESPACE, "Path": path, "Items": dict(items)}
         try:
@@ -339,5 +339,5 @@ class Variables(Calls):
         return True
 
     def delete(self, path: str) -> None:
-        """Forget a variable; absence is no error."""
+        """Delete a variable, if it exists."""
         self._nomad.variable.delete_variable(quote(path), NAMESPACE)

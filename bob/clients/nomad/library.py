@@ -1,7 +1,7 @@
-"""python-nomad's endpoint classes over our own transport, and the calls about tokens.
+"""python-nomad's endpoint classes on top of Bob's HTTP transport, and the ACL endpoints.
 
-The library knows Nomad's calls. Connections are ours: fail-over, deadlines, certificates, the token
-on every request, and errors that tell whether a change may have been carried out.
+The library supplies the API calls. The transport supplies failover, timeouts, TLS, the token on
+every request, and errors that say whether a write may have been applied.
 """
 
 from __future__ import annotations
@@ -15,20 +15,20 @@ from urllib.parse import quote, urlsplit
 from bob.clients.http import Answer, Http, Refused
 from bob.errors import Permanent
 
-ADDRESS = "http://agent"  # the library wants one; ours has the real ones
+ADDRESS = "http://agent"  # placeholder for the library; `Http` has the real addresses
 BOOTSTRAPPED = "ACL bootstrap already done"
 TOKEN_UNKNOWN = frozenset({HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND})
 
 
 class Calls:
-    """A group of Nomad's calls. The library behind it is loaded with the first of them."""
+    """Base class for a group of Nomad endpoints. Imports python-nomad on first use."""
 
     def __init__(self, http: Http) -> None:
         self._http = http
 
     @property
     def _nomad(self) -> Any:
-        """python-nomad's endpoints; nothing of what the environment says about Nomad counts."""
+        """The python-nomad client, ignoring Nomad's environment variables."""
         if self._http.library is None:
             import nomad
 
@@ -39,7 +39,7 @@ class Calls:
 
 
 class Reply:
-    """An answer as the library reads it. One that is no success has been raised already."""
+    """A response adapter for python-nomad. Always `ok`, since `Http` raises on errors."""
 
     ok = True
 
@@ -50,30 +50,26 @@ class Reply:
 
     @property
     def text(self) -> str:
-        """The body as text; a log may begin in the middle of a character."""
+        """The body, decoded leniently because a log may start in the middle of a character."""
         return self._body.decode(errors="replace")
 
 
 class Session:
-    """What python-nomad sends its requests with, instead of a session of `requests`."""
+    """A replacement for the `requests` session that python-nomad uses."""
 
     def __init__(self, http: Http) -> None:
         self._http = http
 
     def get(self, url: str, params: Mapping[str, Any], **_: object) -> Reply:
-        """Read."""
         return self._request("GET", url, params)
 
     def post(self, url: str, params: Mapping[str, Any], json: object, **_: object) -> Reply:
-        """Change something."""
         return self._request("POST", url, params, json)
 
     def put(self, url: str, params: Mapping[str, Any], json: object, **_: object) -> Reply:
-        """Change something."""
         return self._request("PUT", url, params, json)
 
     def delete(self, url: str, params: Mapping[str, Any], **_: object) -> Reply:
-        """Take something away."""
         return self._request("DELETE", url, params)
 
     def _request(
@@ -82,18 +78,18 @@ class Session:
         sent = {
             name: str(value).lower() if isinstance(value, bool) else value
             for name, value in params.items()
-            if value is not None and name != "region"  # that one comes from the environment
+            if value is not None and name != "region"  # the library takes it from the environment
         }
         return Reply(self._http.request(method, urlsplit(url).path, params=sent, body=body))
 
 
 def name(part: str) -> str:
-    """An id as a part of an address; the library puts it there as it is."""
+    """Escape an id for use in a URL path, which python-nomad does not do."""
     return quote(part, safe="")
 
 
 def found(read: Callable[..., Any], *what: object, **how: object) -> Any:
-    """What `read` finds, or None when it is not there."""
+    """Call `read` and return its result, or None on a 404."""
     try:
         return read(*what, **how)
     except Refused as refusal:
@@ -104,7 +100,7 @@ def found(read: Callable[..., Any], *what: object, **how: object) -> Any:
 
 @dataclass(frozen=True, slots=True)
 class TokenInfo:
-    """What the servers tell about a token, without its secret. `type` is management or client."""
+    """A token's metadata, without its secret. `type` is management or client."""
 
     accessor_id: str
     name: str
@@ -113,10 +109,10 @@ class TokenInfo:
 
 
 class Acl(Calls):
-    """Calls about tokens."""
+    """The ACL token and policy endpoints."""
 
     def self(self) -> TokenInfo | None:
-        """The token of this client, or None when the cluster does not know it (yet)."""
+        """Return this client's token, or None if the cluster does not know it (yet)."""
         try:
             body = self._nomad.acl.get_self_token()
         except Refused as refusal:
@@ -136,7 +132,7 @@ class Acl(Calls):
         self._nomad.acl.create_policy(name, body)
 
     def ensure_token(self, name: str, policies: Sequence[str]) -> str:
-        """The secret of the token with this name, made when there is none; Nomad chooses it."""
+        """Return the Nomad-generated secret of the named token, creating the token if needed."""
         acl = self._nomad.acl
         for token in acl.get_tokens():
             if token["Name"] == name and token["Type"] == "client":
@@ -145,15 +141,15 @@ class Acl(Calls):
         return str(acl.create_token(body)["SecretID"])
 
     def bootstrap(self, secret: str) -> bool:
-        """Make `secret` (a UUID, the token of this client) the first management token.
+        """Bootstrap ACLs with `secret` (a UUID, this client's token) as the management token.
 
-        True when that was done now, False when it was done before. Raises `Permanent` when the
-        cluster was bootstrapped with another secret.
+        Returns False if that was already done. Raises `Permanent` if the cluster was bootstrapped
+        with a different secret.
         """
         token = self.self()
         if token is not None and token.type == "management":
             return False
-        try:  # python-nomad lets the server choose the secret
+        try:  # python-nomad cannot pass a bootstrap secret
             self._http.request("POST", "/v1/acl/bootstrap", body={"BootstrapSecret": secret})
         except Refused as refusal:
             if BOOTSTRAPPED not in refusal.message:

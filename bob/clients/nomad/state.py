@@ -1,4 +1,4 @@
-"""What Nomad knows: servers and their quorum, client nodes, jobs and allocations, as data."""
+"""Typed views of Nomad's state: servers, quorum, client nodes, jobs and allocations."""
 
 from __future__ import annotations
 
@@ -22,17 +22,17 @@ UNPREPARED = "Setup Failure"  # `TaskSetupFailure` in nomad/structs/structs.go
 NOT_STARTED = (UNPREPARED, "Driver Failure", "Failed Validation")
 SERVICE, BATCH, SYSTEM, SYSBATCH = "service", "batch", "system", "sysbatch"
 SCHEDULER = "/v1/operator/scheduler/configuration"
-SPREAD = "spread"  # an instance goes to the host with the most room
+SPREAD = "spread"  # places each allocation on the host with the most free capacity
 
 
 class State:
-    """Reads of cluster state. `stale` lets any server answer, also without a leader."""
+    """Read-only queries of cluster state. `stale` reads also work without a leader."""
 
     def __init__(self, http: Http) -> None:
         self._http = http
 
     def servers(self) -> tuple[Server, ...]:
-        """The servers in gossip. A dead one is shown as alive for about 35 s (WAN profile)."""
+        """List the servers in gossip. A dead one appears alive for about 35 s (WAN profile)."""
         body = self._http.request("GET", "/v1/agent/members").json()
         return tuple(
             Server(name=node_name(m["Name"]), address=m["Addr"], status=m["Status"])
@@ -40,7 +40,7 @@ class State:
         )
 
     def agent_health(self) -> AgentHealth:
-        """Health of the asked agent (an unhealthy part is not an error)."""
+        """Return the queried agent's health. An unhealthy agent is not an error."""
         answer = self._http.request(
             "GET", "/v1/agent/health", accept={HTTPStatus.INTERNAL_SERVER_ERROR}
         )
@@ -49,7 +49,7 @@ class State:
         return AgentHealth(*parts)
 
     def nodes(self, *, stale: bool = False) -> tuple[Node, ...]:
-        """All client nodes, also those that are down and not yet garbage collected."""
+        """List all client nodes, including those that are down but not yet garbage collected."""
         return tuple(
             Node(
                 id=node["ID"],
@@ -66,7 +66,7 @@ class State:
         )
 
     def capacities(self) -> tuple[tuple[int, int], ...]:
-        """The logical CPUs and the MiB of memory of each node that is not down."""
+        """Return (logical CPUs, memory in MiB) for each node that is not down."""
         nodes = self._http.request("GET", "/v1/nodes", params={"resources": "true"}).json() or ()
         found = (node["NodeResources"] for node in nodes if node["Status"] != DOWN)
         return tuple(
@@ -74,7 +74,7 @@ class State:
         )
 
     def reservations(self) -> Reservations:
-        """What the scheduler counts."""
+        """Return free and reserved resources, as the scheduler counts them."""
         query = {"resources": "true", "task_states": "false", "namespace": ALL_NAMESPACES}
         found = Reservations({}, {})
         for node in self._http.request("GET", "/v1/nodes", params=query).json() or ():
@@ -88,18 +88,18 @@ class State:
         return found
 
     def jobs(self, *, namespace: str = ALL_NAMESPACES, stale: bool = False) -> tuple[JobStub, ...]:
-        """All jobs with the state of their groups."""
+        """List all jobs with a summary of their task groups."""
         return tuple(_stub(job) for job in self._get("/v1/jobs", stale=stale, namespace=namespace))
 
     def job_states(
         self, *, namespace: str = ALL_NAMESPACES, stale: bool = False
     ) -> tuple[JobState, ...]:
-        """All jobs with their counts and current allocations.
+        """List all jobs with their desired counts and current allocations.
 
-        Nomad 1.11 builds its list of statuses from an index by the time of the last change, in
-        which only one of the jobs that changed in the same step has a place: when the services of
-        a host fail together, the others are left out until they change again. The list of jobs has
-        them all, so those that are missing are asked for one by one.
+        Nomad 1.11 builds `/v1/jobs/statuses` from an index keyed by last modification, which keeps
+        only one of the jobs modified in the same write. When a host's services fail together, the
+        others are missing until they change again. `/v1/jobs` is complete, so the missing jobs are
+        fetched individually.
         """
         statuses = self._get("/v1/jobs/statuses", stale=stale, namespace=namespace)
         found = {(job["Namespace"], job["ID"]): _listed(job) for job in statuses}
@@ -112,19 +112,19 @@ class State:
         return tuple(found.values())
 
     def allocations(self, job: str, *, namespace: str = "default") -> tuple[Allocation, ...]:
-        """The allocations of a job, also finished ones that are not yet garbage collected."""
+        """List a job's allocations, including finished ones not yet garbage collected."""
         found = self._get(f"{_path(job)}/allocations", namespace=namespace)
         return tuple(allocation(a) for a in found)
 
     def host_volumes(self) -> tuple[tuple[str, str], ...]:
-        """Volumes that Nomad made on single hosts: id of the node and name of each."""
+        """Return (node id, name) for each host volume that Nomad created."""
         answer = self._http.request(
             "GET", "/v1/volumes", params={"type": "host", "namespace": ALL_NAMESPACES}
         )
         return tuple((volume["NodeID"], volume["Name"]) for volume in answer.json() or ())
 
     def _job_state(self, namespace: str, job: str, *, stale: bool) -> JobState | None:
-        """One job as the list of statuses shows it; None when it has been purged meanwhile."""
+        """Fetch the state of one job; return None if it has been purged in the meantime."""
         params = {"namespace": namespace} | ({"stale": ""} if stale else {})
         answer = self._http.request("GET", _path(job), params=params, accept={HTTPStatus.NOT_FOUND})
         if answer.status == HTTPStatus.NOT_FOUND:
@@ -136,7 +136,7 @@ class State:
         return _job_state(body, desired, map(allocation, allocations or ()))
 
     def _get(self, path: str, *, stale: bool = False, namespace: str = "") -> Any:
-        """A list. Nomad says `null` for an empty one in places."""
+        """Fetch a list. Some endpoints return `null` for an empty one."""
         params = {"stale": ""} if stale else {}
         if namespace:
             params["namespace"] = namespace
@@ -145,7 +145,7 @@ class State:
 
 @dataclass(frozen=True)
 class Reservations:
-    """MHz of `cpu` and MiB of `memory`: `free` by node id, and what an instance `needs` by job."""
+    """Free resources by node id, and one allocation's needs by job: `cpu` MHz, `memory` MiB."""
 
     free: dict[str, Counter[str]]
     needs: dict[str, Counter[str]]
@@ -156,7 +156,7 @@ def _amounts(of: Mapping[str, Any] | None) -> Counter[str]:
 
 
 def _reserved(resources: Mapping[str, Any]) -> Counter[str]:
-    """Tasks that run before or after the main ones share their reservation; sidecars add theirs."""
+    """Return an allocation's reservation: its sidecars plus its largest lifecycle phase."""
     phases = {name: Counter[str]() for name in ("sidecar", "prestart", "poststart", "poststop")}
     for task, own in resources["Tasks"].items():
         cycle = (resources["TaskLifecycles"] or {}).get(task) or {"Hook": "poststart"}
@@ -199,7 +199,7 @@ def _job_state(job: Mapping[str, Any], desired: int, allocations: Iterable[Alloc
 
 
 def _listed(job: Mapping[str, Any]) -> JobState:
-    """A job in the words of the list of statuses."""
+    """Parse an entry of `/v1/jobs/statuses`."""
     allocations = (
         Allocation(
             id=a["ID"],
@@ -225,7 +225,7 @@ class Server:
 
 @dataclass(frozen=True, slots=True)
 class AgentHealth:
-    """Health of the parts of the asked agent; None: it does not run that part."""
+    """The health of an agent's server and client; None for a role that it does not run."""
 
     server: bool | None
     client: bool | None
@@ -235,7 +235,7 @@ class AgentHealth:
 class Node:
     """A client node. `status` is initializing, ready, down or disconnected.
 
-    `drivers` are the task drivers that work there ("docker").
+    `drivers` lists its healthy task drivers, such as "docker".
     """
 
     id: str
@@ -248,13 +248,13 @@ class Node:
 
     @property
     def ready(self) -> bool:
-        """Its heartbeats arrive and it may run allocations."""
+        """Whether the node is sending heartbeats and can run allocations."""
         return self.status == READY
 
 
 @dataclass(frozen=True, slots=True)
 class GroupSummary:
-    """Allocations of one task group by state."""
+    """A task group's allocation counts by state."""
 
     queued: int
     starting: int
@@ -267,7 +267,7 @@ class GroupSummary:
 
 @dataclass(frozen=True, slots=True)
 class JobStub:
-    """A job in a list. `status` is pending, running or dead; `stopped` by an operator."""
+    """A job list entry. `status` is pending, running or dead; `stopped` means by an operator."""
 
     id: str
     namespace: str
@@ -281,13 +281,15 @@ class JobStub:
 
 @dataclass(frozen=True, slots=True)
 class Allocation:
-    """An allocation. `healthy` is what its deployment found: None while undecided.
+    """A Nomad allocation.
 
-    `job` is the job's id, `job_type` its type. `node_name`, `desired`, `modify_index`, `job` and
-    `job_type` are empty in the short form that `JobState` holds. `prepared` is False when Nomad
-    failed before any task could start, as while Consul has no leader: it says nothing of the tasks.
-    `crashes` has the timestamps of its tasks' latest non-zero exits. `start_error` is Nomad's
-    reason when it could not start a task, which then has no log.
+    - `healthy` is its deployment health; None while undecided.
+    - `node_name`, `desired`, `modify_index`, `job` (the job id) and `job_type` are empty in the
+      short form that `JobState` holds.
+    - `prepared` is False if setup failed before any task could start, for example while Consul had
+      no leader. Such a failure says nothing about the tasks.
+    - `crashes` holds the timestamps of its tasks' latest non-zero exits.
+    - `start_error` is why Nomad could not start a task, which then has no log.
     """
 
     id: str
@@ -307,20 +309,20 @@ class Allocation:
 
     @property
     def running(self) -> bool:
-        """At least one task runs and none has failed for good."""
+        """Whether at least one task is running and none has failed permanently."""
         return self.status == RUNNING
 
     @property
     def over(self) -> bool:
-        """Nothing of it runs any more, or ever will."""
+        """Whether the allocation is in a terminal state."""
         return self.status in FINISHED
 
 
 @dataclass(frozen=True, slots=True)
 class JobState:
-    """A job with the sum of its groups' counts and its current allocations.
+    """A job with its total desired count and its current allocations.
 
-    `version` rises with each change of what was registered, also when the job is stopped.
+    `version` increases with every change to the registered job, including a stop.
     """
 
     id: str
@@ -334,7 +336,7 @@ class JobState:
 
 
 def allocation(body: Mapping[str, Any]) -> Allocation:
-    """Parse an allocation as lists of a job or of a node hold it."""
+    """Parse an entry of a job's or a node's allocation list."""
     tasks = (body.get("TaskStates") or {}).values()
     events = [event for task in tasks for event in task.get("Events") or ()]
     errors = [event.get("DisplayMessage", "") for event in events if event["Type"] in NOT_STARTED]
@@ -357,29 +359,29 @@ def allocation(body: Mapping[str, Any]) -> Allocation:
 
 
 def _version(body: Mapping[str, Any]) -> int:
-    """A node's list holds whole allocations, a job's list their short form."""
+    """Return the job version from a full allocation (node list) or a stub (job list)."""
     found: int = body["JobVersion"] if "JobVersion" in body else body["Job"]["Version"]
     return found
 
 
 class Operator(api.Operator):
-    """Calls about raft, autopilot, snapshots, the scheduler, and the gossip of the servers."""
+    """The Raft, autopilot, snapshot, scheduler and server gossip endpoints."""
 
     transfer = ("PUT", "/v1/operator/raft/transfer-leadership")
     snapshot_path = "/v1/operator/snapshot"
 
     def join(self, address: str) -> None:
-        """Have the asked server join the gossip of the one at `address`. It takes no token."""
+        """Make the queried server join the gossip pool at `address`. Needs no token."""
         answer = self._http.request("PUT", "/v1/agent/join", params={"address": address})
         if reason := answer.json()["error"]:
             raise Unreachable(f"{answer.where}: {reason}", sent=True)
 
     def force_leave(self, server: str, *, prune: bool = False, locally: bool = False) -> None:
-        """Have a server that is gone called left, no longer failed; its name in full: n4.global.
+        """Mark a failed server as left. `server` is its full name, such as n4.global.
 
-        With `prune` it is forgotten at once; but whom gossip does not know when the news comes
-        around again is refused for five minutes when it comes back. Only servers can do this, so
-        the leader is asked, or with `locally` this client's own agent.
+        `prune` removes it from the member list immediately. However, if the leave message is
+        gossiped again after the removal, the server cannot rejoin for five minutes. Only servers
+        support this call, so it goes to the leader, or with `locally` to this client's own agent.
         """
         leader = None if locally else self.raft().leader
         host = leader.address.partition(":")[0] if leader else ""
@@ -389,10 +391,10 @@ class Operator(api.Operator):
         self._http.request("PUT", "/v1/agent/force-leave", params=params, host=host)
 
     def prepare_scheduler(self) -> None:
-        """Let tasks take up to their `memory_max`, and instances go where there is the most room.
+        """Enable memory oversubscription (`memory_max`) and the spread scheduling algorithm.
 
-        How hosts are chosen stays as it is when somebody has changed Nomad's settings since the
-        cluster was made. Its configuration files count only on that day.
+        The algorithm is left alone if the scheduler configuration has been modified since
+        bootstrap. Nomad's configuration files only apply at bootstrap.
         """
         answer = self._http.request("GET", SCHEDULER)
         found: dict[str, Any] = answer.json()["SchedulerConfig"]

@@ -1,7 +1,7 @@
-"""What is done on one host, by SSH, until it is a member.
+"""The steps, run over SSH, that turn a host into a cluster member.
 
-packages   what it lacks, and its installation
-fitness    whether it may become a member
-ports      whether the others reach it
-setup      everything that makes it a host of this cluster
+- `packages`: find and install missing packages
+- `fitness`: check that the host may join
+- `ports`: check that the other hosts can reach it
+- `setup`: configure it for this cluster
 """

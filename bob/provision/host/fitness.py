@@ -1,6 +1,6 @@
-"""Are these hosts fit to become members? Reports in, every finding out.
+"""Preflight checks that decide from host reports whether hosts can join a cluster.
 
-All rules are pure; only `judge_packages` and `check_vm_nics` ask the hosts.
+The checks are pure functions, except `judge_packages` and `check_vm_nics`, which query the hosts.
 """
 
 from __future__ import annotations
@@ -23,23 +23,23 @@ from sidecars.compute import vm_nic
 
 SUPPORTED = ("debian 12", "debian 13")
 ARCHITECTURES = ("x86_64", "aarch64")
-OURS = platform.machine()  # Consul and Nomad are taken, built and tried for the machine of Bob
+OURS = platform.machine()  # Consul and Nomad are fetched, built and tested for this architecture
 NEEDED_COMMANDS = ("systemctl", "tar", "gzip", "sha256sum", "useradd", "ip", "bash")
-PYTHON = (3, 11)  # what bob-agent needs at least
-# Certificates, tokens and raft leases tolerate a few seconds; logs that must be compared do not.
+PYTHON = (3, 11)  # minimum version for bob-agent
+# Certificates, tokens and Raft leases tolerate a few seconds of skew; correlating logs does not.
 MAX_CLOCK_SKEW = 5.0
-CEPH_CLOCK_SKEW = 1.0  # half the lease of its monitors
+CEPH_CLOCK_SKEW = 1.0  # half of the Ceph monitor lease
 MAX_OWN_SKEW = 12 * 3600.0  # half of what certificates tolerate
-# The three programs and their transfer take 0.4 GB; raft, logs and allocations need room to grow.
+# The three programs and their archives take 0.4 GB. Raft, logs and allocations need room to grow.
 MIN_FREE = {"/opt": 1_000_000_000, "/var/lib": 2_000_000_000, "/etc": 10_000_000}
 CLOUD_FREE = 12_000_000_000  # in /var/lib: see `bob.cloud.disk_space`
-PATIENT_SECONDS = 10.0  # of `confirm`: enough for an edge port with fast LACP
+PATIENT_SECONDS = 10.0  # a `confirm` this long covers an edge port with fast LACP
 KVM_CURE = "enable VT-x or SVM in the firmware, or nested virtualization in its hypervisor"
 
 
 @dataclass(frozen=True)
 class Finding:
-    """Something that must be put right; `fatal` is False for a warning."""
+    """A problem found by a preflight check, with its fix. `fatal` is False for a warning."""
 
     host: str
     problem: str
@@ -51,8 +51,8 @@ class Finding:
 
 
 def unreachable(name: str, error: BobError) -> Finding:
-    """The finding about a host that gave no answer."""
-    own = f"{name}: "  # twice, for a host that is called as its login
+    """Return the finding for a host that did not respond."""
+    own = f"{name}: "  # appears twice if the host is named after its login
     problem = str(error).removeprefix(own).removeprefix(own)
     return Finding(name, problem, error.cure or "check the host and its network")
 
@@ -60,10 +60,10 @@ def unreachable(name: str, error: BobError) -> Finding:
 def judge_packages(
     fleet: Fleet, facts: Mapping[str, HostReport], claim: str, bundle: Path | None = None
 ) -> tuple[dict[str, HostReport], list[Finding], dict[str, Offer]]:
-    """Ask the package managers of hosts that lack packages whether they can install them.
+    """Check that apt can install each host's missing packages.
 
-    Returns the reports, where `lacks` is what can be installed now, a finding for each host that
-    cannot, and what the others would install. With an offline `bundle`, that has to fit each host.
+    Returns the reports with `lacks` reduced to what is installable, a finding for each host where
+    apt failed, and what the other hosts would install. An offline `bundle` must suit every host.
     """
     indexes, unfit = _judge_bundle(fleet, facts, claim, bundle) if bundle else ({}, [])
     bare = [n for n, report in facts.items() if report.lacks and is_ours_to_ask(report, claim)]
@@ -87,7 +87,7 @@ def judge_packages(
 def _judge_bundle(
     fleet: Fleet, facts: Mapping[str, HostReport], claim: str, bundle: Path
 ) -> tuple[dict[str, bytes], list[Finding]]:
-    """Return each host's package index, and findings for hosts without one or without room."""
+    """Return each host's package index, and findings for hosts that lack one or disk space."""
 
     def index_of(host: Host) -> bytes:
         repository.has_copy(host, index := repository.index_for(bundle, facts[host.name]))
@@ -98,8 +98,10 @@ def _judge_bundle(
 
 
 def cut_off(name: str, label: str, firewall: str = "") -> Finding:
-    """The finding about a peer that a host cannot reach; `label` is peer/network, and `firewall`
-    the command that lets others in there."""
+    """Return the finding for a host that cannot reach a peer.
+
+    `label` is "peer/network", and `firewall` is the command that opens the peer's firewall.
+    """
     peer, _, network = label.partition("/")
     problem = f"cannot reach {peer} on the {network} network"
     more = f"; on {peer}: {firewall}" if firewall else ""
@@ -107,7 +109,7 @@ def cut_off(name: str, label: str, firewall: str = "") -> Finding:
 
 
 def refuse_unfit(findings: Iterable[Finding]) -> None:
-    """Raise `PreflightRefused` with everything that must be put right."""
+    """Raise `PreflightRefused` listing all fatal findings, if there are any."""
     fatal = [str(finding) for finding in findings if finding.fatal]
     if fatal:
         lines = "\n  ".join(fatal)
@@ -123,7 +125,7 @@ def judge(
     claim: str,
     ports: Mapping[str, Iterable[agents.Listener]],
 ) -> tuple[Finding, ...]:
-    """All findings about all hosts. `claim` is what our own hosts hold in their claim file."""
+    """Run all checks on all hosts. `claim` is the content of this cluster's claim file."""
     findings = [
         finding
         for node in cluster.nodes
@@ -136,7 +138,7 @@ def judge(
 def judge_host(
     node: Node, facts: HostReport, claim: str, ports: Iterable[agents.Listener]
 ) -> Iterator[Finding]:
-    """All findings about one host by itself; `ports` are those that our units will open there."""
+    """Run the single-host checks. `ports` are those that Bob's units will open on the host."""
     name = node.name
     if facts.uid != 0:
         yield Finding(name, "cannot become root", "set ssh.user to root, or allow it sudo -n")
@@ -193,7 +195,7 @@ def judge_host(
 
 
 def _for_vms(node: Node, facts: HostReport) -> Iterator[Finding]:
-    """Warn early of what only a cloud needs."""
+    """Warn early about requirements that only matter once a cloud is deployed."""
     if COMPUTE not in node.roles:
         return
     if facts.emulates:
@@ -235,7 +237,7 @@ def _vm_vlan(cluster: Cluster, facts: Mapping[str, HostReport]) -> Iterator[Find
 
 def _taken(name: str, holder: str, ours: str) -> Finding:
     cure = "remove it from that cluster first, or reinstall it"
-    if holder == ours:  # with another id: most likely the operator's own, on a new machine
+    if holder == ours:  # same name, different id: probably this cluster, from a new workstation
         cure = (
             "if that cluster is still running, this workstation lacks its keys: bob restore "
             f"BACKUP, or copy ~/.local/state/bob/clusters/{holder} from the workstation that "
@@ -290,7 +292,7 @@ def judge_vm_nic(node: Node, facts: HostReport) -> Iterator[Finding]:
 
 
 def check_vm_nics(fleet: Fleet, nodes: Iterable[Node]) -> None:
-    """Inspect these hosts, and raise `PreflightRefused` unless each can give up its `vm_nic`."""
+    """Inspect these hosts; raise `PreflightRefused` unless each can spare its `vm_nic`."""
     named = {node.name: node for node in nodes}
     reports, errors = fleet.attempt(gather, named)
     findings = [each for name in reports for each in judge_vm_nic(named[name], reports[name])]
@@ -298,7 +300,7 @@ def check_vm_nics(fleet: Fleet, nodes: Iterable[Node]) -> None:
 
 
 def _one_cable(cluster: Cluster, facts: Mapping[str, HostReport]) -> Iterator[Finding]:
-    """One warning for all hosts whose networks are VLANs of the same NIC."""
+    """Warn once about all hosts whose networks are VLANs on the same physical NICs."""
     found, ha = {}, cluster.compute_ha
     if ha and ha.isolation == "keep" and ha.confirm >= PATIENT_SECONDS:
         return
@@ -321,7 +323,7 @@ def _one_cable(cluster: Cluster, facts: Mapping[str, HostReport]) -> Iterator[Fi
 
 
 def _carriers(report: HostReport, nic: str) -> frozenset[str]:
-    """The NICs with a cable that carry this one."""
+    """Return the physical NICs underneath an interface."""
     below = [lower for upper, lower in report.lower if upper == nic]
     if not below:
         return frozenset({nic} - {""})
@@ -332,7 +334,7 @@ def _ports(name: str, facts: HostReport, ports: Iterable[agents.Listener]) -> It
     ports = tuple(ports)
     for taken in sorted(facts.listeners, key=str):
         units = {
-            use.unit: None  # a set that keeps the order
+            use.unit: None  # a dict as an ordered set
             for use in ports
             if (taken.protocol, taken.port) == (use.protocol, use.port)
             and (taken.address is None or str(taken.address) == use.address)
@@ -350,8 +352,11 @@ def _ports(name: str, facts: HostReport, ports: Iterable[agents.Listener]) -> It
 
 
 def _clocks(facts: Mapping[str, HostReport]) -> Iterator[Finding]:
-    """Clocks are compared with each other, not with ours: the operator's laptop may be off. But it
-    makes the certificates, and checks those of the servers."""
+    """Check each host's clock against the median of all hosts.
+
+    The workstation's clock may be wrong, so it is not the reference. It must still be roughly
+    right, because the workstation issues and verifies certificates.
+    """
     if not facts:
         return
     ordered = sorted(fact.clock_offset for fact in facts.values())
@@ -374,7 +379,7 @@ def _clocks(facts: Mapping[str, HostReport]) -> Iterator[Finding]:
 
 
 def judge_clock(name: str, skew: float) -> Iterator[Finding]:
-    """`skew` is how many seconds a host's clock is ahead of the cluster's."""
+    """Report a clock that is too far off. `skew` is its lead over the cluster, in seconds."""
     if abs(skew) > MAX_CLOCK_SKEW:
         problem = f"its clock differs from the others' by {skew:+.0f} s"
         yield Finding(name, problem, "start chrony or set the clock")

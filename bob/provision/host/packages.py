@@ -1,9 +1,8 @@
-"""Debian packages that a host lacks: which, from where they come, and their installation.
+"""Detects and installs the Debian packages that a host is missing.
 
-apt works on package lists of its own here, made anew each time. So it does not matter how old or
-damaged the host's lists are, that one of its sources is an installation disc, or that somebody
-reads them at the same time; and a look ahead changes nothing. An offline bundle's repository comes
-first; the host's own sources are used only for what that cannot install.
+apt runs with private package lists, fetched on each run. Stale or corrupt lists on the host, a
+CD-ROM source and concurrent users of the lists therefore do no harm, and a dry run changes nothing.
+An offline bundle's repository is tried first; the host's own sources are the fallback.
 """
 
 from __future__ import annotations
@@ -21,9 +20,9 @@ from bob.errors import DeadlinePassed, Permanent
 from bob.waiting import Deadline, sleep
 
 APPARMOR = "/sys/module/apparmor/parameters/enabled"
-# A package, and a shell test that succeeds where something does its work already: Debian's package
-# or another one. A container has the clock of its machine, and a virtual disk has no health. Where
-# the kernel has AppArmor, and nothing loads its rules, docker starts no container.
+# Each package maps to a shell test that succeeds if the package is unnecessary, or if it or an
+# equivalent is installed. Containers share their host's clock, and virtual disks have no SMART
+# data. If the kernel has AppArmor but nothing can load profiles, Docker cannot start containers.
 NEEDS = {
     "python3": '[ -n "$python" ]',
     "iproute2": "command -v ip",
@@ -42,18 +41,18 @@ NEEDS = {
     ),
     "smartmontools": "command -v smartctl || systemd-detect-virt",
 }
-# Without these no program of ours starts. Without the others a host is a member with less.
+# Bob cannot run without these. A host without the other packages can join with fewer features.
 REQUIRED = frozenset({"python3", "iproute2"})
 
-REPOSITORY = "/var/cache/bob-packages"  # with a directory named after the Debian version
+REPOSITORY = "/var/cache/bob-packages"  # has a subdirectory named after the Debian version
 
 LOOK_SECONDS = 120.0
-INSTALL_SECONDS = 3600.0  # unattended-upgrades may be at work for long before it is our turn
-ATTEMPT_SECONDS = 1200.0  # without anybody in the way
+INSTALL_SECONDS = 3600.0  # unattended-upgrades can hold the dpkg lock for a long time
+ATTEMPT_SECONDS = 1200.0  # one attempt, without lock contention
 LOOK_AGAIN_SECONDS = 3.0
 
-# The scripts get the names of packages as their arguments. They ask nothing, restart nothing that
-# runs, replace no file that a person has changed, and let no program read the script itself.
+# The scripts take package names as arguments. They never prompt, restart a running service, replace
+# a locally modified file, or let a subprocess consume the script from stdin.
 _APT = r"""
 LC_ALL=C DEBIAN_FRONTEND=noninteractive DEBCONF_NONINTERACTIVE_SEEN=true
 NEEDRESTART_SUSPEND=1 NEEDRESTART_MODE=l APT_LISTCHANGES_FRONTEND=none
@@ -92,7 +91,7 @@ bundled() {
   sources=; return 1
 }
 """
-# It would not name what the host has loaded already, hence another folder for that.
+# --print-uris omits packages that are already cached, so use an empty archive directory.
 _LOOK = r"""
 bundled "$@" || fetch 60
 add -q=2 -o Dir::Cache::archives="$d/archives" --print-uris install "$@"
@@ -103,9 +102,9 @@ repository=$d/bundle; mkdir -p "$repository/$v"
 base64 -d <<'END' | gzip -d >"$repository/$v/Packages"
 {}END
 """
-# A package of somebody else may be broken for good: ours can be there all the same. apt and dpkg
-# name the process that has the lock; its command line says more. One sync at the end takes the
-# place of one for each file.
+# An unrelated package may be permanently broken, so succeed as long as ours are installed. apt and
+# dpkg report the PID that holds the lock; print its command line too. One sync at the end replaces
+# dpkg's per-file syncs.
 _ADD = r"""
 {
   dpkg --force-confdef --force-confold --configure -a </dev/null || ! grep -q 'was locked' "$d/said"
@@ -120,7 +119,7 @@ p=$(sed -n 's/.*\(process\|pid\) \([0-9][0-9]*\).*/\2/p' "$d/said" | head -n 1)
 exit 1
 """
 
-# What apt says, why that is, and what to do. The first that fits counts.
+# (pattern in apt's output, cause, fix). The first match wins.
 _CAUSES = (
     (
         r"No space left|enough free space",
@@ -170,23 +169,23 @@ _LOCKED = re.compile(r"[Cc]ould not get lock|[Uu]nable to (?:acquire|lock)|was l
 
 
 class NotInstallable(Permanent):
-    """apt cannot install the packages. The message says why, the cure what to do on the host."""
+    """apt cannot install the packages. The message gives the cause, and `cure` the fix."""
 
 
 class Shell(Protocol):
-    """Who runs scripts as root: a host that is reached by SSH, or this one."""
+    """A host that runs scripts as root, either over SSH or locally."""
 
     @property
     def name(self) -> str:
         """The name of the host."""
 
     def run(self, script: str, *, timeout: float, check: bool) -> Result:
-        """What a script says. Raises `DeadlinePassed`, or `Temporary` when it cannot be run."""
+        """Run a script. Raises `DeadlinePassed`, or `Temporary` if it cannot be run."""
 
 
 @dataclass(frozen=True)
 class Offer:
-    """What apt would install: all `packages`, from these `mirrors`, with so many bytes to load."""
+    """What apt would install: the packages, their mirrors, and the download size in bytes."""
 
     packages: tuple[str, ...]
     mirrors: tuple[str, ...]
@@ -194,7 +193,10 @@ class Offer:
 
 
 def report_script() -> str:
-    """Shell lines that print `lacks<TAB>package`. `$python` is the version of the host's Python."""
+    """Return shell code that prints `lacks<TAB>package` for each missing package.
+
+    The caller must set `$python` to the host's Python version.
+    """
     return "".join(
         f"{{ {test}; }} >/dev/null 2>&1 || printf 'lacks\\t%s\\n' {package}\n"
         for package, test in NEEDS.items()
@@ -202,9 +204,9 @@ def report_script() -> str:
 
 
 def offer(host: Host, names: Iterable[str], index: bytes = b"") -> Offer:
-    """What it takes to install these packages. Changes nothing. Raises `NotInstallable`.
+    """Dry-run the installation of these packages. Raises `NotInstallable`.
 
-    `index` lists the packages of a bundle that the host is going to get.
+    `index` is the package index of a bundle that the host has yet to receive.
     """
     names = tuple(names)
     ahead = _INDEX.format(base64.encodebytes(gzip.compress(index)).decode()) if index else ""
@@ -215,7 +217,7 @@ def offer(host: Host, names: Iterable[str], index: bytes = b"") -> Offer:
 
 
 def parse_offer(text: str) -> Offer:
-    """Read what `apt-get --print-uris` says: 'URI' file size checksum."""
+    """Parse the output of `apt-get --print-uris`: 'URI' file size checksum."""
     rows = [line.split() for line in text.splitlines() if line.startswith("'")]
     places = [urlsplit(row[0].strip("'")) for row in rows]
     return Offer(
@@ -235,10 +237,10 @@ def install(
     say: Callable[[str], None] = lambda _: None,
     deadline: Deadline | None = None,
 ) -> None:
-    """Install packages, after whoever uses the package manager at the moment; `say` hears who.
+    """Install packages, waiting for the dpkg lock and reporting its holder through `say`.
 
-    What an interrupted dpkg left half done is completed first. Nothing is removed, and what runs is
-    not restarted. Raises `NotInstallable`, or `DeadlinePassed` with the name of who is in the way.
+    An interrupted dpkg run is completed first. No package is removed and no service is restarted.
+    Raises `NotInstallable`, or `DeadlinePassed` naming the lock holder.
     """
     names = tuple(names)
     if not names:
@@ -266,7 +268,7 @@ def install(
 
 
 def refuse_incomplete(name: str, lacks: Iterable[str]) -> None:
-    """Raise `NotInstallable` when a host still lacks what no program of ours can do without."""
+    """Raise `NotInstallable` if a host still lacks a package in `REQUIRED`."""
     if missing := " ".join(REQUIRED.intersection(lacks)):
         raise NotInstallable(
             f"{name}: {missing} is installed, but does not work",
@@ -275,10 +277,10 @@ def refuse_incomplete(name: str, lacks: Iterable[str]) -> None:
 
 
 def describe_holder(text: str) -> str:
-    """Who has the lock, for people: `PID COMMAND LINE` in, `unattended-upgrade (PID)` out."""
+    """Format the lock holder's `PID COMMAND LINE` for display, as `unattended-upgrade (PID)`."""
     pid, _, command = text.strip().partition(" ")
     words = [word.rsplit("/", 1)[-1] for word in command.split()]
-    # The name of a script says more than that of its interpreter.
+    # Prefer the script's name to its interpreter's.
     names = [w for w in words if w and not w.startswith(("-", "python", "perl", "sh", "bash"))]
     return f"{(names or words or ['another program'])[0]} ({pid or 'unknown process'})"
 

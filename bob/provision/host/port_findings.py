@@ -1,4 +1,4 @@
-"""What it means when a port of a host does not open for others, and what to do about it. Pure."""
+"""Pure functions that turn port probe results into findings with suggested fixes."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ BULK = "bulk"  # the "protocol" of a probe that sends large packets
 
 @dataclass(frozen=True, order=True)
 class Endpoint:
-    """A port at which agents of other hosts will come in."""
+    """A port on which a host will accept traffic from other hosts' agents."""
 
     host: str
     network: str
@@ -30,7 +30,7 @@ class Endpoint:
 
 @dataclass(frozen=True)
 class ProbeListener:
-    """A host that listens. `mine`: the ports where we do, `firewall`: which one runs there."""
+    """A host's temporary listener: the ports it bound (`mine`) and the firewall found there."""
 
     mine: frozenset[Endpoint] = frozenset()
     firewall: str = ""
@@ -42,9 +42,12 @@ def judge(
     shut: Mapping[str, Mapping[Endpoint, str]],
     tried: Mapping[str, Iterable[Endpoint]],
 ) -> Iterator[Finding]:
-    """What has to be opened. `shut` and `tried` are by who probed; both have the SSH ports, too:
-    where that is silent as all others, a host is not there at all on that network. Alone it may be:
-    some sites let only people's machines in there."""
+    """Yield findings for blocked ports, unreachable hosts and MTU problems.
+
+    `shut` and `tried` are keyed by the probing host and include the SSH ports. If SSH and all other
+    ports are silent, the host is unreachable on that network. A blocked SSH port alone is fine:
+    some sites allow SSH only from workstations.
+    """
     barred: dict[tuple[str, str], dict[str, set[Endpoint]]] = defaultdict(lambda: defaultdict(set))
     for who, found in shut.items():
         yield from _narrow(who, found)
@@ -91,7 +94,7 @@ def judge(
 
 
 def _narrow(who: str, found: Mapping[Endpoint, str]) -> Iterator[Finding]:
-    """Ways that end large packets alone."""
+    """Report paths that drop only large packets, which indicates an MTU mismatch."""
     lost: dict[str, list[str]] = defaultdict(list)
     for endpoint in sorted(found):
         if endpoint.protocol == BULK and replace(endpoint, protocol="tcp") not in found:
@@ -140,7 +143,7 @@ def _advice(
 
 
 def _cure(cluster: Cluster, firewall: str, networks: Iterable[str]) -> str:
-    """The command that lets the hosts of these networks in."""
+    """Return the firewall command that allows traffic from these networks."""
     sources = [str(cluster.networks[NetworkName(network)].cidr) for network in networks]
     kind, _, chain = firewall.partition(" ")
     some = sources[0] if len(sources) == 1 else f"{{ {', '.join(sources)} }}"

@@ -1,10 +1,10 @@
-"""Do the hosts let each other in wherever our agents will listen? Tried before anything is changed.
+"""A preflight check that hosts can reach each other on every port that Bob's agents will use.
 
-For some seconds each host listens at the ports of its agents, and the others knock there by TCP and
-UDP. At one port of each network they also leave a heap of data: where packets may be smaller than
-the NICs believe, all small ones pass, and the first certificate is never heard of again.
+Each host listens on its agents' ports for a few seconds, while the others probe them over TCP and
+UDP. They also send bulk data to one port per network: if the path MTU is smaller than the NICs',
+small packets pass but the first TLS handshake hangs.
 
-Perl does it: every Debian has it, also one without python3.
+The probes are written in Perl, which every Debian host has, even without python3.
 """
 
 from __future__ import annotations
@@ -32,9 +32,9 @@ from bob.provision.host.port_findings import (
 from bob.provision.host_report import KNOCKING, HostReport, stop_listener
 from inventory import Cluster, NetworkName, Node
 
-PATIENCE = 5.0  # two lost packets of a handshake take 3 s
-LISTEN_SECONDS = 90  # should nobody end it
-EVERYBODY = 12  # up to so many hosts, each probes all others
+PATIENCE = 5.0  # a handshake with two lost packets takes 3 s
+LISTEN_SECONDS = 90  # the listener exits by itself if it is not stopped
+EVERYBODY = 12  # up to this many hosts, each probes all others
 _OPERATOR_PORTS = frozenset(
     {agents.NOMAD_HTTP_PORT, *(agents.consul_agent(net).https_port for net in NetworkName)}
 )
@@ -111,7 +111,7 @@ while (my @some = splice @places, 0, 400) {
   print "silent\t$_\n" for values %at;
 }
 """
-# Whose rules keep others out; of nftables also where they are: FAMILY TABLE CHAIN.
+# Prints which firewall filters inbound traffic; for nftables, followed by FAMILY TABLE CHAIN.
 _FIREWALL = r"""
 PATH=$PATH:/usr/sbin:/sbin
 {
@@ -129,7 +129,7 @@ PATH=$PATH:/usr/sbin:/sbin
 
 
 def endpoints(cluster: Cluster, node: Node, *, server: bool) -> tuple[Endpoint, ...]:
-    """Where the agents of other hosts will come in on this node."""
+    """List the node's ports that other hosts' agents will connect to."""
     networks = {str(address): network for network, address in node.addresses.items()}
     return tuple(
         Endpoint(node.name, networks[one.address].value, one.address, one.protocol, one.port)
@@ -139,10 +139,11 @@ def endpoints(cluster: Cluster, node: Node, *, server: bool) -> tuple[Endpoint, 
 
 
 def partners(names: Sequence[str], servers: Iterable[str]) -> dict[str, tuple[str, ...]]:
-    """Whose ports each host probes.
+    """Choose the hosts that each host probes.
 
-    All of them in a small cluster. In a large one at those of the servers, and at hosts 1, 2, 4, 8
-    … places further: each is tried by several, near and far, and the work grows with n log n.
+    In a small cluster, each host probes all others. In a large one, it probes the servers and the
+    hosts 1, 2, 4, 8, … positions ahead. Each host is then probed from near and far, at O(n log n)
+    total cost.
     """
     count, chosen = len(names), frozenset(servers)
     steps: Sequence[int] = range(1, count)
@@ -162,10 +163,10 @@ def try_ports(
     servers: Collection[str],
     members: Iterable[Endpoint] = (),
 ) -> list[Finding]:
-    """Have these hosts, and this machine, probe each other's ports. Changes nothing.
+    """Probe the hosts' ports from each other and from this machine. Changes nothing.
 
-    They also probe the ports of `members`, other hosts whose agents run. There only silence
-    counts: Bob's own firewall refuses a host until it joins.
+    The hosts also probe `members`, the ports of existing cluster members. A refused connection is
+    fine there, since Bob's firewall rejects a host until it joins.
     """
     nodes = [node for node in cluster.nodes if node.name in facts]
     ours = {
@@ -183,7 +184,7 @@ def try_ports(
     theirs = [endpoint for endpoint in members if endpoint.protocol == "tcp"]
     pairs = partners([node.name for node in nodes], servers)
     with listening(fleet, ours) as listeners:
-        # An agent that runs already takes connections, but answers no datagram of ours.
+        # A running agent accepts TCP connections, but does not echo our UDP probes.
         able = {
             name: [
                 endpoint
@@ -219,7 +220,7 @@ def try_ports(
 
 
 def _bulk_probes(mine: Iterable[Endpoint]) -> tuple[Endpoint, ...]:
-    """One port on each network for the MTU probe; only our own listener accepts it."""
+    """Pick one port per network for the MTU probe, which only our own listener accepts."""
     ours = {endpoint.network: endpoint for endpoint in sorted(mine) if endpoint.protocol == "tcp"}
     return tuple(replace(endpoint, protocol=BULK) for endpoint in ours.values())
 
@@ -227,7 +228,7 @@ def _bulk_probes(mine: Iterable[Endpoint]) -> tuple[Endpoint, ...]:
 def try_from_here(
     host: Host, cluster: Cluster, own: Sequence[Endpoint], here: str = HERE
 ) -> list[Finding]:
-    """Probe all ports of one host from this machine, which is called `here`."""
+    """Probe one host's ports from this machine, which the findings refer to as `here`."""
     try:
         listener = listen(host, own)
         shut = probe_from_here(sorted(listener.mine))
@@ -260,7 +261,7 @@ def probe_from_here(at: Sequence[Endpoint]) -> dict[Endpoint, str]:
 
 
 def _ask(endpoint: Endpoint) -> None:
-    """Send a datagram until one comes back. Raises `OSError`."""
+    """Send UDP probes until one is echoed. Raises `OSError`."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as way:
         way.connect((endpoint.address, endpoint.port))
         way.settimeout(1)
@@ -276,7 +277,7 @@ def _ask(endpoint: Endpoint) -> None:
 def listening(
     fleet: Fleet, wanted: Mapping[str, Sequence[Endpoint]]
 ) -> Iterator[dict[str, ProbeListener]]:
-    """Have the hosts listen at their ports. A host that cannot be asked has no listener."""
+    """Run probe listeners on the hosts within this context, omitting hosts that fail."""
     listeners, _ = fleet.attempt(lambda host: listen(host, wanted[host.name]), wanted)
     try:
         yield listeners
@@ -285,7 +286,7 @@ def listening(
 
 
 def listen(host: Host, own: Sequence[Endpoint]) -> ProbeListener:
-    """Listen at these ports of the host, but for those where somebody does already."""
+    """Start a listener on these ports of the host, skipping ports already in use."""
     script = f"{_perl(_LISTEN, LISTEN_SECONDS, KNOCKING, *own)}\n{_FIREWALL}:\n"
     rows = [line.partition("\t") for line in host.run(script).stdout.splitlines()]
     mine = {place for word, _, place in rows if word == "mine"}
@@ -296,12 +297,12 @@ def listen(host: Host, own: Sequence[Endpoint]) -> ProbeListener:
 
 
 def close(host: Host) -> None:
-    """End what `listen` has begun, and wait until the ports are free."""
+    """Stop the listener and wait until its ports are free."""
     host.run(stop_listener(KNOCKING))
 
 
 def probe(host: Host, at: Iterable[Endpoint]) -> dict[Endpoint, str]:
-    """The ports that do not open for this host, and how: `SILENT` or `REFUSED`."""
+    """Return the endpoints that `host` cannot reach, each as `SILENT` or `REFUSED`."""
     places = {str(endpoint): endpoint for endpoint in at}
     if not places:
         return {}

@@ -1,7 +1,7 @@
 """Copies the Debian packages of an offline bundle to hosts, as a local apt repository.
 
-Each host has its own copy. So the robot can install packages without the workstation, and nothing
-has to listen.
+Each host has its own copy, so the robot can install packages without the workstation or a package
+server.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ def has_copy(host: Host, index: Path) -> bool:
 def copy(
     fleet: Fleet, reports: Mapping[str, HostReport], bundle: Path, say: Callable[[str], None]
 ) -> None:
-    """Copy the packages to those of these hosts that lack them."""
+    """Copy the bundle's packages to each host that does not have them yet."""
     indexes = {name: index_for(bundle, report) for name, report in reports.items()}
 
     def send(host: Host) -> None:

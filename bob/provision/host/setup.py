@@ -1,7 +1,7 @@
-"""What is done on one host, by SSH, until Bob's programs run there.
+"""Sets up one host over SSH, up to the point where Bob's programs run there.
 
-The host is marked as one of this cluster and lets the robot's key in, it gets programs and their
-configuration, and it asks Consul for `*.consul`.
+The steps claim the host for this cluster, authorize the robot's SSH key, install programs and
+configuration, and make the host resolve `*.consul` through Consul.
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ from inventory import Cluster, NetworkName
 
 KNOWN_NAME = "consul.service.consul"  # Consul registers itself, so it exists in every cluster
 
-# An upgrade of the host's Debian brings another Python, and `apt autoremove` would take away the
-# one that Bob's extensions are made for.
+# A Debian release upgrade installs a new Python, and `apt autoremove` would then remove the one
+# that Bob's extension modules were built for.
 _KEEP_PYTHON = (
     "p=$(readlink -f /usr/bin/python3); "
     "timeout 20 apt-mark manual ${p##*/} lib${p##*/}-stdlib >/dev/null 2>&1 </dev/null"
@@ -37,7 +37,7 @@ made_for=$(sed -n 's/.*"python": "\\([0-9.]*\\)".*/\\1/p' "${{program%/*}}/bundl
 has=$(/usr/bin/python3 -I -S -c '{host_report.PYTHON_VERSION}')
 [ -z "$made_for" ] || [ -z "$has" ] || [ "$has" = "$made_for" ] || echo outgrown
 """
-# One that is there, or half of one, is of a package that was removed.
+# A removed package may have left the user or the group behind.
 _ADD_USER = (
     f"getent group {agents.CONSUL_USER} >/dev/null || groupadd --system {agents.CONSUL_USER}; "
     f"id {agents.CONSUL_USER} >/dev/null 2>&1 || "
@@ -50,16 +50,16 @@ _CONSUL_FIRST = (
 
 
 def claimed_by(host: Host) -> str:
-    """Name and id of the cluster that the host belongs to; empty when it is free."""
+    """Return the name and id of the cluster that owns the host, or "" if it is unclaimed."""
     return host.run(f"cat {CLAIM_FILE} 2>/dev/null || :").stdout.strip()
 
 
 def take_claim(host: Host, claim: str, timeout: float) -> None:
-    """Mark the host with `claim` unless it is marked. Raises `PreflightRefused`: it is another's.
+    """Claim the host. Raises `PreflightRefused` if another cluster has claimed it.
 
-    Two clusters may want one host: its file system decides. The mark is renamed when it is on the
-    disk, so it has its content or is not there; one that is empty all the same counts as free. The
-    lock on the folder makes looking and taking one thing.
+    Two clusters may race for a host, so a lock on the directory makes the check and the write
+    atomic. The claim file is synced before it is renamed into place; if it is empty anyway, the
+    host counts as unclaimed.
     """
     script = (
         f"set -e; umask 022; f={CLAIM_FILE}; d=${{f%/*}}; mkdir -p $d; exec 9<$d; flock 9; "
@@ -75,29 +75,29 @@ def take_claim(host: Host, claim: str, timeout: float) -> None:
 
 
 def key_comment(cluster: str) -> str:
-    """How the line of a cluster ends."""
+    """Return the comment that identifies a cluster's key in `authorized_keys`."""
     return f"bob-{cluster}"
 
 
 def key_line(cluster: Cluster, secrets: Secrets) -> str:
-    """The line of `authorized_keys`: only from the mgmt network, and only to run commands."""
+    """Return the cluster's `authorized_keys` line, limited to commands from the mgmt network."""
     source = cluster.networks[NetworkName.MGMT].cidr
     public = public_line(secrets.ssh_key, key_comment(cluster.name))
     return f'restrict,from="{source}" {public}'
 
 
 def allow_login(host: Host, cluster: Cluster, secrets: Secrets) -> None:
-    """Let the cluster's key in, for the user that we log in as; a former one goes."""
+    """Authorize the cluster's SSH key for the login user, replacing any previous cluster key."""
     host.run(_change_key(host, cluster.name, key_line(cluster, secrets)))
 
 
 def forbid_login(host: Host, cluster: str) -> None:
-    """Take the cluster's key away again; everything else in the file stays."""
+    """Remove the cluster's key from `authorized_keys`, leaving all other lines."""
     host.run(_change_key(host, cluster, ""))
 
 
 def _change_key(host: Host, cluster: str, new: str) -> str:
-    """Replaced whole, so that nobody is ever locked out."""
+    """Return a script that updates `authorized_keys` atomically, so no user is ever locked out."""
     user = quote(host.login.user)
     return (
         f"set -e; umask 077; home=$(getent passwd {user} | cut -d: -f6); d=$home/.ssh; "
@@ -112,9 +112,9 @@ def _change_key(host: Host, cluster: str, new: str) -> str:
 def programs(
     binaries: Iterable[install.Program], report: HostReport, units: Iterable[str] = ()
 ) -> tuple[install.Program, ...]:
-    """Everything that is to be installed on a host; Bob in a build for the host's own Python.
+    """List the programs to install on a host, including a build of Bob for its Python.
 
-    `units` run Bob there, and restart when it is replaced.
+    `units` are the units that run Bob and must restart when it is replaced.
     """
     own = bundle.ensure(report.python, report.arch)
     others = tuple(unit for unit in units if unit != agents.BOB_UNIT)
@@ -122,18 +122,18 @@ def programs(
 
 
 def send(host: Host, wanted: Iterable[install.Program], deadline: Deadline) -> None:
-    """Copy those programs that the host does not have; each may take all the time there is."""
+    """Copy the programs that the host lacks. Each one gets the deadline's full duration."""
     for program in install.missing_programs(host, wanted):
         install.send_program(host, program, deadline.seconds)
 
 
 def outgrown(host: Host, claim: str) -> bool:
-    """Whether Bob does not run on a host of ours because its Python is another one by now."""
+    """Return whether bob-agent is down on a member because its Python version has changed."""
     return host.run(f"claim={quote(claim)}\n{_OUTGROWN}").stdout.strip() == "outgrown"
 
 
 def renew(host: Host, deadline: Deadline) -> None:
-    """Install Bob in a build for the host's own Python, and start it."""
+    """Install a build of Bob for the host's current Python, and restart its units."""
     send(host, programs((), host_report.gather(host)), deadline)
     units = " ".join(agents.OWN_UNITS)
     host.run(
@@ -144,14 +144,14 @@ def renew(host: Host, deadline: Deadline) -> None:
 
 
 def unconfigured(host: Host, files: Iterable[NodeFile]) -> bool:
-    """Whether a file differs, or an agent runs with one that was replaced since it started."""
+    """Return whether a file differs, or Consul or Nomad is running with an outdated one."""
     if install.differing(host, files):
         return True
     return bool(set(install.stale_units(host)).difference(agents.OWN_UNITS))
 
 
 def configure(host: Host, files: Iterable[NodeFile], deadline: Deadline) -> tuple[str, ...]:
-    """Replace the files that differ. The units that run with a former one, but for our own."""
+    """Replace the files that differ; return the units that need a restart, except Bob's own."""
     files = tuple(files)
     paths = set(install.differing(host, files))
     changed = [file for file in files if file.path in paths]
@@ -163,16 +163,16 @@ def configure(host: Host, files: Iterable[NodeFile], deadline: Deadline) -> tupl
 
 
 def resolves(host: Host, resolver: Resolver) -> bool:
-    """Whether libc gives the answer, as every program on the host gets it, and as we want it."""
+    """Return whether the resolver is configured correctly and libc resolves a Consul name."""
     if resolver.resolved and install.differing(host, [resolver_file(resolver)]):
         return False
-    # The agent of a member keeps it so, with the resolvers that others write into the file.
+    # Check only that Consul is first: bob-agent keeps resolvers that other programs add.
     first = "" if resolver.resolved else _CONSUL_FIRST
     return host.run(f"{first}getent hosts {KNOWN_NAME}", check=False).code == 0
 
 
 def ask_consul(host: Host, resolver: Resolver, deadline: Deadline) -> None:
-    """Make the host ask Consul, and wait until that gives an answer."""
+    """Point the host's resolver at Consul, and wait until a Consul name resolves."""
     install.send_files(host, [resolver_file(resolver)])
     if resolver.resolved:
         host.run(f"rm -f {FORMER_DROP_IN}; systemctl restart systemd-resolved")

@@ -1,16 +1,16 @@
-"""Faults that can be put into a sandbox and taken out again.
+"""Fault injection for sandboxes.
 
-    kinds/       one file per kind of fault; adding a file adds a fault and its command
-    base.py      what a fault is
-    registry.py  finds the kinds
-    store.py     faults.json: what is in force
-    actions.py   inject, clear, list
-    switch.py, processes.py, wire.py   the means: frames and links, processes of a host, delay
+- `kinds/`: one file per kind of fault; adding a file adds the fault and its command
+- `base.py`: the `Fault` base class
+- `registry.py`: discovery of the kinds
+- `store.py`: faults.json, the list of active faults
+- `actions.py`: inject, clear, list
+- `switch.py`, `processes.py`, `wire.py`: frame filters and links, host processes, latency
 
-What a power cycle of the host does to a fault on it:
+How a power cycle of the host affects each kind:
 
-    power                    off lasts until something powers the host on
-    nic pair loss delay network   stay: they sit in the switch, and the host's ports stay there
-    bmc                      stays: a BMC has its own power
-    hang process disk        end: they live in the running operating system
+- `power` off lasts until the host is powered on.
+- `nic`, `pair`, `loss`, `delay` and `network` persist, because the switch keeps the host's ports.
+- `bmc` persists, because a BMC has its own power.
+- `hang`, `process` and `disk` are cleared, because they live in the running operating system.
 """

@@ -1,4 +1,4 @@
-"""Put faults into a sandbox, take them out, list them."""
+"""Inject, clear and list a sandbox's faults."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from bob.sandbox.record import Sandbox
 
 
 def inject(sandbox: Sandbox, fault: Fault) -> Record | None:
-    """Bring `fault` into force and return its record; None when it was over at once (power on).
+    """Inject a fault; return its record, or None if it is over immediately (such as power on).
 
-    It is recorded before it is applied, so that a crash in between cannot hide it. An attempt that
-    fails is undone; only when that fails too does it stay recorded.
+    The fault is recorded before it is applied, so a crash in between cannot hide it. A failed
+    attempt is rolled back, and stays recorded only if the rollback fails too.
     """
     with store.locked(sandbox):
         fault.check(sandbox)
@@ -37,11 +37,10 @@ def inject(sandbox: Sandbox, fault: Fault) -> Record | None:
 
 
 def clear(sandbox: Sandbox, ids: Collection[str] | None = None) -> list[str]:
-    """Undo the faults of these ids, or all; return the ids undone, the newest fault first.
+    """Clear the faults with these ids (default: all), newest first; return the cleared ids.
 
-    The newest goes first since it may stand in the way of undoing an older one: a BMC that hangs
-    cannot power a host on. Every fault is tried; then the first error is raised. Raises
-    `UsageError` and undoes nothing when an id is unknown.
+    A newer fault may block clearing an older one: a hung BMC cannot power a host on. Every fault is
+    tried before the first error is raised. An unknown id raises `UsageError` and clears nothing.
     """
     with store.locked(sandbox):
         records = store.read(sandbox)
@@ -68,15 +67,15 @@ def clear(sandbox: Sandbox, ids: Collection[str] | None = None) -> list[str]:
 
 
 def in_force(sandbox: Sandbox) -> list[Record]:
-    """The faults in force, oldest first.
+    """List the active faults, oldest first.
 
-    One that ended by itself is left out, but stays recorded, so that clearing it is no error.
+    A fault that ended by itself is omitted but stays recorded, so clearing it is not an error.
     """
     return [record for record in store.read(sandbox) if not record.fault().over(sandbox)]
 
 
 def _settle_carriers(sandbox: Sandbox, records: Sequence[Record]) -> None:
-    """Switch a port off when any fault wants that: two on one port must not undo each other."""
+    """Keep each port down while any fault requires it, so that faults cannot undo each other."""
     switch.set_carriers(
         sandbox, off={port for record in records for port in record.fault().dark_ports(sandbox)}
     )

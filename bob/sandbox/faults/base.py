@@ -1,7 +1,7 @@
-"""What a fault is: a frozen set of parameters that knows how to come into force and how to end.
+"""The base class for faults: immutable parameters, with methods to apply and undo the fault.
 
-A kind is one class in one file of `bob.sandbox.faults.kinds`. Its fields are the parameters, and
-their `typer` annotations are the arguments of `bob sandbox fault KIND`.
+Each kind is one class in its own file in `bob.sandbox.faults.kinds`. Its fields are the parameters,
+and their `typer` annotations define the arguments of `bob sandbox fault KIND`.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from bob.sandbox.record import Sandbox
 
 
 class Fault(BaseModel, abc.ABC):
-    """One fault. All methods raise `BobError` when the machine refuses."""
+    """An injectable fault. Methods raise `BobError` if a system command fails."""
 
     model_config = ConfigDict(frozen=True, extra="forbid")
 
@@ -28,8 +28,10 @@ class Fault(BaseModel, abc.ABC):
     @property
     @abc.abstractmethod
     def target(self) -> tuple[str, ...]:
-        """What is broken: a host, a host and a network … Two faults of one kind and target are the
-        same fault, and the newer one takes the place of the older."""
+        """What the fault affects, such as a host, or a host and a network.
+
+        A new fault replaces an existing one of the same kind and target.
+        """
 
     @property
     def id(self) -> str:
@@ -38,43 +40,40 @@ class Fault(BaseModel, abc.ABC):
 
     @abc.abstractmethod
     def check(self, sandbox: Sandbox) -> None:
-        """Raise `UsageError` when the target does not exist. Nothing has been done yet."""
+        """Raise `UsageError` if the target does not exist. Runs before any change."""
 
     @abc.abstractmethod
     def apply(self, sandbox: Sandbox) -> None:
-        """Bring the target into this state, from any state: also from a half-made attempt, and from
-        another fault with the same id."""
+        """Apply the fault from any state, even a partial attempt or a fault with the same id."""
 
     @abc.abstractmethod
     def undo(self, sandbox: Sandbox) -> None:
-        """Bring the target back, wherever `apply` got to. A second call does nothing."""
+        """Restore the target, even after a partial `apply`. Idempotent."""
 
     def dark_ports(self, sandbox: Sandbox) -> Collection[str]:
-        """Ports of the switch that must be off, so that their hosts see no carrier."""
+        """Return the switch ports that must be down, so that their hosts lose carrier."""
         return ()
 
     def over(self, sandbox: Sandbox) -> bool:
-        """True when the fault has ended by itself (the host was reset, the process restarted)."""
+        """Return whether the fault ended by itself, as after a host reset or process restart."""
         return False
 
     def arguments(self) -> dict[str, Any]:
-        """The parameters as JSON types."""
+        """Return the parameters as JSON types."""
         return self.model_dump(mode="json")
 
 
 class NicFault(Fault):
-    """A fault of the NIC that a host has on a network."""
+    """A fault on one host's NIC on one network."""
 
     node: str
     network: str
 
     @property
     def target(self) -> tuple[str, ...]:
-        """Host and network."""
         return (self.node, self.network)
 
     def check(self, sandbox: Sandbox) -> None:
-        """Host and network must exist."""
         sandbox.node(self.node)
         check_network(self.network)
 

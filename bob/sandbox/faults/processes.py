@@ -1,7 +1,7 @@
-"""Processes of an emulated host, found by the host's control group.
+"""Finds an emulated host's processes by their cgroup.
 
-The machine sees them all in its own /proc. A path in /proc/PID/cgroup, in any hierarchy and with
-cgroup v1 and v2 alike, names sandbox, host and unit: /bob-NAME/n2/payload/system.slice/x.service.
+All of them are visible in the machine's /proc. In both cgroup v1 and v2, the paths in
+/proc/PID/cgroup name the sandbox, host and unit: /bob-NAME/n2/payload/system.slice/x.service.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from bob.machine.programs import run
 from bob.sandbox.layout import NodeLayout
 
 _UNIT = re.compile(r"\.(service|scope|socket|mount|slice)$")
-_COMM_LENGTH = 15  # the kernel keeps no more of a process name
+_COMM_LENGTH = 15  # the kernel truncates process names to this length
 _COMMAND_SECONDS = 60.0
 
 
@@ -28,18 +28,18 @@ class HostProcess:
     """One process inside a host."""
 
     pid: int
-    """On the machine."""
+    """The PID on the machine."""
     inner_pids: tuple[int, ...]
-    """In the host, and in a container of the host if it runs in one."""
+    """The PID in the host, then in its container if it runs in one."""
     cgroups: tuple[str, ...]
-    """Its path in every hierarchy, below the host's own control group."""
+    """The cgroup path in each hierarchy, relative to the host's cgroup."""
     name: str
-    """Last part of the program's path, or the kernel's name for it."""
+    """The program's base name, or the kernel's `comm` name."""
     state: str
     """R, S, D, T (stopped), Z …"""
 
     def matches(self, pattern: str) -> bool:
-        """A systemd unit by its full name (`ssh.service`), else a process by its exact name."""
+        """Match against a full systemd unit name (`ssh.service`) or an exact process name."""
         if is_unit(pattern):
             return any(pattern in path.split("/") for path in self.cgroups)
         return self.name == pattern
@@ -51,17 +51,17 @@ def is_unit(pattern: str) -> bool:
 
 
 def of_host(node: NodeLayout) -> list[HostProcess]:
-    """All processes that live inside the host. None when it is powered off."""
+    """List the host's live processes; empty if it is powered off."""
     return [process for process in _all(node) if process.state != "Z"]
 
 
 def matching(node: NodeLayout, pattern: str) -> list[HostProcess]:
-    """The processes of the host that belong to a unit, or have a name."""
+    """List the host's processes that match a unit or process name."""
     return [process for process in of_host(node) if process.matches(pattern)]
 
 
 def init(node: NodeLayout) -> HostProcess | None:
-    """The host's process 1; None when the host is powered off."""
+    """Return the host's PID 1, or None if the host is powered off."""
     for process in of_host(node):
         if process.inner_pids == (1,):
             return process
@@ -69,7 +69,7 @@ def init(node: NodeLayout) -> HostProcess | None:
 
 
 def require_init(node: NodeLayout) -> HostProcess:
-    """The host's process 1. Raises `UsageError` when the host is powered off."""
+    """Return the host's PID 1. Raises `UsageError` if the host is powered off."""
     if found := init(node):
         return found
     raise UsageError(
@@ -79,7 +79,7 @@ def require_init(node: NodeLayout) -> HostProcess:
 
 
 def send(processes: Iterable[HostProcess], number: signal.Signals) -> None:
-    """Signal them all; who is gone already does not matter."""
+    """Send a signal to the processes, ignoring any that have exited."""
     for process in processes:
         with contextlib.suppress(ProcessLookupError):
             os.kill(process.pid, number)
@@ -109,13 +109,13 @@ def _all(node: NodeLayout) -> Iterator[HostProcess]:
                 line.split(":\t", 1) for line in (folder / "status").read_text().splitlines()
             )
             pids = tuple(int(pid) for pid in status["NSpid"].split())
-            if len(pids) > 1:  # else it is the container manager, outside of the host
+            if len(pids) > 1:  # skip the container manager, which runs outside the host
                 name = _name(folder, status["Name"])
                 yield HostProcess(pids[0], pids[1:], inside, name, status["State"][0])
 
 
 def _name(folder: Path, comm: str) -> str:
-    """The kernel's name, completed from the program's arguments where the kernel cut it off."""
+    """Return the process name, restoring it from argv[0] if the kernel truncated it."""
     if len(comm) < _COMM_LENGTH:
         return comm
     first = (folder / "cmdline").read_bytes().split(b"\0")[0].decode(errors="replace")

@@ -18,7 +18,7 @@ from bob.sandbox.faults.base import Fault
 
 @functools.cache
 def all_kinds() -> Mapping[str, type[Fault]]:
-    """Name of the kind -> its class, sorted by name."""
+    """Return the fault classes by kind, sorted by name."""
     found: dict[str, type[Fault]] = {}
     for module in pkgutil.iter_modules(kinds.__path__):
         contents = vars(importlib.import_module(f"{kinds.__name__}.{module.name}"))
@@ -29,7 +29,7 @@ def all_kinds() -> Mapping[str, type[Fault]]:
 
 
 def make(kind: str, arguments: Mapping[str, Any]) -> Fault:
-    """A fault from its recorded or typed parameters. Raises `UsageError` that names the bad one."""
+    """Create a fault from its parameters. Raises `UsageError` naming any invalid ones."""
     if kind not in all_kinds():
         raise UsageError(
             f"there is no fault of kind {kind!r}", cure=f"Kinds: {', '.join(all_kinds())}."

@@ -1,7 +1,7 @@
-"""faults.json: the faults in force, in the order in which they came.
+"""faults.json: the active faults, in order of injection.
 
-A list of {id, kind, target, arguments, since}. It is replaced as a whole and atomically, so it can
-be read without the lock; whoever changes it, or a fault, holds the lock.
+The file is a list of {id, kind, target, arguments, since}. It is replaced atomically, so readers
+need no lock. Hold the lock when changing the file or any fault.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ LOCK_SECONDS = 60.0  # a power cycle with a hanging BMC is the longest thing don
 
 
 class Record(BaseModel):
-    """One line of the list."""
+    """One entry in faults.json."""
 
     model_config = ConfigDict(frozen=True)
 
@@ -34,11 +34,11 @@ class Record(BaseModel):
     target: str
     arguments: dict[str, Any]
     since: str
-    """When it was recorded: ISO 8601, UTC."""
+    """The time of injection, in ISO 8601 UTC."""
 
     @classmethod
     def of(cls, fault: Fault) -> Record:
-        """The record of a fault that begins now."""
+        """Create the record for a fault that starts now."""
         now = datetime.datetime.now(datetime.UTC).isoformat(timespec="seconds")
         return cls(
             id=fault.id,
@@ -49,7 +49,7 @@ class Record(BaseModel):
         )
 
     def fault(self) -> Fault:
-        """The fault that was recorded."""
+        """Reconstruct the recorded fault."""
         return registry.make(self.kind, self.arguments)
 
 
@@ -57,7 +57,7 @@ _LIST = TypeAdapter(list[Record])
 
 
 def read(sandbox: Sandbox) -> list[Record]:
-    """The recorded faults, oldest first."""
+    """Return the recorded faults, oldest first."""
     try:
         return _LIST.validate_json(sandbox.layout.faults.read_bytes())
     except FileNotFoundError:
@@ -70,7 +70,7 @@ def read(sandbox: Sandbox) -> list[Record]:
 
 
 def write(sandbox: Sandbox, records: Sequence[Record]) -> None:
-    """Replace the list. It is on the disk when this returns."""
+    """Replace faults.json atomically, after syncing the new content to disk."""
     new = sandbox.layout.faults.with_suffix(".new")
     with new.open("w") as file:
         json.dump([record.model_dump() for record in records], file, indent=2)
@@ -81,7 +81,7 @@ def write(sandbox: Sandbox, records: Sequence[Record]) -> None:
 
 @contextlib.contextmanager
 def locked(sandbox: Sandbox) -> Iterator[None]:
-    """Only one process at a time changes the faults of a sandbox."""
+    """Hold the exclusive lock for changing a sandbox's faults."""
     with exclusive(
         sandbox.layout.faults.with_suffix(".lock"),
         seconds=LOCK_SECONDS,

@@ -1,9 +1,10 @@
-"""The sandbox's switch: what it does with the frames of a host's port, and whether a port has link.
+"""Frame filtering and link state on the sandbox's switch.
 
-Frames are dropped by nftables rules that name ports, not by states of bridge ports: two faults on
-one port do not undo each other, and a pair of hosts can be parted without parting other pairs (the
-bridge's `isolated` flag parts all hosts that have it).
-A port may be relayed by a wire (see wire.py): then the bridge knows it by the wire's name.
+Frames are dropped by nftables rules instead of bridge port states. Two faults on one port therefore
+do not undo each other, and one pair of hosts can be partitioned independently of other pairs. (The
+bridge's `isolated` flag separates all ports that have it.)
+
+When a port goes through a delay relay (see wire.py), the bridge sees the relay's interface name.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ from bob.machine import programs
 from bob.sandbox.layout import NETWORKS
 from bob.sandbox.record import Sandbox
 
-_SECONDS = 30.0  # each command takes some 5 ms, on a busy machine a second
+_SECONDS = 30.0  # a command takes about 5 ms, or a second under load
 
 
 def run(sandbox: Sandbox, command: Sequence[str], text: str = "") -> str:
@@ -33,7 +34,7 @@ def run(sandbox: Sandbox, command: Sequence[str], text: str = "") -> str:
 
 
 def enter(sandbox: Sandbox) -> list[str]:
-    """The words that make a command run in the switch's namespace (and keep the machine's /sys)."""
+    """Return an argv prefix that enters the switch's namespace but keeps the machine's /sys."""
     namespace = Path("/run/netns") / sandbox.layout.netns
     if not namespace.exists():
         raise UsageError(
@@ -46,17 +47,17 @@ def enter(sandbox: Sandbox) -> list[str]:
 
 
 def from_host(sandbox: Sandbox, node: str, network: str) -> str:
-    """nft match: frames that come from the host."""
+    """Return an nft match for frames from the host."""
     return f"iifname {_names(sandbox, node, network)}"
 
 
 def to_host(sandbox: Sandbox, node: str, network: str) -> str:
-    """nft match: frames that go to the host."""
+    """Return an nft match for frames to the host."""
     return f"oifname {_names(sandbox, node, network)}"
 
 
 def table_name(fault_id: str) -> str:
-    """The nft table that belongs to a fault."""
+    """Return the name of a fault's nft table."""
     return f"fault_{fault_id.replace(':', '_')}"
 
 
@@ -88,7 +89,7 @@ def pass_frames(sandbox: Sandbox, fault_id: str) -> None:
 
 
 def drop_address(sandbox: Sandbox, fault_id: str, address: str) -> None:
-    """Drop all IP packets to an address of the switch itself: the BMCs have theirs there."""
+    """Drop all IP packets to one of the switch's own addresses, such as a BMC's."""
     rule = f"ip daddr {address} drop"
     text = f"table ip {table_name(fault_id)} {{\nchain input {{\n{_hook('input')}\n{rule}\n}}\n}}\n"
     run(sandbox, ["nft", "-f", "-"], text)
@@ -103,8 +104,7 @@ def pass_address(sandbox: Sandbox, fault_id: str) -> None:
 
 
 def set_carriers(sandbox: Sandbox, off: Collection[str]) -> None:
-    """Switch exactly these ports of hosts off and all others on. A host sees the carrier of a port
-    that is off as lost."""
+    """Set the ports in `off` down, so their hosts lose carrier, and all other host ports up."""
     state = {link["ifname"]: "UP" in link["flags"] for link in _links(sandbox)}
     ports = (node.port(network) for node in sandbox.nodes for network in NETWORKS)
     changes = [
@@ -117,17 +117,17 @@ def set_carriers(sandbox: Sandbox, off: Collection[str]) -> None:
 
 
 def masters(sandbox: Sandbox) -> dict[str, str]:
-    """Interfaces of the switch's namespace -> the bridge each is a port of, or an empty string."""
+    """Map each interface in the switch's namespace to its bridge, or "" if it has none."""
     return {link["ifname"]: link.get("master", "") for link in _links(sandbox)}
 
 
 def batch(sandbox: Sandbox, lines: Sequence[str]) -> None:
-    """Several `ip` commands in one go; stops at the first that fails."""
+    """Run several `ip` commands in one batch, stopping at the first failure."""
     run(sandbox, ["ip", "-batch", "-"], "\n".join([*lines, ""]))
 
 
 def wire_ends(port: str) -> tuple[str, str]:
-    """Names of the veth pair of a wire: the end on the bridge, the end of the wire process."""
+    """Return the names of a relay's veth pair: (bridge end, relay end)."""
     return f"{port}-w", f"{port}-x"
 
 
@@ -137,7 +137,7 @@ def _hook(name: str) -> str:
 
 def _delete_table(sandbox: Sandbox, family: str, fault_id: str) -> None:
     table = f"table {family} {table_name(fault_id)}"
-    run(sandbox, ["nft", "-f", "-"], f"add {table}\ndelete {table}\n")  # no error without it
+    run(sandbox, ["nft", "-f", "-"], f"add {table}\ndelete {table}\n")  # `add` makes it idempotent
 
 
 def _names(sandbox: Sandbox, node: str, network: str) -> str:

@@ -1,12 +1,12 @@
-"""The wire: copies frames between two interfaces, late and not all of them.
+"""A relay that copies frames between two interfaces, adding latency and packet loss.
 
-A program of its own (standard library only), started in the switch's network namespace:
+A standalone program (standard library only), run in the switch's network namespace:
 
-    wire.py --delay MS --jitter MS --loss PERCENT A B
+`wire.py --delay MS --jitter MS --loss PERCENT A B`
 
-It opens both interfaces, prints "ready" and copies until one of them is
-deleted or it is killed. Each frame waits `delay` ± `jitter` (uniform) in either direction; with
-jitter frames overtake each other, as with netem.
+The relay opens both interfaces, prints "ready", and runs until it is killed or an interface is
+deleted. Each frame is delayed by `delay` ± `jitter` (uniform) in either direction. As with netem,
+jitter reorders frames.
 """
 
 from __future__ import annotations
@@ -25,22 +25,22 @@ import time
 from collections.abc import Iterator
 
 # asm-generic/socket.h, linux/if_packet.h; Python's socket module does not name them all
-SO_RCVBUFFORCE = 33  # also above what the kernel allows others
+SO_RCVBUFFORCE = 33  # like SO_RCVBUF, but may exceed rmem_max
 SOL_PACKET = 263
 PACKET_ADD_MEMBERSHIP = 1
 PACKET_MR_PROMISC = 1
-PACKET_VNET_HDR = 15  # frames whose checksum or segmentation is left to the NIC keep that mark
+PACKET_VNET_HDR = 15  # preserves checksum and segmentation offload metadata
 PACKET_IGNORE_OUTGOING = 23  # else each end would copy its own frames back
 ETH_P_ALL = 3
 
 LARGEST_FRAME = 65536 + 64  # a TCP segment before segmentation, Ethernet and virtio_net headers
-RECEIVE_BYTES = 16 << 20  # frames that wait for this program; by default, 250 small ones have room
-BURST = 64  # frames read in a row before the clock is looked at
-QUEUE_BYTES = 64 << 20  # more than this under way is dropped, as a real queue would
+RECEIVE_BYTES = 16 << 20  # receive buffer; the default holds only 250 small frames
+BURST = 64  # frames to read before checking the clock again
+QUEUE_BYTES = 64 << 20  # frames beyond this backlog are dropped, as in a real queue
 
 
 class End:
-    """One interface, and the frames that wait to leave through it."""
+    """A raw packet socket on one interface."""
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -55,13 +55,13 @@ class End:
         self.socket.setblocking(False)
 
     def exists(self) -> bool:
-        """False when the interface was deleted, even when another got its name."""
+        """Return False if the interface was deleted, even if its name has been reused."""
         with contextlib.suppress(OSError):
             return socket.if_nametoindex(self.name) == self.index
         return False
 
     def received(self) -> Iterator[bytes]:
-        """Frames that wait. Raises `OSError` (ENETDOWN) once when the interface was taken down."""
+        """Yield pending frames. Raises `OSError` (ENETDOWN) once if the interface went down."""
         for _ in range(BURST):
             try:
                 yield self.socket.recv(LARGEST_FRAME)
@@ -69,13 +69,13 @@ class End:
                 return
 
     def send(self, frame: bytes) -> None:
-        """Send it; an interface that is down or full drops it."""
+        """Send a frame, dropping it if the interface is down or its queue is full."""
         with contextlib.suppress(OSError):
             self.socket.send(frame)
 
 
 class Wire:
-    """Two ends and what is under way between them. All times in seconds."""
+    """A delay queue between two interfaces. All times are in seconds."""
 
     def __init__(self, one: End, other: End, delay: float, jitter: float, loss: float) -> None:
         self.ends = {one.socket.fileno(): (one, other), other.socket.fileno(): (other, one)}
@@ -86,7 +86,7 @@ class Wire:
         self._random = random.Random()  # noqa: S311 (a lossy cable is not cryptography)
 
     def copy(self) -> None:
-        """Copy until an end is deleted."""
+        """Relay frames until either interface is deleted."""
         while True:
             now = time.monotonic()
             while self._queue and self._queue[0][0] <= now:
@@ -112,7 +112,7 @@ class Wire:
 
 
 def main() -> None:
-    """Parse the command line, say that the wire is plugged in, copy."""
+    """Parse the command line, report readiness, and relay frames."""
     parser = argparse.ArgumentParser()
     for number in ("--delay", "--jitter", "--loss"):
         parser.add_argument(number, type=float, required=True)

@@ -1,1 +1,1 @@
-"""One file per kind of fault. A file put here is found by the registry and becomes a command."""
+"""One file per kind of fault. The registry discovers each one and it becomes a command."""

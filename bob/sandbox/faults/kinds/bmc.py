@@ -1,4 +1,4 @@
-"""A BMC that cannot be reached, or that takes commands and never answers."""
+"""A BMC that is unreachable, or that accepts commands and never responds."""
 
 from __future__ import annotations
 
@@ -36,7 +36,6 @@ class Bmc(Fault):
 
     @property
     def target(self) -> tuple[str, ...]:
-        """The host."""
         return (self.node,)
 
     def check(self, sandbox: Sandbox) -> None:
@@ -48,7 +47,7 @@ class Bmc(Fault):
             )
 
     def apply(self, sandbox: Sandbox) -> None:
-        """Drop what is sent to its address, or stop its process."""
+        """Drop packets to the BMC's address, or suspend its process."""
         self.undo(sandbox)
         node = sandbox.node(self.node)
         if self.defect is Defect.DEAD:
@@ -57,12 +56,12 @@ class Bmc(Fault):
             _signal(node, signal.SIGSTOP)
 
     def undo(self, sandbox: Sandbox) -> None:
-        """Address and process back."""
+        """Unblock the BMC's address and resume its process."""
         switch.pass_address(sandbox, self.id)
         _signal(sandbox.node(self.node), signal.SIGCONT)
 
     def over(self, sandbox: Sandbox) -> bool:
-        """True when a hanging BMC was woken or replaced."""
+        """Return whether a hung BMC has been resumed or replaced."""
         pid = bmc.pid(sandbox.node(self.node))
         return self.defect is Defect.HANG and (pid is None or not _stopped(pid))
 

@@ -1,4 +1,4 @@
-"""A NIC whose frames come late."""
+"""A NIC with added latency."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from bob.sandbox.faults import switch, wire
 from bob.sandbox.faults.base import NicFault
 from bob.sandbox.record import Sandbox
 
-START_SECONDS = 15.0  # the wire is a Python program: 0.1 s on an idle machine
+START_SECONDS = 15.0  # the relay, a Python program, starts in 0.1 s on an idle machine
 
 
 class Delay(NicFault):
@@ -33,7 +33,7 @@ class Delay(NicFault):
     loss: Annotated[float, Field(ge=0, le=100), typer.Option(help="Packet loss in percent.")] = 0.0
 
     def apply(self, sandbox: Sandbox) -> None:
-        """Take the port off the bridge and put the wire in between."""
+        """Insert a delay relay (see `wire`) between the host's port and the bridge."""
         self.undo(sandbox)
         port = self._port(sandbox)
         near, far = switch.wire_ends(port)
@@ -52,7 +52,7 @@ class Delay(NicFault):
         )
 
     def undo(self, sandbox: Sandbox) -> None:
-        """Port back on the bridge, wire away."""
+        """Reattach the port to the bridge and kill the relay."""
         port = self._port(sandbox)
         near, _ = switch.wire_ends(port)
         masters = switch.masters(sandbox)
@@ -65,14 +65,14 @@ class Delay(NicFault):
         sandbox.hierarchies.remove(self._cgroup(sandbox))
 
     def over(self, sandbox: Sandbox) -> bool:
-        """True when the wire has ended: the host had removed its NIC and got a new one."""
+        """Return whether the relay has exited, which happens if the host's NIC is recreated."""
         return not sandbox.hierarchies.populated(self._cgroup(sandbox))
 
     def _port(self, sandbox: Sandbox) -> str:
         return sandbox.node(self.node).port(self.network)
 
     def _cgroup(self, sandbox: Sandbox) -> str:
-        """The wire's own control group; `down` finds it below that of the helpers."""
+        """Return the relay's cgroup, nested under the helpers' so that `down` finds it."""
         return f"{sandbox.layout.helper_cgroup}/wire-{self._port(sandbox)}"
 
     def _wire(self, port: str) -> list[str]:
@@ -81,7 +81,7 @@ class Delay(NicFault):
 
 
 def _start(command: list[str]) -> None:
-    """Start the wire in the background and return when it copies."""
+    """Start the relay in the background and wait until it is ready."""
     process = subprocess.Popen(
         command,
         stdin=subprocess.DEVNULL,

@@ -1,4 +1,4 @@
-"""A directory of a host whose disk is full."""
+"""A full disk under one of a host's directories."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from bob.sandbox.faults.base import Fault
 from bob.sandbox.layout import NodeLayout
 from bob.sandbox.record import Sandbox
 
-_PATH = re.compile(r"/[A-Za-z0-9._/+@-]*[A-Za-z0-9._+@-]")  # what mount options need no quotes for
+_PATH = re.compile(r"/[A-Za-z0-9._/+@-]*[A-Za-z0-9._+@-]")  # needs no quoting in mount options
 _SIZE = re.compile(r"\d+[kMG]?")
 _FACTORS = {"k": 1 << 10, "M": 1 << 20, "G": 1 << 30}
 _BLOCK = 4096  # tmpfs counts in pages; a size of 0 would mean no limit
 
-# $1 id, $2 path, $3 bytes that may be written, $4 place for the limited file system
+# $1 id, $2 path, $3 writable bytes, $4 mount point for the size-limited tmpfs
 _FILL = """\
 mkdir -p "$4"
 mount -t tmpfs -o "size=$(($3 + 4096)),mode=0700" "$1" "$4"
@@ -61,12 +61,11 @@ class Disk(Fault):
 
     @property
     def target(self) -> tuple[str, ...]:
-        """Host and directory."""
         return (self.node, self.path)
 
     @property
     def bytes(self) -> int:
-        """What may be written before the disk is full, in whole pages."""
+        """The free space in bytes, rounded up to whole pages."""
         wanted = int(self.size.rstrip("kMG")) * _FACTORS.get(self.size[-1], 1)
         return -(-wanted // _BLOCK) * _BLOCK
 
@@ -82,19 +81,19 @@ class Disk(Fault):
             ) from error
 
     def apply(self, sandbox: Sandbox) -> None:
-        """Lay the limited file system over the directory."""
+        """Mount a size-limited overlay on the directory."""
         self.undo(sandbox)
         words = [self.id, self.path, str(self.bytes), self._place]
         processes.execute(sandbox.node(self.node), ["sh", "-ec", _FILL, "sh", *words])
 
     def undo(self, sandbox: Sandbox) -> None:
-        """Take it away, even from under programs that use it."""
+        """Unmount the overlay, even if it is in use."""
         node = sandbox.node(self.node)
         for mount in self._mounts(node):
             processes.execute(node, ["umount", "--lazy", mount])
 
     def over(self, sandbox: Sandbox) -> bool:
-        """True when the host was restarted."""
+        """Return whether the overlay is gone, as after a reboot."""
         return not self._mounts(sandbox.node(self.node))
 
     @property
@@ -102,7 +101,7 @@ class Disk(Fault):
         return f"/run/bob-faults{self.path}"
 
     def _mounts(self, node: NodeLayout) -> list[str]:
-        """What this fault has mounted in the host, the newest first; nothing when it is off."""
+        """List this fault's mounts in the host, newest first; empty if the host is off."""
         init = processes.init(node)
         if init is None:
             return []

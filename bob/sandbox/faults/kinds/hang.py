@@ -1,4 +1,4 @@
-"""A host hangs: no process in it runs any more."""
+"""A hung host, with all of its processes frozen."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from bob.sandbox.faults.base import Fault
 from bob.sandbox.record import Sandbox
 from bob.waiting import wait_for
 
-FREEZE_SECONDS = 10.0  # takes 2 ms; a process in a disk write freezes when that is done
+FREEZE_SECONDS = 10.0  # normally 2 ms, but a process finishes its disk write first
 
 
 class Hang(Fault):
@@ -27,7 +27,6 @@ class Hang(Fault):
 
     @property
     def target(self) -> tuple[str, ...]:
-        """The host."""
         return (self.node,)
 
     def check(self, sandbox: Sandbox) -> None:
@@ -35,7 +34,7 @@ class Hang(Fault):
         processes.require_init(sandbox.node(self.node))
 
     def apply(self, sandbox: Sandbox) -> None:
-        """Freeze its control group, and return when nothing in it runs."""
+        """Freeze the host's cgroup and wait until it is frozen."""
         self._set(sandbox, frozen=True)
         wait_for(
             lambda: not self.over(sandbox),
@@ -45,11 +44,10 @@ class Hang(Fault):
         )
 
     def undo(self, sandbox: Sandbox) -> None:
-        """Thaw."""
         self._set(sandbox, frozen=False)
 
     def over(self, sandbox: Sandbox) -> bool:
-        """True when a reset or a power cycle has ended it."""
+        """Return whether the host is no longer frozen, as after a reset or power cycle."""
         return not sandbox.hierarchies.frozen(sandbox.node(self.node).cgroup)
 
     def _set(self, sandbox: Sandbox, *, frozen: bool) -> None:

@@ -22,7 +22,7 @@ class Loss(NicFault):
     percent: Annotated[int, Field(ge=1, le=100), typer.Argument(help="Packet loss in percent.")]
 
     def apply(self, sandbox: Sandbox) -> None:
-        """Throw a die for each frame."""
+        """Add switch rules that drop frames at random."""
         die = f"numgen random mod 100 < {self.percent} drop"
         switch.filter_frames(
             sandbox,
@@ -32,5 +32,4 @@ class Loss(NicFault):
         )
 
     def undo(self, sandbox: Sandbox) -> None:
-        """Let all frames pass."""
         switch.pass_frames(sandbox, self.id)

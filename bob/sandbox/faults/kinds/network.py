@@ -24,16 +24,17 @@ class Network(Fault):
 
     @property
     def target(self) -> tuple[str, ...]:
-        """The network."""
         return (self.network,)
 
     def check(self, sandbox: Sandbox) -> None:
-        """The network must exist."""
         check_network(self.network)
 
     def apply(self, sandbox: Sandbox) -> None:
-        """Drop all that comes from or goes to a host. The BMCs, which sit at the mgmt switch
-        itself, are then out of the hosts' reach too; the sandbox still reaches them."""
+        """Drop all frames to and from the hosts.
+
+        On mgmt this also cuts the hosts off from the BMCs, whose addresses are on the switch. The
+        sandbox itself can still reach them.
+        """
         nodes = [node.name for node in sandbox.nodes]
         switch.filter_frames(
             sandbox,
@@ -43,9 +44,7 @@ class Network(Fault):
         )
 
     def dark_ports(self, sandbox: Sandbox) -> Collection[str]:
-        """The ports of all hosts, unless the links stay up."""
         return () if self.keep_carrier else [node.port(self.network) for node in sandbox.nodes]
 
     def undo(self, sandbox: Sandbox) -> None:
-        """Let the frames pass."""
         switch.pass_frames(sandbox, self.id)

@@ -1,4 +1,4 @@
-"""A NIC of a host is cut off its network."""
+"""A NIC that is cut off from its network."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from bob.sandbox.record import Sandbox
 
 
 class Direction(enum.StrEnum):
-    """Seen from the host."""
+    """The direction of traffic, from the host's point of view."""
 
     IN = "in"
     OUT = "out"
@@ -36,7 +36,7 @@ class Nic(NicFault):
     ] = None
 
     def apply(self, sandbox: Sandbox) -> None:
-        """Drop frames, also when the carrier is lost: a port that is made anew has carrier."""
+        """Drop the NIC's frames, even with the link down: a recreated port comes back up."""
         sent = [f"{switch.from_host(sandbox, self.node, self.network)} drop"]
         received = [f"{switch.to_host(sandbox, self.node, self.network)} drop"]
         switch.filter_frames(
@@ -47,11 +47,9 @@ class Nic(NicFault):
         )
 
     def dark_ports(self, sandbox: Sandbox) -> Collection[str]:
-        """The port of this NIC, unless the link stays up."""
         if self.keep_carrier or self.direction:
             return ()
         return (sandbox.node(self.node).port(self.network),)
 
     def undo(self, sandbox: Sandbox) -> None:
-        """Let the frames pass."""
         switch.pass_frames(sandbox, self.id)

@@ -24,7 +24,7 @@ class Pair(Fault):
 
     @property
     def target(self) -> tuple[str, ...]:
-        """Both hosts, in one order whichever was given first, and the network."""
+        """Both hosts in sorted order, and the network if given."""
         hosts = tuple(sorted((self.first, self.second)))
         return (*hosts, self.network) if self.network else hosts
 
@@ -40,7 +40,7 @@ class Pair(Fault):
             check_network(self.network)
 
     def apply(self, sandbox: Sandbox) -> None:
-        """Drop what the bridge would forward from one to the other."""
+        """Drop the frames that the bridge would forward between the two hosts."""
         rules = []
         for network in [self.network] if self.network else NETWORKS:
             for one, other in ((self.first, self.second), (self.second, self.first)):
@@ -49,5 +49,4 @@ class Pair(Fault):
         switch.filter_frames(sandbox, self.id, forwarded=rules)
 
     def undo(self, sandbox: Sandbox) -> None:
-        """Let the frames pass."""
         switch.pass_frames(sandbox, self.id)

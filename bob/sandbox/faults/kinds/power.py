@@ -1,4 +1,4 @@
-"""A host loses its power, gets it back, or both."""
+"""Power off, power on, or power-cycle a host."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from bob.sandbox.record import Sandbox
 from bob.waiting import sleep, wait_for
 
 OFF_SECONDS = 1.0  # how long a power cycle stays off: the IPMI specification asks for at least 1 s
-POWER_SECONDS = 30.0  # the BMC gives the mainboard up to 22 s to end before it kills it
+POWER_SECONDS = 30.0  # the BMC waits up to 22 s for the mainboard to exit before killing it
 
 
 class Action(enum.StrEnum):
-    """Chassis control, without asking the operating system."""
+    """A chassis power action, which bypasses the operating system."""
 
     OFF = "off"
     ON = "on"
@@ -36,15 +36,14 @@ class Power(Fault):
 
     @property
     def target(self) -> tuple[str, ...]:
-        """The host."""
         return (self.node,)
 
     def check(self, sandbox: Sandbox) -> None:
-        """The host must exist and its BMC must answer."""
+        """The host must exist and its BMC must respond."""
         _is_on(sandbox.node(self.node))
 
     def apply(self, sandbox: Sandbox) -> None:
-        """Return when host and BMC are in the wanted state; the host boots after that."""
+        """Switch the power and wait for the new state, but not for the host to boot."""
         if self.action is not Action.ON:
             self._switch(sandbox, on=False)
         if self.action is Action.CYCLE:
@@ -57,11 +56,11 @@ class Power(Fault):
         self._switch(sandbox, on=True)
 
     def over(self, sandbox: Sandbox) -> bool:
-        """True when somebody, or this fault itself, has powered the host on."""
+        """Return whether the host is powered on, by this fault or otherwise."""
         return sandbox.power(self.node) != "off"
 
     def _switch(self, sandbox: Sandbox, *, on: bool) -> None:
-        """Power the host on or off, and return when it is so and its BMC reports it."""
+        """Power the host on or off, and wait until both host and BMC show that state."""
         node = sandbox.node(self.node)
         if _is_on(node) != on:
             bmc.of(node).power("on" if on else "off")
@@ -75,7 +74,7 @@ class Power(Fault):
 
 
 def _is_on(node: NodeLayout) -> bool:
-    """What the BMC says; its silence is an error that tells where to look."""
+    """Query the BMC for the power state, with a helpful error if it does not respond."""
     try:
         return bmc.of(node).is_on()
     except Temporary as error:

@@ -1,4 +1,4 @@
-"""A process inside a host dies, or stops answering."""
+"""A process in a host that is killed or frozen."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from bob.sandbox.layout import NodeLayout
 from bob.sandbox.record import Sandbox
 from bob.waiting import wait_for
 
-OBEY_SECONDS = 10.0  # a process in the middle of a disk write obeys later than at once
+OBEY_SECONDS = 10.0  # a signal is delayed while the process is in a disk write
 
 
 class Blow(enum.StrEnum):
@@ -43,11 +43,10 @@ class Process(Fault):
 
     @property
     def target(self) -> tuple[str, ...]:
-        """Host and pattern."""
         return (self.node, self.pattern)
 
     def check(self, sandbox: Sandbox) -> None:
-        """The host must run, and something in it must match."""
+        """The host must be running and have a matching process."""
         node = sandbox.node(self.node)
         processes.require_init(node)
         if sandbox.hierarchies.frozen(node.cgroup):
@@ -63,7 +62,7 @@ class Process(Fault):
             )
 
     def apply(self, sandbox: Sandbox) -> None:
-        """Signal every match, and return when the signal has done its work."""
+        """Signal all matching processes and wait until they are dead or stopped."""
         node = sandbox.node(self.node)
         hit = processes.matching(node, self.pattern)
         processes.send(hit, signal.SIGKILL if self.blow is Blow.KILL else signal.SIGSTOP)
@@ -75,7 +74,7 @@ class Process(Fault):
         )
 
     def undo(self, sandbox: Sandbox) -> None:
-        """Wake what matches; start a killed unit that does not run."""
+        """Resume the matching processes, and start a killed unit if it is still down."""
         node = sandbox.node(self.node)
         found = processes.matching(node, self.pattern)
         processes.send(found, signal.SIGCONT)  # also those that have not stopped yet
@@ -85,14 +84,14 @@ class Process(Fault):
             processes.execute(node, ["systemctl", "start", self.pattern])
 
     def over(self, sandbox: Sandbox) -> bool:
-        """True when a killed process runs again, and when nothing is stopped any more."""
+        """Return whether the killed process is running again, or no frozen process remains."""
         found = processes.matching(sandbox.node(self.node), self.pattern)
         if self.blow is Blow.KILL:
             return bool(found)
         return not any(process.state == "T" for process in found)
 
     def _untouched(self, node: NodeLayout, pids: set[int]) -> list[HostProcess]:
-        """Those of `pids` that live and are not stopped."""
+        """Return the processes in `pids` on which the signal has not taken effect yet."""
         return [
             process
             for process in processes.of_host(node)

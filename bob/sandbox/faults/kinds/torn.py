@@ -1,4 +1,4 @@
-"""A power cut that tears the files which their programs do not sync."""
+"""A power cut that corrupts files which are written without fsync."""
 
 from __future__ import annotations
 
@@ -30,7 +30,6 @@ class Torn(Fault):
 
     @property
     def target(self) -> tuple[str, ...]:
-        """The host."""
         return (self.node,)
 
     @property
@@ -38,15 +37,14 @@ class Torn(Fault):
         return power.Power(node=self.node, action=power.Action.OFF)
 
     def check(self, sandbox: Sandbox) -> None:
-        """As for a power cut."""
         self._cut.check(sandbox)
 
     def apply(self, sandbox: Sandbox) -> None:
-        """The host's root file system stays mounted while it is off."""
+        """Cut the power, then corrupt the files through the still-mounted root file system."""
         self._cut.apply(sandbox)
         root, dice = sandbox.node(self.node).root.resolve(), random.Random(self.seed)  # noqa: S311
         for file in sorted(file for pattern in UNSYNCED for file in root.glob(pattern)):
-            if file.resolve() == file:  # a link of the host's would lead into this machine
+            if file.resolve() == file:  # a symlink could point outside the host
                 tear(file, dice)
 
     def undo(self, sandbox: Sandbox) -> None:
@@ -54,5 +52,4 @@ class Torn(Fault):
         self._cut.undo(sandbox)
 
     def over(self, sandbox: Sandbox) -> bool:
-        """True when somebody has powered the host on."""
         return self._cut.over(sandbox)
