@@ -1,5 +1,5 @@
-"""Watches a node (`nodecheck`) and, on one server at a time, the whole cluster (`clustercheck`).
+"""Monitors each node (`nodecheck`) and, from one server at a time, the cluster (`clustercheck`).
 
-Both are services in Consul with one check each, whose output is a table that says what to do.
-`bob doctor` shows the same findings. Everything is sense -> decide -> act: `decide` is pure.
+Both are Consul services with a single check, whose output is a table of findings and fixes. `bob
+doctor` shows the same findings. The code follows sense -> decide -> act, and `decide` is pure.
 """

@@ -1,4 +1,4 @@
-"""Starts the daemon. Exit codes: 0 after a stop that was asked for, else those of `bob.errors`."""
+"""The daemon's entry point. Exits with 0 after a requested stop, else see `bob.errors`."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ RUN_DIR = Path("/run/bob/healthcheck")
 
 
 def main(argv: list[str] | None = None) -> int:
-    """Run until a signal ends it."""
+    """Run the daemon until a signal stops it, and return the exit code."""
     parser = argparse.ArgumentParser(
         prog="healthcheck", description="Monitors the health of the node and the cluster."
     )

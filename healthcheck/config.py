@@ -1,4 +1,4 @@
-"""What the daemon has to know before it asks anybody."""
+"""The daemon's configuration file."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from bob.daemon.codec import load_file, own_networks
 
 @dataclass(frozen=True, slots=True)
 class OwnNetwork:
-    """This node on one network: its address, and the port of its Consul agent on the loopback.
+    """This node's address on one network, and the loopback port of that network's Consul agent.
 
-    `https_port` is that of the servers' agents of this network, on their mgmt addresses.
+    `https_port` is where the servers' agents for this network listen, on their mgmt addresses.
     """
 
     name: str
@@ -23,7 +23,10 @@ class OwnNetwork:
 
 @dataclass(frozen=True)
 class HealthConfig:
-    """`units` are those of Bob's own that must run here; `watches_cluster` on servers only."""
+    """The daemon's configuration.
+
+    `units` lists Bob's own units that must run here. `watches_cluster` is true only on servers.
+    """
 
     cluster: str
     node: str
@@ -40,5 +43,5 @@ class HealthConfig:
 
     @classmethod
     def load(cls, path: Path) -> HealthConfig:
-        """Read it. Raises `Permanent`, or `Exposed` when others may read the file."""
+        """Load the file. Raises `Permanent`, or `Exposed` if other users can read it."""
         return load_file(path, cls, networks=own_networks(OwnNetwork))

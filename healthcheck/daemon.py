@@ -1,6 +1,7 @@
-"""The parts of the daemon, and its beginning and end.
+"""The daemon's worker threads, startup and shutdown.
 
-It says that it is ready at once, and waits for nobody: it is there to tell what does not work.
+The daemon reports ready immediately and waits for no dependency, since its job is to report what is
+broken.
 """
 
 from __future__ import annotations
@@ -37,12 +38,12 @@ if TYPE_CHECKING:
 LOOPBACK = "127.0.0.1"
 LOOK_SECONDS = 1.0
 PATIENCE = 60.0
-STOP_SECONDS = 4.0  # a leader looks up every two
+STOP_SECONDS = 4.0  # a leader checks for a stop every two seconds
 UNASKED_END = 1
 
 
 class Daemon:
-    """`run_dir` is lost at a reboot."""
+    """The healthcheck process. `run_dir` does not survive a reboot."""
 
     def __init__(self, config: HealthConfig, run_dir: Path) -> None:
         address = f"http://{LOOPBACK}:{config.networks[0].http_port}"  # mgmt comes first
@@ -52,7 +53,7 @@ class Daemon:
         self._sensor = NodeSensor(config)
         self._facts: NodeFacts | None = None
         self._supervisor = Supervisor(config, consul, lambda: self._facts)
-        # Started by hand, it restarts nothing.
+        # When started by hand rather than by systemd, the daemon restarts nothing.
         self._supervises = os.environ.get("RUNTIME_DIRECTORY") == str(run_dir)
         self._report = Report(consul, config.node, NODECHECK, f"{records.NODES}{config.node}")
         self._responder = Responder(config.echo_port, config.networks)
@@ -61,7 +62,7 @@ class Daemon:
         self._metrics = MetricsServer(LOOPBACK, config.metrics_port, self._samples)
 
     def run(self) -> int:
-        """Run until a signal or a failure ends it; the exit code."""
+        """Run until stopped by a signal or a failure, and return the exit code."""
         for number in (signal.SIGTERM, signal.SIGINT):
             signal.signal(number, lambda *_: self._end())
         parts = self._parts()
@@ -70,7 +71,7 @@ class Daemon:
         tell_ready()
         ended = watch(parts, self._stop, self._wake, lambda: summary(self._report.findings))
         tell_stopping("stopping")
-        # One that does not lead has nothing to give up, and may be in a long read.
+        # Do not wait for a follower's election: it holds no lock and may be in a blocking read.
         last = ("report", "election") if self._cluster and self._cluster.leads() else ("report",)
         self._stop.set()
         for part in parts:
@@ -94,7 +95,7 @@ class Daemon:
         return [Part(name, work, self._stop, self._wake) for name, work in works.items()]
 
     def _look(self, stop: threading.Event, beat: Beat) -> None:
-        """Sense and judge this node until `stop` is set."""
+        """Probe this node and evaluate the results until `stop` is set."""
         findings: Sequence[Finding] = ()
         while not stop.is_set():
             beat(PATIENCE)
@@ -106,7 +107,7 @@ class Daemon:
             stop.wait(LOOK_SECONDS)
 
     def _tell(self, stop: threading.Event, beat: Beat) -> None:
-        """Tell Consul until `stop` is set; the last word is that we stopped."""
+        """Publish the report to Consul until `stop` is set, then report the shutdown."""
         while not stop.is_set():
             beat(PATIENCE)
             self._report.publish()
@@ -132,7 +133,10 @@ class Daemon:
 
 
 def _cluster_watch(config: HealthConfig, address: str, run_dir: Path) -> ClusterWatch | None:
-    """The part of servers: with election and Nomad, which others never load."""
+    """Build the cluster monitor on a server, or return None on other nodes.
+
+    Imported lazily, so that other nodes never load the election and Nomad code.
+    """
     if not config.watches_cluster:
         return None
     from healthcheck.cluster.watching import ClusterWatch

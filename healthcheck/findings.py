@@ -1,4 +1,4 @@
-"""A finding: what was looked at, how it is, and what a person should do about it."""
+"""Findings: what was checked, its state, and how to fix it."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 
 
 class Level(enum.IntEnum):
-    """How bad it is. A note is worth knowing, and degrades nothing."""
+    """The severity of a finding. A note is informational and does not degrade health."""
 
     OK = 0
     NOTE = 1
@@ -18,7 +18,7 @@ class Level(enum.IntEnum):
 
     @property
     def word(self) -> str:
-        """As it is shown and stored."""
+        """The lowercase name, as displayed and stored."""
         return self.name.lower()
 
 
@@ -28,17 +28,17 @@ STATUS = {
     Level.WARNING: "warning",
     Level.CRITICAL: "critical",
 }
-"""Consul's word for each level."""
+"""The Consul check status for each level."""
 
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """`what` is one sentence; `cure` says what to do, and is empty when there is nothing to do.
+    """The result of one check. `what` is one sentence, and `cure` the fix, if one is needed.
 
-    Neither holds numbers that change from look to look: each new text costs the servers a write.
-    `about` is where the fault may lie instead: hosts ("n2") or parts of them ("n2/storage").
-    `code` tells findings with the same subject apart. `members` name what is affected, like
-    "osd.3": an open alert is sent again when one is added.
+    Neither may contain numbers that vary between checks, because each new text costs the servers a
+    write. `about` names where the real fault may lie: hosts ("n2") or parts of them ("n2/storage").
+    `code` distinguishes findings with the same subject. `members` lists what is affected, like
+    "osd.3"; an open alert is sent again when a member is added.
     """
 
     level: Level
@@ -51,11 +51,11 @@ class Finding:
 
     @property
     def bad(self) -> bool:
-        """It needs attention."""
+        """Whether the finding needs attention."""
         return self.level >= Level.WARNING
 
     def as_json(self) -> dict[str, Any]:
-        """In JSON types; the level as a word."""
+        """Return the finding as a JSON-serialisable dict, with the level by name."""
         document = {
             "level": self.level.word,
             "subject": self.subject,
@@ -67,7 +67,7 @@ class Finding:
 
     @classmethod
     def from_json(cls, body: Mapping[str, Any]) -> Finding:
-        """What `as_json` made, also that of an older Bob. Raises `KeyError` for anything else."""
+        """Parse `as_json` output, including an older Bob's. Raises `KeyError` if malformed."""
         level = Level[str(body["level"]).upper()]
         about, members = (tuple(map(str, body.get(name, ()))) for name in ("about", "members"))
         texts = str(body["subject"]), str(body["what"]), str(body["cure"])
@@ -75,15 +75,15 @@ class Finding:
 
 
 def ok(subject: str, what: str) -> Finding:
-    """All is well there."""
+    """Return a finding with level OK."""
     return Finding(Level.OK, subject, what)
 
 
 def worst(findings: Iterable[Finding]) -> Level:
-    """The level of the whole."""
+    """Return the highest severity among the findings, or OK if there are none."""
     return max((finding.level for finding in findings), default=Level.OK)
 
 
 def by_weight(findings: Iterable[Finding]) -> tuple[Finding, ...]:
-    """The worst first; what is equally bad stays in its order."""
+    """Sort the findings stably, most severe first."""
     return tuple(sorted(findings, key=lambda finding: -finding.level))

@@ -1,4 +1,4 @@
-"""Findings and facts as numbers for Prometheus."""
+"""Converts findings and facts to Prometheus samples."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from healthcheck.node.facts import NodeFacts
 
 
 def of_findings(check: str, findings: Sequence[Finding]) -> Iterator[Sample]:
-    """How bad a check is (0 ok to 3 critical), and how many findings of each level it has."""
+    """Yield a check's severity (0 ok to 3 critical) and its number of findings per level."""
     yield Sample("healthcheck_level", worst(findings), {"check": check})
     for level in Level:
         count = sum(finding.level is level for finding in findings)
@@ -18,7 +18,7 @@ def of_findings(check: str, findings: Sequence[Finding]) -> Iterator[Sample]:
 
 
 def of_node(facts: NodeFacts) -> Iterator[Sample]:
-    """What was measured on this node; what was not seen is left out."""
+    """Yield this node's measurements, omitting any not yet taken."""
     for network, nic in (facts.nics or {}).items():
         if nic is not None:
             labels = {"network": network, "nic": nic.name}
@@ -40,6 +40,6 @@ def of_node(facts: NodeFacts) -> Iterator[Sample]:
 
 
 def of_probes(missing: Iterable[str]) -> Iterator[Sample]:
-    """Probes that hang or fail."""
+    """Yield a sample for each probe that hangs or fails."""
     for probe in missing:
         yield Sample("healthcheck_probe_failed", 1.0, {"probe": probe})

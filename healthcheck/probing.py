@@ -1,7 +1,7 @@
-"""Probes side by side: each in a thread of its own, so that one that hangs stops no other.
+"""Runs each probe in its own thread, so that a hung probe blocks no other.
 
-Whatever may hang in the kernel for ever (a mount whose server is gone) is left to a child process
-by the probe itself: a process cannot end while a thread of its own hangs there.
+A probe must use a child process for anything that can block in the kernel indefinitely, such as a
+mount whose server is gone. A process cannot exit while one of its threads is stuck there.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ SOON_SECONDS = 10.0
 
 @dataclass(frozen=True)
 class Probe:
-    """`sense` is called every `interval` seconds; after `deadline` seconds it counts as hung."""
+    """A check that calls `sense` every `interval` seconds and counts as hung after `deadline`."""
 
     name: str
     sense: Callable[[], Any]
@@ -29,10 +29,10 @@ class Probe:
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What came of a probe.
+    """A probe's latest result.
 
-    `value` is the last answer, None before the first one. `error` is why the last attempt failed.
-    `hung` is for how many seconds an attempt has been under way, once that is over its deadline.
+    `value` is the last successful result, or None before the first. `error` says why the last
+    attempt failed. `hung` is the current attempt's age in seconds, once it is past its deadline.
     """
 
     value: Any = None
@@ -41,7 +41,7 @@ class Outcome:
 
     @property
     def known(self) -> bool:
-        """It was tried at least once, whatever came of it."""
+        """Whether the probe has succeeded, failed or timed out at least once."""
         return self.value is not None or bool(self.error) or self.hung > 0
 
 
@@ -50,12 +50,12 @@ class _State:
     outcome: Outcome = field(default_factory=Outcome)
     thread: threading.Thread | None = None
     began: float = float("-inf")
-    """When its interval began; `soon` takes it back, so it is not when it was started."""
+    """The start of the current interval. Unlike `started`, it is reset by `soon`."""
     started: float = 0.0
 
 
 class Prober:
-    """Keeps the outcomes of `probes` fresh; `step` and `outcomes` belong to one thread."""
+    """Runs `probes` periodically. Call `step` and `outcomes` from the same thread."""
 
     def __init__(self, probes: Sequence[Probe], now: Callable[[], float]) -> None:
         self._probes = tuple(probes)
@@ -64,13 +64,13 @@ class Prober:
         self._faults = {probe.name: logs.Fault(f"probe {probe.name}") for probe in self._probes}
 
     def step(self) -> None:
-        """Start the probes that are due. One that is still under way is never started again."""
+        """Start the probes that are due, except those still running."""
         now = self._now()
         for probe in self._probes:
             state = self._states[probe.name]
             if state.thread is not None and state.thread.is_alive():
                 continue
-            # After a failure a second look comes soon: what was slow once need not be broken.
+            # Retry sooner after a failure, which may have been transient.
             soon = max(probe.interval / 20, SOON_SECONDS) if state.outcome.error else probe.interval
             if now - state.began < min(soon, probe.interval):
                 continue
@@ -81,11 +81,11 @@ class Prober:
             state.thread.start()
 
     def soon(self, name: str) -> None:
-        """Something has happened: this probe is due at the next step."""
+        """Make the probe due at the next step."""
         self._states[name].began = float("-inf")
 
     def outcomes(self) -> Mapping[str, Outcome]:
-        """What is known now, by name of the probe."""
+        """Return the latest outcome of each probe, by name."""
         now, found = self._now(), {}
         for probe in self._probes:
             state = self._states[probe.name]
@@ -109,7 +109,7 @@ class Prober:
 
 
 def missing(outcomes: Mapping[str, Outcome]) -> Mapping[str, str]:
-    """Why a probe tells nothing new, by its name: for those that hang or fail."""
+    """Map the name of each hung or failing probe to the reason."""
     told = {}
     for name, outcome in outcomes.items():
         if outcome.hung:

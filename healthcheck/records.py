@@ -1,8 +1,8 @@
-"""The names of the checks, and what the daemons write into Consul's KV for `bob doctor`.
+"""The check names, and the records that the daemons store in Consul for `bob doctor`.
 
-health/nodes/<node>   what a node says of itself
-health/cluster        what the node that watches the cluster says
-health/leader         which node that is: a lock
+health/nodes/<node>   the node's findings about itself
+health/cluster        the findings about the cluster
+health/leader         the lock held by the node that monitors the cluster
 """
 
 from __future__ import annotations
@@ -17,20 +17,20 @@ from healthcheck.findings import Finding
 
 SCHEMA = "bob/health/1"
 NODECHECK, CLUSTERCHECK = "nodecheck", "clustercheck"
-EXPIRED = "TTL expired"  # how Consul begins the output of a check that was not heard in time
+EXPIRED = "TTL expired"  # Consul's output prefix for a check that was not updated in time
 NODES = HEALTH_NODES
 CLUSTER = f"{HEALTH}cluster"
 LEADER = f"{HEALTH}leader"
 
 
 def silent(output: str) -> bool:
-    """The daemon behind a check with this output runs no more: what it said before is old."""
+    """Return whether a check's output shows that its daemon is down and its findings are stale."""
     return output.startswith(EXPIRED) or output == STOPPED
 
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """Who found what. `speaks`: it counts; before that the host has only just started."""
+    """A node's stored findings. `speaks` is false during the grace period after boot."""
 
     node: str
     speaks: bool
@@ -38,7 +38,7 @@ class Record:
 
 
 def dump(record: Record) -> bytes:
-    """As it is stored; the same record gives the same bytes."""
+    """Serialise the record deterministically."""
     return json.dumps(
         {
             "schema": SCHEMA,
@@ -51,7 +51,7 @@ def dump(record: Record) -> bytes:
 
 
 def parse(content: bytes) -> Record | None:
-    """What `dump` made; None for anything else, like the record of a newer Bob."""
+    """Parse the output of `dump`. Return None for anything else, such as a newer schema."""
     try:
         body = json.loads(content)
         if body["schema"] != SCHEMA:

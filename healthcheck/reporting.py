@@ -1,6 +1,6 @@
-"""One check and one record, told to Consul as soon as it lets us; made up for when it does not.
+"""Publishes findings to Consul as a check and a KV record, catching up after an outage.
 
-After a boot everything is in motion for a while: a check is silent then.
+The check keeps passing during a grace period after boot, while the host settles.
 """
 
 from __future__ import annotations
@@ -18,10 +18,10 @@ from healthcheck.findings import STATUS, Finding, worst
 from healthcheck.records import Record
 from healthcheck.table import LIMIT, summary, table
 
-BETWEEN_SECONDS = 5.0  # at least, between two writes of the record, however much changes
-AGAIN_SECONDS = 600.0  # without a change: a restored Consul has the record of another time
+BETWEEN_SECONDS = 5.0  # minimum interval between writes of the record
+AGAIN_SECONDS = 600.0  # rewrite even if unchanged, as a restored Consul has an outdated record
 FIRST = Said("passing", "running the first checks")
-SILENT_SECONDS = 600.0  # of the host's uptime
+SILENT_SECONDS = 600.0  # the grace period ends at this uptime
 SETTLING = (
     "The host has just started; findings count once everything is healthy, or 10 minutes after "
     "boot."
@@ -29,7 +29,7 @@ SETTLING = (
 
 
 class Report:
-    """What is said of one thing. `tell` is called by one thread, `publish` by another one."""
+    """One check and its record. `tell` and `publish` may each run in their own thread."""
 
     def __init__(
         self,
@@ -54,35 +54,35 @@ class Report:
 
     @property
     def findings(self) -> Sequence[Finding]:
-        """As told last."""
+        """The findings last passed to `tell`."""
         return self._record.findings
 
     def tell(self, findings: Sequence[Finding], uptime: float, complete: bool) -> None:
-        """These are the findings now; `uptime` of the host in seconds."""
+        """Update the findings. `uptime` is the host's, in seconds."""
         self._grace = grace(self._grace, uptime, complete, findings)
         told = self._grace, complete, tuple(findings)
-        if told != self._told:  # it is a long text, and mostly the same for hours
+        if told != self._told:  # the text is long and rarely changes
             self.said = said(*told)
             self._record = Record(self._node, self._grace.speaks, told[2])
             self._told = told
 
     def publish(self) -> None:
-        """Tell Consul what is new."""
+        """Send any changes to Consul."""
         self.reporter.step()
         self._write()
 
     def close(self) -> None:
-        """The last word is that we stopped."""
+        """Report that the daemon has stopped."""
         self.reporter.close()
 
     def withdraw(self) -> None:
-        """Another node says this from now on: take our service away. Raises `BobError`."""
+        """Deregister the service so that another node can take over. Raises `BobError`."""
         self._consul.agent.deregister_service(self._service)
         self._written = None
 
     def _write(self) -> None:
         record, now = self._record, self._now()
-        if not record.findings:  # nothing was looked at yet: that is no clean bill of health
+        if not record.findings:  # nothing checked yet; an empty record would look healthy
             return
         if self._written is not None:
             before, moment = self._written
@@ -99,22 +99,22 @@ class Report:
 
 @dataclass(frozen=True, slots=True)
 class Grace:
-    """Whether a check speaks. Once it does, it goes on."""
+    """The grace period's state. `speaks` becomes true when it ends, and stays true."""
 
     speaks: bool = False
 
 
 def grace(before: Grace, uptime: float, complete: bool, findings: Sequence[Finding]) -> Grace:
-    """It speaks after ten minutes of uptime, or after a first full pass.
+    """End the grace period after ten minutes of uptime, or at the first clean pass.
 
-    A pass is full when everything was looked at (`complete`) and nothing needs attention.
+    A pass is clean if every probe has run (`complete`) and nothing needs attention.
     """
     passed = complete and not any(finding.bad for finding in findings)
     return Grace(before.speaks or passed or uptime >= SILENT_SECONDS)
 
 
 def said(now: Grace, complete: bool, findings: Sequence[Finding]) -> Said:
-    """What the check says: passing while it is silent, then the worst that was found."""
+    """Build the check's result: passing during the grace period, then the worst level found."""
     if not complete and not findings:
         return Said("passing", "running the first checks")
     if not now.speaks:

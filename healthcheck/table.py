@@ -1,4 +1,4 @@
-"""Findings as a table in plain text, as Consul shows the output of a check."""
+"""Formats findings as a plain-text table, for the output of a Consul check."""
 
 from __future__ import annotations
 
@@ -6,14 +6,14 @@ from collections.abc import Sequence
 
 from healthcheck.findings import Finding, Level, by_weight
 
-LIMIT = 4000  # bytes; Consul cuts an output off at 4 KiB (check_output_max_size)
+LIMIT = 4000  # bytes; Consul truncates output at 4 KiB (check_output_max_size)
 HEAD = ("LEVEL", "WHERE", "STATUS", "WHAT TO DO")
 GAP = "  "
 MORE = "... and {count} more: bob doctor"
 
 
 def table(findings: Sequence[Finding], limit: int = LIMIT) -> str:
-    """The worst first; rows that do not fit into `limit` bytes are counted instead."""
+    """Format the findings, most severe first. Rows beyond `limit` bytes are only counted."""
     rows = [_cells(finding) for finding in by_weight(findings)]
     widths = [max(len(row[column]) for row in (HEAD, *rows)) for column in range(len(HEAD) - 1)]
     lines = [_line(row, widths) for row in (HEAD, *rows)]
@@ -26,7 +26,7 @@ def table(findings: Sequence[Finding], limit: int = LIMIT) -> str:
 
 
 def summary(findings: Sequence[Finding]) -> str:
-    """One line: how many are how bad."""
+    """Return a one-line count of the findings by severity."""
     counts = {
         level: sum(finding.level is level for finding in findings)
         for level in (Level.CRITICAL, Level.WARNING, Level.NOTE)
@@ -45,6 +45,6 @@ def _line(row: Sequence[str], widths: Sequence[int]) -> str:
 
 
 def _size(lines: Sequence[str], kept: int) -> int:
-    """Bytes of the first `kept` lines, with the line that counts the others."""
+    """Return the size in bytes of the first `kept` lines plus the truncation notice."""
     own = sum(len(line.encode()) + 1 for line in lines[:kept])
     return own + (len(MORE) if kept < len(lines) else 0)

@@ -1,4 +1,4 @@
-"""The daemon on every node: takes part in the election, does the tasks of its node, says how it is.
+"""The node agent: takes part in the leader election, runs tasks and reports its health.
 
 python3 -m bob.agent --config /etc/bob/agent/agent.json
 """

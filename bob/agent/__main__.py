@@ -1,4 +1,4 @@
-"""Starts the daemon. Exit codes: 0 after a stop that was asked for, else those of `bob.errors`."""
+"""The agent's entry point. Exits with 0 after a requested stop, else see `bob.errors`."""
 
 from __future__ import annotations
 
@@ -19,8 +19,10 @@ REST_SECONDS = 2.0
 
 
 def main(argv: list[str] | None = None) -> int:
-    """Run until a signal or a task ends it. systemd starts us again at once when that is a failure:
-    one that comes soon after each start would eat up a core, so we rest before the end.
+    """Run the agent until a signal or a task stops it, and return the exit code.
+
+    systemd restarts a failed agent immediately, so an early failure sleeps before exiting.
+    Otherwise a crash loop would use up a core.
     """
     began = time.monotonic()
     code = _run(argv)
@@ -36,7 +38,7 @@ def _run(argv: list[str] | None) -> int:
     parser.add_argument("--data-dir", type=Path, default=Path(BOB_DATA_DIR), help="state directory")
     options = parser.parse_args(argv)
     logs.start_daemon()
-    # What Bob's own parts keep for later, here without a home folder.
+    # The daemon has no home directory for Bob's cache.
     os.environ.setdefault("BOB_CACHE", str(options.data_dir / "cache"))
     try:
         config = AgentConfig.load(options.config)

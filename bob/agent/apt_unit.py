@@ -39,15 +39,16 @@ def call(work: Work, *argv: str, check: bool = True) -> str:
 
 
 def install(work: Work, *words: str) -> None:
-    """Finish an interrupted dpkg, then run apt. Changed configuration files stay."""
+    """Finish any interrupted dpkg run, then run apt. Modified configuration files are kept."""
     call(work, "dpkg", *KEEP_CONFIG, "--configure", "--pending", check=False)
     call(work, *APT, *(f"-oDPkg::Options::={each}" for each in KEEP_CONFIG), *words)
 
 
 def no_room(work: Work, names: Iterable[str]) -> str:
-    """Say why a kernel among these packages does not fit into /boot, if it does not.
+    """Return an error message if these packages include a kernel that does not fit in /boot.
 
-    It needs as much as the largest one, and its initramfs is written twice.
+    The estimate uses the largest installed kernel and counts the initramfs twice, as it is written
+    twice.
     """
     if not any(each.startswith("linux-image-") for each in names):
         return ""

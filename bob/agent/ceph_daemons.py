@@ -11,12 +11,12 @@ from bob.agent.work import Work
 
 ROOT = "/var/lib/ceph"
 USER = "ceph"
-# It would print hundreds of lines about its database otherwise.
+# Without these options Ceph prints hundreds of lines about its database.
 QUIET = ("--log-to-stderr=false", "--err-to-stderr=false", "--log-to-file=false")
 
 
 def remove(work: Work, units: Units, kind: str, name: str) -> None:
-    """Stop a daemon for good and delete its directory. No disk is written to."""
+    """Stop and disable a daemon and delete its directory. Block devices are left untouched."""
     units.stop(f"ceph-{kind}@{name}", disable=True)
     shutil.rmtree(directory_of(work, kind, name), ignore_errors=True)
 
@@ -35,24 +35,24 @@ def keep_key(directory: Path, entity: str, key: str) -> None:
 
 
 def directory_of(work: Work, kind: str, name: str) -> Path:
-    """Where a daemon keeps its files."""
+    """Return a daemon's data directory."""
     return work.machine.path(f"{ROOT}/{kind}/ceph-{name}")
 
 
 def make_directory(directory: Path) -> None:
-    """Make a directory for Ceph's user."""
+    """Create a directory owned by the `ceph` user."""
     directory.mkdir(mode=0o750, exist_ok=True)
     own(directory)
 
 
 def own(*places: Path) -> None:
-    """Give files to Ceph's user."""
+    """Change the owner of these files to the `ceph` user."""
     for place in places:
         shutil.chown(place, USER, USER)
 
 
 def as_ceph(work: Work, *argv: str) -> str:
-    """Daemons write as this user, and could not open what root has made."""
+    """Run a command as the `ceph` user. The daemons could not open files created by root."""
     return work.check_output(
         "setpriv", f"--reuid={USER}", f"--regid={USER}", "--init-groups", *argv
     )

@@ -1,7 +1,8 @@
-"""Has chrony follow the cluster's servers, so that the clocks agree without any other NTP server.
+"""Syncs chrony to the cluster's servers, so that clocks agree even without external NTP.
 
-The servers answer the mgmt network. In orphan mode, they elect one of themselves only while no real
-source is reachable. All is set through chronyc: no file is changed, and chronyd never restarts.
+The servers serve time on the mgmt network. They run in orphan mode, electing a reference among
+themselves only while no real source is reachable. Everything is set through chronyc: no file is
+changed, and chronyd never restarts.
 """
 
 from __future__ import annotations
@@ -23,14 +24,14 @@ PRESENT = "Source already present"
 
 
 def works(machine: Machine) -> Works:
-    """The part of the daemon that does this."""
+    """Return the worker that configures chrony, or none in a container."""
     if machine.is_container():
         return {}
     return repeated("clock", Chrony(machine).reconcile, SECONDS, (BobError, OSError, ValueError))
 
 
 class Chrony:
-    """Starts no process unless chronyd has restarted or the servers have changed."""
+    """Configures chrony. Runs chronyc only after chronyd restarts or the servers change."""
 
     def __init__(self, machine: Machine) -> None:
         self._machine = machine
@@ -38,7 +39,7 @@ class Chrony:
         self._added: set[str] = set()
 
     def reconcile(self) -> None:
-        """Does nothing on a host without chrony."""
+        """Add the cluster's servers as time sources and drop former ones, if chrony is running."""
         running = self._machine.path(PID_FILE)
         if not running.exists():
             return

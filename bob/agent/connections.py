@@ -1,17 +1,17 @@
-"""Connections to a host that is gone end at once, so that whoever waits on them asks another host.
+"""Kills TCP connections to a dead host, so that clients fail over immediately.
 
-The kernel repeats what was sent to such a host for a quarter of an hour, and who only listens waits
-even longer. One process of Keystone that had asked the database of a dead host hung for so long,
-and with it every other request to the cloud; RabbitMQ's clients noticed after 40 s, and no virtual
-machine started elsewhere before (both measured).
+By default the kernel retransmits to a dead host for 15 minutes, and a socket that only reads waits
+even longer. In measurements, a Keystone process querying a dead host's database hung that long, and
+with it every other request to the cloud. RabbitMQ clients took 40 s to notice, and no VM started
+elsewhere until then.
 
-A host is gone when the kernel finds none of its NICs and gossip calls it failed on every network.
-The kernel trusts an ARP entry for up to a minute, so the entries of a host that gossip calls failed
-are flushed. Where routers stand between the hosts there are none, and TCP's timeouts apply: 13 s,
-or 19 s for an idle connection with keepalive.
+A host counts as dead when ARP for it fails and gossip reports it failed on every network. The
+kernel trusts an ARP entry for up to a minute, so the entries of a failed member are flushed. Hosts
+behind a router have no ARP entries, so TCP's timeouts apply: 13 s, or 19 s for an idle connection
+with keepalive.
 
-Ceph's disks are left alone: they miss each other by themselves, and count anew after each new
-connection. Their users waited 3 s longer so (measured).
+OSD connections are exempt. OSDs detect failed peers themselves and restart the timeout on every
+reconnect, which made their clients wait 3 s longer (measured).
 """
 
 from __future__ import annotations
@@ -36,18 +36,18 @@ SETTINGS: Mapping[str, int] = {
     "tcp_keepalive_probes": 3,
 }
 SETTINGS_FOLDER = PurePosixPath("/proc/sys/net/ipv4")
-SETTINGS_SECONDS = 15.0  # between two looks: somebody may set other ones
+SETTINGS_SECONDS = 15.0  # recheck interval, in case the settings are overwritten
 NEIGHBOURS = PurePosixPath("/proc/net/arp")
-UNANSWERED = "0x0"  # the flags of a neighbour whose hardware address is not known now
+UNANSWERED = "0x0"  # flags of an unresolved ARP entry
 LOOK_SECONDS = 1.0
 MEMBERS_PER_LOOK = 32  # a larger cluster's member list is read less often
-DISKS = 6800, 7300  # the first and last port that Ceph's disks take
-LARGEST_SHARE = 1 / 2  # of the hosts: when more are gone, it is this one that is cut off
+DISKS = 6800, 7300  # the OSDs' port range, inclusive
+LARGEST_SHARE = 1 / 2  # if a larger share of hosts seems dead, this host is the isolated one
 SECONDS = 5.0
 
 
 def works(networks: Iterable[NetworkName], machine: Machine) -> Works:
-    """The parts of the daemon that end them."""
+    """Return the workers that shorten TCP timeouts and kill connections to dead hosts."""
     lost = LostHosts([ConsulPool(network, machine) for network in networks], machine)
     return {
         **repeated(
@@ -58,7 +58,7 @@ def works(networks: Iterable[NetworkName], machine: Machine) -> Works:
 
 
 def limit_patience(machine: Machine) -> None:
-    """Have the kernel give up connections to a host that is gone. Raises `OSError`."""
+    """Shorten the kernel's TCP retransmission and keepalive timeouts. Raises `OSError`."""
     for name, value in SETTINGS.items():
         file = machine.path(SETTINGS_FOLDER / name)
         if file.read_text().strip() != str(value):
@@ -66,24 +66,27 @@ def limit_patience(machine: Machine) -> None:
 
 
 class LostHosts:
-    """Ends the connections to each host once, when it is lost."""
+    """Kills the connections to a dead host, once per failure."""
 
     def __init__(self, pools: Sequence[ConsulPool], machine: Machine) -> None:
         self._pools = pools
         self._machine = machine
-        self._settled: frozenset[str] = frozenset()  # silent addresses for which nothing is to do
+        self._settled: frozenset[str] = frozenset()  # unresolved addresses that need no action
         self._flushed: set[str] = set()
         self._due = 0
 
     def step(self) -> None:
-        """In this order: a live host has until the next step to answer ARP."""
+        """Kill connections, then flush ARP entries.
+
+        This order gives a live host until the next step to answer ARP.
+        """
         self.look()
         self._due -= 1
         if self._due <= 0:
             self._flush()
 
     def _flush(self) -> None:
-        """Have the kernel resolve the addresses of each newly failed host again."""
+        """Flush the ARP entries of newly failed hosts."""
         members = self._pools[0].members()
         self._due = ceil(len(members) / MEMBERS_PER_LOOK)
         failed = {each.name for each in members if each.status is MemberStatus.FAILED}
@@ -98,7 +101,7 @@ class LostHosts:
                 self._flushed.add(name)
 
     def look(self) -> None:
-        """Raises `BobError` when an agent does not say who is there."""
+        """Kill connections to newly dead hosts. Raises `BobError` if members cannot be listed."""
         silent = unanswered(self._machine.path(NEIGHBOURS).read_text())
         self._settled &= silent
         if silent <= self._settled:
@@ -114,7 +117,7 @@ class LostHosts:
 
 
 def _filter(addresses: Iterable[str]) -> Sequence[str]:
-    """The words by which `ss` finds what ends."""
+    """Build an `ss` filter for connections to these addresses, excluding OSD ports."""
     first, last = DISKS
     places = " or ".join(f"dst {address}" for address in sorted(addresses))
     others = (f"( {side} < :{first} or {side} > :{last} )" for side in ("sport", "dport"))
@@ -122,13 +125,13 @@ def _filter(addresses: Iterable[str]) -> Sequence[str]:
 
 
 def unanswered(table: str) -> frozenset[str]:
-    """The addresses in the kernel's table of neighbours at which nobody answers."""
+    """Return the unresolved addresses in the kernel's ARP table."""
     rows = (line.split() for line in table.splitlines()[1:])
     return frozenset(row[0] for row in rows if len(row) > 2 and row[2] == UNANSWERED)
 
 
 def lost_hosts(networks: Sequence[Sequence[Member]]) -> Mapping[str, frozenset[str]]:
-    """Names and addresses of the hosts that gossip calls failed on every network."""
+    """Map each host that gossip reports failed on every network to its addresses."""
     lost = failed_everywhere(networks)
     if len(lost) > LARGEST_SHARE * max(map(len, networks), default=0):
         return {}

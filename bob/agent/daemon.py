@@ -1,7 +1,7 @@
-"""The parts of the daemon, and its beginning and end.
+"""The agent's worker threads, startup and shutdown.
 
-Every part is a thread. When one ends without being asked to, the process ends with an error and
-systemd starts it anew: a daemon with half of its parts would look alive.
+If a thread exits unexpectedly, the process exits with an error and systemd restarts it. Otherwise a
+daemon that had lost half of its threads would still look alive.
 """
 
 from __future__ import annotations
@@ -50,15 +50,15 @@ from inventory import NetworkName
 if TYPE_CHECKING:
     from bob.agent.leading import Leading
 
-SERVICE = "bob"  # what this daemon says of itself in Consul
-CONSUL_SECONDS = 1.0  # between two attempts while Consul does not answer yet
-LEADER_STOP_SECONDS = 8.0  # the steps of operations look often whether to stop
+SERVICE = "bob"  # the agent's service name in Consul
+CONSUL_SECONDS = 1.0  # retry interval while waiting for Consul
+LEADER_STOP_SECONDS = 8.0  # operation steps check frequently for a stop request
 RETIRE_SECONDS = 30.0
 UNASKED_END = 1
 
 
 class Daemon:
-    """`run_dir` is lost at a reboot, `data_dir` is not."""
+    """The agent process. `data_dir` survives a reboot; `run_dir` does not."""
 
     def __init__(self, config: AgentConfig, run_dir: Path, data_dir: Path) -> None:
         address = f"http://{LOOPBACK}:{consul_agent(NetworkName.MGMT).http_port}"
@@ -83,10 +83,10 @@ class Daemon:
         self._metrics = MetricsServer(LOOPBACK, BOB_METRICS_PORT, self._samples)
 
     def run(self) -> int:
-        """Run until a signal, a task or a failure ends it; the exit code."""
+        """Run until stopped by a signal, a task or a failure, and return the exit code."""
         for number in (signal.SIGTERM, signal.SIGINT):
             signal.signal(number, lambda *_: self._end("a signal"))
-        # Before anything that waits for Consul: it may need this to be of use.
+        # Start these before waiting for Consul, which may depend on them.
         parts = self._started(
             {
                 **self._firewall,
@@ -126,7 +126,7 @@ class Daemon:
         }
 
     def _demoted(self) -> Works:
-        """Stops the monitoring store and the web console of a former server."""
+        """Return workers that remove the monitoring store and web console of a former server."""
         removals: dict[str, Callable[[], None]] = {}
         if Machine().path(UNIT_DIR / f"{STORE_UNIT}.service").exists():
             from bob.monitoring.store.unit import Unit
@@ -148,7 +148,7 @@ class Daemon:
         return parts
 
     def _await_consul(self) -> None:
-        """Until the local agent answers. systemd ends us when that takes too long."""
+        """Wait until the local Consul agent responds. systemd enforces the timeout."""
         fault = logs.Fault("waiting for Consul")
         while not self._stop.is_set():
             try:
@@ -186,7 +186,10 @@ class Daemon:
 
 
 def _leading(config: AgentConfig, run_dir: Path, data_dir: Path) -> Leading | None:
-    """The part of servers: with all operations and what they need, which others never load."""
+    """Build the server-only part of the agent, or return None on other nodes.
+
+    Imported lazily, because it loads every operation and its dependencies.
+    """
     if not config.robot:
         return None
     from bob.agent.leading import Leading

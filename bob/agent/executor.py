@@ -1,6 +1,6 @@
-"""Does the tasks of this node, one at a time, and writes what came of them.
+"""Runs this node's tasks one at a time and records their outcomes.
 
-`choose` says which task is next: without I/O and clock.
+The pure function `choose` picks the next task.
 """
 
 from __future__ import annotations
@@ -29,14 +29,14 @@ from bob.paths import write_private
 from bob.waiting import Clock, Deadline, sleep
 
 RETRY_SECONDS = 1.0
-# After every second read. The other follows at once, so that it blocks: see `Kv.read`.
+# Pause after every second read. The other follows immediately so that it blocks; see `Kv.read`.
 QUIET_SECONDS = 0.2
-PATIENCE = 60.0  # of the watchdog: a blocking read and what may follow it
+PATIENCE = 60.0  # watchdog timeout: covers a blocking read and the work after it
 
 
 @dataclass(frozen=True)
 class Found:
-    """A task as it was read: its key, its place in time, and what it holds."""
+    """A task read from Consul, with its key and modify index."""
 
     key: str
     index: int
@@ -44,32 +44,32 @@ class Found:
 
     @property
     def open(self) -> bool:
-        """Somebody waits for it."""
+        """Whether the task is pending or running."""
         return self.task.state in (TaskState.PENDING, TaskState.RUNNING)
 
 
 @dataclass(frozen=True)
 class Do:
-    """Do this task."""
+    """The decision to run a task."""
 
     found: Found
 
 
 @dataclass(frozen=True)
 class Refuse:
-    """Tell why this task is not done; the leader may hand it out again."""
+    """The decision to reject a task. The leader may assign it again."""
 
     found: Found
     reason: str
 
 
 def choose(tasks: Sequence[Found], seen: int, leader: int) -> Do | Refuse | None:
-    """The next thing to do, None when there is nothing.
+    """Pick the next task to run or reject, or return None if no task is open.
 
-    `seen` is the highest epoch of any task so far, `leader` the epoch of the present leader (0:
-    unknown). A task that runs is one during which we died: it is done again, before others. The
-    rest comes in the order in which it was handed out. A task of an earlier leader is refused,
-    unless that leader is the present one: a restored Consul counts from an earlier epoch.
+    `seen` is the highest epoch of any task so far, and `leader` the current leader's epoch (0 if
+    unknown). A task still marked running was interrupted when the agent died, and is rerun first.
+    The rest follow in order of assignment. A task from an older epoch is rejected unless that epoch
+    is the current leader's, because restoring Consul rewinds the epoch.
     """
     waiting = sorted(
         (found for found in tasks if found.open),
@@ -88,9 +88,9 @@ def choose(tasks: Sequence[Found], seen: int, leader: int) -> Do | Refuse | None
 
 
 class EpochFile:
-    """The highest epoch that this node has obeyed, kept over reboots.
+    """The highest leader epoch this node has accepted, persisted across reboots.
 
-    One number in a file. A file that holds none counts as 0: the lock guards us all the same.
+    A missing or corrupt file counts as 0. That is safe because the leader lock still applies.
     """
 
     def __init__(self, path: Path) -> None:
@@ -98,7 +98,7 @@ class EpochFile:
         self.value = self._load()
 
     def set(self, epoch: int) -> None:
-        """Keep this epoch; with a full disk only until the process ends."""
+        """Store the epoch. If the disk is full, it is kept in memory only."""
         if epoch == self.value:
             return
         self.value = epoch
@@ -119,12 +119,12 @@ class EpochFile:
 
 
 class Stopping(BaseException):
-    """The daemon stops in the middle of a task, which is done again at its next start."""
+    """Interrupts a task at shutdown. The task is rerun at the next start."""
 
 
 @dataclass(frozen=True)
 class Node:
-    """Whose tasks are done, and where."""
+    """The identity and host of the node that runs the tasks."""
 
     cluster: str
     name: str
@@ -132,10 +132,10 @@ class Node:
 
 
 class Executor:
-    """The tasks below `bob/tasks/<node>/`. `consul` needs the rights of the node's own token.
+    """Runs the tasks under `bob/tasks/<node>/`.
 
-    `say` publishes one sentence, `end` ends the process after a task that demands it. `counts` are
-    the tasks so far by kind and outcome.
+    `consul` needs the permissions of the node's own token. `say` publishes a status line, and `end`
+    stops the process when a task requests it. `counts` tallies tasks by kind and outcome.
     """
 
     def __init__(
@@ -161,7 +161,7 @@ class Executor:
         self.counts: Counter[tuple[str, str]] = Counter()
 
     def run(self, stop: threading.Event, beat: Beat) -> None:
-        """Do tasks as they come, until `stop` is set."""
+        """Run tasks as they arrive, until `stop` is set."""
         self._clock = Clock(sleep=lambda seconds: _sleep(stop, seconds))
         pauses = cycle((False, True))
         with suppress(Stopping):
@@ -178,7 +178,7 @@ class Executor:
                     sleep(RETRY_SECONDS, self._clock)
 
     def step(self, stop: threading.Event, beat: Beat) -> None:
-        """Wait for tasks that are new, half a minute at most, and do all that are there."""
+        """Wait up to half a minute for new tasks, then run all open ones."""
         read = self._consul.kv.read_all(self._prefix, index=self._index, wait=WAIT_SECONDS)
         while not stop.is_set():
             tasks = [found for entry in read.value if (found := _parse(entry))]
@@ -215,7 +215,7 @@ class Executor:
                 action()
 
     def _claim(self, found: Found) -> Found | None:
-        """Mark the task as under way; None when it was taken back meanwhile."""
+        """Mark the task as running. Return None if it was withdrawn in the meantime."""
         changed = {"state": TaskState.RUNNING, "claims": found.task.claims + 1}
         task = found.task.model_copy(update=changed)
         written = self._consul.txn().cas(found.key, _dump(task), found.index).commit()
@@ -223,7 +223,7 @@ class Executor:
 
     def _work(self, found: Found, beat: Beat) -> Work:
         seconds = float(found.task.args.get("seconds", TASK_SECONDS))
-        beat(seconds + TASK_SECONDS + PATIENCE)  # what fails at the end may have to be put back
+        beat(seconds + TASK_SECONDS + PATIENCE)  # leave time to roll back a late failure
         identity = found.key.removeprefix(self._prefix)
         payload = self._consul.kv.get(f"{PAYLOADS}{self._node.name}/{identity}")
         return Work(
@@ -261,9 +261,9 @@ class Executor:
         return _outcome(found, TaskState.DONE, result=result)
 
     def _finish(self, found: Found, outcome: Task, stop: threading.Event, beat: Beat) -> bool:
-        """Write the outcome, however long that takes; False when nobody asks for it any more.
+        """Write the outcome, retrying until shutdown. Return False if it is no longer wanted.
 
-        The task may have restarted the very Consul agent that we ask.
+        Retries are needed because the task may have restarted the local Consul agent.
         """
         content = _dump(outcome)
         while not stop.is_set():
@@ -272,7 +272,7 @@ class Executor:
                 if self._consul.kv.put(found.key, content, cas=found.index):
                     return True
                 entry = self._consul.kv.get(found.key)
-                return entry is not None and entry.value == content  # an answer was lost
+                return entry is not None and entry.value == content  # a response was lost
             except BobError as error:
                 logs.get().warning("outcome not written", task=found.key, error=str(error))
                 sleep(RETRY_SECONDS, self._clock)

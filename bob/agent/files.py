@@ -1,4 +1,4 @@
-"""Files of this host, replaced whole: the old or the new one is there, even after a power loss."""
+"""Atomic file replacement: even after a power loss, a file is either the old or the new one."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ from bob.provision.rendering import NodeFile
 
 
 def differing(machine: Machine, files: Iterable[NodeFile]) -> tuple[NodeFile, ...]:
-    """Those whose content, mode or owner is not as wanted."""
+    """Return the files whose content, mode or owner on this host differs."""
     return tuple(file for file in files if not _as_wanted(machine.path(file.path), file))
 
 
 def replace(machine: Machine, *files: NodeFile) -> None:
-    """Put files in their places. Safe to repeat and to interrupt.
+    """Install the files. Idempotent and safe to interrupt.
 
-    All are written before the first one takes its place: an agent with a new certificate and its
-    old key would never start again. Without room for all it raises `Temporary` and replaces none.
+    All are staged before the first is renamed, because an agent with a new certificate and its old
+    key would never start again. If they do not all fit, raises `Temporary` and replaces none.
     """
     written: dict[Path, Path] = {}
     try:
@@ -41,7 +41,7 @@ def replace(machine: Machine, *files: NodeFile) -> None:
 
 
 def _write_beside(place: Path, file: NodeFile, written: dict[Path, Path]) -> None:
-    """Write the file under another name, which is noted in `written` before it has content."""
+    """Stage the file under a temporary name, which is added to `written` before writing."""
     owner = _owner(file)
     try:
         _make_folder(place.parent)
@@ -61,7 +61,7 @@ def _write_beside(place: Path, file: NodeFile, written: dict[Path, Path]) -> Non
 
 
 def _make_folder(folder: Path) -> None:
-    """Make it and those above it for everyone to enter, although the unit's umask forbids that."""
+    """Create a directory and its parents with mode 0755, regardless of the unit's umask."""
     if not folder.exists():
         _make_folder(folder.parent)
         folder.mkdir(exist_ok=True)

@@ -1,4 +1,4 @@
-"""The parts of the daemon that feed the host firewall: blocking queries, and a periodic repair."""
+"""Keeps the host firewall up to date, with blocking Consul queries and a periodic repair."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ from bob.keys import FIREWALL_KEY
 from bob.provision.agents import CONSUL_GOSSIP_PORT, FIREWALL_SERVICE, LOOPBACK
 from inventory import NetworkName
 
-REPAIR_SECONDS = 10.0  # one run of nft
+REPAIR_SECONDS = 10.0  # each repair runs nft once
 WAIT_SECONDS = 50.0
 PAUSE_SECONDS, RETRY_SECONDS = 0.2, 2.0
 ISOLATED_SECONDS = 60.0
-ASKED = 3  # peers
+ASKED = 3  # number of peers to probe
 
 
 class Probes:
@@ -52,7 +52,7 @@ class Probes:
 
 
 class Feeder:
-    """Tells the firewall what Consul says, and Consul what is wrong with the firewall."""
+    """Feeds changes from Consul to the firewall, and reports firewall faults to Consul."""
 
     def __init__(self, consul: Consul, node: str, firewall: HostFirewall) -> None:
         self._consul = consul
@@ -60,10 +60,10 @@ class Feeder:
         self._firewall = firewall
         self._heard = time.monotonic()
         self._reporter: CheckReporter | None = None
-        self._registered = True  # a process before this one may have reported a fault
+        self._registered = True  # a previous process may have reported a fault
 
     def policy(self, index: int) -> int:
-        """Wait for another policy. Without one the rules stay as they are."""
+        """Wait for a policy change and apply it. If there is no policy, keep the current rules."""
         found = self._consul.kv.read(FIREWALL_KEY, index=index, wait=WAIT_SECONDS)
         self._heard = time.monotonic()
         self._firewall.isolate(isolated=False)
@@ -72,7 +72,7 @@ class Feeder:
         return found.index
 
     def instances(self, index: int) -> int:
-        """Wait for other instances on this node."""
+        """Wait for this node's service instances to change, then update the closed ports."""
         found = self._consul.catalog.node_services(self._node, index=index, wait=WAIT_SECONDS)
         closed = {
             int(word)
@@ -84,7 +84,7 @@ class Feeder:
         return found.index
 
     def repair(self) -> None:
-        """Also reports a fault, as a service that exists only then."""
+        """Repair the rules. A fault is reported as a Consul service, registered while it lasts."""
         if time.monotonic() - self._heard > WAIT_SECONDS + ISOLATED_SECONDS:
             self._firewall.isolate(isolated=True)
         self._firewall.repair()
@@ -95,7 +95,7 @@ class Feeder:
             self._registered = True
             self._reporter.step()
         elif self._registered:
-            with suppress(BobError):  # tried again at the next repair
+            with suppress(BobError):  # retried at the next repair
                 self._consul.agent.deregister_service(FIREWALL_SERVICE)
                 self._reporter, self._registered = None, False
 
@@ -117,7 +117,10 @@ def _watch(name: str, wait: Callable[[int], int], stop: threading.Event, beat: B
 
 
 def works(consul: Consul, node: str, machine: Machine, file: Path) -> Works:
-    """The first repair loads the rules from before the reboot, without Consul."""
+    """Return the firewall's workers.
+
+    The first repair restores the rules from before the reboot, and does not need Consul.
+    """
     feeder = Feeder(consul, node, HostFirewall(node, file, Probes(node, machine), time.monotonic))
     watches = {"firewall policy": feeder.policy, "firewall ports": feeder.instances}
     return {

@@ -1,14 +1,13 @@
-"""Brings the gossip pools of this host together again, whatever was cut, and in whatever order it
-comes back.
+"""Rejoins this host's gossip pools after a partition, in whatever order the links recover.
 
-Agents look for the servers only when they start, until one answers, and a server answers itself.
-Hosts that start before their switches forward therefore stay alone, and so do two groups that each
-found somebody. Serf itself tries again only those whom an agent has met since its start.
+Agents try to join the servers only at startup, until one responds, and a server counts its own
+response. So hosts that boot before their switches forward stay isolated, and groups that formed
+separately stay separate. Serf only retries members that the agent has seen since it started.
 
-So this host looks all the time whether its agents are together with the servers that stand in their
-own configuration, and joins one that is missing as soon as that answers. It needs no leader: there
-is none in such a moment, and no token can be looked up. Consul's agents know the token for this by
-themselves (`acl.tokens.agent_recovery`); Nomad's ask for none.
+This module continually checks that each agent sees the servers listed in its configuration, and
+joins a missing one as soon as it is reachable. That has to work without a leader, when tokens
+cannot be resolved. Consul agents validate `acl.tokens.agent_recovery` locally, and Nomad agents
+need no token.
 """
 
 from __future__ import annotations
@@ -40,10 +39,10 @@ from bob.waiting import Deadline
 from inventory import NetworkName
 
 T = TypeVar("T")
-CALM_SECONDS = 10.0  # between two looks at who is there
-SOON_SECONDS = 1.0  # between two attempts to reach who is missing
+CALM_SECONDS = 10.0  # interval between membership checks
+SOON_SECONDS = 1.0  # retry interval for missing servers
 ANSWER_SECONDS = 1.0  # a live server of the same site takes milliseconds
-# An agent that joins a host which does not answer is busy with it for 10 s.
+# Joining an unresponsive host blocks an agent for 10 s.
 JOIN_SECONDS = 15.0
 RELOAD_SECONDS = 15.0
 PATIENCE = 120.0
@@ -54,17 +53,17 @@ class Pool(Protocol):
 
     name: str
     port: int
-    """Where a server of this pool answers."""
+    """The port on which this pool's servers listen."""
 
     def missing(self) -> Sequence[str]:
-        """Addresses of servers that the agent should be together with, and is not."""
+        """Return the addresses of servers that the agent should see but does not."""
 
     def join(self, address: str) -> None:
-        """Have the agent join the pool of this server."""
+        """Make the agent join the server at this address."""
 
 
 class ConsulPool:
-    """The agent of one network."""
+    """The gossip pool of one network's Consul agent."""
 
     port = CONSUL_RPC_PORT
 
@@ -77,7 +76,7 @@ class ConsulPool:
         self._told = ""
 
     def missing(self) -> Sequence[str]:
-        """See `Pool.missing`. Nobody, for an agent whose configuration lacks the token."""
+        """Return the missing servers, or none if the agent has no recovery token configured."""
         config = _read(self._config)
         if not _token(config):
             return ()
@@ -87,7 +86,7 @@ class ConsulPool:
         return missing(config["retry_join"], config["bind_addr"], alive)
 
     def members(self) -> tuple[Member, ...]:
-        """All whom the agent knows, also those that failed."""
+        """Return all members known to the agent, including failed ones."""
         return self._members(_read(self._config))
 
     def _members(self, config: Mapping[str, Any]) -> tuple[Member, ...]:
@@ -97,7 +96,7 @@ class ConsulPool:
         self._ask(_read(self._config), lambda consul: consul.agent.join(address))
 
     def _ask(self, config: Mapping[str, Any], question: Callable[[Consul], T]) -> T:
-        """Ask the agent. One that started before it was given this token reads its file again."""
+        """Query the agent. If it rejects the token, reload it once: it may predate the token."""
         token = _token(config)
         url = f"http://{config['client_addr']}:{config['ports']['http']}"
         try:
@@ -110,7 +109,7 @@ class ConsulPool:
 
 
 class NomadPool:
-    """The servers of Nomad. One that can reach the leader is together with it."""
+    """The gossip pool of Nomad's servers. A server that reaches the leader counts as joined."""
 
     name = "nomad"
     port = NOMAD_RPC_PORT
@@ -121,7 +120,7 @@ class NomadPool:
         self._nomad = lru_cache(maxsize=1)(partial(Nomad, ca_file=ca_file, timeout=JOIN_SECONDS))
 
     def missing(self) -> Sequence[str]:
-        """See `Pool.missing`. Without a leader all others are, as no list is shown to anybody."""
+        """Return all other servers if there is no leader, as members cannot be listed then."""
         config = self._config()
         if "server" not in config or self._client(config).state.agent_health().server:
             return ()
@@ -139,9 +138,9 @@ class NomadPool:
 
 
 def missing(servers: Iterable[str], own: str, alive: Collection[str] = ()) -> tuple[str, ...]:
-    """Whom an agent at the address `own` has to look for, who sees those of `alive`.
+    """Return the servers that the agent at `own` should join, given the `alive` ones it sees.
 
-    A client needs one server only: that one looks for the others.
+    A client needs only one server, which in turn joins the others.
     """
     wanted = tuple(servers)
     others = tuple(address for address in wanted if address != own)
@@ -150,7 +149,7 @@ def missing(servers: Iterable[str], own: str, alive: Collection[str] = ()) -> tu
 
 
 class Gossip:
-    """Looks after one pool. `answers` is as below."""
+    """Keeps one pool joined. `answers` tests whether an address and port are reachable."""
 
     def __init__(self, pool: Pool, answers: Callable[[str, int], bool]) -> None:
         self._pool = pool
@@ -160,7 +159,7 @@ class Gossip:
         self._fault = logs.Fault(f"querying {pool.name}")
 
     def run(self, stop: threading.Event, beat: Beat) -> None:
-        """Look until `stop`. An agent that does not run yet is asked again soon."""
+        """Check the pool until `stop` is set, retrying quickly while the agent is down."""
         while not stop.is_set():
             beat(PATIENCE)
             try:
@@ -170,9 +169,9 @@ class Gossip:
             stop.wait(SOON_SECONDS)
 
     def _look(self, stop: threading.Event) -> None:
-        """Join one that is missing as soon as it answers: others may come along with it.
+        """Join the first missing server that becomes reachable, which may bring in the others too.
 
-        Whoever is still missing then, or refuses, is tried again when all is calm.
+        A server that refuses, or is still missing after the join, is retried after `CALM_SECONDS`.
         """
         absent = list(self._pool.missing())
         if absent:
@@ -182,7 +181,7 @@ class Gossip:
             self._fault.passed()
         calm = Deadline(CALM_SECONDS)
         while not calm.passed():
-            random.shuffle(absent)  # else hundreds of hosts would join the same one
+            random.shuffle(absent)  # or hundreds of hosts would join the same server
             for address in absent:
                 if address not in self._tried and self._answers(address, self._pool.port):
                     self._tried.add(address)
@@ -194,14 +193,14 @@ class Gossip:
 
 
 def works(networks: Iterable[NetworkName], machine: Machine) -> Works:
-    """A part of the daemon for each pool: an agent that hangs must not keep the others apart."""
+    """Return one worker per pool, so that a hung agent cannot block the other pools."""
     pools: list[Pool] = [*(ConsulPool(network, machine) for network in networks)]
     pools.append(NomadPool(machine))
     return {f"gossip pool {pool.name}": Gossip(pool, answers).run for pool in pools}
 
 
 def answers(address: str, port: int) -> bool:
-    """Whether a server is there."""
+    """Return whether the address accepts a TCP connection on this port."""
     try:
         socket.create_connection((address, port), ANSWER_SECONDS).close()
     except OSError:
@@ -210,7 +209,7 @@ def answers(address: str, port: int) -> bool:
 
 
 def _read(path: Path) -> Mapping[str, Any]:
-    """The configuration of an agent. Raises `Temporary` while there is none."""
+    """Read an agent's configuration. Raises `Temporary` if it is missing or invalid."""
     try:
         found: dict[str, Any] = json.loads(path.read_bytes())
     except (OSError, ValueError) as error:

@@ -23,7 +23,7 @@ class Guest:
     id: str
 
     def virsh(self, verb: str, *words: str) -> Ran:
-        """Run a virsh command on it. Raises `DeadlinePassed`."""
+        """Run a virsh command on the VM. Raises `DeadlinePassed`."""
         return self.machine.run("virsh", verb, self.id, *words, timeout=VIRSH_SECONDS)
 
     def ask_agent(self, command: str, seconds: int) -> bool:
@@ -35,19 +35,19 @@ class Guest:
         return not self.virsh("qemu-agent-command", f"--timeout={seconds}", request).code
 
     def thaw(self) -> bool:
-        """Thaw the file systems. The agent works in order, so success ends any earlier freeze."""
+        """Thaw the file systems. Commands run in order, so success undoes any earlier freeze."""
         return self.ask_agent("fsfreeze-thaw", THAW_SECONDS)
 
     def is_gone(self) -> bool:
-        """Whether libvirt confirms that it does not run on this host."""
+        """Return whether libvirt confirms that the VM is not running on this host."""
         running = self.machine.run("virsh", "list", "--uuid", timeout=VIRSH_SECONDS)
         return not running.code and self.id not in running.output.split()
 
 
 def thaw_abandoned(machine: Machine) -> float:
-    """Try to thaw each guest whose freeze is no longer wanted; return the seconds to the next try.
+    """Try to thaw guests whose freeze was abandoned, and return the seconds until the next try.
 
-    Without such a guest it starts no process.
+    Spawns no process unless there is such a guest.
     """
     directory = machine.path(freezes.DIRECTORY)
     for vm in freezes.ages(directory):

@@ -1,8 +1,8 @@
-"""Images of services that nothing runs any more are removed from this host.
+"""Removes unused service images from this host.
 
-Each version of a service leaves one, on the disk of the databases. Only images of Bob's recipes
-that came from a registry are removed: hosts can pull them again. The latest of each recipe stays,
-so that a service can start here while no registry answers.
+Every service version leaves an image on the disk that also holds the databases. Only images built
+from Bob's recipes and pulled from a registry are removed, since they can be pulled again. The
+latest image of each recipe is kept, so that its service can start while no registry is reachable.
 """
 
 from __future__ import annotations
@@ -22,16 +22,16 @@ from bob.errors import BobError
 from bob.paths import write_private
 
 LOOK_SECONDS = 6 * 3600.0
-IDLE_SECONDS = 14 * 86400.0  # a version that was taken back may be wanted again
+IDLE_SECONDS = 14 * 86400.0  # a rolled-back version may be needed again
 SECONDS = 15.0
-AT_ONCE = 4  # removed in one look
+AT_ONCE = 4  # maximum number of images removed per pass
 FROM_RECIPE = re.compile(r"[^/]+/bob/[^/]+")  # in any registry: see `bob images push`
 FORMAT = "{{.ID}} {{.Repository}} {{.Tag}} {{.Digest}}"
 NONE = "<none>"
 
 
 class Image(NamedTuple):
-    """`name` is what docker removes it by."""
+    """A local Docker image. `name` is the reference to pass to `docker image rm`."""
 
     ident: str
     repository: str
@@ -39,19 +39,19 @@ class Image(NamedTuple):
 
 
 class ImageUsage(NamedTuple):
-    """When an image was seen first, and since when no container has it (Unix time)."""
+    """When an image was first seen and when a container last used it, in Unix time."""
 
     first: float
     idle: float
 
 
 def works(machine: Machine, file: Path) -> Works:
-    """The part of the daemon that does it; `file` remembers what was seen."""
+    """Return the worker that removes images. `file` stores their usage history."""
     return repeated("images", partial(look, machine, file), LOOK_SECONDS, expected=(BobError,))
 
 
 def look(machine: Machine, file: Path, clock: Callable[[], float] = time.time) -> Sequence[str]:
-    """Remove what is old; the names. Raises `BobError` when docker does not answer."""
+    """Remove stale images and return their names. Raises `BobError` if Docker does not respond."""
     if machine.run("docker", "--version", timeout=SECONDS).code:
         return ()  # a host without docker
     images = _parse(_docker(machine, "image", "ls", "--no-trunc", "--digests", "--format", FORMAT))
@@ -65,7 +65,7 @@ def look(machine: Machine, file: Path, clock: Callable[[], float] = time.time) -
     write_private(file, json.dumps(seen).encode())
     removed = [image.name for image in old(images, seen, clock())][:AT_ONCE]
     for name in removed:
-        # Without force: docker refuses when a container has begun to use it.
+        # No --force, so that Docker refuses if a container has just started using the image.
         ended = machine.run("docker", "image", "rm", name, timeout=SECONDS)
         logs.get().info("image removed", image=name, code=ended.code)
     return removed
@@ -74,7 +74,7 @@ def look(machine: Machine, file: Path, clock: Callable[[], float] = time.time) -
 def remember(
     images: Sequence[Image], used: frozenset[str], before: Mapping[str, ImageUsage], now: float
 ) -> dict[str, ImageUsage]:
-    """What is known of each image after a look. Pure."""
+    """Return the updated usage history of each image."""
     found = {}
     for image in images:
         known = before.get(image.ident, ImageUsage(now, now))
@@ -83,7 +83,7 @@ def remember(
 
 
 def old(images: Sequence[Image], seen: Mapping[str, ImageUsage], now: float) -> list[Image]:
-    """Those that nothing has run for long, but for the latest of each repository. Pure."""
+    """Return the images unused for `IDLE_SECONDS`, except the latest of each repository."""
     latest = {
         image.repository: image.ident for image in sorted(images, key=lambda i: seen[i.ident])
     }

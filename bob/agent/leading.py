@@ -1,4 +1,4 @@
-"""Candidate and leader, on servers only: the election, and the robot of the one that leads."""
+"""The server-only part of the agent: leader election and, on the leader, the robot."""
 
 from __future__ import annotations
 
@@ -33,14 +33,14 @@ from bob.waiting import sleep
 from bob.web.unit import WebUnit
 from inventory import NetworkName
 
-RECORDS_SECONDS = 1.0  # between two looks at whether the cluster knows us
+RECORDS_SECONDS = 1.0  # poll interval while this node has no record in the cluster
 ELECTION_PATIENCE = 60.0  # a blocking read takes 27 s at most
 
 
 class Leading:
-    """What an agent with the robot's rights does besides its tasks.
+    """The workers that run only on agents holding the robot's tokens.
 
-    Raises `Permanent` when another agent of this node does it already.
+    Raises `Permanent` if another agent on this node already runs them.
     """
 
     def __init__(self, config: AgentConfig, run_dir: Path, data_dir: Path) -> None:
@@ -66,7 +66,7 @@ class Leading:
         mgmt = self._networks[NetworkName.MGMT]
         self._storage = reporting.Reporting(mgmt, self.leads, self._elector.commit)
         self._auditor = Auditor(mgmt, self._nomad, self.leads, self._elector.commit)
-        # Separate clients: what the robot sends is refused while this agent does not lead.
+        # Use separate clients, because the robot's requests are refused unless this agent leads.
         agents = {net: _consul(net, token) for net, token in tokens.items()}
         unfenced = agents[NetworkName.MGMT]
         nomad = partial(self._nomad, unfenced)
@@ -79,7 +79,7 @@ class Leading:
         self._over = threading.Event()
 
     def works(self) -> Works:
-        """The parts of this: they run in threads of their own."""
+        """Return the workers, each of which runs in its own thread."""
         return {
             "election": self._elect,
             "robot": self._lead,
@@ -93,29 +93,29 @@ class Leading:
         }
 
     def join(self, seconds: float) -> None:
-        """Wait until a leader has given up its lead; one that does not lead has nothing to end."""
+        """Wait up to `seconds` for this agent to resign, if it is the leader."""
         if self.leads():
             self._over.wait(seconds)
 
     def sentence(self) -> str:
-        """What the robot says: as leader what it does, else who leads."""
+        """Return the robot's status line: its activity if it leads, else the current leader."""
         return self._robot.sentence()
 
     def leads(self) -> bool:
-        """We lead now."""
+        """Return whether this agent is the leader."""
         return self._elector.leads
 
     def healthy(self) -> bool:
-        """The robot works as it should."""
+        """Return whether the robot is healthy."""
         return self._robot.healthy()
 
     def samples(self) -> Iterable[Sample]:
-        """The numbers of election and robot."""
+        """Yield the metrics of the election and the robot."""
         yield Sample("bob_agent_leader", float(self.leads()))
         yield from (Sample(name, value) for name, value in self._robot.metrics().items())
 
     def _elect(self, stop: threading.Event, beat: Beat) -> None:
-        # At a stop the lock is kept until the robot has come to its end.
+        # On shutdown, hold the lock until the robot has stopped.
         while not (stop.is_set() and self._robot_over.is_set()):
             beat(ELECTION_PATIENCE)
             if self.leads() or may_lead(self._networks[NetworkName.MGMT], self._node):
@@ -132,9 +132,9 @@ class Leading:
             self._robot_over.set()
 
     def _nomad(self, consul: Consul | None = None) -> Nomad:
-        """Nomad with the robot's token, which the cluster's records hold. Raises `BobError`.
+        """Return a Nomad client with the robot's token from the records. Raises `BobError`.
 
-        The agent of this node is asked first, the other servers when it is down.
+        The client tries the local agent first and fails over to the other servers.
         """
         records = ClusterRecords(consul or self._networks[NetworkName.MGMT])
         token = records.secrets().nomad_management.get_secret_value()
@@ -146,9 +146,10 @@ class Leading:
 
 
 def may_lead(consul: Consul, node: str) -> bool:
-    """The cluster knows the node. A host that was taken out while it was dead has kept the token.
+    """Return whether the node belongs to the cluster and so may stand for election.
 
-    A cluster that is being made knows none yet; what cannot be read is left to the election.
+    A host that was removed while it was down still has the token. Also returns True for a new
+    cluster without records, and on a read error, which is left to the election.
     """
     try:
         return bool(consul.kv.get(NODES + node)) or consul.kv.get(CLUSTER_KEY) is None

@@ -1,7 +1,7 @@
-"""The disks of this host's VMs that are files, and the libvirt jobs that hold their state.
+"""File-backed disks of this host's VMs, and the libvirt backup jobs that snapshot them.
 
-During such a job QEMU exports the disks as they were at its start, and keeps the old content of
-what the guest overwrites in a scratch file.
+During a job QEMU exports the disks as they were at its start, saving the old content of overwritten
+blocks in a scratch file.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ ABANDONED_SECONDS, LOOK_SECONDS = 2 * 86400.0, 3600.0
 
 @dataclass(frozen=True)
 class Disk:
-    """`device` is its name in the guest, like vda."""
+    """A file-backed disk. `device` is its name in the guest, like vda."""
 
     file: Path
     device: str
@@ -36,7 +36,7 @@ class Disk:
 
     @property
     def name(self) -> str:
-        """Nova's name for it, like disk or disk.eph0."""
+        """Nova's name for the disk, like disk or disk.eph0."""
         return self.file.name
 
 
@@ -60,21 +60,21 @@ def of(guest: Guest) -> list[Disk]:
 
 
 def named(guest: Guest, name: str) -> Disk:
-    """Find one of them. Raises `Permanent`."""
+    """Return the VM's local disk with this name. Raises `Permanent` if there is none."""
     if found := [each for each in of(guest) if each.name == name]:
         return found[0]
     raise Permanent(f"the VM has no local disk {name}")
 
 
 def socket(guest: Guest) -> str:
-    """Name the socket of a VM's job, in the directory that AppArmor lets its QEMU write to."""
+    """Return the backup job's socket path, in a directory that AppArmor lets QEMU write to."""
     domain = _domain(guest)
     directory = f"domain-{domain.get('id')}-{domain.findtext('name')}"
     return f"/var/lib/libvirt/qemu/{directory}/backup.sock"
 
 
 def hold_state(guest: Guest, disks: Sequence[Disk]) -> None:
-    """Begin the job, in place of one that an interrupted backup has left."""
+    """Start a backup job for these disks, replacing any left by an interrupted backup."""
     release(guest)
     job = ET.Element("domainbackup", mode="pull")
     ET.SubElement(job, "server", transport="unix", socket=socket(guest))
@@ -91,20 +91,20 @@ def hold_state(guest: Guest, disks: Sequence[Disk]) -> None:
 
 
 def mark_used(guest: Guest) -> None:
-    """Note that a backup still needs the job."""
+    """Record that a backup still needs the job."""
     (jobs := guest.machine.path(JOBS)).mkdir(parents=True, exist_ok=True)
     (jobs / guest.id).touch()
 
 
 def release(guest: Guest) -> None:
-    """End the job, if there is one. It would block a live migration."""
+    """Abort the VM's backup job, if any. A leftover job would block live migration."""
     if not guest.virsh("backup-dumpxml").code and (ended := guest.virsh("domjobabort")).code:
         raise Temporary(f"libvirt cannot end the backup: {ended.output}")
     guest.machine.path(JOBS / guest.id).unlink(missing_ok=True)
 
 
 def release_abandoned(machine: Machine) -> float:
-    """End the jobs that no leader has come back for; return the seconds to the next look."""
+    """Abort abandoned backup jobs, and return the seconds until the next check."""
     for marker in machine.path(JOBS).glob("*"):
         if time.time() - marker.stat().st_mtime > ABANDONED_SECONDS:
             release(Guest(machine, marker.name))

@@ -1,4 +1,4 @@
-"""The host below the tasks: its files and its programs, in one place that tests replace."""
+"""Access to the host's files and programs, through one class that tests can replace."""
 
 from __future__ import annotations
 
@@ -14,33 +14,33 @@ SHOWN_LINES, SHOWN_CHARACTERS = 3, 400  # from the end of its output
 
 @dataclass(frozen=True)
 class Ran:
-    """What a program left behind; `output` is both of its streams."""
+    """A finished program's exit code, and its stdout and stderr combined."""
 
     code: int
     output: str
 
 
 class Machine:
-    """This host. `root` is where its file system begins."""
+    """The local host, with its file system rooted at `root`."""
 
     def __init__(self, root: Path = Path("/")) -> None:
         self._root = root
 
     def path(self, absolute: str | PurePath) -> Path:
-        """A file of this host."""
+        """Resolve an absolute host path against the root."""
         return self._root / PurePath(absolute).relative_to("/")
 
     def matching(self, pattern: str) -> list[str]:
-        """Absolute paths of the files that match a pattern, like /etc/bob/*/agent.json."""
+        """Return the absolute paths that match a glob, like /etc/bob/*/agent.json."""
         found = self._root.glob(pattern.lstrip("/"))
         return [f"/{place.relative_to(self._root)}" for place in found]
 
     def is_container(self) -> bool:
-        """Whether it shares its kernel and its clock with other hosts."""
+        """Return whether the host is a container, sharing its kernel and clock with others."""
         return self.path("/run/systemd/container").exists()
 
     def run(self, *argv: str, timeout: float) -> Ran:
-        """Run a program to its end, whatever its exit code. Raises `DeadlinePassed`."""
+        """Run a program without checking its exit code. Raises `DeadlinePassed`."""
         try:
             ended = attempt(*argv, seconds=max(timeout, 0.1), one_stream=True)
         except NoProgram:

@@ -1,4 +1,4 @@
-"""The store of this host's Ceph monitor: a new one, or one rebuilt from the maps on OSDs."""
+"""Creates the store of this host's Ceph monitor, or rebuilds it from the maps on the OSDs."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ COLLECTED = f"{daemons.ROOT}/mon/.collected"
 
 
 def exists(work: Work) -> bool:
-    """Whether this host has a monitor's store."""
+    """Return whether this host has a monitor store."""
     return (daemons.directory_of(work, "mon", work.node) / "keyring").exists()
 
 
 def create(
     work: Work, mon: Mapping[str, Any], secrets: Mapping[str, str], *, rebuild: bool = False
 ) -> None:
-    """Make the store atomically, unless there is one. `rebuild` uses what `collect` has found."""
+    """Create the store atomically, unless it exists. `rebuild` uses the maps from `collect`."""
     if exists(work):
         return
     directory = daemons.directory_of(work, "mon", work.node)
@@ -63,7 +63,7 @@ def _make_map(work: Work, mon: Mapping[str, Any], file: Path) -> None:
 
 
 def collect(work: Work, osds: Iterable[Path]) -> int:
-    """Gather the OSD maps that these stopped OSDs keep; the newest epoch, 0 without any."""
+    """Gather the OSD maps from these stopped OSDs. Return the newest epoch, or 0 if none."""
     store, read = work.machine.path(COLLECTED), False
     shutil.rmtree(store, ignore_errors=True)
     daemons.make_directory(store)
@@ -85,7 +85,7 @@ def collect(work: Work, osds: Iterable[Path]) -> int:
 
 
 def set_aside(work: Work) -> None:
-    """Keep the present store under another name."""
+    """Rename the current store, keeping it as a backup."""
     directory = daemons.directory_of(work, "mon", work.node)
     if directory.exists():
         directory.rename(directory.with_name(f".{directory.name}.{time.time():.0f}.aside"))

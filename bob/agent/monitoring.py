@@ -1,6 +1,6 @@
 """Monitoring, alerts and metering on a server. Each is loaded only once the cluster uses it.
 
-None of these threads can end or stall the daemon: the robot matters more.
+None of these threads can crash or stall the daemon, because the robot matters more.
 """
 
 from __future__ import annotations
@@ -34,7 +34,10 @@ NO_QUORUM_SECONDS = 60.0
 
 
 class Monitoring:
-    """`consul` needs the rights of the robot. `repairs` are what the robot's duties did."""
+    """A server's workers for monitoring, alerts and metering.
+
+    `consul` needs the robot's permissions. `repairs` queues the repairs made by the robot's duties.
+    """
 
     def __init__(
         self,
@@ -58,7 +61,6 @@ class Monitoring:
         self._next_check = self._next_metrics = self._next_heartbeat = Deadline(0)
 
     def works(self) -> Works:
-        """The parts of the daemon."""
         return {
             **paced("monitoring store", self._keep_store),
             **paced("downsampling", self._downsample),

@@ -1,7 +1,7 @@
-"""Keeps `*.consul` resolving on this host, whoever else writes how it resolves names.
+"""Keeps `*.consul` resolving on this host when its resolver configuration is overwritten.
 
-DHCP clients, NetworkManager, resolvconf, cloud-init and people write /etc/resolv.conf anew, with
-the resolvers of the site alone. What they wrote stays, behind Consul.
+DHCP clients, NetworkManager, resolvconf, cloud-init and administrators rewrite /etc/resolv.conf
+with only the site's resolvers. Those resolvers are kept, after Consul.
 """
 
 from __future__ import annotations
@@ -30,18 +30,18 @@ RESTART_SECONDS = 30.0
 
 
 def works(machine: Machine) -> Works:
-    """The part of the daemon that does this."""
+    """Return the worker that repairs the resolver configuration."""
 
     def look() -> None:
         if mend(machine):
             logs.get().info("resolver switched back to Consul")
 
-    expected = (BobError, OSError, ValueError)  # healthcheck tells people
+    expected = (BobError, OSError, ValueError)  # healthcheck reports the problem
     return repeated("names", look, LOOK_SECONDS, expected)
 
 
 def mend(machine: Machine) -> bool:
-    """Have the host ask Consul first again; False when it does."""
+    """Make Consul the host's first resolver again. Return False if it already is."""
     place = machine.path(RESOLV_CONF)
     link = str(place.readlink()) if place.is_symlink() else ""
     if uses_resolved(link):
@@ -52,7 +52,7 @@ def mend(machine: Machine) -> bool:
     wanted = resolver_file(found)
     try:
         files.replace(machine, wanted)
-    except OSError:  # something is mounted there: it can be written, not replaced
+    except OSError:  # a bind-mounted file can be written but not replaced
         place.write_bytes(wanted.content)
     return True
 

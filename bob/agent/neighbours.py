@@ -1,12 +1,12 @@
-"""A dead neighbour is noticed by the kernel within 3 s, so that connections to it fail at once.
+"""Tunes ARP to detect a dead neighbour within 3 s, so that connecting to it fails fast.
 
-The kernel believes for 15 to 45 s that a silent host on the same link is there. Meanwhile whoever
-calls a dead server waits for the time limit of its dial: Nomad's schedulers and clients 10 s, which
-was how long nothing was started elsewhere after the loss of Nomad's leader (measured). With these
-values the kernel asks again after 1.5 s without a sign of life, and gives up 1.75 s later.
+By default the kernel considers a silent host on the same link reachable for 15 to 45 s. Until then,
+clients of a dead server wait out their dial timeout. For Nomad's schedulers and clients that is 10
+s, during which nothing was rescheduled after Nomad's leader died (measured). With these settings
+the kernel probes after 1.5 s of silence and gives up 1.75 s later.
 
-A NIC has the kernel's own values whenever it is made: at a boot, or when somebody restarts the
-network. So we look all the time.
+A NIC gets the defaults whenever it is created, at boot or when networking restarts, so the settings
+are checked periodically.
 """
 
 from __future__ import annotations
@@ -23,26 +23,26 @@ from bob.provision.agents import consul_agent
 from inventory import NetworkName
 
 SETTINGS: Mapping[str, int] = {
-    "base_reachable_time_ms": 1000,  # believed for 0.5 to 1.5 times this
+    "base_reachable_time_ms": 1000,  # an entry is valid for 0.5 to 1.5 times this
     "delay_first_probe_time": 1,  # seconds
-    "retrans_time_ms": 250,  # between three questions
+    "retrans_time_ms": 250,  # interval between the three probes
 }
 FOLDER = PurePosixPath("/proc/sys/net/ipv4/neigh")
 CONFIG_FILE = "consul.json"
 SECONDS = 5.0
-LOOK_SECONDS = 15.0  # between two looks, of 3 ms of the processor each
+LOOK_SECONDS = 15.0  # each check costs 3 ms of CPU time
 
 
 def works(machine: Machine) -> Works:
-    """The part of the daemon that keeps the host so."""
-    # A host that does not let us is slower, and works.
+    """Return the worker that maintains the ARP settings."""
+    # A host that rejects the settings still works, but fails over more slowly.
     return repeated("neighbours", partial(quicken, machine), LOOK_SECONDS, expected=(BobError,))
 
 
 def quicken(machine: Machine) -> Sequence[str]:
-    """Set this for those NICs of the cluster's networks that have other values; their names.
+    """Apply `SETTINGS` to the NICs of the cluster's networks, and return those that changed.
 
-    Raises `Temporary` when some could not be set; the others are.
+    If any NIC fails, raises `Temporary` after updating the rest.
     """
     done, failures = [], []
     for nic in _nics(machine):
@@ -51,13 +51,13 @@ def quicken(machine: Machine) -> Sequence[str]:
         try:
             if first.read_text().strip() == str(files[first]):
                 continue
-            for file, value in reversed(files.items()):  # the first one tells that all are set
+            for file, value in reversed(files.items()):  # the first setting marks completion
                 file.write_text(f"{value}\n")
         except OSError as error:
             failures.append(f"{nic}: {error}")
             continue
-        # Whom the kernel believes in already, it goes on believing in for as long as it set out to:
-        # on a host that had just booted, up to 45 s (measured). Now it asks for everybody again.
+        # Flush existing entries, which would keep their old lifetime: up to 45 s on a freshly
+        # booted host (measured).
         machine.run("ip", "neigh", "flush", "dev", nic, timeout=SECONDS)
         done.append(nic)
     if failures:
@@ -66,7 +66,7 @@ def quicken(machine: Machine) -> Sequence[str]:
 
 
 def _nics(machine: Machine) -> Sequence[str]:
-    """The NICs that hold the addresses of our agents."""
+    """Return the NICs that hold the Consul agents' addresses."""
     wanted = _addresses(machine)
     answer = machine.run("ip", "-j", "-4", "address", "show", timeout=SECONDS)
     try:
@@ -81,7 +81,7 @@ def _nics(machine: Machine) -> Sequence[str]:
 
 
 def _addresses(machine: Machine) -> frozenset[str]:
-    """Where the Consul agents of this node are bound, one address for each network."""
+    """Return the bind addresses of this node's Consul agents, one per network."""
     found = set()
     for network in NetworkName:
         path = machine.path(consul_agent(network).config_dir / CONFIG_FILE)

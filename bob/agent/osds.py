@@ -31,7 +31,7 @@ class Spec:
 
 
 class LocalOsd:
-    """Every method resumes unfinished work."""
+    """An OSD on this host. Every method can be rerun after an interruption."""
 
     def __init__(self, work: Work, spec: Spec) -> None:
         self._work = work
@@ -44,8 +44,8 @@ class LocalOsd:
         self._block = self.directory / "block"
 
     def start(self, key: str) -> bool:
-        """Have it run. False when its disk is there and reads as blank: its data is gone."""
-        if self._belongs_to_another():  # Ceph reuses the number of a purged OSD
+        """Start the OSD. Return False if its disk is present but blank, so its data is lost."""
+        if self._belongs_to_another():  # Ceph reuses the id of a purged OSD
             daemons.remove(self._work, self._units, "osd", self._number)
         if not self._units.active(self._unit) and not self.prepare(key):
             self.stop()
@@ -54,7 +54,7 @@ class LocalOsd:
         return True
 
     def prepare(self, key: str) -> bool:
-        """Make its directory ready for a start; the result is that of `start`."""
+        """Prepare the OSD's directory for startup. The return value is as for `start`."""
         try:
             prepared = self._prepare_file(key) if is_file(self._spec.disk) else self._prepare(key)
         except (Refused, OSError) as error:
@@ -62,17 +62,17 @@ class LocalOsd:
         return prepared
 
     def stop(self) -> None:
-        """Stop it for good. Its disk and directory stay."""
+        """Stop and disable the OSD, keeping its disk and directory."""
         if not self._belongs_to_another():
             self._units.stop(self._unit, disable=True)
 
     def remove(self) -> None:
-        """Stop it and delete its directory. A disk stays as it is."""
+        """Stop the OSD and delete its directory. A block device is left untouched."""
         if not self._belongs_to_another():
             daemons.remove(self._work, self._units, "osd", self._number)
 
     def erase(self) -> str:
-        """Stop it and erase the disk that carries its label. Returns why that failed, or ""."""
+        """Stop the OSD and erase the disk with its label. Return an error message, or ""."""
         self.stop()
         if is_file(self._spec.disk):
             return ""
@@ -124,13 +124,13 @@ class LocalOsd:
         return True
 
     def _format(self, *options: str) -> None:
-        """`--mkfs` finishes what it has begun, and does nothing to what it has finished."""
+        """Run `ceph-osd --mkfs`, which is idempotent and resumes an interrupted run."""
         self._work.say(f"ceph: {self._spec.disk}")
         words = ("ceph-osd", "--mkfs", "-i", self._number, "--osd-uuid", self._spec.uuid)
         daemons.as_ceph(self._work, *words, *options, *daemons.QUIET)
 
     def _is_blank(self) -> bool:
-        """Whether its name still leads to its disk, and that reads as zeros. Raises `OSError`."""
+        """Return whether the path still names the same disk and it is blank. Raises `OSError`."""
         disk, identity = Path(self._spec.disk), self._spec.identity
         same = disk.exists() and identity in ("", self._devices.identity(disk))
         return same and self._devices.is_blank(disk)

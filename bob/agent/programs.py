@@ -1,4 +1,4 @@
-"""The programs this node runs, packed for a host that joins: made when they are asked for."""
+"""Packs this node's binaries on demand, for a host that joins the cluster."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from bob.provision.agents import BIN_DIR
 from bob.provision.install import STORE, Binary
 
 CHUNK = 1024 * 1024
-STAMP = 16  # as many digits of the sum are in the name of a program's folder
+STAMP = 16  # number of checksum digits in a program's directory name
 
 
 class Programs:
-    """Call it for the binaries to which the links in `BIN_DIR` lead.
+    """A callable that packs the binaries linked from `BIN_DIR`.
 
-    An archive is kept in `folder` as long as its program is in use.
+    Each archive is cached in `folder` as long as its program is in use.
     """
 
     def __init__(self, folder: Path, machine: Machine | None = None) -> None:
@@ -29,9 +29,9 @@ class Programs:
         self._working = threading.Lock()
 
     def __call__(self) -> tuple[Binary, ...]:
-        """Every program that is one file; Bob itself is a folder, see `bob.toolchain.bundle`.
+        """Return every single-file program, packed. For Bob itself see `bob.toolchain.bundle`.
 
-        Raises `Permanent` when one is damaged. The first time takes a second for each.
+        Raises `Permanent` if one is corrupt. The first call takes a second per program.
         """
         with self._working:
             private_folder(self._folder)
@@ -47,7 +47,7 @@ class Programs:
             return found
 
     def _binary(self, link: Path, place: str) -> Binary:
-        from bob.toolchain.cache import pack_file  # an idle agent does without the toolchain
+        from bob.toolchain.cache import pack_file  # an idle agent need not load the toolchain
 
         stamp = Path(place).parent.name.rpartition("-")[2]
         for packed in self._folder.glob(f"{link.name}-{stamp}*.deb"):
@@ -63,7 +63,7 @@ class Programs:
         part = packed.with_suffix(".part")
         try:
             pack_file(link.name, program, part)
-            with part.open("rb") as written:  # a power loss would leave an empty one for good
+            with part.open("rb") as written:  # or a power loss leaves an empty archive cached
                 os.fsync(written.fileno())
         except OSError as error:
             part.unlink(missing_ok=True)
@@ -76,7 +76,7 @@ class Programs:
 
 
 def _in_store(link: Path) -> str | None:
-    """Where a link of a single-file program leads; None for Bob's own, and for scripts."""
+    """Return the link's target if it is a single-file program; None for Bob and for scripts."""
     if not link.is_symlink():
         return None
     place = link.readlink()

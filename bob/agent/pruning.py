@@ -26,7 +26,10 @@ GONE_IN_NOMAD = frozenset({"left", "failed"})
 
 
 class Pruner:
-    """`networks` and `nomad` give clients of this host's agents, with the robot's rights."""
+    """Prunes removed nodes from the local member lists.
+
+    `networks` and `nomad` provide clients of this host's agents, with the robot's permissions.
+    """
 
     def __init__(self, networks: Mapping[NetworkName, Consul], nomad: Callable[[], Nomad]) -> None:
         self._networks = networks

@@ -26,7 +26,7 @@ FREE_BYTES = 3 * 10**9
 
 
 def run(work: Work, target: Debian) -> Pending | None:
-    """Return what the upgrade would install, or install it. None once the host has that release."""
+    """Plan or run the upgrade. Return the plan, or None once the host has the target release."""
     unfinished = work.machine.path(UNFINISHED)
     reached = f'VERSION_ID="{target.version}"' in work.machine.path("/etc/os-release").read_text()
     if reached and not unfinished.exists():
@@ -54,9 +54,11 @@ def _sources(work: Work) -> list[Path]:
 
 
 def _upgrade(work: Work, target: Debian) -> tuple[str, ...]:
-    """Return apt's arguments. Docker's own packages conflict with Debian's docker-cli.
+    """Return apt's arguments for the upgrade.
 
-    Recommended packages stay on: Debian 13 brings systemd-cryptsetup that way.
+    Split-off packages are added only with Debian's docker.io, because Docker's own packages
+    conflict with Debian's docker-cli. Recommends stay enabled, since Debian 13 installs
+    systemd-cryptsetup that way.
     """
     status = call(work, "dpkg-query", "--status", "docker.io", check=False)
     return (

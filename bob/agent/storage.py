@@ -1,4 +1,4 @@
-"""Ceph's daemons on this host: a Consul service for each kind, and restarts of OSDs."""
+"""Reports this host's Ceph daemons to Consul, one service per kind, and restarts OSDs."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ KILLED = ("2", "3")  # systemd's ExecMainCode, without and with a core dump
 
 
 class Daemons:
-    """Whether the units that are to run do so. Without any it costs a look into a folder."""
+    """Monitors the enabled Ceph units. Without any, a check only lists directories."""
 
     def __init__(self, consul: Consul, machine: Machine) -> None:
         self._consul = consul
@@ -31,7 +31,7 @@ class Daemons:
         self._backoffs: dict[str, Backoff] = {}
 
     def look(self) -> None:
-        """Once."""
+        """Restart the OSDs that are due, and update each service's Consul check."""
         wanted = {service: self._units(service) for service in CEPH_SERVICES}
         states = self._states([unit for units in wanted.values() for unit in units])
         for unit in wanted[OSD]:
@@ -44,12 +44,12 @@ class Daemons:
                 self._consul.agent.deregister_service(service)
 
     def _units(self, service: str) -> list[str]:
-        """Those that start with the host."""
+        """Return the service's enabled units."""
         wanted = self._machine.matching(f"{UNIT_DIR}/{service}.target.wants/{service}@*.service")
         return sorted(path.rsplit("/", 1)[-1].removesuffix(".service") for path in wanted)
 
     def _states(self, units: list[str]) -> dict[str, UnitState]:
-        """Raises `Temporary`."""
+        """Query systemd for the state of each unit. Raises `Temporary`."""
         if not units:
             return {}
         show = ("systemctl", "show", "-p", "ActiveState,ExecMainCode,ExecMainStatus")
@@ -92,5 +92,5 @@ def _state(block: str) -> UnitState:
 
 
 def works(consul: Consul, machine: Machine) -> Works:
-    """The part of the daemon."""
+    """Return the worker that monitors the Ceph daemons."""
     return repeated("storage-daemons", Daemons(consul, machine).look, LOOK_SECONDS, (BobError,))

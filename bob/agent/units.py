@@ -1,6 +1,7 @@
-"""The units of this host: stopped, started, waited for. See `bob.provision.install` for the marks.
+"""Starts, stops and waits for this host's systemd units.
 
-A unit is stale from the moment before a file of it is replaced until it was started with it.
+A unit is stale from just before one of its files is replaced until it has restarted. See
+`bob.provision.install` for the marker files.
 """
 
 from __future__ import annotations
@@ -13,20 +14,20 @@ from bob.errors import DeadlinePassed, Temporary
 from bob.provision.install import STALE
 from bob.waiting import Deadline, sleep
 
-QUICK_SECONDS = 15.0  # systemd answers at once, unless the host is overloaded
-SETTLE_SECONDS = 2.0  # a unit that does not say when it is ready shows a wrong file within that
+QUICK_SECONDS = 15.0  # systemd responds immediately unless the host is overloaded
+SETTLE_SECONDS = 2.0  # time for a unit without readiness notification to fail on a bad file
 LOOK_SECONDS = 0.2
 JOURNAL_LINES = 30
 SAID_LINES = 5
-NOISE = "remains running after unit stopped"  # systemd, for each process of each task of Nomad
-# Tokens are UUIDs, keys of gossip 32 bytes in base64.
+NOISE = "remains running after unit stopped"  # systemd logs this for each Nomad task process
+# Tokens are UUIDs, and gossip keys are 32 bytes in base64.
 SECRET = re.compile(
     r"\b[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}\b|[A-Za-z0-9+/]{43}="
 )
 
 
 class Units:
-    """Works on units of systemd until `deadline`."""
+    """Controls systemd units, within `deadline`."""
 
     def __init__(self, machine: Machine, deadline: Deadline) -> None:
         self._machine = machine
@@ -34,50 +35,51 @@ class Units:
         self._marks = machine.path(STALE)
 
     def mark(self, units: Iterable[str]) -> None:
-        """These are stale from now on."""
+        """Mark the units as stale."""
         self._marks.mkdir(parents=True, exist_ok=True)
         for unit in units:
             (self._marks / unit).touch()
 
     def unmark(self, unit: str) -> None:
-        """It runs with what is there."""
+        """Clear the unit's stale mark."""
         (self._marks / unit).unlink(missing_ok=True)
 
     def ends(self, unit: str) -> None:
-        """It is about to end by itself, so that systemd starts it with what is there.
+        """Prepare for the unit to exit deliberately and be restarted by systemd.
 
-        systemd counts each such start. From nought again: `bob doctor` takes several for failures.
+        Clears its stale mark and resets its restart counter, because `bob doctor` treats repeated
+        restarts as failures.
         """
         self._machine.run("systemctl", "reset-failed", unit, timeout=QUICK_SECONDS)
         self.unmark(unit)
 
     def stale(self) -> frozenset[str]:
-        """All that may run with something that was replaced."""
+        """Return the units that may be running with outdated files."""
         if not self._marks.is_dir():
             return frozenset()
         return frozenset(mark.name for mark in self._marks.iterdir())
 
     def reload(self) -> None:
-        """Let systemd read the files of units again."""
+        """Make systemd reload its unit files."""
         self._systemctl("daemon-reload")
 
     def there(self, unit: str) -> bool:
-        """systemd knows it; a node that an older Bob has furnished lacks newer units."""
+        """Return whether the unit exists. A node provisioned by an older Bob lacks newer units."""
         return self._show(unit)["LoadState"] == "loaded"
 
     def active(self, unit: str) -> bool:
-        """It runs and is ready."""
+        """Return whether the unit is running and ready."""
         return self._show(unit)["ActiveState"] == "active"
 
     def stop(self, unit: str, *, disable: bool = False) -> None:
-        """Stop it; with `disable` for good. One that is not known is no error."""
+        """Stop the unit if it exists, and optionally disable it."""
         if self.there(unit):
             self._systemctl(*(("disable", "--now") if disable else ("stop",)), unit)
         if disable:
             self.unmark(unit)
 
     def interrupt(self, unit: str, seconds: float) -> None:
-        """Send SIGINT to its main process and wait so long for the end of that."""
+        """Send SIGINT to the unit's main process and wait up to `seconds` for it to exit."""
         first = self._show(unit)["MainPID"]
         if first in ("", "0"):
             return
@@ -87,10 +89,9 @@ class Units:
             sleep(LOOK_SECONDS, self._deadline.clock)
 
     def bring_up(self, unit: str, *, wait: bool = True) -> bool:
-        """Have it active, with what is there, now and after each boot.
+        """Enable and restart the unit if it is stale or down. Return False if it was neither.
 
-        Restarts it when it is stale, starts it when it does not run; False when it was fine. Raises
-        `Temporary` with the last lines of its journal, unless nobody is to `wait` for it.
+        With `wait`, a failed start raises `Temporary` with the last lines of the unit's journal.
         """
         if unit not in self.stale() and self.active(unit):
             return False
@@ -141,7 +142,7 @@ class Units:
                 "journalctl", "-u", unit, "-n", str(JOURNAL_LINES), "-o", "cat", "--no-pager",
                 timeout=QUICK_SECONDS,
             ).output  # fmt: skip
-        except DeadlinePassed as error:  # what failed is the unit: whoever can help has to know
+        except DeadlinePassed as error:  # a journalctl timeout must not hide the unit's failure
             output = str(error)
         lines = [
             line for line in SECRET.sub("[redacted]", output).splitlines() if NOISE not in line

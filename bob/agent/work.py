@@ -1,4 +1,4 @@
-"""What a kind of task gets, and how kinds are found."""
+"""The context passed to a task, and the discovery of task kinds."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from bob.agent.machine import Machine
 from bob.errors import Permanent
 from bob.waiting import Deadline
 
-TASK_SECONDS = 300.0  # four units that wait a minute each for the cluster, and some
+TASK_SECONDS = 300.0  # four units that each wait a minute for the cluster, plus a margin
 
 
 @dataclass
 class Work:
-    """One task. `args` are JSON values; `payload` is what goes along that others must not read.
+    """The context of one task. `args` holds JSON values, and `payload` confidential data.
 
-    `deadline` is the time for the whole task: `args["seconds"]`, or `TASK_SECONDS`.
+    `deadline` covers the whole task: `args["seconds"]`, or `TASK_SECONDS` by default.
     """
 
     node: str
@@ -31,12 +31,12 @@ class Work:
     machine: Machine
     say: Callable[[str], None]
     afterwards: list[Callable[[], None]] = field(default_factory=list)
-    """Done when the result is written, in order: what would keep us from writing it."""
+    """Actions to run, in order, after the result is written, as they would prevent the write."""
     end: Callable[[str], None] = lambda reason: None
-    """Ends this process; systemd starts it anew. For `afterwards` only."""
+    """Stops the agent so that systemd restarts it. Call only from `afterwards`."""
 
     def names(self, argument: str) -> tuple[str, ...]:
-        """A list of names among the arguments; empty when it is not given."""
+        """Return an argument that is a list of strings, or an empty tuple if it is absent."""
         value = self.args.get(argument, [])
         if not isinstance(value, list) or not all(isinstance(one, str) for one in value):
             raise Permanent(f"{argument} is not a list of names: {value!r}", cure="This is a bug.")
@@ -52,10 +52,10 @@ Run = Callable[[Work], dict[str, Any]]
 
 @cache
 def kinds() -> Mapping[str, Run]:
-    """All kinds by name: each module of `bob.agent.tasks` offers `NAME` and `run`.
+    """Map the `NAME` of each module in `bob.agent.tasks` to its `run` function.
 
-    `run` makes something so, whatever was done before: a task is done again after a crash. It
-    raises `Temporary` when another attempt may help.
+    `run` must be idempotent, because a task is rerun after a crash. It raises `Temporary` when a
+    retry may help.
     """
     import bob.agent.tasks
 

@@ -1,1 +1,1 @@
-"""What one server at a time finds out about the whole cluster."""
+"""Cluster-wide health checks, run by one server at a time."""

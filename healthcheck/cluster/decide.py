@@ -1,6 +1,7 @@
-"""From what was seen of the cluster to findings. Pure: no I/O, no clock.
+"""Turns cluster facts into findings. Pure: no I/O, no clock.
 
-Servers and nodes come first, then services: those of Nomad by their count, others by their checks.
+Servers and nodes come first, then services. Nomad jobs are judged by their healthy instance count,
+and other services by their Consul checks.
 """
 
 from __future__ import annotations
@@ -18,12 +19,12 @@ from healthcheck.cluster.facts import Ceph, ClusterFacts, Complaint, ConsulFacts
 from healthcheck.findings import Finding, Level, ok
 from healthcheck.records import CLUSTERCHECK, NODECHECK, silent
 
-SAYS_WHY_TAG = "says-why"  # the output of its check is a finding: a line for what, one for the cure
+SAYS_WHY_TAG = "says-why"  # the check's output is two lines: the problem and the fix
 SERVER, MEMBER, MAINTENANCE = "server", "member", "maintenance"
 MGMT = "mgmt"
-OWN = frozenset({"bob", NODECHECK, CLUSTERCHECK})  # they tell of themselves elsewhere
-INSTANCES = "services"  # as a part of a host
-# Where people read more than the output of a check, by how the names of services begin.
+OWN = frozenset({"bob", NODECHECK, CLUSTERCHECK})  # reported separately
+INSTANCES = "services"  # the host component named in `Finding.about`
+# Where to find more detail than a check's output, by service name prefix.
 TELLS = {
     "ceph": "For details: bob storage status",
     "computeha": "For details: bob ha status",
@@ -35,19 +36,19 @@ CEPH_LEVELS = {"HEALTH_OK": Level.OK, "HEALTH_WARN": Level.WARNING}
 
 
 def decide(facts: ClusterFacts) -> tuple[Finding, ...]:
-    """All findings about the cluster, the widest first."""
+    """Return all findings about the cluster, broadest scope first."""
     return (*_judge_nodes(facts), *_judge_services(facts), *_blind(facts))
 
 
 def _blind(facts: ClusterFacts) -> Iterator[Finding]:
-    """What could not be looked at is not in order by that."""
+    """Warn about each probe without a result, since unchecked does not mean healthy."""
     cure = "See journalctl -u healthcheck on the node that holds this check."
     for probe, why in facts.missing.items():
         yield Finding(Level.WARNING, probe, f"cannot be checked: {why}", cure)
 
 
 def _judge_nodes(facts: ClusterFacts) -> Iterator[Finding]:
-    """Servers first, then every network, Nomad's nodes, and the nodes' own checks."""
+    """Yield findings on the servers, the networks, Nomad's nodes and the node checks."""
     if facts.consul is not None:
         yield from _quorum("Consul", facts.consul.leader, facts.consul.voters, facts)
         if not facts.consul.robot:
@@ -146,7 +147,7 @@ def _ready(consul: ConsulFacts, nomad: NomadFacts) -> Iterator[Finding]:
 
 
 def _nodechecks(facts: ClusterFacts, consul: ConsulFacts) -> Iterator[Finding]:
-    """Nodes that are there but silent about themselves, and those that complain."""
+    """Yield findings for live nodes that send no health report or that report problems."""
     told = {check.node: check for check in consul.checks if check.service_name == NODECHECK}
     alive = _alive(facts, MGMT)
     members = {name for name, spec in consul.specs.items() if spec.state == MEMBER}
@@ -168,7 +169,7 @@ def _nodechecks(facts: ClusterFacts, consul: ConsulFacts) -> Iterator[Finding]:
 
 
 def _parts(hosts: Iterable[str], part: str) -> tuple[str, ...]:
-    """The same part of several hosts, for `Finding.about`."""
+    """Return "host/part" for each host, for `Finding.about`."""
     return tuple(f"{host}/{part}" for host in sorted(hosts))
 
 
@@ -185,7 +186,7 @@ def _servers(facts: ClusterFacts) -> frozenset[str]:
 
 
 def _judge_services(facts: ClusterFacts) -> Iterator[Finding]:
-    """Nomad's services, other services of the catalog, what was asked directly, and Ceph."""
+    """Yield findings on Nomad jobs, other Consul services, direct probes and Ceph."""
     if facts.nomad is not None:
         checks = facts.consul.checks if facts.consul else ()
         names = {node.id: node.name for node in facts.nomad.nodes}
@@ -206,8 +207,8 @@ def _judge_services(facts: ClusterFacts) -> Iterator[Finding]:
 def _desired(job: JobState, nodes: Iterable[Node]) -> int:
     if job.type != SYSTEM:
         return job.desired
-    # Nomad itself decides on which nodes a system job runs. It lists finished allocations for an
-    # hour: those that others have followed on their node, and those of nodes that were removed.
+    # Nomad decides where a system job runs, so count its allocations. Finished ones stay listed for
+    # an hour, including replaced ones and those of removed nodes.
     known = {node.id for node in nodes}
     return len({(a.node_id, a.group) for a in job.allocations if a.node_id in known})
 
@@ -219,7 +220,10 @@ def _job(
     names: Mapping[str, str],
     gone: Collection[str],
 ) -> Finding:
-    """`names` are those of Nomad's nodes by id. `gone`: hosts that run nothing now."""
+    """Judge a job by its number of healthy allocations.
+
+    `names` maps Nomad node ids to names. `gone` lists the hosts that are down or not ready.
+    """
     subject, count = f"service {job.name}", f"{len(healthy)} of {desired} healthy"
     if len(healthy) >= desired:
         return ok(subject, count)
@@ -229,14 +233,15 @@ def _job(
         "doing."
     )
     ill = {names.get(a.node_id, "") for a in job.allocations if a not in healthy}
-    # The robot has Nomad forget a lost host. What has just begun elsewhere is not to blame.
+    # The robot purges a lost host from Nomad. Blame that host, not the replacements that are still
+    # starting elsewhere.
     forgotten = set(gone) - set(names.values()) if "" in ill else set()
     lost = (ill & set(gone)) | forgotten
     return Finding(level, subject, count, cure, _parts(lost or ill - {""}, INSTANCES))
 
 
 def _catalog(facts: ClusterFacts, consul: ConsulFacts) -> Iterator[Finding]:
-    """Services that are no job of Nomad, as far as they have checks."""
+    """Yield findings for Consul services that have checks and are not Nomad jobs."""
     dead = lost_nodes(consul.checks)
     found: dict[str, dict[tuple[str, str], list[Check]]] = defaultdict(lambda: defaultdict(list))
     for check in consul.checks:
@@ -279,7 +284,7 @@ def _catalog(facts: ClusterFacts, consul: ConsulFacts) -> Iterator[Finding]:
 
 
 def _leader_report(checks: Iterable[Check]) -> str:
-    """Why compute HA's check fails: its leader fails it for a fault of any host."""
+    """Return why compute HA's check fails. Its leader fails it for a fault on any host."""
     for check in checks:
         if check.service_name == HA_EVENT and not check.passing:
             rows = [line for line in check.output.splitlines() if line.strip()]
@@ -288,7 +293,10 @@ def _leader_report(checks: Iterable[Check]) -> str:
 
 
 def _roles(consul: ConsulFacts) -> Iterator[Finding]:
-    """A role that nobody has, like the master's: nothing can be written, and all look well."""
+    """Check that each role, such as master, is held by an instance.
+
+    Without a master nothing can be written, although every instance looks healthy.
+    """
     dead = lost_nodes(consul.checks)
     found: dict[str, list[str]] = defaultdict(list)
     said: dict[str, str] = {}

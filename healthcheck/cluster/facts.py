@@ -1,4 +1,4 @@
-"""What was seen of the cluster at one moment, before anybody judges it."""
+"""Raw observations of the cluster at one point in time."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from bob.clients.nomad import JobState, Node
 
 @dataclass(frozen=True, slots=True)
 class DesiredNode:
-    """What a node of the inventory should be; the words of `bob/nodes/<node>`."""
+    """A node's desired role and state, as stored in `bob/nodes/<node>`."""
 
     role: str
     state: str
@@ -19,7 +19,10 @@ class DesiredNode:
 
 @dataclass(frozen=True, slots=True)
 class ConsulFacts:
-    """Consul of mgmt. `leader` is "" without one; `robot`: one of Bob's agents leads."""
+    """The state of the mgmt network's Consul.
+
+    `leader` is "" if there is none. `robot` is true if a Bob agent holds the leader lock.
+    """
 
     leader: str
     voters: frozenset[str]
@@ -30,7 +33,7 @@ class ConsulFacts:
 
 @dataclass(frozen=True, slots=True)
 class NomadFacts:
-    """Nomad as a whole; `leader` is "" without one."""
+    """The state of the Nomad cluster. `leader` is "" if there is none."""
 
     leader: str
     voters: frozenset[str]
@@ -40,7 +43,7 @@ class NomadFacts:
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """An instance of a service was asked in its own language. `error` is "" when it answered."""
+    """The result of probing a service instance in its own protocol. `error` is "" on success."""
 
     service: str
     node: str
@@ -61,7 +64,7 @@ class Complaint:
 
 @dataclass(frozen=True, slots=True)
 class Ceph:
-    """How the storage is: `status` is HEALTH_OK, HEALTH_WARN or HEALTH_ERR."""
+    """Ceph's health. `status` is HEALTH_OK, HEALTH_WARN or HEALTH_ERR."""
 
     status: str
     complaints: tuple[Complaint, ...] = ()
@@ -69,10 +72,10 @@ class Ceph:
 
 @dataclass(frozen=True)
 class ClusterFacts:
-    """Everything; None is what has not been seen yet, or is not there to be seen."""
+    """All observations of the cluster. None means not yet observed, or not present."""
 
     pools: Mapping[str, tuple[Member, ...]] | None = None
-    """Members of each network's gossip."""
+    """The gossip members of each network."""
     consul: ConsulFacts | None = None
     nomad: NomadFacts | None = None
     answers: tuple[Answer, ...] = ()

@@ -1,4 +1,4 @@
-"""Looks at the whole cluster through the agents of this node, part by part."""
+"""Collects cluster facts through this node's Consul and Nomad agents."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ POOLS, CONSUL, NOMAD, ANSWERS, CEPH = "networks", "Consul", "Nomad", "services",
 
 
 class ClusterSensor:
-    """`step` starts what is due, `facts` is what is known; both belong to one thread."""
+    """Runs the cluster probes. Call `step` and `facts` from the same thread."""
 
     def __init__(self, config: HealthConfig, now: Callable[[], float] = time.monotonic) -> None:
         self._config = config
@@ -46,7 +46,7 @@ class ClusterSensor:
         self._prober.step()
 
     def facts(self) -> ClusterFacts:
-        """What is known now."""
+        """Return the latest probe results."""
         outcomes = self._prober.outcomes()
         return ClusterFacts(
             pools=outcomes[POOLS].value,
@@ -58,11 +58,11 @@ class ClusterSensor:
         )
 
     def complete(self) -> bool:
-        """Every probe has come to an end at least once, or is late."""
+        """Return whether every probe has finished at least once or timed out."""
         return all(outcome.known for outcome in self._prober.outcomes().values())
 
     def _probes(self) -> tuple[Probe, ...]:
-        """Seconds between two looks, and after how many a look counts as hung."""
+        """Return the probes, each with its interval and timeout in seconds."""
         return (
             Probe(POOLS, self._pools, 3, 15),
             Probe(CONSUL, self._ask_consul, 5, 20),
@@ -72,9 +72,9 @@ class ClusterSensor:
         )
 
     def _pools(self) -> Mapping[str, tuple[Member, ...]]:
-        """The members of each network as whoever sees most of them alive.
+        """Return each network's members, from the agent that sees the most of them alive.
 
-        A node that is cut off a network sees all others as failed there, and may be this one.
+        This node may itself be cut off from a network, and would then see all others as failed.
         """
         own = {name: consul.agent.members() for name, consul in self._networks.items()}
         servers = [m for m in next(iter(own.values())) if m.server and _alive(m)]
@@ -90,7 +90,7 @@ class ClusterSensor:
         return found
 
     def _view_of(self, server: Member, network: OwnNetwork) -> list[tuple[Member, ...]]:
-        """What another server sees on a network; nothing when it does not answer."""
+        """Return another server's member list for a network, or [] if it does not respond."""
         consul = Consul(
             f"https://{server.address}:{network.https_port}",
             self._config.token,
@@ -122,11 +122,11 @@ class ClusterSensor:
         if entry is None:
             raise Temporary("it has no token yet; bob init with the same inventory creates one")
         nomad = self._nomad
-        if nomad is None or entry.value != self._token:  # kept, with its connection
+        if nomad is None or entry.value != self._token:  # otherwise reuse the connection
             ca, self._token = Path(self._config.nomad_ca), entry.value
             nomad = Nomad(self._config.nomad, entry.value.decode(), ca, CALL_SECONDS)
             self._nomad = nomad
-        # Nomad shows its raft to the management token alone, but the addresses in it to anybody.
+        # Nomad's Raft configuration needs the management token, but peer addresses are public.
         leader, peers = nomad.leader(), nomad.peers()
         servers = {_host(server.address): server.name for server in nomad.state.servers()}
         return NomadFacts(
@@ -151,10 +151,10 @@ def _leader(raft: RaftConfiguration) -> str:
 
 
 def _host(address: str) -> str:
-    """Of "ip:port", or of an address alone."""
+    """Strip the port, if any, from an address."""
     return address.rpartition(":")[0] or address
 
 
 def _first(outcome: Outcome) -> Any:
-    """Ceph's answer is None where there is no Ceph, which is an answer too."""
+    """Unwrap the Ceph probe's result, which is in a tuple because None (no Ceph) is valid."""
     return outcome.value[0] if outcome.value else None

@@ -1,6 +1,6 @@
-"""Asks services in their own language, where the catalog says that they run.
+"""Probes the service instances in Consul's catalog, each in its own protocol.
 
-A check in Consul says that a port answers; these say that the right program does.
+A Consul check shows that a port responds; these probes show that the right program is behind it.
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ SECONDS = 3.0
 CEPH_SECONDS = 15.0
 CEPH_CONFIG = Path("/etc/ceph/ceph.conf")
 GREETING_BYTES = 4096
-PROTOCOL = 10  # MySQL's, the first byte of a greeting; 255 begins an error
+PROTOCOL = 10  # MySQL protocol version, the first byte of a handshake; 255 marks an error
 ERROR = 255
 
 
 def ask(consul: Consul) -> tuple[Answer, ...]:
-    """Every instance of the services that we can talk to; none of those that are not deployed."""
+    """Probe every instance of each deployed service in `LANGUAGES`."""
     there = consul.catalog.services(stale=True)
     return tuple(
         Answer(service, instance.node, talk(instance))
@@ -42,7 +42,7 @@ def ask(consul: Consul) -> tuple[Answer, ...]:
 
 
 def keystone(instance: ServiceInstance) -> str:
-    """Why it does not answer as Keystone does, or "". It tells its versions to anybody."""
+    """Fetch Keystone's version document, which needs no login. Return an error message or ""."""
     way: Callable[..., HTTPConnection] = HTTPConnection
     if "haproxy-tls" in instance.tags:
         way = partial(HTTPSConnection, context=_unverified())
@@ -62,16 +62,19 @@ def keystone(instance: ServiceInstance) -> str:
 
 
 def _unverified() -> ssl.SSLContext:
-    """Like Consul's own check: nothing secret is sent, and the answer only shows health."""
+    """Return a TLS context that skips verification, like Consul's own check.
+
+    Nothing secret is sent, and the response only indicates health.
+    """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     return context
 
 
 def database(instance: ServiceInstance) -> str:
-    """Why it does not greet as MariaDB does, or "". The greeting comes before any login.
+    """Read MariaDB's handshake, which precedes any login. Return an error message or "".
 
-    See the MySQL protocol, "Connection Phase": four bytes of head, then protocol or error.
+    See "Connection Phase" in the MySQL protocol: a four-byte header, then the version or an error.
     """
     try:
         with socket.create_connection((instance.address, instance.port), SECONDS) as connection:
@@ -88,16 +91,19 @@ LANGUAGES: Mapping[str, Callable[[ServiceInstance], str]] = {
     "mariadb": database,
     "galera": database,
 }
-"""By the name of the service in the catalog."""
+"""The probe for each service, by its name in the catalog."""
 
 
 def ceph(consul: Consul, children: Children) -> Ceph | None:
-    """How the storage is; None without any. The leading robot asks that of the cluster itself."""
+    """Return Ceph's health, or None without Ceph.
+
+    For the cluster's own Ceph, this reads the report that the robot publishes.
+    """
     own = {entry.key: entry for entry in consul.kv.list(STORAGE)}
     if report := own.get(STORAGE_REPORT_KEY):
         return parse_report(report.json())
     if own or shutil.which("ceph") is None or not CEPH_CONFIG.exists():
-        return None  # without a report ours is still being made
+        return None  # without a report, our own Ceph is still being deployed
     argv = ("ceph", "health", "--format", "json", "--connect-timeout", "10")
     ended = children.run("ceph", argv, CEPH_SECONDS)
     if ended.code:
@@ -108,7 +114,7 @@ def ceph(consul: Consul, children: Children) -> Ceph | None:
 
 
 def parse_report(report: Mapping[str, Any]) -> Ceph:
-    """What the robot found, see `bob.storage.report`."""
+    """Parse the robot's storage report; see `bob.storage.report`."""
     found = tuple(
         Complaint(
             one["what"],
@@ -126,7 +132,7 @@ def parse_report(report: Mapping[str, Any]) -> Ceph:
 
 
 def parse_ceph(document: Mapping[str, Any]) -> Ceph:
-    """The answer of `ceph health --format json`."""
+    """Parse the output of `ceph health --format json`."""
     return Ceph(
         str(document.get("status", "")),
         tuple(

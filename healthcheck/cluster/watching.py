@@ -1,4 +1,4 @@
-"""The part of servers: one of them, elected by a lock, watches the whole cluster."""
+"""Elects one server, through a Consul lock, to monitor the whole cluster."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ PATIENCE = 60.0
 
 
 class ClusterWatch:
-    """Takes part in the election; while it leads it senses, judges and reports."""
+    """Takes part in the election and, as leader, probes the cluster and reports findings."""
 
     def __init__(self, config: HealthConfig, address: str, run_dir: Path) -> None:
         timing = Timing()
@@ -43,26 +43,26 @@ class ClusterWatch:
         self._report = Report(self._consul, config.node, CLUSTERCHECK, records.CLUSTER)
         self._fault = logs.Fault("clustercheck of others")
         self._over = threading.Event()
-        self._left_over = True  # a former process of ours may have left its registration behind
+        self._left_over = True  # a previous process may have left its service registered
 
     @property
     def findings(self) -> Sequence[Finding]:
-        """As found last; none while another node watches."""
+        """The latest findings; empty unless this node leads."""
         return self._report.findings if self.leads() else ()
 
     def leads(self) -> bool:
-        """This node watches the cluster now."""
+        """Return whether this node currently monitors the cluster."""
         return self._elector.leads
 
     def elect(self, stop: threading.Event, beat: Beat) -> None:
-        """Take part until `stop` is set; then give up the lead."""
+        """Take part in the election until `stop` is set, then resign."""
         while not (stop.is_set() and self._over.is_set()):
             beat(ELECTION_PATIENCE)
             self._elector.step()
         self._elector.resign()
 
     def run(self, stop: threading.Event, beat: Beat) -> None:
-        """Watch while we lead, until `stop` is set. Nothing is left registered behind us."""
+        """Monitor the cluster while leading, until `stop` is set. Deregisters after each term."""
         try:
             while not stop.is_set():
                 beat(PATIENCE)
@@ -75,7 +75,7 @@ class ClusterWatch:
             self._over.set()
 
     def _term(self, stop: threading.Event, beat: Beat) -> None:
-        """From taking the lead to losing it."""
+        """Probe and report for one term of leadership."""
         sensor = ClusterSensor(self._config)
         self._report = Report(self._consul, self._config.node, CLUSTERCHECK, records.CLUSTER)
         self._left_over, alone = True, False
@@ -100,7 +100,10 @@ class ClusterWatch:
             logs.get().debug("not withdrawn", error=str(error))
 
     def _clear_others(self) -> bool:
-        """A host that died while it watched keeps its service in the catalog. True when done."""
+        """Deregister other nodes' clustercheck services, and return True on success.
+
+        A host that died while leading leaves its service in the catalog.
+        """
         try:
             for instance in self._consul.catalog.service(CLUSTERCHECK, stale=True):
                 if instance.node != self._config.node:

@@ -1,5 +1,5 @@
-"""`bob doctor`: the findings of all nodes and of the cluster in one list, with cures.
+"""`bob doctor`: the findings of all nodes and of the cluster in one list, with fixes.
 
-While Consul answers, the findings are those that the nodes wrote down themselves. When it does not,
-what can be seen from here still is: which hosts answer, and what each server says.
+Normally these are the findings that the nodes recorded in Consul. If Consul is down, the command
+falls back on what it can observe directly: which hosts respond, and what each server reports.
 """

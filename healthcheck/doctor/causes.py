@@ -1,19 +1,20 @@
-"""Which findings follow from which others: people mend a cause, and the rest is well. Pure.
+"""Root cause analysis: works out which findings are consequences of others. Pure.
 
-A host without power is told of by every neighbour on every network, by the quorums and by the
-services that ran there. `Finding.about` says where the fault may lie instead, and here it is seen
-whether what was found there explains it.
+A host without power is reported by every neighbour on every network, by the quorums and by the
+services that ran on it, yet there is only one thing to fix. `Finding.about` names where the real
+fault may lie, and this module checks whether a finding there explains it.
 
-    what was found                               explains
-    no host answers, the certificates ended      everything
-    nothing of a zone, or of a host, is heard    everything about these hosts
-    a network is lost for most hosts             everything about that network, on any host
-    a host's disk is full, its memory used up    its programs, and everything that misses them
-    a host's link, or its Consul agent           that network of the host; mgmt: as a lost host
-    a host that others do not hear on mgmt       the same as said by more of them, and its programs
-    another program of a host                    what misses just that
-    a service of which nothing is well           services that need it
-    Ceph or a storage network is down            the I/O of hosts to Ceph
+Causes, and what each explains:
+
+- No host responds, or the certificates expired: everything.
+- A zone or host is down: everything about those hosts.
+- A network is down for most hosts: everything about that network, on any host.
+- A host is out of disk space or memory: its programs, and whatever depends on them.
+- A host's link or Consul agent is down: that network on the host; for mgmt, the whole host.
+- A host is unreachable on mgmt: the same report from other nodes, and the host's programs.
+- Another program on a host is down: findings about that program only.
+- A service has no healthy instance: the services that depend on it.
+- Ceph or a storage network is down: the hosts' I/O to Ceph.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from healthcheck.findings import Finding, Level
 from inventory import NetworkName
 
 CLUSTER = "cluster"
-# Subjects of findings that stand for much else.
+# Subjects of findings that explain many others.
 HOSTS, HOST, CERTIFICATES, CONSUL, CEPH = "hosts", "host", "certificates", "Consul", "Ceph"
 ZONE, NETWORK, SERVICE = "zone ", "network ", "service "
 NETWORKS = tuple(network.value for network in NetworkName)
@@ -35,21 +36,21 @@ MGMT = NetworkName.MGMT.value
 AGENT = "consul-"
 NOMAD, INSTANCES = "nomad", "services"
 FIRST_HAND = ("/", "disk ", "memory", "clock")
-"""How subjects begin that no other fault brings about."""
+"""Subject prefixes of findings that are never caused by another fault."""
 
 Needs = Mapping[str, Collection[str]]
 
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """A finding and who it is about: a node's name, or `CLUSTER`."""
+    """A finding and its location: a node name, or `CLUSTER`."""
 
     place: str
     finding: Finding
 
 
 class Width(enum.IntEnum):
-    """How much a fault brings about: what is narrow follows from what is wide, never otherwise."""
+    """The scope of a fault, widest first. A narrower fault never explains a wider one."""
 
     CLUSTER = 0
     HOST = 1
@@ -65,23 +66,25 @@ class Width(enum.IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class _Role:
-    """`reach` are the parts of hosts of which a finding explains whatever is said: "n2" is all of
-    a host, "/storage" a network of all hosts, "" everything."""
+    """A finding's role as a possible cause.
+
+    `reach` lists what it explains: "n2" is a whole host, "/storage" one network on all hosts, and
+    "" everything.
+    """
 
     width: Width
     reach: tuple[str, ...] = ()
 
 
 def causes(lines: Sequence[Line], zones: Mapping[str, str], needs: Needs) -> dict[int, int]:
-    """For each line that follows from another one: both by their place in `lines`.
+    """Map each consequence to its root cause, both as indexes into `lines`.
 
-    `zones` are those of all nodes. `needs` has what each service depends on, directly or not. A
-    cause follows from nothing itself.
+    `zones` maps every node to its zone. `needs` holds each service's transitive dependencies.
     """
     bad = {number: line for number, line in enumerate(lines) if line.finding.bad}
     roles = {number: _role(line, zones) for number, line in bad.items()}
     found: dict[int, int] = {}
-    order = sorted(bad, key=lambda number: roles[number].width)  # among equals the first one
+    order = sorted(bad, key=lambda number: roles[number].width)  # stable: the first wins a tie
     for place, number in enumerate(order):
         line, width = bad[number], roles[number].width
         said_again = width in (Width.UNHEARD, Width.UNREADY)
@@ -122,7 +125,7 @@ def _role(line: Line, zones: Mapping[str, str]) -> _Role:
 
 
 def _hearsay(about: tuple[str, ...]) -> _Role:
-    """What is said of another host: where nothing better is known, the first to say it counts."""
+    """Classify a finding about another host. Failing a better cause, the first report wins."""
     host, _, part = about[0].partition("/") if len(about) == 1 else ("", "", "")
     if host and part == MGMT:
         return _Role(Width.UNHEARD, (host,))
@@ -137,12 +140,15 @@ def _program(host: str, name: str) -> tuple[str, ...]:
 
 
 def _network_of(host: str, network: str) -> tuple[str, ...]:
-    """Without mgmt nothing of a host is seen: Nomad, its services and its own findings need it."""
+    """Return what losing a network explains.
+
+    For mgmt that is the whole host, since Nomad, the services and the host's own reports need it.
+    """
     return (host,) if network == MGMT else (f"{host}/{network}",)
 
 
 def _explained(line: Line, wider: Iterable[tuple[int, tuple[str, ...]]]) -> int | None:
-    """The widest finding that explains a part of the line, when every part is explained."""
+    """Return the index of a wider finding that explains the line, if all its parts are covered."""
     subject = line.finding.subject
     own = () if line.place == CLUSTER else (f"{line.place}/{subject}",)
     if subject.startswith(FIRST_HAND):
@@ -163,7 +169,7 @@ def _covers(reach: str, part: str) -> bool:
 
 
 def _storage_outage(line: Line, bad: Mapping[int, Line]) -> int | None:
-    """The critical finding that explains why a host's I/O to Ceph hangs."""
+    """Return the index of the critical finding that explains why a host's I/O to Ceph hangs."""
     network = NetworkName.STORAGE.value
     outages = ((CLUSTER, CEPH), (CLUSTER, NETWORK + network), (line.place, network))
     found = (
@@ -175,7 +181,7 @@ def _storage_outage(line: Line, bad: Mapping[int, Line]) -> int | None:
 
 
 def _needed(line: Line, bad: Mapping[int, Line], needs: Needs) -> int | None:
-    """The service that this one needs, and with which the trouble begins."""
+    """Return the index of the deepest failed dependency of the line's service, if any."""
     needed = needs.get(_service(line), ())
     dead = {
         number: service
@@ -187,12 +193,15 @@ def _needed(line: Line, bad: Mapping[int, Line], needs: Needs) -> int | None:
 
 
 def _service(line: Line) -> str:
-    """The service that a finding of the cluster is about."""
+    """Return the service that a cluster finding is about, or "" for a node's finding."""
     return line.finding.subject.removeprefix(SERVICE) if line.place == CLUSTER else ""
 
 
 def _first(found: Mapping[int, int], number: int) -> int:
-    """The cause of the cause, to its beginning: each is wider or more needed, so there is one."""
+    """Follow a chain of causes to its root.
+
+    There are no cycles, because each cause is wider than its effect or a dependency of it.
+    """
     while number in found:
         number = found[number]
     return number

@@ -1,4 +1,4 @@
-"""From what a doctor sees to one list of findings with their nodes. Pure."""
+"""Turns an `Observation` into a single list of findings with their nodes. Pure."""
 
 from __future__ import annotations
 
@@ -28,9 +28,9 @@ START = "systemctl status healthcheck"
 
 @dataclass(frozen=True)
 class Diagnosis:
-    """Everything that was found; healthy when nothing of it needs attention.
+    """All findings about a cluster and its nodes.
 
-    `causes` names the line that each consequence follows from, both by their place in `lines`.
+    `causes` maps each consequence to its root cause, both as indexes into `lines`.
     """
 
     cluster: str
@@ -39,12 +39,12 @@ class Diagnosis:
 
     @property
     def healthy(self) -> bool:
-        """Nothing needs attention."""
+        """Whether no finding needs attention."""
         return not self.bad
 
     @property
     def bad(self) -> tuple[Line, ...]:
-        """What needs attention, without what follows from it."""
+        """The findings that need attention, excluding their consequences."""
         return tuple(
             line
             for number, line in enumerate(self.lines)
@@ -52,16 +52,16 @@ class Diagnosis:
         )
 
     def following(self, cause: int) -> tuple[Line, ...]:
-        """What follows from a line."""
+        """Return the consequences of the line at index `cause`."""
         return tuple(self.lines[number] for number, by in self.causes.items() if by == cause)
 
     @property
     def level(self) -> Level:
-        """The worst of it."""
+        """The highest severity of any finding."""
         return worst(line.finding for line in self.lines)
 
     def as_json(self) -> dict[str, Any]:
-        """The view in JSON types."""
+        """Return the diagnosis as a JSON-serialisable dict."""
         return {
             "schema": SCHEMA,
             "cluster": self.cluster,
@@ -81,9 +81,10 @@ class Diagnosis:
 def decide(
     seen: Observation, needs: Needs | None = None, advice: Iterable[Finding] = ()
 ) -> Diagnosis:
-    """The worst first; what is equally bad in the order: cluster, what is lost, then nodes.
+    """Build the diagnosis, most severe finding first.
 
-    `needs` has the services that each service depends on, directly or not.
+    Within a level, cluster findings come first, then outages from `lost`, then node findings.
+    `needs` holds each service's transitive dependencies.
     """
     lines = [Line(CLUSTER, finding) for finding in (*_cluster(seen), *advice)]
     lines += lost(seen)
@@ -137,8 +138,8 @@ def _cluster(seen: Observation) -> Iterator[Finding]:
         return
     if not told.cluster.speaks:
         yield Finding(Level.NOTE, CLUSTERCHECK, "has just started; its findings may still clear")
-    # What nodes complain of is told below, in their own words. A service that was just deployed may
-    # have become healthy since this was written down.
+    # Skip nodecheck summaries, since each node's own findings are listed separately. Also skip
+    # services that have become healthy since the record was written, as after a deploy.
     well = {f"{SERVICE}{one.name}" for one in seen.status.services if one.healthy >= one.desired}
     for finding in told.cluster.findings:
         old = finding.subject in well and finding.what.endswith(" healthy")
@@ -147,7 +148,7 @@ def _cluster(seen: Observation) -> Iterator[Finding]:
 
 
 def _silent_servers(seen: Observation) -> Iterator[str]:
-    """The servers that do not answer us, when the others are no majority."""
+    """Yield the unresponsive servers, but only if the rest are not a majority."""
     servers = [node.name for node in seen.status.nodes if node.server]
     silent = [name for name in servers if seen.answering is not None and name not in seen.answering]
     if 2 * (len(servers) - len(silent)) <= len(servers):
@@ -155,9 +156,10 @@ def _silent_servers(seen: Observation) -> Iterator[str]:
 
 
 def _status(seen: Observation) -> Iterator[Finding]:
-    """Each reason begins with the node that it is about, if it is about one.
+    """Yield a finding for each problem in the cluster status.
 
-    Compute HA reports the hosts that are out of service in a check of its own.
+    A reason that concerns one node starts with that node's name. Compute HA reports out-of-service
+    hosts in its own check.
     """
     for reason in (*seen.status.reasons, *seen.status.failures):
         who = reason.partition(": ")[0]
@@ -188,21 +190,24 @@ def _node(seen: Observation, node: str) -> Iterator[Finding]:
         yield from _last_words(record)
         return
     if record is None:
-        return  # it has just begun
+        return  # the daemon has just started
     if not record.speaks:
         yield Finding(Level.NOTE, NODECHECK, "has just started; its findings may still clear")
     yield from record.findings
 
 
 def _last_words(record: Record | None) -> Iterator[Finding]:
-    """What may have silenced a node, like a full disk. The rest of what it said is old."""
+    """Yield a silent node's last findings that may explain the silence, like a full disk.
+
+    Its other findings are stale.
+    """
     for finding in record.findings if record else ():
         if finding.level is Level.CRITICAL and finding.subject.startswith(FIRST_HAND):
             yield replace(finding, what=f"{finding.what}, as last reported by the node")
 
 
 def _heard(told: Told, service: str, node: str = "") -> bool:
-    """A living check of this service (on this node): its daemon tells it every few seconds."""
+    """Return whether the service has a check, on `node` if given, that is still being updated."""
     return any(
         check.service_name == service
         and (not node or check.node == node)

@@ -1,4 +1,4 @@
-"""What a doctor sees from outside of the cluster."""
+"""What `bob doctor` observes from outside the cluster."""
 
 from __future__ import annotations
 
@@ -13,12 +13,13 @@ from healthcheck.records import Record
 
 @dataclass(frozen=True)
 class Told:
-    """What Consul's KV and catalog tell of the checks.
+    """The health data in Consul's KV store and catalog.
 
-    `outdated`: nodes whose certificates ended while they were away. `late`: services without a new
-    backup, and of which day the last one is ("" without one). `cloud`: what the robot's audit of
-    the cloud has found. `reports`: the findings of alerting and metering. `crashes`: compute HA's
-    records of crashed VMs.
+    - `outdated`: nodes whose certificates expired while they were down.
+    - `late`: services with an overdue backup, and the date of the last one ("" if none).
+    - `cloud`: the findings of the robot's cloud audit.
+    - `reports`: the findings of alerting and metering.
+    - `crashes`: compute HA's records of crashed VMs.
     """
 
     nodes: Mapping[str, Record]
@@ -33,10 +34,11 @@ class Told:
 
 @dataclass(frozen=True)
 class Observation:
-    """`told` is None when Consul could not be asked, `why` says why.
+    """The input to a diagnosis.
 
-    `status` is what the servers say one by one. `answering`: the nodes whose healthcheck answered
-    us directly, None when we could not ask them.
+    `told` is None if Consul could not be queried, with the reason in `why`. `status` comes from
+    querying each server individually. `answering` holds the nodes whose healthcheck responded to a
+    direct probe, or None if probing was impossible.
     """
 
     cluster: str

@@ -1,4 +1,4 @@
-"""Hosts, zones and networks that are lost as a whole: what no single node can say. Pure."""
+"""Detects outages of whole hosts, zones and networks, which no single node can report. Pure."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ GONE = "Power it on (BMC), or connect it. If it is gone for good: bob remove-nod
 
 
 def lost(seen: Observation) -> Iterator[Line]:
-    """The widest first."""
+    """Yield findings for lost zones, hosts and networks, broadest first."""
     if seen.told is None:
         if seen.answering is not None:
             silent = [node for node in seen.nodes if node not in seen.answering]
@@ -51,7 +51,7 @@ def lost(seen: Observation) -> Iterator[Line]:
 def _together(
     silent: Collection[str], zones: Mapping[str, str], nodes: Collection[str]
 ) -> Iterator[Line]:
-    """Several hosts are seldom lost one by one at the same time."""
+    """Report an outage of all hosts or of a whole zone, which probably has a common cause."""
     if len(silent) == len(nodes) >= SEVERAL:
         yield Line(
             CLUSTER,
@@ -99,10 +99,10 @@ def _host(node: str, told: Told, answering: Collection[str]) -> Finding:
 def _networks(
     nodes: Collection[NodeStatus], told: Told, answering: Collection[str] | None
 ) -> Iterator[Line]:
-    """Networks that most hosts have lost, and hosts that have lost a network without a word."""
+    """Report networks that most hosts have lost, and hosts that lost one without reporting it."""
     for network in NetworkName:
         away = [n.name for n in nodes if n.networks.get(network) is AgentState.FAILED]
-        # Without its switch a server still sees itself.
+        # A majority suffices, because a server still sees itself when its switch is down.
         if len(away) >= SEVERAL and 2 * len(away) > len(nodes):
             yield Line(
                 CLUSTER,
@@ -120,7 +120,10 @@ def _networks(
 
 
 def _tells(told: Told, node: str, network: str) -> bool:
-    """The node itself says what is wrong there. Without mgmt nothing new is heard from it."""
+    """Return whether the node itself reports a fault on this network.
+
+    Never true for mgmt, without which the node cannot update its report.
+    """
     record = told.nodes.get(node)
     subjects = (network, f"{AGENT}{network}")
     return (

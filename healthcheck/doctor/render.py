@@ -1,4 +1,4 @@
-"""A diagnosis for people: what needs attention with its cure, and how much is well."""
+"""Prints a diagnosis: the problems, their fixes and the number of checks passed."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ COLOURS = {Level.CRITICAL: "bold red", Level.WARNING: "yellow", Level.NOTE: "cya
 
 
 def render(diagnosis: Diagnosis, console: Console) -> None:
-    """Print what is worth knowing, the worst first."""
+    """Print the verdict and every finding that is not OK, most severe first."""
     verdict = "[bold green]healthy[/]" if diagnosis.healthy else "[bold red]degraded[/]"
     console.print(f"[bold]Cluster {escape(diagnosis.cluster)}[/]: {verdict}")
     groups = [
@@ -23,7 +23,7 @@ def render(diagnosis: Diagnosis, console: Console) -> None:
         for number, line in enumerate(diagnosis.lines)
         if number not in diagnosis.causes and line.finding.level is not Level.OK
     ]
-    alike: dict[Finding, list[str]] = {}  # what several nodes say of themselves is one line
+    alike: dict[Finding, list[str]] = {}  # identical findings of several nodes share one line
     for line, following in groups:
         if not following:
             alike.setdefault(line.finding, []).append(line.place)
@@ -40,7 +40,7 @@ def _level(lines: Sequence[Line]) -> Level:
 
 
 def _print(place: str, finding: Finding, following: Sequence[Line], console: Console) -> None:
-    """A cause, at the level of the worst that follows from it, and what follows."""
+    """Print a cause and its consequences, at the highest severity among them."""
     level = max(finding.level, _level(following))
     head = f"[{COLOURS[level]}]{level.word}[/]"
     console.print(f"{head} {escape(place)}: {escape(finding.subject)}: {escape(finding.what)}")
@@ -53,7 +53,7 @@ def _print(place: str, finding: Finding, following: Sequence[Line], console: Con
 
 
 def merged(lines: Sequence[Line]) -> list[str]:
-    """One text for what several nodes say, or one says of several networks."""
+    """Format the findings, merging those with the same text across nodes and subjects."""
     found: dict[str, tuple[dict[str, None], dict[str, None]]] = {}
     for line in lines:
         places, subjects = found.setdefault(line.finding.what, ({}, {}))

@@ -1,4 +1,4 @@
-"""Asks Consul for what the nodes wrote down, every server for itself, and every host directly."""
+"""Reads the nodes' reports from Consul, and probes every server and host directly."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ MGMT = NetworkName.MGMT
 
 
 def sense(context: Context, least: status.Least = status.one) -> Observation:
-    """Everything at once. Never raises for what the cluster does."""
+    """Collect all observations concurrently. Never raises because of a cluster fault."""
     with ThreadPoolExecutor(3) as pool:
         told = pool.submit(_told, context)
         answering = pool.submit(_answering, context)
@@ -48,7 +48,7 @@ def sense(context: Context, least: status.Least = status.one) -> Observation:
 
 
 def _told(context: Context) -> Told | str:
-    """What Consul tells, or why it does not."""
+    """Read the health data from Consul, or return an error message."""
     urls = [context.consul_url(node) for node in context.servers]
     consul = Consul.any(urls, context.tokens().operator, context.consul_ca_file, CALL_SECONDS)
     try:
@@ -90,14 +90,14 @@ def _told(context: Context) -> Told | str:
 
 
 def _late_backups(consul: Consul) -> dict[str, str]:
-    """See `Told.late`. A service that was taken away needs none."""
+    """Return the deployed services whose backup is overdue; see `Told.late`."""
     found = {}
     deployed = {key.removeprefix(SERVICES) for key in consul.kv.keys(SERVICES)}
     for entry in consul.kv.list(BACKUPS):
         service = entry.key.removeprefix(BACKUPS)
         try:
             known = Backups.model_validate_json(entry.value)
-        except ValueError:  # the robot tells of it
+        except ValueError:  # the robot reports invalid records
             continue
         if service in deployed and known.late(time.time()):
             last = known.backups[-1].made if known.backups else None
@@ -106,7 +106,7 @@ def _late_backups(consul: Consul) -> dict[str, str]:
 
 
 def _answering(context: Context) -> frozenset[str] | None:
-    """The hosts that answer us directly on mgmt; None when we cannot even ask."""
+    """Return the hosts that respond to an echo on mgmt, or None if none can be sent."""
     if routes.proxy():  # SSH does not forward UDP
         return None
     asked = {(MGMT.value, node.name): str(node.addresses[MGMT]) for node in context.nodes}

@@ -17,13 +17,13 @@ from healthcheck.node.children import Children
 from healthcheck.node.facts import NodeFacts
 from sidecars.runtime.influx import METRICS, Client, Endpoint, Failed, Metric
 
-KEPT_SAMPLES = 30  # while no relay responds
+KEPT_SAMPLES = 30  # buffered while no relay responds
 HARDWARE_SECONDS = 300.0
 SEND_SECONDS = 10.0
 
 
 class Collector:
-    """For one thread."""
+    """Samples metrics and buffers them until they are sent. Not thread-safe."""
 
     def __init__(self, node: str) -> None:
         self._node = node
@@ -65,5 +65,5 @@ class Collector:
                 metrics, now = rates.convert(list(source), time.monotonic()), time.time()
                 yield from (metric.line(now, host=self._node) for metric in metrics)
                 fault.passed()
-            except Exception as error:  # one source must not cost the others
+            except Exception as error:  # a failing source must not affect the others
                 fault.failed(error)

@@ -1,4 +1,4 @@
-"""Bob's own daemons and the load balancer on this host."""
+"""Metrics of Bob's own daemons and of the load balancer on this host."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ TIMEOUT = 3.0
 
 
 def own() -> Iterator[Metric]:
-    """Their unlabelled samples. A daemon that does not run here is left out."""
+    """Scrape the unlabelled samples of Bob's daemons, skipping any that do not run here."""
     for name, port in PORTS.items():
         connection = HTTPConnection(agents.LOOPBACK, port, timeout=TIMEOUT)
         with closing(connection), suppress(OSError, HTTPException):
@@ -42,7 +42,7 @@ def own() -> Iterator[Metric]:
 
 
 def haproxy() -> Iterator[Metric]:
-    """One series for each backend."""
+    """Yield HAProxy's statistics, one series per backend."""
     absent = suppress(FileNotFoundError, ConnectionRefusedError)
     with socket.socket(socket.AF_UNIX) as connection, absent:
         connection.settimeout(TIMEOUT)

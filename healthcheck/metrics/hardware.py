@@ -21,7 +21,7 @@ ATA_ATTRIBUTES = {5: "reallocated_sectors", 197: "pending_sectors"}
 
 
 def smart(children: Children) -> Iterator[Metric]:
-    """Disks in standby are not woken."""
+    """Yield each disk's SMART metrics, without waking disks in standby."""
     programs = {name: (*disks.SMART, "--nocheck=standby", f"/dev/{name}") for name in disks.names()}
     for name, ended in children.run_all(programs, disks.SMART_SECONDS).items():
         with suppress(ValueError):
@@ -29,7 +29,7 @@ def smart(children: Children) -> Iterator[Metric]:
 
 
 def parse_smart(disk: str, document: Mapping[str, Any]) -> Metric:
-    """From `smartctl --json`."""
+    """Parse the output of `smartctl --json`."""
     nvme = document.get("nvme_smart_health_information_log", {})
     fields = {
         "passed": document.get("smart_status", {}).get("passed"),
@@ -45,13 +45,17 @@ def parse_smart(disk: str, document: Mapping[str, Any]) -> Metric:
 
 
 def ipmi(children: Children) -> Iterator[Metric]:
-    """In-band, so that it needs no credentials and takes none of the sessions used for fencing."""
+    """Yield the IPMI sensor readings.
+
+    They are read in-band, which needs no credentials and uses none of the sessions needed for
+    fencing.
+    """
     if BMC.exists() and shutil.which("ipmitool"):
         yield from parse_sensors(children.run("ipmi", ("ipmitool", *SENSORS), IPMI_SECONDS).output)
 
 
 def parse_sensors(output: str) -> Iterator[Metric]:
-    """Sensors with a numeric reading. Some boards give several the same name."""
+    """Parse the numeric readings from ipmitool. Duplicate sensor names get a number."""
     seen: Counter[str] = Counter()
     for line in output.splitlines():
         with suppress(ValueError):

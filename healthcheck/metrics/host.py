@@ -14,7 +14,7 @@ SECTOR = 512
 
 
 def collect(facts: NodeFacts | None) -> Iterator[Metric]:
-    """File systems come from `facts`, because a dead mount can block."""
+    """Yield the host's metrics. File systems come from `facts`, as a dead mount can block."""
     used = {nic.name for nic in (facts.nics or {}).values() if nic} if facts else set()
     disks, nics = list(_disks()), list(_nics(used))
     # Bonds, bridges and VLANs repeat the traffic of their NICs.
@@ -33,7 +33,7 @@ def collect(facts: NodeFacts | None) -> Iterator[Metric]:
 
 
 def usage(used: float, size: float) -> dict[str, float]:
-    """The fields of a file system."""
+    """Return the usage fields of a file system."""
     return {"size_bytes": size, "used_bytes": used, "used_percent": 100 * used / size}
 
 

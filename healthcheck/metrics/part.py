@@ -19,7 +19,7 @@ SECONDS = 30.0
 
 
 def works(consul: Consul, node: str, facts: Callable[[], NodeFacts | None]) -> Works:
-    """The part of the daemon."""
+    """Return the worker that collects metrics while monitoring is deployed."""
     login = b""
     collector: Collector | None = None
 

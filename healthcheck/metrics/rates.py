@@ -12,14 +12,14 @@ COUNTER = "+"
 
 
 class Rates:
-    """Remembers the previous sample."""
+    """Computes rates from consecutive samples."""
 
     def __init__(self) -> None:
         self._before: dict[object, float] = {}
         self._then = 0.0
 
     def convert(self, metrics: Iterable[Metric], now: float) -> list[Metric]:
-        """A counter that is new or was reset has no rate yet. `now` is monotonic."""
+        """Replace counters with rates, omitting new or reset ones. `now` is monotonic time."""
         counters: dict[object, float] = {}
         converted = []
         for metric in metrics:

@@ -1,7 +1,7 @@
-"""VMs through libvirt. virsh runs as a child, because libvirt can block on a dead disk.
+"""VM metrics from libvirt, read by a virsh child because libvirt can block on a dead disk.
 
-A guest's answers are untrusted: their size, their values and the number of series that they can
-create are limited, and the VM's identity comes from the host.
+Guest responses are untrusted. Their size, their values and the number of series they can create are
+limited, and the VM's identity comes from the host.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ class Domain:
 
 
 def parse_domain(status: bytes) -> Domain:
-    """From libvirt's status file."""
+    """Parse libvirt's status file for a running domain."""
     root = ElementTree.fromstring(status)  # noqa: S314 - written by libvirt
     nova = "domain/metadata/{*}instance/"
     tags = {
@@ -67,7 +67,7 @@ def parse_domain(status: bytes) -> Domain:
 
 
 def parse_stats(output: str, domains: Mapping[str, Domain]) -> Iterator[Metric]:
-    """From `virsh domstats`. Disks and NICs are summed."""
+    """Parse the output of `virsh domstats`, summing over disks and NICs."""
     for name, block in re.findall(r"(?m)^Domain: '(.*)'\n((?:  .*\n?)*)", output):
         if (domain := domains.get(name)) is None:
             continue
@@ -80,7 +80,7 @@ def parse_stats(output: str, domains: Mapping[str, Domain]) -> Iterator[Metric]:
             fields["+cpu_percent"] = stats["cpu.time"] / 1e7 / domain.cores
         if size := stats["balloon.maximum"]:
             fields["memory_bytes"] = size * 1024
-            used = stats["balloon.rss"]  # without a balloon driver in the guest
+            used = stats["balloon.rss"]  # fallback for guests without a balloon driver
             if "balloon.usable" in stats:
                 used = stats["balloon.available"] - stats["balloon.usable"]
             if (used := min(used, size)) > 0:
@@ -89,7 +89,10 @@ def parse_stats(output: str, domains: Mapping[str, Domain]) -> Iterator[Metric]:
 
 
 def parse_filesystems(answer: str, domain: Domain, seen: set[str]) -> Iterator[Metric]:
-    """From the guest agent. `seen` collects the mount points that this VM has ever reported."""
+    """Parse the guest agent's list of file systems.
+
+    `seen` collects every mount point that this VM has reported, to cap the number of series.
+    """
     try:
         listed = list(json.loads(answer)["return"])
     except (ValueError, KeyError, TypeError, RecursionError):
@@ -110,7 +113,7 @@ def parse_filesystems(answer: str, domain: Domain, seen: set[str]) -> Iterator[M
 
 
 class Proxy:
-    """Without VMs it starts no process."""
+    """Collects metrics on behalf of this host's VMs. Spawns no process if there are none."""
 
     def __init__(self, children: Children) -> None:
         self._children = children
@@ -119,17 +122,20 @@ class Proxy:
         self._mounts: dict[str, set[str]] = {}
 
     def stats(self) -> Iterator[Metric]:
-        """What libvirt counts."""
+        """Refresh the list of running VMs and yield libvirt's statistics for them."""
         self._domains = {}
         for file in RUNNING.glob("*.xml"):
-            with suppress(FileNotFoundError, ElementTree.ParseError):  # it has just stopped
+            with suppress(FileNotFoundError, ElementTree.ParseError):  # the VM just stopped
                 self._domains[file.stem] = parse_domain(file.read_bytes())
         if self._domains:
             ended = self._children.run("virsh", STATS, VIRSH_SECONDS)
             yield from parse_stats(ended.output, self._domains)
 
     def filesystems(self) -> Iterator[Metric]:
-        """Of the guests that are due, the longest waiting first, for a limited time."""
+        """Yield file system usage for the guests that are due, most overdue first.
+
+        No new query starts after `GUESTS_SECONDS`.
+        """
         now, limit, domains = time.monotonic(), Deadline(GUESTS_SECONDS), self._domains
         self._due = {name: self._due.get(name, 0.0) for name in domains}
         self._mounts = {name: self._mounts.get(name, set()) for name in domains}

@@ -1,1 +1,1 @@
-"""What one node finds out about itself and its neighbours."""
+"""The checks that each node runs on itself and its neighbours."""

@@ -1,7 +1,7 @@
-"""Short programs with a deadline. One that does not end is left alone, never waited for.
+"""Runs short-lived programs with a deadline, and never waits for one that hangs.
 
-A program that hangs in the kernel (a mount whose server is gone) cannot even be killed: it is
-remembered, and not started a second time while it is there.
+A process stuck in the kernel, for example on a mount whose server is gone, cannot even be killed.
+Such a process is tracked, and its program is not started again until it exits.
 """
 
 from __future__ import annotations
@@ -14,22 +14,22 @@ from bob.errors import Temporary
 from bob.machine.programs import Ended, end, start
 from bob.waiting import Deadline
 
-GRACE_SECONDS = 0.2  # for what a program has written by the end of the deadline
+GRACE_SECONDS = 0.2  # time to collect output that was written before the deadline
 
 
 class Hangs(Temporary):
-    """The program has not ended."""
+    """The program did not exit in time."""
 
 
 class Children:
-    """Runs programs; may be used by several threads."""
+    """Runs child processes and tracks hung ones. Thread-safe."""
 
     def __init__(self) -> None:
         self._stuck: dict[str, Popen[str]] = {}
         self._guard = threading.Lock()
 
     def run(self, key: str, argv: Sequence[str], seconds: float) -> Ended:
-        """One program. Raises `Hangs`, or `Permanent` when there is no such program."""
+        """Run one program. Raises `Hangs` on timeout, or `Permanent` if it does not exist."""
         ended = self.run_all({key: argv}, seconds)[key]
         if ended is None:
             raise Hangs(f"{key} hangs")
@@ -38,10 +38,10 @@ class Children:
     def run_all(
         self, programs: Mapping[str, Sequence[str]], seconds: float
     ) -> Mapping[str, Ended | None]:
-        """Programs side by side, by a key that names what is asked.
+        """Run programs concurrently and return their results by key.
 
-        None for one that has not ended after `seconds`, and at once for a key whose last program
-        still hangs. Raises `Permanent` when there is no such program.
+        A result is None if the program has not exited after `seconds`, or immediately if the
+        previous program for that key still hangs. Raises `Permanent` if a program does not exist.
         """
         deadline = Deadline(seconds)
         started = {key: self._start(key, argv) for key, argv in programs.items()}

@@ -1,4 +1,4 @@
-"""From what was seen of a node to findings. Pure: no I/O, no clock."""
+"""Turns node facts into findings. Pure: no I/O, no clock."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from healthcheck.node.facts import NodeFacts
 
 
 def decide(facts: NodeFacts) -> tuple[Finding, ...]:
-    """All findings about this node, the networks first."""
+    """Return all findings about this node, networks first."""
     return (
         *judge_networks.judge(facts),
         *judge_storage.judge(facts),
@@ -20,7 +20,7 @@ def decide(facts: NodeFacts) -> tuple[Finding, ...]:
 
 
 def _blind(facts: NodeFacts) -> Iterator[Finding]:
-    """What could not be looked at is not in order by that."""
+    """Warn about each probe without a result, since unchecked does not mean healthy."""
     for probe, why in facts.missing.items():
         yield Finding(
             Level.WARNING,

@@ -1,4 +1,4 @@
-"""Space on file systems and the state of disks, each asked by a child process of its own."""
+"""Probes file system usage and disk health, with one child process per mount or disk."""
 
 from __future__ import annotations
 
@@ -14,19 +14,19 @@ from healthcheck.node.children import Children
 from healthcheck.node.facts import Disk, Mount, Space
 
 STAT_SECONDS = 5.0
-SMART_SECONDS = 20.0  # a disk that sleeps needs ten to wake up
+SMART_SECONDS = 20.0  # a sleeping disk takes 10 s to spin up
 BLOCK = Path("/sys/block")
-# block size, blocks, free for us, inodes, free inodes: see stat(1), `--file-system`
+# block size, blocks, available blocks, inodes, free inodes: see stat(1), `--file-system`
 STAT = ("stat", "--file-system", "--format=%S %b %a %c %d")
 SMARTCTL = "smartctl"
 SMART = (SMARTCTL, "--json", "--health", "--attributes")
-# What smartctl's exit code says (smartctl(8)): the disk fails now, and an attribute is below its
-# limit. The lower bits are about the call itself.
+# Exit status bits from smartctl(8): the disk is failing, and an attribute is below its threshold.
+# The lower bits report problems with the call itself.
 FAILING, PREFAIL = 8, 16
 
 
 def spaces(children: Children) -> tuple[Space, ...]:
-    """All file systems side by side; one that hangs is said to hang."""
+    """Measure all file systems concurrently, flagging any that hang."""
     found = {mount.place: mount for mount in mounts.read()}
     programs = {place: (*STAT, place) for place in found}
     ended = children.run_all(programs, STAT_SECONDS)
@@ -43,14 +43,14 @@ def _space(mount: Mount, ended: Ended | None) -> Space:
 
 
 def names() -> list[str]:
-    """The physical disks; none where smartctl is not installed."""
+    """List the physical disks, or none if smartctl is not installed."""
     if shutil.which(SMARTCTL) is None:
         return []
     return sorted(entry.name for entry in BLOCK.iterdir() if (entry / "device").exists())
 
 
 def disks(children: Children) -> tuple[Disk, ...]:
-    """The disks that say how they are; none where smartctl is not installed."""
+    """Return each disk's SMART health, or nothing if smartctl is not installed."""
     programs = {name: (*SMART, f"/dev/{name}") for name in names()}
     ended = children.run_all(programs, SMART_SECONDS)
     return tuple(_disk(name, ended[name]) for name in programs)
@@ -66,7 +66,7 @@ def _disk(name: str, ended: Ended | None) -> Disk:
 
 
 def smart(name: str, code: int, document: Mapping[str, Any]) -> Disk:
-    """What smartctl's answer says: whether the disk passed its own test, and why not."""
+    """Interpret smartctl's exit code and output: whether the disk passed, and any problems."""
     passed = document.get("smart_status", {}).get("passed")
     log = document.get("nvme_smart_health_information_log", {})
     details = []

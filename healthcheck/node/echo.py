@@ -1,8 +1,7 @@
-"""Asks the neighbours on every network, from the NIC of that network: do you hear me, how late is
-it with you?
+"""UDP echo probes that measure each neighbour's reachability and clock offset, per network.
 
-Gossip tells who is alive by the word of any member; this is our own way to each of them, there and
-back. What is sent is in `bob.daemon.echo`.
+Gossip considers a node alive if any member can reach it. These probes test the round trip from this
+node's own NIC. See `bob.daemon.echo` for the wire format.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ from bob.waiting import Deadline
 from healthcheck.config import OwnNetwork
 from healthcheck.node.facts import Echo
 
-TRIES, TRY_SECONDS = 3, 0.4  # a single datagram may get lost on a good network, three do not
+TRIES, TRY_SECONDS = 3, 0.4  # a healthy network may drop one datagram, but not three
 WAIT_SECONDS = 1.0
 PATIENCE = 60.0
 
@@ -30,13 +29,13 @@ Asked = Mapping[tuple[str, str], str]
 """Addresses of neighbours, by network and name."""
 Echoes = Mapping[tuple[str, str], Echo]
 Sent = dict[bytes, tuple[tuple[str, str], float]]
-"""Who was asked and when, by the number of the question."""
+"""The target and send time of each request, by nonce."""
 
 
 def ask(
     port: int, networks: Sequence[OwnNetwork], neighbours: Asked
 ) -> dict[tuple[str, str], Echo]:
-    """The neighbours that answered within `TRIES` * `TRY_SECONDS`."""
+    """Probe the neighbours and return the echoes received within `TRIES` * `TRY_SECONDS`."""
     found: dict[tuple[str, str], Echo] = {}
     sent: Sent = {}
     with ExitStack() as held:
@@ -50,7 +49,7 @@ def ask(
 
 
 def _way(network: OwnNetwork) -> socket.socket:
-    """A socket that sends from this network's own address; any address while we lack that."""
+    """Open a UDP socket bound to our address on the network, or unbound if that fails."""
     way = socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
     try:
         way.bind((network.address, 0))
@@ -62,12 +61,12 @@ def _way(network: OwnNetwork) -> socket.socket:
 def _round(
     port: int, ways: Mapping[str, socket.socket], pending: Asked, sent: Sent
 ) -> dict[tuple[str, str], Echo]:
-    """Ask once more; the answer to a question of an earlier round counts, too."""
+    """Send one round of requests and collect replies, including late ones to earlier rounds."""
     for (network, name), address in pending.items():
         number = secrets.token_bytes(NUMBER_BYTES)
         try:
             ways[network].sendto(question(number), (address, port))
-        except OSError:  # no route, or the NIC is gone: it is not answered either
+        except OSError:  # no route, or the NIC is gone: counts as no reply
             continue
         sent[number] = (network, name), time.monotonic()
     found: dict[tuple[str, str], Echo] = {}
@@ -83,7 +82,7 @@ def _round(
 
 
 def _heard(way: socket.socket) -> tuple[bytes, float, float, float] | None:
-    """Number and time in an answer, our own time, and our monotonic clock; None for no answer."""
+    """Read a reply as (nonce, peer's time, our time, our monotonic time), or return None."""
     try:
         content = way.recv(FORM.size + 1)
     except OSError:  # an earlier datagram came back as "port unreachable"
@@ -93,7 +92,7 @@ def _heard(way: socket.socket) -> tuple[bytes, float, float, float] | None:
 
 
 class Responder:
-    """Answers the neighbours on the own address of every network."""
+    """Replies to echo requests on this node's address in each network."""
 
     def __init__(self, port: int, networks: Sequence[OwnNetwork]) -> None:
         self._port = port
@@ -102,7 +101,7 @@ class Responder:
         self._fault = logs.Fault("echo")
 
     def run(self, stop: threading.Event, beat: Beat) -> None:
-        """Answer until `stop` is set. An address that is not there yet is tried again."""
+        """Serve requests until `stop` is set, retrying addresses that cannot be bound yet."""
         while not stop.is_set():
             beat(PATIENCE)
             self.listen()
@@ -111,7 +110,7 @@ class Responder:
             listener.close()
 
     def listen(self) -> None:
-        """Open what is not open."""
+        """Bind a socket for each network that lacks one."""
         for network in self._networks:
             if network.name in self._open:
                 continue
@@ -126,12 +125,12 @@ class Responder:
             self._fault.passed()
 
     def answer(self, seconds: float) -> None:
-        """Answer what has come, or comes within `seconds`."""
+        """Wait up to `seconds` for requests, and reply to them."""
         ready = select.select(list(self._open.values()), [], [], seconds)[0]
         for listener in ready:
             try:
                 content, whom = listener.recvfrom(FORM.size + 1)
                 if ours := answer(content):
                     listener.sendto(ours, whom)
-            except OSError as error:  # who asked is gone
+            except OSError as error:  # the sender is gone
                 self._fault.failed(error)

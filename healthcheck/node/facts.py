@@ -1,4 +1,4 @@
-"""What was seen of a node at one moment, before anybody judges it."""
+"""Raw observations of a node at one point in time."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from bob.clients.consul import Member
 
 @dataclass(frozen=True, slots=True)
 class Leg:
-    """A NIC that carries a bond together with others."""
+    """A member NIC of a bond."""
 
     name: str
     carrier: bool
@@ -18,7 +18,7 @@ class Leg:
 
 @dataclass(frozen=True, slots=True)
 class Nic:
-    """A NIC. `changes`: how often its link has come and gone since the boot."""
+    """A NIC. `changes` counts its carrier changes since boot."""
 
     name: str
     on: bool
@@ -29,9 +29,9 @@ class Nic:
 
 @dataclass(frozen=True, slots=True)
 class Echo:
-    """A neighbour answered. Seconds: the way there and back, and how far its clock is ahead.
+    """A neighbour's echo reply: the round-trip time and how far its clock is ahead, in seconds.
 
-    `fresh`: when it was asked last; else a moment before, and the last answer is missing.
+    `fresh` is false if the latest probe got no reply and this one is from shortly before.
     """
 
     took: float
@@ -41,9 +41,9 @@ class Echo:
 
 @dataclass(frozen=True, slots=True)
 class Pool:
-    """A network as its Consul agent here sees it. `error`: why the agent could not be asked.
+    """A network's gossip members, as seen by the local Consul agent.
 
-    `members` are then the last ones that are known.
+    If the agent could not be queried, `error` says why and `members` is the last known list.
     """
 
     members: tuple[Member, ...]
@@ -52,7 +52,7 @@ class Pool:
 
 @dataclass(frozen=True, slots=True)
 class Mount:
-    """A file system in use. `wants_readonly`: the host's own table of mounts says so."""
+    """A mounted file system. `wants_readonly`: fstab configures it as read-only."""
 
     place: str
     kind: str
@@ -62,7 +62,7 @@ class Mount:
 
 @dataclass(frozen=True, slots=True)
 class Space:
-    """Of a file system: bytes and inodes, in all and free for us. `hangs`: it did not answer."""
+    """A file system's total and available bytes and inodes. `hangs`: the query timed out."""
 
     mount: Mount
     size: int = 0
@@ -74,7 +74,7 @@ class Space:
 
 @dataclass(frozen=True, slots=True)
 class Disk:
-    """What a disk says of itself (SMART). `passed` is None when it says nothing."""
+    """A disk's SMART health. `passed` is None if the disk reports no status."""
 
     name: str
     passed: bool | None
@@ -83,7 +83,7 @@ class Disk:
 
 @dataclass(frozen=True, slots=True)
 class Memory:
-    """Bytes. `killed`: processes that the kernel has ended for want of memory since the boot."""
+    """The host's memory in bytes. `killed` counts OOM kills since boot."""
 
     total: int
     available: int
@@ -92,7 +92,7 @@ class Memory:
 
 @dataclass(frozen=True, slots=True)
 class Clock:
-    """What the kernel says of its clock: `disciplined` by a time service, `error` in seconds."""
+    """The kernel's clock status: whether NTP has it `disciplined`, and `error` in seconds."""
 
     disciplined: bool
     error: float
@@ -108,7 +108,7 @@ class Connections:
 
 @dataclass(frozen=True, slots=True)
 class Unit:
-    """A unit of systemd. `restarts`: how often systemd has started it again since the boot."""
+    """A systemd unit. `restarts` counts its automatic restarts since boot."""
 
     name: str
     state: str
@@ -119,36 +119,37 @@ class Unit:
 
 
 Missing = Mapping[str, str]
-"""Names of probes, and why each tells nothing."""
+"""The reason why a probe has no result, by probe name."""
 
 
 @dataclass(frozen=True)
 class NodeFacts:
-    """Everything; None is what has not been seen yet. `recent` counts events of ten minutes.
+    """All observations of a node. None means not yet observed.
 
-    Keys of `recent`: ("link", network), ("killed", ""), ("restarts", unit).
+    `recent` counts the events of the last ten minutes, under the keys ("link", network), ("killed",
+    "") and ("restarts", unit).
     """
 
     node: str
     addresses: Mapping[str, str]
-    """Own address on each network."""
+    """This node's address on each network."""
     nics: Mapping[str, Nic | None] | None = None
     switches: Mapping[str, frozenset[str]] | None = None
-    """Behind each network; none where no switch has told its name."""
+    """The switches attached to each network, as far as they have announced their names."""
     pools: Mapping[str, Pool] | None = None
     echoes: Mapping[tuple[str, str], Echo] | None = None
-    """By network and node."""
+    """Echo replies by network and node."""
     spaces: tuple[Space, ...] | None = None
     disks: tuple[Disk, ...] | None = None
     memory: Memory | None = None
     saturated: bool | None = None
-    """Tasks wait for a CPU nearly all the time."""
+    """Whether tasks wait for a CPU nearly all the time."""
     clock: Clock | None = None
     units: tuple[Unit, ...] | None = None
     names: bool | None = None
-    """Programs here can resolve `*.consul`."""
+    """Whether programs on this host can resolve `*.consul`."""
     lost_python: str | None = None
-    """The version that Bob needs and this host has no more; "" when it has it."""
+    """The Python version that Bob needs, if it is no longer installed; otherwise ""."""
     freezes: Mapping[str, float] | None = None
     """By VM id, the seconds since a freeze that the guest has not confirmed as thawed."""
     connections: Connections | None = None

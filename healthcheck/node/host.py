@@ -22,7 +22,7 @@ STA_UNSYNC = 0x40  # adjtimex(2)
 SYSTEMCTL_SECONDS = 10.0
 GETENT_SECONDS = 12.0
 KNOWN_NAME = "consul.service.consul"
-ORIGIN = Path(__file__).parents[2] / "bundle.json"  # what Bob was made for here
+ORIGIN = Path(__file__).parents[2] / "bundle.json"  # records what this bundle was built for
 PYTHONS = Path("/usr/bin")
 PROPERTIES = ("Id", "ActiveState", "NRestarts", "Result", "MainPID", "LoadState")
 INVOCATIONS = Path("/run/systemd/units")  # changes whenever a unit starts or stops
@@ -30,7 +30,7 @@ SETTLED, CACHED_SECONDS = ("active", "inactive", "failed"), 120.0
 
 
 def memory() -> Memory:
-    """See proc(5). Raises `ValueError` when the kernel tells no such thing."""
+    """Read memory usage and OOM kills from /proc. Raises `ValueError` if fields are missing."""
     found = _numbers(MEMORY.read_text())
     if "MemTotal" not in found or "MemAvailable" not in found:
         raise ValueError(f"{MEMORY} reports no memory")
@@ -50,14 +50,14 @@ def connections() -> Connections:
 
 
 class CpuPressure:
-    """Whether the CPUs are saturated, with hysteresis: each change is a write to Consul."""
+    """Detects CPU saturation, with hysteresis because each change is a write to Consul."""
 
     def __init__(self, file: Path = PRESSURE) -> None:
         self._file = file
         self._saturated = False
 
     def sense(self) -> bool:
-        """By the share of the last ten seconds in which a task waited for a CPU."""
+        """Return whether the CPUs are saturated, based on the last ten seconds' CPU pressure."""
         try:
             waited = float(self._file.read_text().split()[1].removeprefix("avg10="))
         except OSError:  # a kernel without pressure stall information
@@ -67,12 +67,12 @@ class CpuPressure:
 
 
 def uptime() -> float:
-    """Seconds since the boot of the kernel."""
+    """Return the seconds since the kernel booted."""
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
 def clock() -> Clock:
-    """What the kernel says of its clock; it changes nothing. Raises `OSError`."""
+    """Read the kernel's clock status without changing it. Raises `OSError`."""
     state = _Timex()
     if ctypes.CDLL(None, use_errno=True).adjtimex(ctypes.byref(state)) < 0:
         raise OSError(ctypes.get_errno(), "adjtimex")
@@ -80,7 +80,7 @@ def clock() -> Clock:
 
 
 def units(children: Children, names: Sequence[str]) -> tuple[Unit, ...]:
-    """How systemd sees these units. Raises `ValueError` when it cannot be asked."""
+    """Query systemd for the state of these units. Raises `ValueError` on failure."""
     argv = ("systemctl", "show", f"--property={','.join(PROPERTIES)}", *names)
     ended = children.run("systemctl", argv, SYSTEMCTL_SECONDS)
     if ended.code:
@@ -89,7 +89,7 @@ def units(children: Children, names: Sequence[str]) -> tuple[Unit, ...]:
 
 
 class Systemd:
-    """Caches `units` until a unit starts or stops: asking costs a process."""
+    """Caches `units` until a unit starts or stops, because each query spawns a process."""
 
     def __init__(self, children: Children, names: Sequence[str]) -> None:
         self._children = children
@@ -98,7 +98,7 @@ class Systemd:
         self._units: tuple[Unit, ...] = ()
 
     def units(self) -> tuple[Unit, ...]:
-        """Raises like `units`."""
+        """Return the units' states, cached if possible. Raises like the `units` function."""
         changed = INVOCATIONS.stat().st_mtime_ns if INVOCATIONS.exists() else object()
         key = changed, time.monotonic() // CACHED_SECONDS
         if key != self._key or any(unit.state not in SETTLED for unit in self._units):
@@ -107,7 +107,10 @@ class Systemd:
 
 
 def lost_python() -> str:
-    """The version that Bob was made for here, when it is gone: Debian was upgraded in place."""
+    """Return the Python version that Bob was built for if it is missing, else "".
+
+    An in-place Debian upgrade removes it.
+    """
     try:
         version = str(json.loads(ORIGIN.read_text())["python"])
     except (OSError, ValueError, KeyError):
@@ -116,12 +119,12 @@ def lost_python() -> str:
 
 
 def names(children: Children) -> bool:
-    """Whether libc resolves a name that every cluster has, as programs on this host get it."""
+    """Return whether libc on this host resolves a Consul name that every cluster has."""
     return not children.run("names", ("getent", "hosts", KNOWN_NAME), GETENT_SECONDS).code
 
 
 def parse_units(text: str) -> tuple[Unit, ...]:
-    """One paragraph for each unit."""
+    """Parse the output of `systemctl show`, which has one paragraph per unit."""
     found = []
     for paragraph in text.strip().split("\n\n"):
         values = dict(line.split("=", 1) for line in paragraph.splitlines() if "=" in line)
@@ -145,7 +148,7 @@ def _numbers(text: str) -> dict[str, int]:
 
 
 class _Timex(ctypes.Structure):
-    """`struct timex` of adjtimex(2) up to what is read, with room for the rest."""
+    """The leading fields of `struct timex` from adjtimex(2), padded for the rest."""
 
     _fields_ = (
         ("modes", ctypes.c_uint),

@@ -10,18 +10,18 @@ from healthcheck.node.facts import Clock, Connections, Memory, NodeFacts, Unit
 from sidecars.compute import conntrack
 
 LOW_MEMORY, LAST_MEMORY = 0.10, 0.04
-# Tokens and leases bear seconds; Ceph's monitors and logs of several hosts do not.
+# Tokens and leases tolerate seconds of clock skew; Ceph's monitors and cross-host logs do not.
 AHEAD_SECONDS, FAR_SECONDS = 0.5, 5.0
-NEAR_SECONDS = 0.2  # an echo that took longer measures the network, not a clock
+NEAR_SECONDS = 0.2  # a slower echo measures network delay rather than clock offset
 NEARLY_FULL = 0.9  # of the connection table, or of one VM network's part of it
 RESTARTS = 3  # in ten minutes: more than an upgrade needs
-FROZEN_SECONDS = 60.0  # a snapshot takes a few
-ROBOT = "bob-agent"  # the unit that needs more than Python's own library
+FROZEN_SECONDS = 60.0  # a snapshot takes only a few seconds
+ROBOT = "bob-agent"  # the unit that needs more than the standard library
 ACTIVE, STARTING = "active", ("activating", "reloading")
 
 
 def judge(facts: NodeFacts) -> Iterator[Finding]:
-    """Everything that was looked at."""
+    """Yield findings for the host facts observed so far."""
     if facts.memory is not None:
         yield from _memory(facts.memory, facts.recent.get(("killed", ""), 0))
     if facts.saturated:
@@ -93,7 +93,7 @@ def _clock(facts: NodeFacts, clock: Clock | None) -> Iterator[Finding]:
     }
     off = abs(_median(near.values())) if near else 0.0
     neighbours = len({name for _, name in near})
-    # With one neighbour it cannot be told whose clock is wrong.
+    # With only one neighbour, there is no telling whose clock is wrong.
     if off >= AHEAD_SECONDS:
         level = Level.CRITICAL if off >= FAR_SECONDS and neighbours > 1 else Level.WARNING
         whom = "most neighbours" if neighbours > 1 else "its only neighbour"
@@ -108,7 +108,7 @@ def _clock(facts: NodeFacts, clock: Clock | None) -> Iterator[Finding]:
 def _names(facts: NodeFacts) -> Iterator[Finding]:
     mgmt = (facts.pools or {}).get("mgmt")
     if facts.names is None or mgmt is None or mgmt.error:
-        return  # without Consul nobody can know them, and that is said elsewhere
+        return  # resolution needs Consul, whose failure is reported elsewhere
     if facts.names:
         yield ok("names", "*.consul resolves")
     else:
@@ -122,7 +122,7 @@ def _names(facts: NodeFacts) -> Iterator[Finding]:
 
 
 def _median(values: Collection[float]) -> float:
-    """One of the two in the middle is as good as their mean, and the library for it is large."""
+    """Return the upper median, which is close enough and avoids the large `statistics` import."""
     return sorted(values)[len(values) // 2]
 
 

@@ -1,7 +1,6 @@
 """Rules about this node's NICs and its neighbours on each network. Pure.
 
-The widest cause is told alone: without a link nobody answers, and that needs no line for each
-neighbour.
+Only the broadest cause is reported: a dead link needs no finding for each unreachable neighbour.
 """
 
 from __future__ import annotations
@@ -12,14 +11,14 @@ from bob.clients.consul import Member, MemberStatus
 from healthcheck.findings import Finding, Level, ok
 from healthcheck.node.facts import Nic, NodeFacts
 
-FLAPS = 6  # changes in ten minutes: a cable that was pulled once, or a switch that booted, makes 2
-FEW = 5  # neighbours that are named; of more the number says enough
-SLOW_SECONDS = 0.1  # there and back; within a site it takes a thousandth of that
+FLAPS = 6  # carrier changes in ten minutes; replugging a cable or rebooting a switch causes 2
+FEW = 5  # neighbours listed by name; the rest are counted
+SLOW_SECONDS = 0.1  # round-trip time; a thousandth of this is normal within a site
 GONE = (MemberStatus.FAILED, MemberStatus.NONE)
 
 
 def judge(facts: NodeFacts) -> Iterator[Finding]:
-    """Every network of this node, at least one finding for each that was looked at."""
+    """Yield findings for each of this node's networks that has been probed."""
     for network in facts.addresses:
         if facts.nics is not None and network in facts.nics:
             broken = list(_link(facts, network, facts.nics[network]))
@@ -117,7 +116,7 @@ def _neighbours(facts: NodeFacts, network: str) -> Iterator[Finding]:
         return
     agents = [o.name for o in failed if o in heard]
     silent = [o.name for o in failed if o not in heard]
-    # One late answer is no news while gossip sees the neighbour: a busy host takes its time.
+    # Tolerate a late reply while gossip sees the neighbour, as a busy host is slow to respond.
     deaf = [o.name for o in others if o not in failed and o.name not in echoes and _heard(facts, o)]
     if silent:
         yield Finding(
@@ -159,7 +158,7 @@ def _neighbours(facts: NodeFacts, network: str) -> Iterator[Finding]:
 
 
 def neighbours(facts: NodeFacts, network: str) -> tuple[Member, ...]:
-    """The members that should be there; one that has left in order is none."""
+    """Return the network's other members, except those that left gracefully."""
     pool = (facts.pools or {}).get(network)
     return tuple(
         member
@@ -170,7 +169,7 @@ def neighbours(facts: NodeFacts, network: str) -> tuple[Member, ...]:
 
 
 def _heard(facts: NodeFacts, other: Member) -> bool:
-    """On any network: then its side of the question works, and this network is to blame."""
+    """Return whether the neighbour replies on any network, so its responder is not at fault."""
     return any(name == other.name for _, name in facts.echoes or ())
 
 

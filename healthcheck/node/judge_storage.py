@@ -9,15 +9,15 @@ from healthcheck.node.facts import Disk, Mount, NodeFacts, Space
 from healthcheck.node.mounts import LOCAL, ROOT
 
 GIB = 1024**3
-# A share alone says too little: a twentieth of a large disk is plenty, of a small one nothing.
-# Databases and Consul's raft stop writing when nothing is free, so the second one is critical.
+# Both limits must be crossed, as 5% is plenty on a large disk and nothing on a small one. The
+# second pair is critical because databases and Consul's Raft stop writing on a full disk.
 LOW_SHARE, LOW_BYTES = 0.15, 20 * GIB
 LAST_SHARE, LAST_BYTES = 0.05, 4 * GIB
 LOW_INODES, LAST_INODES = 0.10, 0.02
 
 
 def judge(facts: NodeFacts) -> Iterator[Finding]:
-    """Every file system and every disk that was looked at."""
+    """Yield findings for each file system and disk probed so far."""
     for space in facts.spaces or ():
         yield from _space(space)
     for disk in facts.disks or ():
@@ -36,7 +36,7 @@ def _space(space: Space) -> Iterator[Finding]:
 
 
 def _revival(mount: Mount) -> str:
-    # A busy host is enough to be late: nobody must take a disk away from one that lives.
+    # Load alone can cause the timeout, so never advise unmounting a local disk.
     if mount.kind in LOCAL or mount.place == ROOT:
         return "Check dmesg and the load: is the disk failing?"
     return (
@@ -60,7 +60,7 @@ def _faults(space: Space) -> Iterator[Finding]:
             level,
             place,
             f"is {much}",
-            # Not with -a: it would take images that no registry has, and the next failover needs.
+            # No -a: it would delete images that are in no registry and that a failover needs.
             f"Free some space: du -xh -d 2 {place} | sort -h | tail; docker image prune",
         )
     if space.inodes and (level := _inode_level(space)):

@@ -1,4 +1,4 @@
-"""Knows the NICs of the networks: looks when the kernel tells of a change, and now and then."""
+"""Tracks each network's NIC, through kernel notifications and an occasional poll."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ PATIENCE = 60.0
 
 
 class LinkWatch:
-    """`on_change` is called when the kernel tells of a change of one of our NICs."""
+    """Calls `on_change` when the kernel reports a change to one of our NICs."""
 
     def __init__(self, networks: Sequence[OwnNetwork], on_change: Callable[[], None]) -> None:
         self._addresses = {network.name: network.address for network in networks}
         self._on_change = on_change
-        self._own: frozenset[int] | None = None  # None: whatever changes may be ours
+        self._own: frozenset[int] | None = None  # None: any NIC may be ours
 
     def sense(self) -> Mapping[str, Nic | None]:
-        """The NIC of each network now; None where no NIC has its address. Raises `OSError`."""
+        """Return each network's NIC, or None if no NIC has its address. Raises `OSError`."""
         places, every = places_of(self._addresses), tuple(links())
         found = {name: nic_at(places.get(name, 0), every) for name in self._addresses}
         own = {link.index for link in every if {link.index, link.bond} & set(places.values())}
@@ -31,7 +31,7 @@ class LinkWatch:
         return found
 
     def run(self, stop: threading.Event, beat: Beat) -> None:
-        """Listen to the kernel until `stop` is set."""
+        """Listen for kernel notifications until `stop` is set."""
         with News() as news:
             self._on_change()  # a change before the subscription would be missed
             while not stop.is_set():
@@ -41,7 +41,7 @@ class LinkWatch:
 
 
 def nic_at(index: int, every: Collection[Link]) -> Nic | None:
-    """The NIC with this index, and what carries it if it is a bond."""
+    """Return the NIC with this index, including its members if it is a bond."""
     legs = tuple(Leg(link.name, link.carrier) for link in every if link.bond == index)
     for link in every:
         if link.index == index:

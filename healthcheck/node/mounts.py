@@ -1,4 +1,4 @@
-"""The file systems that are worth watching, out of everything that is mounted."""
+"""Selects the mounted file systems that are worth monitoring."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from healthcheck.node.facts import Mount
 
 MOUNTS = Path("/proc/self/mountinfo")
 TABLE = Path("/etc/fstab")
-# What holds data and may fill up, fail, or hang. `overlay` only as the root of the host: the others
-# are containers'.
+# File systems that hold data and may fill up, fail or hang. `overlay` counts only as the host's
+# root, since other overlays belong to containers.
 LOCAL = frozenset({"ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs", "vfat"})
 REMOTE = frozenset({"nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs", "lustre", "ocfs2", "gfs2"})
 REMOTE_PREFIX = "fuse"
@@ -18,7 +18,7 @@ ROOT = "/"
 
 
 def mounts(text: str, fstab: str) -> tuple[Mount, ...]:
-    """From the text of `MOUNTS` (proc(5)) and of the host's fstab(5); each file system once."""
+    """Parse the contents of mountinfo and fstab, returning each monitored file system once."""
     found: dict[str, Mount] = {}
     wanted = _readonly_by_table(fstab)
     for line in text.splitlines():
@@ -30,8 +30,8 @@ def mounts(text: str, fstab: str) -> tuple[Mount, ...]:
         if not _watched(kind, place):
             continue
         mount = Mount(place, kind, "ro" in tail[2].split(","), place in wanted)
-        # Bind mounts show the same file system elsewhere: the shortest way to it counts. Remote
-        # ones may hang one by one.
+        # Among bind mounts of a local file system, keep the shortest path. Keep all remote mounts,
+        # because they can hang independently.
         key = device if kind in LOCAL else place
         if key not in found or len(place) < len(found[key].place):
             found[key] = mount
@@ -39,7 +39,7 @@ def mounts(text: str, fstab: str) -> tuple[Mount, ...]:
 
 
 def read() -> tuple[Mount, ...]:
-    """Those of this host. Reading the table of mounts never hangs, whatever is mounted."""
+    """Return this host's monitored mounts. Never blocks, even if a mount hangs."""
     fstab = TABLE.read_text(encoding="utf-8", errors="replace") if TABLE.exists() else ""
     return mounts(MOUNTS.read_text(encoding="utf-8", errors="replace"), fstab)
 
@@ -47,7 +47,7 @@ def read() -> tuple[Mount, ...]:
 def _watched(kind: str, place: str) -> bool:
     if kind in LOCAL or kind in REMOTE or kind.startswith(REMOTE_PREFIX):
         return not kind.startswith("fusectl")
-    return place == ROOT  # whatever it is, a host without space there does not work
+    return place == ROOT  # a full root breaks the host, whatever its type
 
 
 def _readonly_by_table(fstab: str) -> frozenset[str]:
@@ -62,7 +62,7 @@ def _readonly_lines(lines: Iterable[str]) -> Iterator[str]:
 
 
 def _plain(place: str) -> str:
-    """The kernel writes blanks in paths as octal numbers."""
+    """Decode the octal escapes that the kernel uses in mount paths."""
     for code, character in (("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")):
         place = place.replace(code, character)
     return place

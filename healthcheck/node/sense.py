@@ -1,4 +1,4 @@
-"""Looks at this node all the time, and gives what is known as one snapshot."""
+"""Probes this node continually, and combines the latest results into a snapshot."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ from healthcheck.node.switches import Ears
 from healthcheck.probing import Outcome, Probe, Prober, missing
 from sidecars.compute import freezes
 
-CALL_SECONDS = 2.0  # an agent answers from its own memory
+CALL_SECONDS = 2.0  # the Consul agent responds from memory
 WINDOW_SECONDS = 600.0
-PATIENT_SECONDS = 20.0  # a neighbour is asked every five
+PATIENT_SECONDS = 20.0  # how long an echo stays valid; neighbours are probed every 5 s
 LINKS, SWITCHES, POOLS, ECHOES = "links", "switches", "neighbours", "echo"
 SPACES, DISKS, MEMORY, CLOCK, UNITS = "file systems", "disks", "memory", "clock", "units"
 NAMES, PYTHON, PRESSURE, FREEZES = "names", "python", "cpu pressure", "frozen guests"
@@ -29,7 +29,7 @@ CONNECTIONS = "connections"
 
 
 class NodeSensor:
-    """`step` starts what is due, `facts` is what is known; both belong to one thread."""
+    """Runs the node's probes. Call `step` and `facts` from the same thread."""
 
     def __init__(self, config: HealthConfig, now: Callable[[], float] = time.monotonic) -> None:
         self._config = config
@@ -47,20 +47,20 @@ class NodeSensor:
         self._prober.step()
 
     def facts(self) -> NodeFacts:
-        """What is known now."""
+        """Return the latest probe results."""
         outcomes = self._prober.outcomes()
         self._recent.note(self._now(), _counters(outcomes))
         return facts_of(self._config, outcomes, self._recent.risen(self._now()))
 
     def complete(self) -> bool:
-        """Every probe has come to an end at least once, or is late."""
+        """Return whether every probe has finished at least once or timed out."""
         return all(outcome.known for outcome in self._prober.outcomes().values())
 
     def _probes(self) -> tuple[Probe, ...]:
-        """Seconds between two looks, and after how many a look counts as hung."""
+        """Return the probes, each with its interval and timeout in seconds."""
         names, children = self._config.units, self._children
         return (
-            # The kernel tells of changes; this is for what it did not tell.
+            # A fallback for changes that the kernel did not announce.
             Probe(LINKS, self.links.sense, 300, 20),
             Probe(SWITCHES, self._switches, 30, 10),
             Probe(POOLS, self._pools.sense, 3, 10),
@@ -104,7 +104,7 @@ def facts_of(
     outcomes: Mapping[str, Outcome],
     recent: Mapping[tuple[str, str], int],
 ) -> NodeFacts:
-    """A snapshot of what the probes have found."""
+    """Build a snapshot from the probes' outcomes."""
 
     def value(name: str) -> Any:
         return outcomes[name].value
@@ -132,7 +132,7 @@ def facts_of(
 
 
 def _counters(outcomes: Mapping[str, Outcome]) -> Mapping[tuple[str, str], int]:
-    """What only rises; `Recent` tells how much of it is new."""
+    """Extract the monotonic counters, from which `Recent` derives the recent events."""
     nics: Mapping[str, Nic | None] = outcomes[LINKS].value or {}
     units: tuple[Unit, ...] = outcomes[UNITS].value or ()
     memory: Memory | None = outcomes[MEMORY].value
@@ -144,9 +144,10 @@ def _counters(outcomes: Mapping[str, Outcome]) -> Mapping[tuple[str, str], int]:
 
 
 class Pools:
-    """Whom the Consul agents of this node see, one agent for each network.
+    """The gossip members seen by this node's Consul agents, one agent per network.
 
-    Remembers the last members, so that neighbours can be asked while an agent is down."""
+    The last member lists are cached, so that neighbours can be probed while an agent is down.
+    """
 
     def __init__(self, networks: Sequence[OwnNetwork], token: str) -> None:
         self._agents = {
@@ -158,7 +159,7 @@ class Pools:
         self._last: dict[str, tuple[Member, ...]] = {}
 
     def sense(self) -> Mapping[str, Pool]:
-        """Every network, whatever became of its agent."""
+        """Return every network's pool, even if its agent does not respond."""
         return {name: self._ask(name, consul) for name, consul in self._agents.items()}
 
     def _ask(self, network: str, consul: Consul) -> Pool:
@@ -170,14 +171,14 @@ class Pools:
 
 
 class Recent:
-    """How many events of ten minutes, from counters that only rise."""
+    """Counts events in a sliding window, from samples of monotonic counters."""
 
     def __init__(self, window: float = WINDOW_SECONDS) -> None:
         self._window = window
         self._seen: dict[tuple[str, str], list[tuple[float, int]]] = {}
 
     def note(self, now: float, counters: Mapping[tuple[str, str], int]) -> None:
-        """The counters at this moment. One that fell began anew, at nought."""
+        """Record the counters. One that has decreased is taken to have restarted from zero."""
         for key, value in counters.items():
             seen = self._seen.setdefault(key, [])
             if seen and value < seen[-1][1]:
@@ -187,10 +188,10 @@ class Recent:
                 seen.append((now, value))
 
     def risen(self, now: float) -> Mapping[tuple[str, str], int]:
-        """By how much each counter has risen within the window."""
+        """Return each counter's increase within the window."""
         found = {}
         for key, seen in self._seen.items():
-            # The value that held when the window began is the base.
+            # The baseline is the value at the start of the window.
             while len(seen) > 1 and seen[1][0] < now - self._window:
                 seen.pop(0)
             found[key] = seen[-1][1] - seen[0][1]

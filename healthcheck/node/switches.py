@@ -1,4 +1,4 @@
-"""Behind which switch each network is, as switches tell by themselves (LLDP, IEEE 802.1AB)."""
+"""Discovers which switches each network is attached to, using LLDP (IEEE 802.1AB)."""
 
 from __future__ import annotations
 
@@ -10,16 +10,16 @@ from pathlib import Path
 
 NICS = Path("/sys/class/net")
 PROTOCOL = 0x88CC
-LISTENERS = bytes.fromhex("0180c200000e")  # whoever is plugged in, and nobody behind
+LISTENERS = bytes.fromhex("0180c200000e")  # LLDP's multicast address, which is never forwarded
 SOL_PACKET, PACKET_ADD_MEMBERSHIP, PACKET_MR_MULTICAST = 263, 1, 0
 MEMBERSHIP = struct.Struct("=iHH8s")  # index of the NIC, type, length, address
-HEAD = 14  # of an Ethernet frame
+HEAD = 14  # length of an Ethernet header
 CHASSIS, NAME = 1, 5
-FORGET_SECONDS = 300.0  # they speak every half minute
+FORGET_SECONDS = 300.0  # switches advertise every 30 s
 
 
 class Ears:
-    """Listens all the time, and costs nothing until a switch speaks."""
+    """A passive LLDP listener, which costs nothing until a frame arrives."""
 
     def __init__(self, now: Callable[[], float] = time.monotonic) -> None:
         self._now = now
@@ -28,13 +28,13 @@ class Ears:
         self._heard: dict[str, tuple[float, str]] = {}
 
     def hear(self, nics: Mapping[str, str]) -> Mapping[str, frozenset[str]]:
-        """The switches behind the NIC of each network; none where nobody has said anything."""
+        """Return the switches that recently advertised on each network's NIC."""
         cables = {network: frozenset(carriers(nic)) for network, nic in nics.items()}
         now = self._now()
         try:
             self._listen(frozenset[str]().union(*cables.values()))
             self._heard |= {nic: (now, switch) for nic, switch in self._news()}
-        except OSError:  # nothing to listen with: as if no switch spoke
+        except OSError:  # cannot listen: treat as no advertisements
             return {}
         return {
             network: frozenset(
@@ -66,7 +66,7 @@ class Ears:
 
 
 def carriers(nic: str) -> Iterator[str]:
-    """The NICs with a cable that carry this one: a VLAN, a bond or a bridge has others below."""
+    """Yield the physical NICs underlying this one, which may be a VLAN, bond or bridge."""
     below = [path.name.removeprefix("lower_") for path in (NICS / nic).glob("lower_*")]
     if not below:
         yield nic
@@ -75,13 +75,13 @@ def carriers(nic: str) -> Iterator[str]:
 
 
 def speaker(message: bytes) -> str:
-    """Who says this: the name of the switch, else its number; empty when it makes no sense."""
+    """Return an LLDP message's system name, else its chassis id, or "" if it has neither."""
     found: dict[int, bytes] = {}
     while len(message) >= 2:
         head = int.from_bytes(message[:2], "big")
         kind, length = head >> 9, head & 0x1FF
         found.setdefault(kind, message[2 : 2 + length])
         message = message[2 + length :]
-    # The first byte says what kind of number follows.
+    # The chassis id's first byte is its subtype.
     name, number = found.get(NAME, b"").decode(errors="replace"), found.get(CHASSIS, b"")[1:].hex()
     return "".join(letter for letter in name if letter.isprintable()).strip() or number

@@ -1,4 +1,4 @@
-"""The systemd units that are supervised, and one look at each."""
+"""The supervised systemd units, and how each is probed."""
 
 from __future__ import annotations
 
@@ -26,19 +26,21 @@ AGENT = Policy(for_vms=True, event_loop=True)
 POLICIES: Mapping[str, Policy] = {
     "ovs-vswitchd": OVS,
     "ovsdb-server": OVS,
-    "libvirtd": Policy(for_vms=True, restart_failed=True),  # its sockets start it
+    "libvirtd": Policy(for_vms=True, restart_failed=True),  # socket-activated
     COMPUTE: AGENT,
     SWITCH: AGENT,
     "docker": Policy(restart_failed=True),
     "containerd": Policy(restart_failed=True),
     **dict.fromkeys((*ROUTING, STORE, WEB, "ceph-mon@*", "ceph-mgr@*", "ceph-osd@*"), Policy()),
 }
-"""By unit or pattern; `HealthConfig.units` have the default. A daemon without a ping must wake up
-at least every 30 s."""
+"""The policy for each unit name or pattern. `HealthConfig.units` get the default.
+
+A daemon without a ping must wake up at least every 30 s.
+"""
 
 
 def unit_names(config: HealthConfig) -> tuple[str, ...]:
-    """Return what to ask systemd for."""
+    """Return the unit names and patterns to query systemd for."""
     return tuple(f"{name}.service" for name in dict.fromkeys((*config.units, *POLICIES, WIRE)))
 
 
@@ -65,7 +67,7 @@ def pings_of(config: HealthConfig) -> dict[str, pings.Ping]:
 
 
 def look(units: Iterable[Unit], by_unit: Mapping[str, pings.Ping]) -> Iterator[Look]:
-    """Probe each daemon that is installed. Those for VMs count only where Bob has set VMs up."""
+    """Probe each installed daemon, skipping `for_vms` ones unless this is a Bob compute host."""
     loaded = {unit.name: unit for unit in units if unit.loaded}
     compute_host = loaded.pop(WIRE, None) is not None
     for name, unit in loaded.items():

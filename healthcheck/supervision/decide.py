@@ -17,20 +17,23 @@ ASLEEP_SECONDS = 40.0  # without a ping: longer than any of the daemons' timers
 SATURATED_FACTOR = 5  # of ASLEEP_SECONDS
 REPORT_SECONDS = 30.0
 UNRESPONSIVE_SECONDS = 120.0
-FAULT_SECONDS = 120.0  # of trouble in all, so a restart has not helped
+FAULT_SECONDS = 120.0  # total time in trouble, by when a restart has not helped
 RECOVERED_SECONDS = 60.0
-PAUSE_SECONDS = 30.0  # after a restart; it doubles with each one in the window
+PAUSE_SECONDS = 30.0  # backoff after a restart; doubles with each restart in the window
 WINDOW_SECONDS, NOTE_SECONDS = 3600.0, 600.0
 OFTEN = 3  # restarts in the window
 
 
 @dataclass(frozen=True, slots=True)
 class Policy:
-    """`for_vms`: a host is drained without it. `event_loop`: its main thread does all the work.
+    """How a daemon is supervised.
 
-    `restart_failed`: it is restarted after systemd has given up. Bob's own units are not,
-    because operations stop them. `must_run`: even a manual stop is a fault.
-    `task`: it is no unit, but a task of Nomad, named "job/task".
+    - `for_vms`: VMs depend on the daemon, so the host is drained if it keeps failing.
+    - `event_loop`: the main thread does all the work.
+    - `restart_failed`: restart the unit after systemd has given up. Not set for Bob's own units,
+      because operations stop them.
+    - `must_run`: even a manual stop is a fault.
+    - `task`: a Nomad task named "job/task" rather than a systemd unit.
     """
 
     for_vms: bool = False
@@ -42,7 +45,10 @@ class Policy:
 
 @dataclass(frozen=True, slots=True)
 class Look:
-    """One probe of a unit. `cpu` and `switches` only rise; `answered` is None without a ping."""
+    """The result of probing a unit once.
+
+    `cpu` and `switches` are monotonic counters. `answered` is None without a ping.
+    """
 
     unit: str
     policy: Policy
@@ -55,8 +61,11 @@ class Look:
 
 @dataclass(frozen=True, slots=True)
 class Track:
-    """For how many seconds each condition has held. `trouble` adds up over restarts, until the
-    daemon is `well` for a while. `restarts` are the times of ours."""
+    """A daemon's history: how many seconds each condition has lasted.
+
+    `trouble` accumulates across restarts, until the daemon has been healthy (`well`) for a while.
+    `restarts` holds the times at which the supervisor restarted it.
+    """
 
     last: Look
     frozen: float = 0.0
@@ -73,24 +82,24 @@ class Track:
 
     @property
     def is_frozen(self) -> bool:
-        """Whether it has not run for too long."""
+        """Whether the daemon has used no CPU time for too long."""
         return self.frozen >= (FROZEN_SECONDS if self.last.answered is False else ASLEEP_SECONDS)
 
     @property
     def is_suspect(self) -> bool:
-        """Whether to look again soon."""
+        """Whether to probe again soon."""
         return bool(self.frozen or self.unresponsive or self.last.answered is False)
 
 
 class Act(enum.Enum):
-    """What to tell systemd. After a kill it restarts the unit automatically."""
+    """An action on a unit. After a kill, systemd restarts the unit automatically."""
 
     KILL = enum.auto()
     START = enum.auto()
 
 
 def advance(before: Track | None, look: Look, passed: float, *, saturated: bool) -> Track:
-    """Add a look, `passed` seconds after the one before."""
+    """Update the track with a probe taken `passed` seconds after the previous one."""
     if before is None:
         return Track(look)
     last, policy = before.last, look.policy
@@ -116,7 +125,7 @@ def advance(before: Track | None, look: Look, passed: float, *, saturated: bool)
 
 
 def decide(track: Track, now: float) -> tuple[Track, Act | None]:
-    """Return what to do, and the track that remembers it."""
+    """Return the updated track and the action to take, if any."""
     recent = _recent(track, now)
     if recent and now - recent[-1] < PAUSE_SECONDS * 2 ** (len(recent) - 1):
         return track, None

@@ -1,7 +1,7 @@
 """Resumes VMs that QEMU has paused after an I/O error, and resets those whose watchdog has fired.
 
-It is the same QEMU process before and after, so this cannot race with fencing. libvirt's status
-files in /run tell the reason without a call.
+The QEMU process stays the same, so this cannot race with fencing. The reason for a pause is read
+from libvirt's status files in /run, without calling libvirt.
 """
 
 from __future__ import annotations
@@ -29,14 +29,15 @@ REPORT_SECONDS = 600.0
 
 
 def virsh(verb: str, vm: str) -> None:
-    """Run one command. Raises `BobError`."""
+    """Run a virsh command on a VM. Raises `BobError`."""
     run("virsh", "--connect=qemu:///system", verb, vm, seconds=VIRSH_SECONDS)
 
 
 class PausedVms:
-    """`record` stores a pause that has ended, or raises `BobError`.
+    """Resumes paused VMs and reports them.
 
-    `step` belongs to one thread, `findings` to any.
+    `record` stores a finished pause, or raises `BobError`. Call `step` from one thread only; any
+    thread may read `findings`.
     """
 
     def __init__(
@@ -57,7 +58,7 @@ class PausedVms:
         self.findings: tuple[Finding, ...] = ()
 
     def step(self) -> None:
-        """Try each paused VM once. One whose storage still fails pauses again at once."""
+        """Try to resume each paused VM. If its storage still fails, it pauses again at once."""
         paused, now = self._look(), self._now()
         self._resets = {vm: at for vm, at in self._resets.items() if now - at < REPORT_SECONDS}
         self.findings = tuple(judge(paused, self._resets))
@@ -83,7 +84,7 @@ class PausedVms:
         """Return the reason of each paused VM by its id."""
         files = {}
         for file in self._running.glob("*.xml"):
-            with suppress(OSError):  # the VM has just ended
+            with suppress(OSError):  # the VM has just stopped
                 changed, known = file.stat().st_mtime_ns, self._files.get(file, (0, "", ""))
                 files[file] = known if known[0] == changed else (changed, *parse(file.read_text()))
         self._files = files
@@ -91,7 +92,7 @@ class PausedVms:
 
 
 def parse(status: str) -> tuple[str, str]:
-    """Return the VM's id and the reason, or two empty strings unless it is paused for ours."""
+    """Return the id and reason of a VM paused by an I/O error or watchdog, else ("", "")."""
     paused, vm = PAUSED.search(status.partition("<domain ")[0]), UUID.search(status)
     return (vm[1], paused[1]) if paused and vm else ("", "")
 
@@ -99,13 +100,13 @@ def parse(status: str) -> tuple[str, str]:
 def follow(
     known: Mapping[str, Pause], paused: Mapping[str, str], at: float
 ) -> tuple[dict[str, Pause], list[Pause]]:
-    """Return the pauses that last, and those that Bob's last resume has ended. Pure."""
+    """Return the ongoing pauses, and those that Bob's last resume ended. Pure."""
     lasting = {vm: known.get(vm) or Pause(vm, reason, at, 0.0) for vm, reason in paused.items()}
     return lasting, [each for vm, each in known.items() if vm not in paused and each.back]
 
 
 def judge(paused: dict[str, str], resets: dict[str, float]) -> Iterator[Finding]:
-    """Yield a finding for each VM that is paused, or was reset lately. Pure."""
+    """Yield a finding for each VM that is paused or was recently reset. Pure."""
     for vm in sorted({*paused, *resets}):
         if paused.get(vm) == IO_ERROR:
             yield Finding(

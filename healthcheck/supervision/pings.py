@@ -1,7 +1,7 @@
-"""Sends a daemon one request that changes nothing, without starting a process.
+"""Liveness pings: one read-only request to a daemon, sent without spawning a process.
 
-Any response counts, also an error. Each function returns False after a timeout, and None if the
-daemon does not listen, as during its start.
+Any response counts, even an error. A ping returns False on timeout, and None if the daemon is not
+listening, as during startup.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 SECONDS = 3.0
 RESPONSE_BYTES = 65536
 Ping = Callable[[int], bool | None]
-"""Takes the id of the daemon's main process."""
+"""A ping function, which takes the pid of the daemon's main process."""
 
 HTTP2 = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0"  # the preface, and empty SETTINGS
 # Length, libvirt's remote program and its version, AUTH_LIST, a call, its serial number, status.
@@ -31,22 +31,22 @@ def get(path: str) -> bytes:
 
 
 def json_rpc(method: str) -> bytes:
-    """Return a request of Open vSwitch's JSON-RPC."""
+    """Return a JSON-RPC request for Open vSwitch."""
     return f'{{"id":0,"method":"{method}","params":[]}}'.encode()
 
 
 def unix(path: str, request: bytes) -> Ping:
-    """Ping a Unix socket, whose path may contain `{pid}`."""
+    """Return a ping for a Unix socket, whose path may contain `{pid}`."""
     return lambda pid: _once(partial(_connect_unix, path.format(pid=pid)), request)
 
 
 def tcp(address: str, port: int, request: bytes, *, tls: bool = False) -> Ping:
-    """Ping a port of this host."""
+    """Return a ping for a TCP port on this host."""
     return lambda pid: _once(partial(_connect_tcp, address, port, tls=tls), request)
 
 
 class Persistent:
-    """Pings a Unix socket over one connection: libvirt logs an error for each that just closes."""
+    """Pings a Unix socket over one connection, as libvirt logs an error for each abrupt close."""
 
     def __init__(self, path: str, request: bytes) -> None:
         self._path = path
@@ -107,7 +107,10 @@ def _connect_tcp(address: str, port: int, *, tls: bool) -> socket.socket:
 
 @cache
 def _tls() -> ssl.SSLContext:
-    """Nothing is sent or read that matters, and an expired certificate is no hang."""
+    """Return a TLS context that skips verification.
+
+    Nothing sensitive is exchanged, and an expired certificate is not a hang.
+    """
     import ssl
 
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

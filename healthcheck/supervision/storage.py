@@ -16,7 +16,7 @@ from sidecars.compute.units import CEPH, CONFIG
 
 CHILD = ("/usr/bin/python3", "-I", str(Path(__file__).with_name("storage_child.py")))
 TIMEOUT_SECONDS = 10
-SILENT_SECONDS = 45.0  # the child's own timeouts, and its start on a busy host
+SILENT_SECONDS = 45.0  # covers the child's own timeouts and its startup on a busy host
 OK, TIMEOUT, UNREACHABLE = "ok", "timeout", "unreachable"
 HANGS = (TIMEOUT, UNREACHABLE)
 REPORT_AFTER, FAULT_AFTER = 3, 6  # failed attempts in a row, each by a new client
@@ -26,8 +26,11 @@ CONNECTION = "the connection to Ceph"
 
 @dataclass(frozen=True, slots=True)
 class Storage:
-    """`stalled`: requests have timed out since the last success. Without that, only new clients
-    are known to fail, and the VMs may be fine."""
+    """The recent results of the Ceph I/O probe.
+
+    `stalled` means that requests have timed out since the last success. Otherwise only new
+    connections are known to fail, and the VMs may be fine.
+    """
 
     answer: str = ""
     ok_since: float = float("inf")
@@ -36,18 +39,18 @@ class Storage:
 
     @property
     def fault(self) -> str:
-        """What to tell compute HA."""
+        """The fault to report to compute HA, or ""."""
         if self.failures < FAULT_AFTER or self.answer not in HANGS:
             return ""
         return STORAGE if self.stalled else CONNECTION
 
     def is_witness(self, now: float) -> bool:
-        """See `HostFaults.storage_ok`."""
+        """Return whether I/O has worked for `WITNESS_SECONDS`; see `HostFaults.storage_ok`."""
         return now - self.ok_since >= WITNESS_SECONDS
 
 
 def advance(before: Storage, answer: str, now: float, *, saturated: bool) -> Storage:
-    """Add an answer. Failures do not count while the CPUs are saturated. Pure."""
+    """Add a probe result. Failures do not count while the CPUs are saturated. Pure."""
     if answer == OK:
         return Storage(answer, min(before.ok_since, now))
     if (answer in HANGS) != (before.answer in HANGS):
@@ -72,7 +75,10 @@ def judge(storage: Storage) -> Finding | None:
 
 
 class Client:
-    """Keeps one child connected: a new one for each probe would cost more than all other probes."""
+    """Probes Ceph through a long-lived child process.
+
+    Spawning one per probe would cost more than all other probes together.
+    """
 
     def __init__(self, config: Path = CONFIG / CEPH, argv: Sequence[str] = CHILD) -> None:
         self._config = config
@@ -80,7 +86,7 @@ class Client:
         self._child: subprocess.Popen[str] | None = None
 
     def ask(self) -> str:
-        """Return the child's answer; "" if the VMs of this host do not use Ceph."""
+        """Run a probe and return the child's response, or "" if VMs here do not use Ceph."""
         if not self._config.exists() or "mon_host" not in self._config.read_text():
             self.close()
             return ""
@@ -96,7 +102,7 @@ class Client:
             )
         answer, requests, answers = "", self._child.stdin, self._child.stdout
         if requests and answers:
-            with suppress(BrokenPipeError):  # it may have answered with an error already
+            with suppress(BrokenPipeError):  # the child may have reported an error and exited
                 requests.write("\n")
             if select.select([answers], [], [], SILENT_SECONDS)[0]:
                 answer = answers.readline().strip()
@@ -105,7 +111,7 @@ class Client:
         return answer or "the probe has crashed or hangs"
 
     def close(self) -> None:
-        """End the child."""
+        """Kill the child process."""
         if self._child is not None:
             programs.kill(self._child)
             programs.end(self._child, programs.DEATH_SECONDS)

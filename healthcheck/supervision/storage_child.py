@@ -1,10 +1,10 @@
-"""Reads from Ceph as the VMs of this host do, once for each line of its standard input.
+"""Reads from Ceph as this host's VMs do, once per line of standard input.
 
     storage_child.py CONFIG SECONDS
 
-It runs on the host's Python, which has librados, and answers with a line: `ok`, or else `timeout`,
-`unreachable` or an error, after which it exits. The objects do not exist, and nothing is written.
-All hosts ask for the same ones, so they depend on the same OSDs.
+Runs on the host's Python, which has librados. Each response is one line: `ok`, or else `timeout`,
+`unreachable` or an error, after which the program exits. The objects do not exist, and nothing is
+written. All hosts request the same objects, so they depend on the same OSDs.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from typing import Any
 
 USER, POOL, NAMESPACE = "client.nova", "vms", "bob-probe"
 OBJECTS = 8
-PAYLOAD = b"\1" * 10_000  # more than a jumbo frame, for a path that drops large packets
+PAYLOAD = b"\1" * 10_000  # larger than a jumbo frame, to detect paths that drop large packets
 
 
 def probe(pool: Any, seconds: float) -> str:
-    """Return the answer."""
+    """Send the read requests, and return "ok", "timeout" or an error message."""
     end = time.monotonic() + seconds
     requests = [pool.aio_cmpext(str(name), PAYLOAD, 0) for name in range(OBJECTS)]
     while not all(each.is_complete() for each in requests):

@@ -27,7 +27,7 @@ from healthcheck.supervision.paused_vms import PausedVms
 from healthcheck.supervision.tasks import Tasks
 
 CALM_SECONDS, SUSPECT_SECONDS, RETRY_SECONDS = 10.0, 3.0, 1.0
-LONGEST_GAP = 15.0  # between two looks: the whole host may have been suspended
+LONGEST_GAP = 15.0  # cap on the time counted between probes, in case the host was suspended
 SYSTEMCTL_SECONDS = 15.0
 PATIENCE = 300.0
 COMMANDS = {
@@ -39,7 +39,7 @@ FULL_BYTES = 256 * 2**20
 
 
 class Supervisor:
-    """`facts` returns what the node's other probes have found."""
+    """Supervises daemons, Ceph I/O and paused VMs. `facts` returns the node's latest facts."""
 
     def __init__(
         self, config: HealthConfig, consul: Consul, facts: Callable[[], NodeFacts | None]
@@ -56,7 +56,7 @@ class Supervisor:
 
     @property
     def works(self) -> Works:
-        """One thread each, so that what hangs in one delays no other."""
+        """The workers, each in its own thread so that a hang in one delays no other."""
         return {
             "daemons": self._run,
             **paced("tasks", self._tasks.scan),
@@ -66,7 +66,7 @@ class Supervisor:
 
     @property
     def findings(self) -> tuple[Finding, ...]:
-        """What is known now."""
+        """The current findings about daemons, Ceph I/O and paused VMs."""
         now = time.monotonic()
         found = (decide.judge(track, now) for track in self._tracks.values())
         return (*filter(None, (*found, storage.judge(self._storage))), *self._paused.findings)

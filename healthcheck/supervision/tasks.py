@@ -24,14 +24,17 @@ PARENT, STARTED = 1, 19  # fields of /proc/PID/stat after the name
 
 
 class Process(NamedTuple):
-    """With its start time, an id names one process."""
+    """A process, identified by pid and start time because pids are reused."""
 
     pid: int
     started: int
 
 
 class Tasks:
-    """`scan` has a thread of its own: reading the environment of a process can hang with it."""
+    """Tracks the processes of the supervised Nomad tasks.
+
+    `scan` runs in its own thread, because reading a hung process's environment can block.
+    """
 
     def __init__(self) -> None:
         self._names: dict[Process, str] = {}
@@ -43,7 +46,7 @@ class Tasks:
         parents, names = dict(_processes()), {}
         for each in parents:
             name = self._names[each] if each in self._names else _task_of(each.pid)
-            if name or each in self._seen:  # a new process may not run its own program yet
+            if name or each in self._seen:  # a new process may not have called exec yet
                 names[each] = name
         by_pid, members = {each.pid: each for each in parents}, defaultdict(list)
         for each in sorted(parents, key=lambda each: (each.started, each.pid)):

@@ -15,7 +15,7 @@ _needed = ContextVar("needed", default=True)  # each green thread has its own
 
 
 def fetch_only_when_needed(tracker: Any, client: Any, tracks_pci: Callable[[], bool]) -> None:
-    """Patches the classes `ResourceTracker` and `SchedulerReportClient`."""
+    """Patch `ResourceTracker` and `SchedulerReportClient` to skip unneeded allocation fetches."""
     update, fetch = tracker._update_to_placement, client.get_allocations_for_provider_tree
 
     def updating(self: Any, context: Any, compute_node: Any, startup: bool) -> None:
@@ -33,7 +33,7 @@ def fetch_only_when_needed(tracker: Any, client: Any, tracks_pci: Callable[[], b
 
 
 def install() -> None:
-    """Call it before nova-compute starts."""
+    """Patch Nova. Call this before nova-compute starts."""
     from nova import objects
 
     objects.register_all()

@@ -13,7 +13,10 @@ SNAPSHOT = "backup.bob-"
 
 
 def remove_snapshots_with_disks(driver: Any, missing: type[Exception]) -> None:
-    """Patches the class `RBDDriver`. `missing` is raised for what a backup has just removed."""
+    """Patch `RBDDriver` to delete a disk's backup snapshots along with the disk.
+
+    `missing` is the exception for an image or snapshot that a backup has just removed.
+    """
     destroy, remove = driver._destroy_volume, driver.remove_image
 
     def clear(self: Any, image: str) -> None:
@@ -37,7 +40,7 @@ def remove_snapshots_with_disks(driver: Any, missing: type[Exception]) -> None:
 
 
 def install() -> None:
-    """Call it before nova-compute starts."""
+    """Patch Nova. Call this before nova-compute starts."""
     from nova.storage import rbd_utils
     from nova.virt.libvirt.imagebackend import Rbd
 

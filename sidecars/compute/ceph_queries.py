@@ -1,6 +1,6 @@
-"""Answers nova-compute's calls of the program `ceph` through librados, in a tenth of the time.
+"""Replaces nova-compute's calls to the `ceph` CLI with librados, which is ten times faster.
 
-Each start of a VM makes at least three of them.
+Every VM start makes at least three such calls.
 """
 
 from __future__ import annotations
@@ -28,7 +28,10 @@ def _ask(words: Sequence[str], options: dict[str, str]) -> str | None:
 
 
 class Processes:
-    """In place of `processutils`. After an error the program runs, so Nova gets the usual one."""
+    """A proxy for `processutils` that serves Ceph queries through librados.
+
+    On failure it falls back to the CLI, so that Nova gets the usual error.
+    """
 
     def __init__(self, real: Any) -> None:
         self._real = real
@@ -48,7 +51,7 @@ class Processes:
 
 
 def install() -> None:
-    """Call it before nova-compute starts."""
+    """Patch Nova. Call this before nova-compute starts."""
     from nova.storage import rbd_utils
 
     rbd_utils.processutils = Processes(rbd_utils.processutils)

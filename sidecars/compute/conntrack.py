@@ -1,4 +1,4 @@
-"""Sizes the connection table, which security groups share with the host in the kernel's switch."""
+"""Sizes the conntrack table, which the host shares with security groups in the kernel datapath."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from sidecars.runtime.process import run
 SETTINGS = Path("/proc/sys/net/netfilter")
 FEWEST, MOST = 2**20, 2**22  # entries, of about 320 bytes while they are in use
 MEMORY_PER_ENTRY = 64 * 1024
-ZONES = 4  # Neutron has a zone for each network. Each may take this part of the table.
+ZONES = 4  # Neutron has one zone per network, and each may use 1/ZONES of the table
 
 
 def size_for(memory: int) -> int:
-    """The number of entries for a host with so many bytes of memory."""
+    """Return the table size for a host with `memory` bytes of RAM."""
     return min(max(memory // MEMORY_PER_ENTRY, FEWEST), MOST)
 
 

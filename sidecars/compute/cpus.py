@@ -1,4 +1,4 @@
-"""The CPU model and machine type of new VMs: those with which they can migrate to every host."""
+"""Chooses a CPU model and machine type that let new VMs migrate to every host."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ FLAGS = ("amd-ssbd", "md-clear", "ssbd", "stibp", "virt-ssbd")
 
 @dataclass(frozen=True)
 class Cpu:
-    """What libvirt can give a VM on one host. Hosts with the same `identity` have equal CPUs."""
+    """The CPU that libvirt offers VMs on one host. Equal `identity` means identical CPUs."""
 
     identity: str
     models: Sequence[str]
@@ -34,7 +34,7 @@ class Cpu:
 
 
 def parse(capabilities: str) -> Cpu:
-    """From the output of `virsh domcapabilities`. Raises `OSError`."""
+    """Parse the output of `virsh domcapabilities`. Raises `OSError`."""
     try:
         root = ElementTree.fromstring(capabilities)  # noqa: S314 - from this host's libvirt
     except ElementTree.ParseError as error:
@@ -54,12 +54,12 @@ def parse(capabilities: str) -> Cpu:
 
 
 def of_records(hosts: Iterable[Mapping[str, Any]]) -> list[Cpu]:
-    """The CPUs that hosts have published."""
+    """Return the CPUs published in the hosts' records."""
     return [Cpu(**host["cpu"]) for host in hosts if host.get("cpu")]
 
 
 def settings(wanted: str, hosts: Sequence[Cpu]) -> str:
-    """Options of Nova's `[libvirt]` for the parameter `cpu_model`."""
+    """Render Nova's `[libvirt]` options for the service parameter `cpu_model`."""
     return _model(wanted, hosts) + _machine(hosts)
 
 
@@ -78,7 +78,7 @@ def _model(wanted: str, hosts: Sequence[Cpu]) -> str:
 
 
 def _machine(hosts: Sequence[Cpu]) -> str:
-    """QEMU knows the machine types of its older versions, but not those of newer ones."""
+    """Pin the oldest machine type if the hosts differ, as QEMU cannot run newer types."""
     machines = {host.machine for host in hosts if host.machine.startswith("pc-i440fx-")}
     if len(machines) <= 1:
         return ""

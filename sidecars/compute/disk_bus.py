@@ -9,7 +9,7 @@ from typing import Any
 
 
 def keep_sata(manager: Any) -> None:
-    """Patches the class `ComputeManager`. Nova stores the mapping right after this call."""
+    """Patch `ComputeManager` to set a new volume's bus just before Nova saves the mapping."""
     name_device = manager._get_device_name_for_instance
 
     def naming(self: Any, instance: Any, mappings: Any, new: Any) -> Any:
@@ -21,7 +21,7 @@ def keep_sata(manager: Any) -> None:
 
 
 def install() -> None:
-    """Call it before nova-compute starts."""
+    """Patch Nova. Call this before nova-compute starts."""
     from nova.compute.manager import ComputeManager
 
     keep_sata(ComputeManager)

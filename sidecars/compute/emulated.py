@@ -1,10 +1,10 @@
-"""Nova's driver for libvirt on a host that emulates processors: a VM stands still while it moves.
+"""A Nova libvirt driver for hosts without KVM, which pauses VMs during live migration.
 
-QEMU before 9.0 loses some of what an emulated processor writes during a move, and the system of the
-VM crashes then. libvirt stops the VM first, and has it go on at the new host, if it is told that
-the move is not a live one; Nova has no setting for this.
+QEMU before 9.0 loses some of an emulated CPU's writes during live migration, which crashes the
+guest. Without the live flag, libvirt pauses the VM first and resumes it on the destination. Nova
+has no setting for this.
 
-nova-compute finds this file in its own package `nova.virt`.
+nova-compute loads this file from its own `nova.virt` package.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ MENDED = (9, 0, 0)
 
 
 class EmulatedDriver(LibvirtDriver):  # type: ignore[misc]  # Nova is not installed here
-    """Moves VMs safely, whatever QEMU the host has."""
+    """Migrates emulated VMs safely on any QEMU version."""
 
     def _parse_migration_flags(self) -> None:
         super()._parse_migration_flags()
@@ -27,6 +27,6 @@ class EmulatedDriver(LibvirtDriver):  # type: ignore[misc]  # Nova is not instal
             self._block_migration_flags &= ~libvirt.VIR_MIGRATE_LIVE
 
     def _set_features(self, guest: Any, *rest: Any) -> None:
-        """Without KVM, QEMU refuses the Hyper-V features that Nova gives a Windows guest."""
+        """Drop the Hyper-V features that Nova gives Windows guests, as they require KVM."""
         super()._set_features(guest, *rest)
         guest.features = [each for each in guest.features if each.root_name != "hyperv"]

@@ -1,7 +1,7 @@
-"""Shuts the guests down cleanly. As a program, only while their host is shutting down.
+"""Shuts down the guests cleanly. Run as a program, it acts only during host shutdown.
 
-libvirt-guests presses the power button once, which a booting guest misses, and it would also stop
-the VMs whenever its unit is restarted.
+libvirt-guests is not used: it presses the power button only once, which a booting guest misses, and
+it stops the VMs whenever its unit restarts.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from sidecars.runtime.process import run
 
 GRACE_SECONDS, PRESS_SECONDS = 180.0, 10.0
 NAME = "bob-vm-guests.service"
-# Units stop in reverse order: nova-compute first, so that Nova still has the VMs as running.
+# Units stop in reverse order. nova-compute goes first, so Nova still lists the VMs as running.
 UNIT = f"""\
 [Unit]
 Description=Clean shutdown of the VMs
@@ -38,13 +38,13 @@ def _running() -> list[str]:
 
 
 def shut_down(grace: float) -> list[str]:
-    """All at once; those whose power had to be cut. Raises `OSError`."""
+    """Shut down all VMs in parallel. Return those forced off after `grace`. Raises `OSError`."""
     end, press = time.monotonic() + grace, 0.0
     for vm in run("virsh", "list", "--uuid", "--state-paused").split():
         run("virsh", "resume", vm, check=False)
     while (left := _running()) and time.monotonic() < end:
         if time.monotonic() >= press:
-            mode = [] if press else ["--mode=acpi"]  # later through the guest agent, if it runs
+            mode = [] if press else ["--mode=acpi"]  # retries use the guest agent, if any
             for vm in left:
                 run("timeout", "3", "virsh", "shutdown", *mode, vm, check=False)
             press = time.monotonic() + PRESS_SECONDS

@@ -1,8 +1,7 @@
-"""Manages the units that run VMs on this host: the wire, the Open vSwitch agent, nova-compute.
+"""Manages the units that run VMs on this host: wire.py, the Open vSwitch agent, nova-compute.
 
-Servers also get routers and DHCP for project networks. They are systemd units, so they outlive
-Nomad and start with the host. A unit restarts when its own configuration changes, which stops no
-VM.
+Servers also run routers and DHCP for project networks. All are systemd units, so they outlive Nomad
+and start at boot. A unit restarts when its own configuration changes; VMs keep running.
 
     host.py IMAGE NODE HOST:PORT
 """
@@ -57,22 +56,25 @@ AT_BOOT = UNITS / "multi-user.target.wants"
 VMS, PORTS = Path("/var/lib/nova/instances"), Path("/var/lib/neutron")
 MODULE = Path("/sys/module/openvswitch")
 NICS, UP = Path("/sys/class/net"), 1
-# That of systemd-resolved names only itself in the second one.
+# With systemd-resolved, /etc/resolv.conf lists only the local stub.
 RESOLVERS = (Path("/run/systemd/resolve/resolv.conf"), Path("/etc/resolv.conf"))
 AGENT = Path("/etc/bob/consul-mgmt/consul.json")
 PROCESSES, CPU = Path("/proc"), Path("/proc/cpuinfo")
 KVM, CREATE_VM = Path("/dev/kvm"), 0xAE01
 HYPERVISOR = "hypervisor.py"
-PROGRAMS = ("wire.py", "enter.sh", "guests.py", EMULATED, HYPERVISOR)  # beside this one
+PROGRAMS = ("wire.py", "enter.sh", "guests.py", EMULATED, HYPERVISOR)  # shipped with this script
 CERTIFICATE = Path("/etc/bob/nomad/agent.pem")
 INVOCATIONS = Path("/run/systemd/units")
 CALM_SECONDS = 60.0
-CPU_SECONDS = 600.0  # until a new host's CPU counts here; it joins far less often
-ROLE_SECONDS = 60.0  # until a new server has routers, too: those of the others go on meanwhile
+CPU_SECONDS = 600.0  # how often other hosts' CPUs are reread; hosts join far less often
+ROLE_SECONDS = 60.0  # delay until a new server runs routers; the other servers' keep working
 
 
 class Records:
-    """What Consul knows of hosts. `token` may read the inventory, and write what hosts can do."""
+    """The host records in Consul.
+
+    `token` must allow reading the inventory and writing the hosts' capabilities.
+    """
 
     def __init__(self, token: str) -> None:
         self._consul = consul.Consul(consul.AGENT, lambda: token, HOSTS)
@@ -84,24 +86,24 @@ class Records:
         return dict(found)
 
     def node(self, name: str) -> dict[str, Any]:
-        """What the inventory says of a node."""
+        """Return a node's inventory entry, or {} if it has none."""
         nodes = self._read("bob/cluster?raw")["inventory"]["nodes"]
         return next((dict(node) for node in nodes if node["name"] == name), {})
 
     def inventory_index(self) -> int:
-        """Changes with the inventory, and costs far less than reading that."""
+        """Return the inventory's Consul index, a cheap way to detect changes."""
         return self._consul.block("kv/bob/cluster?keys&stale", 0, int(consul.CALL_SECONDS))[1]
 
     def is_server(self, name: str) -> bool:
-        """Whether a node is one of those that keep the cluster together."""
+        """Return whether the node has the server role."""
         return bool(self._read(f"bob/nodes/{name}?raw&stale")["role"] == "server")
 
     def any_on_ceph(self) -> bool:
-        """Whether some host keeps the disks of its VMs on Ceph."""
+        """Return whether any host keeps its VMs' disks on Ceph."""
         return any(json.loads(each.value).get("storage") for each in self._consul.read().values())
 
     def other_cpus(self, name: str) -> list[cpus.Cpu]:
-        """The CPUs of the other nodes."""
+        """Return the CPUs that the other nodes have published."""
         nodes = {node["name"] for node in self._read("bob/cluster?raw")["inventory"]["nodes"]}
         hosts = self._consul.read().items()
         return cpus.of_records(
@@ -109,18 +111,18 @@ class Records:
         )
 
     def tell(self, host: Host) -> None:
-        """`bob launch` makes the network of the VMs by this."""
+        """Publish the host's record, from which `bob launch` creates the VMs' network."""
         self._consul.call("PUT", f"kv/{HOSTS}{host.name}", asdict(host))
 
 
 def gateway() -> str:
-    """The router of this host; "" without one."""
+    """Return this host's default gateway, or "" if it has none."""
     words = run("ip", "-4", "route", "show", "default").split()
     return words[words.index("via") + 1] if "via" in words else ""
 
 
 def resolvers(files: Iterable[Path] = RESOLVERS, agent: Path = AGENT) -> tuple[str, ...]:
-    """Whom this host asks for names, besides itself. If it asks Consul alone, that knows them."""
+    """Return this host's non-loopback DNS servers, or Consul's recursors if there are none."""
     file = next(file for file in files if file.exists())
     found = re.findall(r"^nameserver\s+([0-9.]+)\s*$", file.read_text(), re.MULTILINE)
     others = tuple(each for each in found if not IPv4Address(each).is_loopback)
@@ -131,8 +133,10 @@ def resolvers(files: Iterable[Path] = RESOLVERS, agent: Path = AGENT) -> tuple[s
 
 
 def can_kvm() -> bool:
-    """Whether the processor runs VMs; a device that is there may still refuse, or be a program that
-    is slower than emulation (measured: a VM that boots in 40 s was not half there after 10 min).
+    """Return whether hardware-accelerated KVM works.
+
+    /dev/kvm may exist and still refuse to create VMs, or be a software implementation slower than
+    emulation. In one measurement, a VM that boots in 40 s was not half booted after 10 minutes.
     """
     if platform.machine() == "x86_64" and not re.search(r"\b(vmx|svm)\b", CPU.read_text()):
         return False
@@ -145,23 +149,26 @@ def can_kvm() -> bool:
 
 
 def can_tpm(root: Path) -> bool:
-    """Zed's Nova does not ask libvirt: it looks for swtpm in its own image, and would not start."""
+    """Return whether the host has swtpm and the image's Nova can use it.
+
+    Zed's Nova looks for swtpm in its own image instead of asking libvirt, and would not start.
+    """
     nova = root / "usr/lib/python3/dist-packages/nova/virt/libvirt/host.py"
     return bool(shutil.which("swtpm_setup")) and "supports_vtpm" in nova.read_text()
 
 
 def datapath() -> str:
-    """`system` when the kernel switches, `netdev` when it cannot: then Open vSwitch does."""
+    """Return the Open vSwitch datapath: `system` if the kernel module loads, else `netdev`."""
     if not MODULE.exists():
         run("modprobe", "-q", "openvswitch", check=False)
     return "system" if MODULE.exists() else "netdev"
 
 
 def with_storage(host: Host, ceph: str, any_on_ceph: Callable[[], bool], vms: Path = VMS) -> Host:
-    """Switch the host to Ceph once no VM has its disk in a file there: Nova has one backend a host.
+    """Switch the host to Ceph once it has no local VM disks, as Nova has one backend per host.
 
-    Until then it takes no VMs if others are on Ceph. Nova would rebuild an evacuated one from its
-    image, and say nothing.
+    Until then the host accepts no VMs if others use Ceph, because Nova would silently rebuild an
+    evacuated VM from its image.
     """
     fsid = re.search(r"^fsid = (\S+)$", ceph, re.MULTILINE)
     if host.storage or not fsid:
@@ -172,22 +179,22 @@ def with_storage(host: Host, ceph: str, any_on_ceph: Callable[[], bool], vms: Pa
 
 
 def systemctl(*words: str, check: bool = True) -> str:
-    """What systemd answers."""
+    """Run systemctl and return its output."""
     return run("systemctl", *words, check=check)
 
 
 def write(place: Path, text: str) -> bool:
-    """Replace a file that is not to be read by others; True when it was another one."""
+    """Write a file with mode 0600, and return whether it changed."""
     return write_if_changed(place, text, 0o600)
 
 
 def bring_up(wanted: Mapping[str, str]) -> list[str]:
-    """Have each unit run in its version, now and after each boot; those that do not even so."""
+    """Install, enable and start the units, restarting outdated ones. Return those still down."""
     changed = [write(UNITS / f"{name}.service", text) for name, text in wanted.items()]
     if any(changed):
         systemctl("daemon-reload")
     if not all((AT_BOOT / f"{name}.service").is_symlink() for name in wanted):
-        systemctl("enable", *wanted)  # has systemd read all its units again, whatever has changed
+        systemctl("enable", *wanted)  # always reloads all of systemd's units
     down = stopped(wanted)
     for name, text in wanted.items():
         stamp = STARTED / name
@@ -201,8 +208,10 @@ def bring_up(wanted: Mapping[str, str]) -> list[str]:
 
 
 def stopped(units: Iterable[str]) -> list[str]:
-    """Those that do not run, though nothing on this host keeps them from it: compute HA may have
-    closed the host."""
+    """Return the units that are not running.
+
+    Units with an unmet start condition are excluded, since compute HA may be holding them back.
+    """
     shown = systemctl("show", "-p", "ActiveState,ConditionResult", *units).split("\n\n")
     runs = ("ActiveState=active", "ConditionResult=no")
     return [
@@ -213,13 +222,15 @@ def stopped(units: Iterable[str]) -> list[str]:
 
 
 def invocations() -> int:
-    """Changes whenever a unit of this host starts or stops."""
+    """Return a value that changes whenever a unit on this host starts or stops."""
     return INVOCATIONS.stat().st_mtime_ns
 
 
 def raise_ends() -> None:
-    """Switch on the ends of VMs in the switch. On a busy host one came up switched off (measured):
-    the switch had been told of it before it was there."""
+    """Bring up any VM tap device that is down.
+
+    This was observed on a busy host, when the port was added to the switch before its tap existed.
+    """
     for end in NICS.glob("tap*"):
         if not int((end / "flags").read_text(), 16) & UP:
             LOG.info("%s was down; bringing it up", end.name)
@@ -227,16 +238,16 @@ def raise_ends() -> None:
 
 
 def clean(root: Path) -> None:
-    """Remove the images of before, unless a program goes on in them, like those of routers."""
+    """Remove old unpacked images, unless a process, such as a router's, still runs in one."""
     for place in ROOTS.iterdir():
         if place != root and not place.name.endswith(".new") and not is_used(place):
             shutil.rmtree(place, ignore_errors=True)
 
 
 def is_used(root: Path) -> bool:
-    """Whether a process has this folder as its root."""
+    """Return whether any process has this directory as its root."""
     for process in PROCESSES.glob("[0-9]*/root"):
-        with suppress(OSError):  # it has just ended
+        with suppress(OSError):  # the process has just exited
             if process.samefile(root):
                 return True
     return False
@@ -245,7 +256,7 @@ def is_used(root: Path) -> bool:
 def rarely(
     ask: Callable[[], bool], now: Callable[[], float] = time.monotonic
 ) -> Callable[[], bool]:
-    """The same question, but Consul hears it once in `ROLE_SECONDS`; no in between."""
+    """Rate-limit `ask` to one call per `ROLE_SECONDS`. Calls in between return False."""
     due = now()
 
     def asked() -> bool:
@@ -312,7 +323,7 @@ class ComputeHost(Daemon):
         try:
             self._configure_libvirt()
             self._routes = self._routes or self._is_server()
-            # Asking systemd starts a process; it notes each start and stop of a unit in /run.
+            # Querying systemd spawns a process, so first check /run for unit starts and stops.
             period = time.monotonic() // CALM_SECONDS
             state = self._routes, invocations(), uplink.fingerprint(), period
             if self._fault or state != self._reconciled:
@@ -334,7 +345,7 @@ class ComputeHost(Daemon):
         self._config[place.name] = text
 
     def _configure_libvirt(self) -> None:
-        """At the start, and whenever a certificate is renewed."""
+        """Configure libvirt at startup and whenever a certificate is renewed."""
         issued = tuple(
             each.stat().st_mtime_ns for each in (CERTIFICATE, self._secrets / "qemu.pem")
         )
@@ -343,7 +354,10 @@ class ComputeHost(Daemon):
             self._certificates = issued
 
     def _cpu_settings(self) -> str:
-        """In the first minutes the other hosts are still publishing theirs."""
+        """Return Nova's CPU options, based on the CPUs of all hosts.
+
+        Those are not cached during the first minutes, while the other hosts are still publishing.
+        """
         own, now = self._host.cpu, time.monotonic()
         if own is None:
             return ""
@@ -353,7 +367,7 @@ class ComputeHost(Daemon):
         return cpus.settings(self._cpu_model, [own, *self._other_cpus])
 
     def _follow_inventory(self) -> None:
-        """Take up another `vm_nic`. Without Consul, the wiring stays as it is."""
+        """Pick up a changed `vm_nic`. If Consul is unreachable, keep the current wiring."""
         with suppress(consul.Unreachable):
             if (index := self._records.inventory_index()) != self._inventory_index:
                 if node := self._records.node(self._host.name):

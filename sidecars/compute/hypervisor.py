@@ -1,11 +1,11 @@
-"""Tells libvirt on this host with which key VMs open their disks, and how they come from others.
+"""Configures libvirt on this host: the Ceph key for VM disks, and TLS for live migration.
 
-VMs also give way to the services of the cluster there, on which they depend themselves.
+Also gives VMs a lower CPU priority than the cluster's services, on which they depend.
 
     hypervisor.py ADDRESS SECRETS
 
-libvirt's port needs the certificate of a node. QEMU has one of its own, from SECRETS, for VNC and
-live migration. This may run at any time; libvirt restarts after a change, which ends no VM.
+libvirt's port requires a node certificate. QEMU has its own, from SECRETS, for VNC and live
+migration. Safe to run at any time: libvirt restarts after a change, but VMs keep running.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from sidecars.runtime.log import LOG
 from sidecars.runtime.process import run
 
 CERTIFICATES = Path("/etc/bob/nomad")
-PKI = Path("/etc/bob/libvirt")  # the same under the names that libvirt looks for
+PKI = Path("/etc/bob/libvirt")  # the same certificates, under the names that libvirt expects
 NOVA_PKI = Path("/var/lib/bob/compute/etc/libvirt")  # nova-compute sees it as PKI, for transfer.py
 CONFIG = Path("/etc/libvirt/libvirtd.conf")
 QEMU_CONFIG = Path("/etc/libvirt/qemu.conf")
@@ -34,11 +34,11 @@ RELOAD_VNC = '{"execute": "display-reload", "arguments": {"type": "vnc", "tls-ce
 QEMU_GROUP = "libvirt-qemu"
 SOCKET, PORT = "libvirtd-tls.socket", 16514
 DROP_IN = Path(f"/etc/systemd/system/{SOCKET}.d/bob.conf")
-VMS, SHARE = "machine.slice", "CPUWeight=20"  # of 100 that all services of the host have
+VMS, SHARE = "machine.slice", "CPUWeight=20"  # the host's services together have 100
 BEGIN, END = "# Bob: VMs that move\n", "# Bob: end\n"
 
-# Boards of the same make may have the same UUID, and libvirt refuses to move a VM to its own host.
-# Its check of certificates asks for a use that keys of elliptic curves do not have.
+# Boards of the same model may share a UUID, and libvirt refuses to migrate between equal UUIDs. Its
+# certificate sanity check requires a key usage that elliptic-curve keys do not have.
 SETTINGS = f"""\
 host_uuid_source = "machine-id"
 ca_file = "{CERTIFICATES}/ca.pem"
@@ -70,29 +70,30 @@ LIBVIRT_KEY = """\
 
 
 def setting(ceph: str, name: str) -> str:
-    """What Ceph's configuration says of something; "" when nothing."""
+    """Return an option's value from the text of ceph.conf, or "" if it is not set."""
     found = re.search(rf"^{name} = (\S+)$", ceph, re.MULTILINE)
     return found[1] if found else ""
 
 
 def with_settings(config: str, certificate: bytes) -> str:
-    """libvirtd.conf with ours at its end, where they count; what people wrote stays.
+    """Return libvirtd.conf with our settings last, so that they win. Other content is kept.
 
-    A renewed certificate changes it, too: libvirt reads it at its start only.
+    The certificate's digest is included so that a renewal restarts libvirt, which reads the
+    certificate only at startup.
     """
     digest = hashlib.sha256(certificate).hexdigest()[:16]
     return with_block(config, f"# {digest}\n{SETTINGS}")
 
 
 def with_block(config: str, block: str) -> str:
-    """A configuration file with Bob's block at its end."""
+    """Return the configuration with Bob's block at the end, replacing any previous one."""
     before, _, rest = config.partition(BEGIN)
     after = rest.partition(END)[2]
     return f"{(before + after).rstrip()}\n{BEGIN}{block}{END}".lstrip()
 
 
 def link_certificates() -> None:
-    """Links for libvirt, and copies for nova-compute, which cannot follow them."""
+    """Link the certificates for libvirt. nova-compute cannot follow the links, and gets copies."""
     for directory in (PKI, NOVA_PKI):
         directory.mkdir(mode=0o700, exist_ok=True)
     names = {"cacert": "ca", "clientcert": "agent", "clientkey": "agent-key"}
@@ -104,7 +105,7 @@ def link_certificates() -> None:
 
 
 def secure_qemu(secrets: Path) -> bool:
-    """Give QEMU its certificate; True when libvirt has to read its configuration again."""
+    """Install QEMU's certificate. Return True if libvirt must reread its configuration."""
     group = grp.getgrnam(QEMU_GROUP).gr_gid
     for directory in (*reversed(QEMU_PKI.parents[:2]), QEMU_PKI):
         if not directory.exists():
@@ -123,9 +124,9 @@ def secure_qemu(secrets: Path) -> bool:
 
 
 def reload_consoles() -> None:
-    """Have running VMs load a rotated CA for VNC. A migration reads the files each time.
+    """Make running VMs load a rotated CA for VNC. Migration rereads the files each time.
 
-    A VM that hangs, has just stopped or has no TLS must not hold up the host.
+    A VM that hangs, has just stopped or has no TLS must not block the host's setup.
     """
     if not (QEMU_PKI / RELOAD_DUE).exists():
         return
@@ -140,7 +141,7 @@ def reload_consoles() -> None:
 
 
 def listen(address: str, *, restart: bool) -> None:
-    """Have libvirt take VMs of other nodes."""
+    """Make libvirt listen with TLS on `address`, for migrations from other nodes."""
     link_certificates()
     known = CONFIG.read_text() if CONFIG.exists() else ""
     wanted = with_settings(known, (CERTIFICATES / "agent.pem").read_bytes())
@@ -151,7 +152,7 @@ def listen(address: str, *, restart: bool) -> None:
         run("systemctl", "daemon-reload")
     active = run("systemctl", "is-active", SOCKET, check=False) == "active"
     if restart or changed or moved or not active:
-        # The socket cannot be opened for a service that runs.
+        # systemd will not start a socket whose service is already running.
         run("systemctl", "stop", "libvirtd.service")
         run("systemctl", "enable", SOCKET)
         run("systemctl", "restart", SOCKET)
@@ -159,13 +160,13 @@ def listen(address: str, *, restart: bool) -> None:
 
 
 def give_way() -> None:
-    """VMs may take the whole processor, but only what is left of it. What people have set stays."""
+    """Lower the VMs' CPU weight, unless one is already set. They can still use all idle CPU."""
     if "[not set]" in run("systemctl", "show", "-p", "CPUWeight", VMS):
         run("systemctl", "set-property", VMS, SHARE)
 
 
 def stop_guests_with_host() -> None:
-    """See `guests`."""
+    """Install the unit that shuts down VMs with the host; see `guests`."""
     unit = guests.UNIT.format(program="/var/lib/bob/compute/guests.py")
     changed = write_if_changed(Path("/etc/systemd/system", guests.NAME), unit)
     if changed or run("systemctl", "is-active", guests.NAME, check=False) != "active":
@@ -173,7 +174,7 @@ def stop_guests_with_host() -> None:
 
 
 def give_key(ceph: str) -> None:
-    """Store the key under the id of the storage."""
+    """Store Nova's Ceph key as a libvirt secret, with Ceph's fsid as its UUID."""
     ident = setting(ceph, "fsid")
     with tempfile.TemporaryDirectory(dir="/run") as folder:
         secret, key = Path(folder, "secret.xml"), Path(folder, "key")

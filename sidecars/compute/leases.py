@@ -1,4 +1,4 @@
-"""What DHCP tells a VM whose address Neutron has fixed. Pure."""
+"""Builds DHCP replies for VMs with a fixed Neutron address. Pure."""
 
 from __future__ import annotations
 
@@ -22,13 +22,16 @@ class Lease:
 
     @property
     def server(self) -> IPv4Address:
-        """The responder has no address of its own, and clients want one from their subnet."""
+        """The DHCP server identifier: the gateway, or another address in the subnet.
+
+        The responder has no address of its own, and clients expect one from their subnet.
+        """
         others = (each for each in self.address.network.hosts() if each != self.address.ip)
         return self.gateway or next(others)
 
 
 def answer(lease: Lease, asked: Mapping[int, bytes], current: IPv4Address) -> dict[int, bytes]:
-    """The options of the reply; none if there is no reply. `current` is the client's address."""
+    """Return the reply's DHCP options, or {} for no reply. `current` is the client's address."""
     kind, server = asked.get(TYPE), lease.server.packed
     if kind not in (DISCOVER, REQUEST):
         return {}

@@ -1,7 +1,8 @@
-"""Lets the host reach its own VMs whose MAC address lacks Bob's prefix, like imported ones.
+"""Lets the host reach local VMs whose MAC address lacks Bob's prefix, such as imported VMs.
 
-wire.py copies the host's outgoing frames to the switch by that prefix. Each other address gets a tc
-filter while its VM is here. libvirt gives a tap the guest's address with another first byte.
+wire.py mirrors the host's outgoing frames to the switch based on that prefix. Any other address
+gets its own tc filter while its VM is here. The address is read from the tap, to which libvirt
+gives the guest's address with a different first byte.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ WIRE, PRIORITY = "bob-wire", "100"
 
 
 def endings(nics: Path = NICS) -> frozenset[str]:
-    """The last four bytes of each such address, in hex."""
+    """Return the last four bytes, in hex, of each VM MAC address that lacks Bob's prefix."""
     found = set()
     for tap in nics.glob("tap*"):
         with suppress(OSError):  # its VM has just stopped
@@ -28,7 +29,7 @@ def endings(nics: Path = NICS) -> frozenset[str]:
 
 
 def mirror(nic: str, wanted: frozenset[str]) -> None:
-    """Replace the filters."""
+    """Replace the filters that mirror the host's frames for these addresses to the switch."""
     own = (NICS / nic / "address").read_text().strip().replace(":", "")
     place = ("dev", nic, "egress", "protocol", "all", "prio", PRIORITY)
     run("tc", "filter", "del", *place, check=False)
@@ -42,13 +43,13 @@ def mirror(nic: str, wanted: frozenset[str]) -> None:
 
 
 class Filters:
-    """Starts no process unless the VMs have changed or wire.py has run again."""
+    """Maintains the filters. Runs tc only if the VMs have changed or wire.py has run again."""
 
     def __init__(self) -> None:
         self._applied: object = None
 
     def reconcile(self) -> None:
-        """Raises `OSError`."""
+        """Update the filters if needed. Raises `OSError`."""
         if UPLINK.exists() and (state := (endings(), UPLINK.stat().st_mtime_ns)) != self._applied:
             mirror(UPLINK.read_text(), state[0])
             self._applied = state

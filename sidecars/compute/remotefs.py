@@ -1,4 +1,4 @@
-"""Takes the place of Nova's SSH driver for files on other hosts, and runs transfer.py instead."""
+"""Replaces Nova's SSH driver for remote files with one that runs transfer.py."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ LOCAL_DISKS = (
 
 
 def copy_arguments(source: str, target: str) -> tuple[str, str, str, str]:
-    """Host, action and both paths. Nova writes the remote path as HOST:PATH."""
+    """Return the host, action, source and target of a copy. A remote path is HOST:PATH."""
     if source.startswith("/"):
         host, _, path = target.partition(":")
         return host, "push", source, path
@@ -27,15 +27,18 @@ class Driver:
     """Nova's `RemoteFilesystemDriver`. Each method raises `ProcessExecutionError`."""
 
     def create_file(self, host: str, path: str, **callbacks: Any) -> None:
-        """Nova tests with it whether two hosts share a directory."""
+        """Create an empty file, which Nova uses to test whether two hosts share a directory."""
         _run(host, "touch", path, **callbacks)
 
     def remove_file(self, host: str, path: str, **callbacks: Any) -> None:
-        """After that test."""
+        """Remove the file that `create_file` created."""
         _run(host, "rm", path, **callbacks)
 
     def create_dir(self, host: str, path: str, **callbacks: Any) -> None:
-        """The first step of a cold migration: after an error here the VM keeps running."""
+        """Create a directory, but refuse if this host uses local disks in a cloud with Ceph.
+
+        This is the first step of a cold migration, so an error here leaves the VM running.
+        """
         from nova.conf import CONF
         from oslo_concurrency.processutils import ProcessExecutionError
 
@@ -44,11 +47,11 @@ class Driver:
         _run(host, "mkdir", path, **callbacks)
 
     def remove_dir(self, host: str, path: str, **callbacks: Any) -> None:
-        """After a failed migration."""
+        """Remove a directory tree after a failed migration."""
         _run(host, "rmtree", path, **callbacks)
 
     def copy_file(self, source: str, target: str, compression: bool, **callbacks: Any) -> None:
-        """Local disks, and what else is in the VM's directory."""
+        """Copy a local disk, or other content of the VM's directory, between hosts."""
         _run(*copy_arguments(source, target), **callbacks)
 
 
@@ -62,7 +65,7 @@ def _run(host: str, *words: str, **callbacks: Any) -> None:
 
 
 def install() -> None:
-    """Call it before nova-compute creates its driver."""
+    """Patch Nova. Call this before nova-compute creates its driver."""
     from nova import objects
 
     objects.register_all()

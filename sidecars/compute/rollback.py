@@ -26,7 +26,7 @@ def peers(agent: Path = AGENT) -> list[str]:
 
 
 def reaches(addresses: Sequence[str], seconds: float) -> bool:
-    """Whether one of them answers in time. Each is tried at least once."""
+    """Return whether any address responds within `seconds`. Each is tried at least once."""
     end = time.monotonic() + seconds
     while addresses:
         for address in addresses:
@@ -50,9 +50,9 @@ def guarded(
     reachable: Callable[[float], bool],
     mark: Path = MARK,
 ) -> None:
-    """Apply a change, and undo it if that brings lost peers back. Raises `OSError` then.
+    """Apply a change. If it cuts the host off from its peers, roll back and raise `OSError`.
 
-    The same `change` is refused for `RETRY_SECONDS`, so that the host's network does not flap.
+    The same `change` is then refused for `RETRY_SECONDS`, so that the host's network does not flap.
     """
     recent = mark.exists() and time.time() - mark.stat().st_mtime < RETRY_SECONDS
     if recent and mark.read_text() == change:
@@ -70,5 +70,5 @@ def guarded(
             mark.parent.mkdir(parents=True, exist_ok=True)
             mark.write_text(change)
             raise OSError(LOST)
-        apply()  # they were lost for another reason
+        apply()  # the rollback did not help, so the change was not the cause
     mark.unlink(missing_ok=True)

@@ -41,14 +41,14 @@ def frozen(driver: Any, context: Any, instance: Any) -> Iterator[None]:
         try:
             yield
         finally:
-            # Also after a freeze that timed out. bob-agent retries while the record exists.
+            # Thaw even if the freeze timed out. bob-agent retries while the record exists.
             thawed = attempt(driver.unquiesce) if has_agent else not left_frozen
             if thawed:
                 record.unlink()
 
 
 def snapshot_volumes(cinder: Any, context: Any, volumes: list[str], name: str) -> None:
-    """Until Cinder has taken them. Raises `OSError`."""
+    """Snapshot the volumes and wait until Cinder has finished. Raises `OSError`."""
     end = time.monotonic() + VOLUME_SECONDS
     for made in [cinder.create_snapshot_force(context, each, name, "") for each in volumes]:
         while (status := cinder.get_snapshot(context, made["id"])["status"]) != "available":
@@ -58,7 +58,7 @@ def snapshot_volumes(cinder: Any, context: Any, volumes: list[str], name: str) -
 
 
 def freeze_for_snapshots(driver: Any, rbd: Any) -> None:
-    """Patches the classes `LibvirtDriver` and `RBDDriver`."""
+    """Patch `LibvirtDriver` and `RBDDriver` to freeze the guest during the RBD snapshot."""
     snapshot, create_snap = driver.snapshot, rbd.create_snap
 
     def snapshotting(self: Any, context: Any, instance: Any, image_id: str, *rest: Any) -> None:
@@ -74,7 +74,7 @@ def freeze_for_snapshots(driver: Any, rbd: Any) -> None:
         def around() -> Iterator[None]:
             _around.set(nullcontext)  # the next snapshot is that of the finished image
             with frozen(self, context, instance):
-                # First: Nova would leave its own RBD snapshot behind after an error here.
+                # Volumes first, or an error here would leak Nova's own RBD snapshot.
                 snapshot_volumes(self._volume_api, context, volumes, image_id)
                 yield
 
@@ -92,7 +92,7 @@ def freeze_for_snapshots(driver: Any, rbd: Any) -> None:
 
 
 def install() -> None:
-    """Call it before nova-compute starts."""
+    """Patch Nova. Call this before nova-compute starts."""
     from nova.storage.rbd_utils import RBDDriver
     from nova.virt.libvirt.driver import LibvirtDriver
 

@@ -1,10 +1,10 @@
-"""Starts nova-compute inside its image, after what Nova leaves to the operator.
+"""Starts nova-compute inside its image, after the setup that Nova leaves to the operator.
 
     start.py /usr/bin/nova-compute OPTION...
 
-A reinstalled host gets back the id under which Nova knows it: from 2023.1 on, nova-compute refuses
-to start without that. And libvirt's event loop is registered first: at the first start on a host,
-Nova connects before it does so, and would then miss the shutdown of a guest.
+A reinstalled host gets its compute node id back, without which nova-compute 2023.1 and later
+refuses to start. libvirt's event loop is registered early, because on its first start on a host
+Nova connects before registering it, and would then miss guest shutdowns.
 """
 
 from __future__ import annotations
@@ -39,13 +39,16 @@ LOOKUP_SECONDS, POLL_SECONDS = 10 * SECONDS, 0.2
 
 
 def id_of(host: str, hypervisors: Iterable[Mapping[str, Any]]) -> str:
-    """The id of this host's compute node; "" for a new host."""
+    """Return the host's compute node id, or "" for a new host."""
     found = [str(each["id"]) for each in hypervisors if each["service"]["host"] == host]
     return found[0] if len(found) == 1 else ""
 
 
 def restore_identity(files: Iterable[str]) -> None:
-    """Raises what the client raises when Nova does not answer: systemd tries again."""
+    """Fetch this host's compute node id from Nova and write it to `IDENTITY`.
+
+    Client errors propagate, and systemd retries.
+    """
     from keystoneauth1 import adapter, session
     from keystoneauth1.identity import v3
 
@@ -62,9 +65,9 @@ def restore_identity(files: Iterable[str]) -> None:
 
 
 def succeeds(child: int, seconds: float = LOOKUP_SECONDS) -> bool:
-    """Wait for a child, and kill it after `seconds`.
+    """Wait for a child, killing it after `seconds`, and return whether it succeeded.
 
-    It polls, because healthcheck restarts a daemon whose main process uses no CPU time.
+    Polls, because healthcheck restarts a daemon whose main process uses no CPU time.
     """
     deadline = time.monotonic() + seconds
     while not (ended := os.waitpid(child, os.WNOHANG))[0]:
@@ -75,7 +78,10 @@ def succeeds(child: int, seconds: float = LOOKUP_SECONDS) -> bool:
 
 
 def main() -> None:
-    """The lookup runs in a child: Nova has to patch the standard library before it is used."""
+    """Restore the host's identity, patch Nova and run nova-compute.
+
+    The lookup runs in a child, because Nova must monkey-patch the standard library before use.
+    """
     sys.argv = sys.argv[1:]
     if READS_IDENTITY.exists() and not IDENTITY.exists():
         if not (child := os.fork()):

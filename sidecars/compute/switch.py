@@ -23,7 +23,7 @@ BOOTP_OPTIONS = 64  # bytes; some clients drop shorter replies
 
 
 class Responder:
-    """An L2 agent extension. `_ports` has the id of each served port, by its OpenFlow number."""
+    """An L2 agent extension that serves DHCP. `_ports` maps OpenFlow ports to Neutron ids."""
 
     def consume_api(self, agent_api: Any) -> None:
         self._api = agent_api
@@ -104,7 +104,7 @@ class Responder:
 
 
 def main() -> None:
-    """The first import patches the standard library for eventlet."""
+    """Patch and run the agent. The first import applies eventlet's monkey patches."""
     sys.argv = sys.argv[1:]
     from neutron.cmd.eventlet.plugins import ovs_neutron_agent  # isort: skip
 

@@ -29,12 +29,12 @@ def match(place: int, address: str) -> list[str]:
 
 
 def mirred(way: str, what: str, device: str) -> list[str]:
-    """The action that mirrors or redirects a frame to a device's ingress or egress."""
+    """Build the action that mirrors or redirects a frame to a device's ingress or egress."""
     return ["action", "mirred", way, what, "dev", device]
 
 
 def rule(device: str, side: str, protocol: str, priority: int, *rest: str) -> Filter:
-    """One filter. `rest` begins with its classifier."""
+    """Build one filter. `rest` begins with its classifier."""
     return ["dev", device, side, "protocol", protocol, "prio", str(priority), *rest]
 
 

@@ -20,24 +20,24 @@ from xml.sax.saxutils import escape
 
 import libvirt
 
-STALL_SECONDS = 120  # without progress; then SIGALRM ends the program
+STALL_SECONDS = 120  # SIGALRM kills the program after this long without progress
 POOL = "<pool type='dir'><name>{name}</name><target><path>{path}</path></target></pool>"
 VOLUME = "<volume><name>{name}</name><capacity>0</capacity></volume>"
 
 
 class Remote:
-    """The files of one host."""
+    """File operations on a remote host, over a libvirt connection."""
 
     def __init__(self, connection: Any) -> None:
         self._host = connection
 
     def mkdir(self, path: Path) -> None:
-        """With its parents."""
+        """Create a directory and its parents."""
         with self._pool(path) as pool:
             pool.build()
 
     def rmtree(self, path: Path) -> None:
-        """A directory with all that is in it."""
+        """Remove a directory recursively."""
         with self._pool(path) as pool:
             with _started(pool):
                 for volume in pool.listAllVolumes():
@@ -48,17 +48,17 @@ class Remote:
             pool.delete()
 
     def touch(self, path: Path) -> None:
-        """An empty file."""
+        """Create an empty file."""
         with self._pool(path.parent) as pool, _started(pool):
             _new_volume(pool, path.name)
 
     def rm(self, path: Path) -> None:
-        """One file."""
+        """Remove a file."""
         with self._pool(path.parent) as pool, _started(pool):
             pool.storageVolLookupByName(path.name).delete()
 
     def push(self, source: Path, target: Path) -> None:
-        """A file becomes `target`; a directory is copied into it."""
+        """Upload a file as `target`, or a directory into `target`."""
         if source.is_dir():
             self.mkdir(target / source.name)
             for each in source.iterdir():
@@ -71,7 +71,7 @@ class Remote:
             stream.finish()
 
     def pull(self, source: Path, target: Path) -> None:
-        """A file. It appears only when it is complete: Nova takes it for a cached image."""
+        """Download a file atomically, as Nova would treat a partial one as a cached image."""
         part = target.with_name(f"{target.name}.part")
         with self._pool(source.parent) as pool, _started(pool):
             stream = self._host.newStream()
@@ -83,7 +83,7 @@ class Remote:
 
     @contextmanager
     def _pool(self, directory: Path) -> Iterator[Any]:
-        """libvirt reaches a directory as a storage pool. A killed run may have left this one."""
+        """Define a temporary storage pool for a directory, reusing any left by a killed run."""
         name = f"bob-{hashlib.sha256(bytes(directory)).hexdigest()[:16]}"
         known = [each for each in self._host.listAllStoragePools() if each.name() == name]
         text = POOL.format(name=name, path=escape(str(directory)))
@@ -122,7 +122,7 @@ def _write(_: Any, data: bytes, file: BinaryIO) -> int:
 
 
 def main(uri: str, action: str, *paths: str) -> None:
-    """Raises `libvirtError` and `OSError`."""
+    """Run one action on the host at `uri`. Raises `libvirtError` or `OSError`."""
     signal.alarm(STALL_SECONDS)
     getattr(Remote(libvirt.open(uri)), action)(*map(Path, paths))
 

@@ -1,6 +1,6 @@
-"""VLANs where mgmt is tagged: on a VLAN interface of the host, or on the VMs' own NIC.
+"""VLAN filters for a tagged mgmt network, on a host VLAN interface or a dedicated VM NIC.
 
-In the switch, mgmt is always untagged. So hosts with different layouts share one flat network.
+Inside the switch mgmt is always untagged, so hosts with different layouts share one flat network.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ LAST_VLAN = 4094
 
 
 def is_vlan(link: Link) -> bool:
-    """Whether it is a VLAN interface."""
+    """Return whether the link is a VLAN interface."""
     return bool(link.get("linkinfo", {}).get("info_kind") == "vlan")
 
 
@@ -32,7 +32,7 @@ def parent_of(links: Sequence[Link], nic: str) -> Link | None:
 
 
 def vlans_on(links: Sequence[Link], nic: str) -> list[int]:
-    """The ids of the host's own VLAN interfaces on a NIC."""
+    """Return the ids of the host's own VLAN interfaces on a NIC."""
     above = (link for link in links if is_vlan(link) and link.get("link") == nic)
     return sorted(link["linkinfo"]["info_data"]["id"] for link in above)
 
@@ -40,8 +40,9 @@ def vlans_on(links: Sequence[Link], nic: str) -> list[int]:
 def shared(parent: Link, own_vlans: Sequence[int], vms: str, wire: str) -> list[Filter]:
     """Build the filters that pass tagged frames between a trunk and `wire`.
 
-    Only frames for the MAC prefix `vms` are taken from the host, so a VLAN that it gets later works
-    at once. The priority of a VLAN is its id, by which the drift check notices a new one.
+    Only frames for the MAC prefix `vms` are diverted from the host, so a VLAN added to the host
+    later works immediately. Each VLAN's filter uses the VLAN id as its priority, which lets the
+    drift check detect a new one.
     """
     nic = parent["ifname"]
     others = (

@@ -1,4 +1,4 @@
-"""The units of systemd that run VMs on a host, and the files that tell them what this host is."""
+"""The systemd units that run VMs on a host, and their host-specific configuration."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pathlib import Path
 from sidecars.compute.cpus import Cpu
 
 HOME = Path("/var/lib/bob/compute")
-CONFIG = HOME / "etc"  # of all units; they see it as /etc/bob
+CONFIG = HOME / "etc"  # shared by all units, which see it as /etc/bob
 STARTED = Path("/run/bob/compute")  # <unit>: the version that was started last
 WIRE, SWITCH, COMPUTE = "bob-vm-wire", "bob-vm-switch", "nova-compute"
 ROUTER = "bob-vm-router"
@@ -20,10 +20,10 @@ ROUTING = {
     "bob-vm-dhcp": ("Neutron DHCP agent", "neutron-dhcp-agent"),
     "bob-vm-metadata": ("Neutron metadata agent", "neutron-metadata-agent"),
 }
-MACS = "fa:b0:b0"  # how the addresses of VMs on the wire begin; Neutron's `base_mac`
-TUNNELS = IPv4Network("198.18.0.0/15")  # kept free for measurements (RFC 2544): no site uses it
+MACS = "fa:b0:b0"  # the VMs' MAC prefix; Neutron's `base_mac`
+TUNNELS = IPv4Network("198.18.0.0/15")  # reserved for benchmarks (RFC 2544), so no site uses it
 CA = "ca.pem"  # of the APIs, the database and the queue
-CEPH = "ceph.conf"  # of the service, with its key; empty without storage
+CEPH = "ceph.conf"  # the service's own, including its key; empty without Ceph
 # A bind mount of the host's own file would keep whatever a DHCP client last wrote into that inode.
 RESOLVER, RESOLVER_TEXT = "resolv.conf", "nameserver 127.0.0.1\noptions timeout:2 attempts:3\n"
 
@@ -75,7 +75,7 @@ OF_LIBVIRT = f"BindReadOnlyPaths=-/usr/share/qemu/firmware\nBindPaths=-{TPM_STAT
 DRIVER = f"""\
 BindReadOnlyPaths={HOME}/{EMULATED}:/usr/lib/python3/dist-packages/nova/virt/{EMULATED}
 """
-# Routers go on while their agent restarts.
+# Keeps routers running while their agent restarts.
 ALONE = "KillMode=process\n"
 ENTER = "/usr/bin/unshare --mount --propagation unchanged /bin/sh {home}/enter.sh {root} {config}"
 VERSION = "ExecStartPre=/bin/sh -c 'mkdir -p {place}; echo {version} >{place}/{unit}'\n"
@@ -83,7 +83,7 @@ VERSION = "ExecStartPre=/bin/sh -c 'mkdir -p {place}; echo {version} >{place}/{u
 
 @dataclass(frozen=True)
 class Host:
-    """What is special about this host. `nic`: one that only VMs use, if the inventory has one."""
+    """A compute host's settings and capabilities. `nic` is its dedicated VM NIC, if any."""
 
     name: str
     address: str
@@ -93,27 +93,27 @@ class Host:
     gateway: str = ""
     resolvers: tuple[str, ...] = ()
     storage: str = ""
-    """The id of Ceph if the disks of VMs are there; else they are files on this host."""
+    """Ceph's fsid if VM disks are on Ceph; empty if they are local files."""
     closed: bool = False
-    """It takes no VMs: its own have their disks in files, and those of other hosts on Ceph."""
+    """Whether the host refuses new VMs, because it uses local disks and others use Ceph."""
     tenant: str = ""
-    """Its address on the tenant network, which then carries VXLAN."""
+    """The host's address on the tenant network. If set, that network carries VXLAN."""
     mtu: int = 1500
-    """Of the guests' networks."""
+    """The MTU of the guests' networks."""
     vlans: tuple[int, ...] = ()
     """The VLANs that the host itself uses on the guests' NIC."""
     trunk: bool = True
-    """The guests' NIC, or the one below it, can carry their VLANs."""
+    """Whether the guests' NIC, or its parent, can carry their VLANs."""
     lan_vlan: int = 0
     """The VLAN id of mgmt on `nic`; 0 if it is untagged there."""
     cpu: Cpu | None = None
-    """None without KVM."""
+    """The CPU that the host offers VMs; None without KVM."""
     tpm: bool = False
-    """It can emulate a TPM."""
+    """Whether the host can emulate a TPM."""
 
     @property
     def wire(self) -> str:
-        """Words for wire.py."""
+        """The command-line arguments for wire.py."""
         place = f"--nic {self.nic} --mtu {self.mtu}" if self.nic else f"--address {self.address}"
         if self.nic and self.lan_vlan:
             place += f" --lan-vlan {self.lan_vlan}"
@@ -123,20 +123,23 @@ class Host:
 
     @property
     def tunnel(self) -> IPv4Interface:
-        """Where the switches of other hosts reach that of this one: it ends like the address."""
+        """The tunnel endpoint: an address in `TUNNELS` with the low bits of the host's."""
         end = int(IPv4Address(self.address)) & int(TUNNELS.hostmask)
         return IPv4Interface((int(TUNNELS[0]) + end, TUNNELS.prefixlen))
 
     @property
     def vxlan_address(self) -> str:
-        """The kernel's datapath sends from any address of the host, the other from a bridge."""
+        """The VXLAN source address.
+
+        The kernel datapath can send from any host address, the userspace one only from a bridge.
+        """
         return self.tenant if self.tenant and self.datapath == "system" else str(self.tunnel.ip)
 
     def settings(self, cpu: str = "cpu_mode = host-model\n") -> dict[str, str]:
-        """Configuration files beside those that all hosts have; `cpu` is from `cpus.settings`.
+        """Return the host-specific configuration files. `cpu` comes from `cpus.settings`.
 
-        Nova's own CPU check refuses migrations between equal hosts (its bug 2039803). libvirt
-        checks anyway.
+        Nova's CPU check is disabled because it refuses migrations between identical hosts (Nova bug
+        2039803). libvirt checks anyway.
         """
         cpu = cpu if self.kvm else "cpu_mode = none\n"
         nova = f"""\
@@ -158,7 +161,7 @@ server_proxyclient_address = {self.address}
 disable_compute_service_check_for_ffu = true
 skip_cpu_compare_on_dest = true
 """
-        if self.tpm:  # libvirt gives the state to its own user when the VM starts
+        if self.tpm:  # libvirt chowns the TPM state when the VM starts
             nova += "[libvirt]\nswtpm_enabled = true\nswtpm_user = root\nswtpm_group = root\n"
         if self.storage:
             nova += f"""\
@@ -172,7 +175,7 @@ disk_cachemodes = network=writeback
 hw_disk_discard = unmap
 """
         elif not self.kvm:
-            # A processor that is emulated begins with many small reads, each of which would wait.
+            # An emulated CPU boots with many small reads, each of which would block if uncached.
             nova += "[libvirt]\ndisk_cachemodes = file=writeback\n"
         neutron = f"""\
 [DEFAULT]
@@ -183,7 +186,7 @@ datapath_type = {self.datapath}
 local_ip = {self.vxlan_address}
 """
         if self.datapath == "netdev":
-            # Its own ports would not come back into the namespaces of routers after a restart.
+            # Internal ports would not return to the routers' namespaces after a switch restart.
             neutron += "[DEFAULT]\novs_use_veth = true\n"
         return {"nova-host.conf": nova, "neutron-host.conf": neutron}
 
@@ -191,9 +194,9 @@ local_ip = {self.vxlan_address}
 def units(
     host: Host, root: Path, config: Mapping[str, str], *, routes: bool = False
 ) -> dict[str, str]:
-    """The text of each unit, in the order in which they start. `routes`: routers run here, too.
+    """Render each unit, in start order. `routes` adds the router, DHCP and metadata agents.
 
-    Each names the version of all that it reads: so whatever changes, changes the unit.
+    Each unit embeds a digest of everything it reads, so any change also changes the unit.
     """
 
     def version(unit: str, *parts: str) -> str:
@@ -263,5 +266,5 @@ def units(
 
 
 def version_of(text: str) -> str:
-    """The version that a unit names."""
+    """Extract the version digest from a unit's text."""
     return text.partition("echo ")[2].partition(" ")[0]

@@ -19,7 +19,7 @@ NICS, UPLINK = Path("/sys/class/net"), Path("/run/bob/compute/uplink")
 
 
 def with_vlans(host: Host, links: Sequence[Mapping[str, Any]]) -> Host:
-    """The host with what `ip -details -json address` says about VLANs on the guests' NIC."""
+    """Return the host with `vlans` and `trunk` set from `ip -details -json address` output."""
 
     def carries_guests(link: Mapping[str, Any]) -> bool:
         if host.nic:
@@ -34,13 +34,13 @@ def with_vlans(host: Host, links: Sequence[Mapping[str, Any]]) -> Host:
 
 
 def links() -> list[dict[str, Any]]:
-    """All NICs of this host."""
+    """Return all NICs of this host, as reported by `ip`."""
     found: list[dict[str, Any]] = json.loads(run("ip", "-details", "-json", "address", "show"))
     return found
 
 
 def fingerprint() -> tuple[str, ...]:
-    """Changes when the NIC is recreated or reconfigured. It costs no process."""
+    """Return a value that changes when the NIC is recreated or reconfigured, without forking."""
     with suppress(OSError):
         nic = NICS / UPLINK.read_text()
         return tuple((nic / name).read_text() for name in ("ifindex", "mtu", "address", "flags"))
@@ -48,7 +48,7 @@ def fingerprint() -> tuple[str, ...]:
 
 
 def reconcile(host: Host) -> None:
-    """Set the tc filters and the MTU up again if they have drifted."""
+    """Restore the tc filters and the MTU if they have drifted."""
     try:
         run(sys.executable, "-IS", str(HOME / "wire.py"), *host.wire.split(), "--check")
     except TimeoutError:

@@ -1,21 +1,22 @@
-"""Connects the switch of the VMs (Open vSwitch) with the network of their users, at each boot.
+"""Connects the VMs' switch (Open vSwitch) to the site network, at each boot.
 
-A host with a NIC for VMs gives that to the switch. On others they share the NIC of the host, and
-nothing of that is changed: its address, its routes and whoever manages them stay as they are. The
-kernel hands over what is for VMs, which it knows by how their addresses on the wire begin:
+A dedicated VM NIC is added to the switch. Otherwise VMs share the host's NIC, whose address, routes
+and network manager are left untouched. tc filters recognise VM traffic by its MAC prefix and pass
+it to the switch through a veth pair:
 
-    wire -> NIC      for a VM: to the switch; for any other address but the host's: there, too
-    host -> NIC      the same, besides going out: the VM may be here or elsewhere
-    switch -> "wire" for this host: as if it had come in by the NIC; for everybody: out, and here
-                     (on "wire" itself: what is asked for this host's address is answered there);
-                     all else: out
+- Incoming frames are redirected to the switch if addressed to a VM, and mirrored there if addressed
+  to anything else but the host.
+- The host's outgoing frames for VMs, and its broadcasts, are mirrored to the switch and also sent
+  out, since the VM may be local or remote.
+- Frames from the switch for the host are injected as if received on the NIC. Broadcasts go out and
+  also reach the host on the veth, where it answers ARP. Everything else goes out.
 
-The switches of all hosts reach each other by an address of their own. It lies on the outer one, as
-that of a VM would: a switch that is a program sends tunnels by nothing else. With `--overlay` it
-lies on another bridge, which shares the NIC of the tenant network in the same way.
+Each switch has its own tunnel address. Like a VM's address it sits on the external bridge, because
+the userspace datapath can send tunnel traffic no other way. With `--overlay` it sits on a separate
+bridge, which shares the tenant NIC in the same way.
 
-VLANs: see trunk.py. A set-up that cuts the host off is undone: see rollback.py.
-`--check` changes nothing and exits with 1 when a NIC has lost what this program set up.
+See trunk.py for VLANs, and rollback.py for how a setup that cuts the host off is undone. `--check`
+changes nothing, and exits with 1 if a NIC's setup has drifted.
 """
 
 from __future__ import annotations
@@ -39,15 +40,17 @@ from sidecars.compute.tc import words as words
 from sidecars.runtime.process import run
 
 INNER, OUTER = "br-int", "br-ex"
-WIRE, PLUG = "bob-wire", "bob-vms"  # two ends: that of the host, and that in the switch
+WIRE, PLUG = "bob-wire", "bob-vms"  # the veth pair's host end and switch end
 CONF = Path("/proc/sys/net")
-NEVER, OWN = "8", "1"  # for which addresses the kernel answers ARP: none, or those of this very NIC
-ETHTOOL = 0x8946  # SIOCETHTOOL, and its orders for checksums, parts of packets, and large ones
+NEVER, OWN = "8", "1"  # arp_ignore: reply for no address, or only for the NIC's own
+# SIOCETHTOOL; `OFFLOADS` are its checksum, scatter-gather and segmentation commands
+ETHTOOL = 0x8946
 OFFLOADS = (0x17, 0x19, 0x1F, 0x24)
 UPLINK = Path("/run/bob/compute/uplink")  # the name of the guests' NIC, for compute HA
 # udev applies sysctl.d to each new NIC, before or after this program sets its own values.
 SYSCTLS = Path("/run/sysctl.d/90-bob-vms.conf")
-# The host has no route over the wire. With the userspace switch, it also hears the plug.
+# The host has no route over the veth. With the userspace datapath, the host also receives frames on
+# the switch's end.
 ON_WIRE, ON_PLUG = {"rp_filter": "0"}, {"arp_ignore": NEVER}
 # Broadcasts arrive on the bridge too, but have been answered already.
 ON_BRIDGE = {"arp_ignore": OWN, "arp_announce": "2", "rp_filter": "1"}
@@ -67,10 +70,10 @@ GUESTS, OVERLAY = Veth(WIRE, PLUG, OUTER), Veth("bob-ovl-wire", "bob-ovl", "br-o
 def filters(
     nic: str, own: str, vms: str, tunnel: IPv4Interface, wire: str = WIRE
 ) -> list[list[str]]:
-    """What `tc filter add` wants; the NIC has the address `own`, those of VMs begin with `vms`.
+    """Build the tc filters for a shared NIC. `own` is its MAC address, `vms` the VMs' prefix.
 
-    Who asks for the address of a switch gets its answer alone: the host has that address, too, and
-    would answer for the NIC, which leads past the switch.
+    ARP requests for tunnel addresses go only to the switch. The host owns that address too, and
+    would reply with the NIC's MAC address, so that traffic would bypass the switch.
     """
     ours, theirs, by_us = match(TO, own), match(TO, vms), match(FROM, own)
     switches = [
@@ -105,14 +108,14 @@ def filters(
 
 
 def links(*which: str) -> list[dict[str, Any]]:
-    """What `ip` says of NICs."""
+    """Return the parsed output of `ip address show`."""
     shown = run("ip", "-details", "-json", "address", "show", *which)
     found: list[dict[str, Any]] = json.loads(shown or "[]")
     return found
 
 
 def nic_of(address: str) -> str:
-    """The NIC that has an address."""
+    """Return the NIC that has this address, or exit if none does."""
     for link in links():
         if any(each.get("local") == address for each in link.get("addr_info", ())):
             return str(link["ifname"])
@@ -120,7 +123,7 @@ def nic_of(address: str) -> str:
 
 
 def bridges(kind: str, *more: str) -> None:
-    """The two switches of Neutron's agent, and others."""
+    """Create the Neutron agent's two bridges and any in `more`, with datapath type `kind`."""
     for name in (INNER, OUTER, *more):
         run(
             "ovs-vsctl", "--timeout=20", "--may-exist", "add-br", name,
@@ -129,7 +132,7 @@ def bridges(kind: str, *more: str) -> None:
 
 
 def plug(port: str, bridge: str = OUTER) -> None:
-    """Make a NIC a port of a bridge, and whatever else was there none."""
+    """Add a port to a bridge, and remove all others except Neutron's patch ports."""
     for other in run("ovs-vsctl", "--timeout=20", "list-ports", bridge).split():
         if other != port and not other.startswith("phy-"):
             run("ovs-vsctl", "--timeout=20", "del-port", bridge, other)
@@ -137,7 +140,7 @@ def plug(port: str, bridge: str = OUTER) -> None:
 
 
 def set_kernel(device: str, **values: str) -> None:
-    """How the kernel takes part in IPv4 on a NIC; in IPv6 it does not."""
+    """Set a NIC's IPv4 sysctls, and disable IPv6 on it."""
     for name, value in values.items():
         (CONF / "ipv4/conf" / device / name).write_text(value)
     ipv6 = CONF / "ipv6/conf" / device / "disable_ipv6"
@@ -146,7 +149,7 @@ def set_kernel(device: str, **values: str) -> None:
 
 
 def reach_others(tunnel: IPv4Interface, vms: str, bridge: str = OUTER) -> None:
-    """Give a bridge the address by which the switches of other hosts reach this one."""
+    """Assign this host's tunnel endpoint address to a bridge."""
     if bridge != OUTER:
         run("ip", "address", "del", str(tunnel), "dev", OUTER, check=False)
         run("ovs-vsctl", "--timeout=20", "remove", "bridge", OUTER, "other_config", "hwaddr")
@@ -166,7 +169,7 @@ def reach_others(tunnel: IPv4Interface, vms: str, bridge: str = OUTER) -> None:
 def _sharing(
     found: list[dict[str, Any]], nic: str, vms: str, tunnel: IPv4Interface, veth: Veth, kind: str
 ) -> tuple[list[tc.Filter], int]:
-    """All filters for a shared NIC, and the MTU of its veth pair."""
+    """Return all filters for a shared NIC, and the MTU of its veth pair."""
     (link,) = (each for each in found if each["ifname"] == nic)
     rules = filters(nic, link["address"], vms, tunnel, veth.wire)
     parent = trunk.parent_of(found, nic) if kind == "system" else None
@@ -177,7 +180,7 @@ def _sharing(
 
 
 def share(nic: str, vms: str, kind: str, tunnel: IPv4Interface, veth: Veth = GUESTS) -> None:
-    """Have a bridge use a NIC that belongs to the host, and the trunk below it."""
+    """Connect a bridge to a NIC that the host also uses, and to its parent trunk if any."""
     (link,) = links("dev", nic)
     rules, mtu = _sharing(links(), nic, vms, tunnel, veth, kind)
     if not Path("/sys/class/net", veth.wire).exists():
@@ -186,7 +189,7 @@ def share(nic: str, vms: str, kind: str, tunnel: IPv4Interface, veth: Veth = GUE
         run("ip", "link", "set", end, "mtu", str(mtu), "up")
         if kind == "netdev":
             finish_packets(end)
-    # What is for the NIC must look like ours at this end already, or nobody here takes it.
+    # The veth needs the NIC's MAC address, or the kernel drops frames for the host as foreign.
     run("ip", "link", "set", veth.wire, "address", str(link["address"]))
     set_kernel(veth.wire, **ON_WIRE)
     set_kernel(veth.plug, **ON_PLUG)
@@ -196,7 +199,7 @@ def share(nic: str, vms: str, kind: str, tunnel: IPv4Interface, veth: Veth = GUE
 
 
 def dedicate(nic: str, mtu: int, lan_vlan: int = 0) -> None:
-    """Give a NIC to the VMs alone. A larger MTU than theirs stays."""
+    """Dedicate a NIC to the VMs, and raise its MTU to at least `mtu`."""
     (link,) = links("dev", nic)
     set_kernel(nic, arp_ignore=NEVER)
     run("ip", "link", "set", nic, "up")
@@ -211,7 +214,7 @@ def dedicate(nic: str, mtu: int, lan_vlan: int = 0) -> None:
 def shared_drift(
     nic: str, vms: str, tunnel: IPv4Interface, veth: Veth = GUESTS, kind: str = "netdev"
 ) -> str:
-    """What differs from the state that `share` leaves; "" when nothing."""
+    """Describe how the setup made by `share` has drifted, or return ""."""
     found = {link["ifname"]: link for link in links()}
     rules, mtu = _sharing(list(found.values()), nic, vms, tunnel, veth, kind)
     for end, values in ((veth.wire, ON_WIRE), (veth.plug, ON_PLUG)):
@@ -230,7 +233,7 @@ def shared_drift(
 
 
 def dedicated_drift(nic: str, mtu: int, lan_vlan: int = 0) -> str:
-    """What differs from the state that `dedicate` leaves; "" when nothing."""
+    """Describe how the setup made by `dedicate` has drifted, or return ""."""
     (link,) = links("dev", nic)
     if link["mtu"] < mtu:
         return f"{nic} has an MTU of {link['mtu']}"
@@ -240,7 +243,7 @@ def dedicated_drift(nic: str, mtu: int, lan_vlan: int = 0) -> str:
 
 
 def finish_packets(device: str) -> None:
-    """Have a veth leave nothing to hardware that is not there: the switch is a program."""
+    """Disable offloads on a veth, as the userspace datapath has no hardware to complete them."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as asked:
         for order in OFFLOADS:
             value = array.array("I", [order, 0])
@@ -249,7 +252,7 @@ def finish_packets(device: str) -> None:
 
 
 def leave(nic: str, veth: Veth = GUESTS) -> None:
-    """Take back what `share` or `dedicate` has done to a NIC."""
+    """Undo `share` or `dedicate` on a NIC."""
     if parent := trunk.parent_of(links(), nic):
         tc.clear(parent["ifname"])
     tc.clear(nic)
@@ -258,7 +261,7 @@ def leave(nic: str, veth: Veth = GUESTS) -> None:
 
 
 def sysctls() -> str:
-    """The content of `SYSCTLS`."""
+    """Render the content of `SYSCTLS`."""
     return "".join(
         f"-net/ipv4/conf/{device}/{name} = {value}\n"
         for veth in (GUESTS, OVERLAY)
@@ -269,7 +272,7 @@ def sysctls() -> str:
 
 @dataclass(frozen=True)
 class Wiring:
-    """What the options ask for. `shared` has the NICs that the host uses too."""
+    """The desired network setup. `shared` holds the NICs that the host also uses."""
 
     uplink: str
     shared: dict[Veth, str]
@@ -280,7 +283,7 @@ class Wiring:
     lan_vlan: int
 
     def apply(self) -> None:
-        """Set it up, in place of what an earlier run did with another NIC."""
+        """Apply the setup, first releasing the previous uplink if it was a different NIC."""
         for file in (SYSCTLS, UPLINK):
             file.parent.mkdir(parents=True, exist_ok=True)
         SYSCTLS.write_text(sysctls())
@@ -304,7 +307,7 @@ class Wiring:
             (CONF / "ipv4/conf" / self.uplink / "arp_ignore").write_text("0")
 
     def drift(self) -> str:
-        """What differs from the state that `apply` leaves; "" when nothing."""
+        """Describe how the setup made by `apply` has drifted, or return ""."""
         for veth, nic in self.shared.items():
             if found := shared_drift(nic, self.vms, self.tunnel, veth, self.datapath):
                 return found
@@ -313,7 +316,7 @@ class Wiring:
 
 
 def main() -> None:
-    """See above."""
+    """Apply, check or undo the setup given on the command line."""
     parser = argparse.ArgumentParser()
     parser.add_argument("--address", help="this host's address on the NIC that VMs share")
     parser.add_argument("--nic", help="a NIC dedicated to VMs")
@@ -344,7 +347,7 @@ def main() -> None:
     if given.datapath == "system":
         try:
             conntrack.limit()
-        except OSError as error:  # a host in a container may not, and its VMs work all the same
+        except OSError as error:  # not permitted in a container, where VMs work anyway
             sys.stderr.write(f"cannot size the connection table: {error}\n")
 
 

@@ -1,11 +1,13 @@
-"""Tell a running haproxy at once which instances pass their checks, without a reload.
+"""Pushes the healthy instances from Consul to a running HAProxy, without a reload.
 
-Each backend has slots: servers s1, s2, …, and t1, t2, … for instances that speak TLS. A slot
-without an instance is in maintenance. This program changes them over the admin socket of the worker
-that runs. The file that haproxy reads at a reload names the same instances; that of a service that
-is not HTTP names none.
+Each backend has server slots: s1, s2, … for plain instances and t1, t2, … for TLS ones. An unused
+slot is in maintenance. This program updates the slots through the current worker's admin socket.
+The configuration that HAProxy reads on a reload lists the same instances, except for non-HTTP
+services, where it lists none.
 
-    hapsync.py FOLDER        of the admin sockets; the token for Consul is in $CONSUL_TOKEN
+    hapsync.py DIRECTORY
+
+DIRECTORY holds the admin sockets. The Consul token is read from $CONSUL_TOKEN.
 """
 
 from __future__ import annotations
@@ -25,18 +27,18 @@ from sidecars.runtime.consul import AGENT, Consul, Unreachable
 from sidecars.runtime.daemon import Daemon, serve
 from sidecars.runtime.log import LOG
 
-WAIT_SECONDS = 30  # how long Consul holds a question when nothing changes
-LOOK_SECONDS = 0.2  # how soon a new worker, which may know less than we do, is seen
-BUSY_SECONDS, CALM_SECONDS = 10.0, 2.0  # so long after the last change it looks only so often
+WAIT_SECONDS = 30  # timeout of a blocking Consul query
+LOOK_SECONDS = 0.2  # poll interval for a new worker, whose slots may be outdated
+BUSY_SECONDS, CALM_SECONDS = 10.0, 2.0  # after this long without a change, poll only this often
 RETRY_SECONDS = 1.0
-MAINTENANCE = 0x01  # of srv_admin_state: nothing is sent to it, it is not checked
+MAINTENANCE = 0x01  # srv_admin_state flag: no traffic and no health checks
 SLOT = re.compile(r"[st][0-9]+")
-PLAIN, TLS = "s", "t"  # how the names of slots begin
-ADDRESS = re.compile(r"[0-9.]+")  # whoever registers a service must not add commands to ours
+PLAIN, TLS = "s", "t"  # slot name prefixes
+ADDRESS = re.compile(r"[0-9.]+")  # prevents command injection through a registered address
 
 
 class Slot(NamedTuple):
-    """A server of a backend as the worker has it."""
+    """The state of a backend's server slot in the HAProxy worker."""
 
     address: str
     port: int
@@ -52,18 +54,18 @@ class Instance(NamedTuple):
 
 
 class Change(NamedTuple):
-    """What to do with one slot: give it an instance, or (None) take it out."""
+    """An instance to assign to a slot, or None to disable the slot."""
 
     slot: str
     instance: tuple[str, int] | None
 
 
 def plan(wanted: Iterable[tuple[str, int]], slots: Mapping[str, Slot]) -> list[Change]:
-    """The changes after which exactly the `wanted` instances are in slots. Pure.
+    """Return the changes that leave exactly the `wanted` instances in the slots. Pure.
 
-    No instance at all changes nothing: haproxy's own checks know better than an empty answer. Who
-    comes back gets the slot it had. Instances for which there is no slot are left out. Who comes is
-    there before others go, or requests in between would find nobody.
+    An empty `wanted` changes nothing, because HAProxy's own checks are more reliable than an empty
+    response. A returning instance gets its old slot, and instances that do not fit are left out.
+    Additions precede removals, so that requests in between still find a server.
     """
     instances = sorted({*wanted})
     if not instances:
@@ -72,12 +74,12 @@ def plan(wanted: Iterable[tuple[str, int]], slots: Mapping[str, Slot]) -> list[C
     gone = sorted(name for target, name in taken.items() if target not in instances)
     doubled = [n for n, s in slots.items() if s.ready and taken[s.address, s.port] != n]
     changes = [Change(name, None) for name in (*gone, *doubled)]
-    # Slots that never had an instance come first: one that comes back finds its own.
+    # Prefer never-used slots, to keep the old ones for returning instances.
     free = sorted((n for n, s in slots.items() if not s.ready), key=lambda n: slots[n].port > 1)
     left = [*free, *gone, *doubled]
     before = {(slots[name].address, slots[name].port): name for name in reversed(left)}
     new = [instance for instance in instances if instance not in taken]
-    # Those that come back choose first, so that nobody else is put into their slots.
+    # Place returning instances first, so that new ones do not take their slots.
     for instance in sorted(new, key=lambda each: each not in before):
         name = before.get(instance)
         if name not in left:
@@ -89,7 +91,7 @@ def plan(wanted: Iterable[tuple[str, int]], slots: Mapping[str, Slot]) -> list[C
 
 
 def plan_backend(wanted: Iterable[Instance], slots: Mapping[str, Slot]) -> list[Change]:
-    """`plan` for both kinds of slots. The last instance of one kind goes when the other serves."""
+    """Run `plan` for plain and TLS slots. One kind is emptied only once the other serves."""
     instances = [each for each in wanted if any(name[0] == each.kind for name in slots)]
     first: list[Change] = []
     last: list[Change] = []
@@ -103,7 +105,7 @@ def plan_backend(wanted: Iterable[Instance], slots: Mapping[str, Slot]) -> list[
 
 
 def commands(backend: str, change: Change) -> list[str]:
-    """What haproxy is told."""
+    """Return the admin socket commands that apply a change."""
     server = f"{backend}/{change.slot}"
     if change.instance is None:
         return [f"set server {server} state maint"]
@@ -116,7 +118,7 @@ def commands(backend: str, change: Change) -> list[str]:
 
 
 def parse(answer: str) -> dict[str, dict[str, Slot]]:
-    """The slots of each backend, from the answer to `show servers state`."""
+    """Parse the output of `show servers state` into each backend's slots."""
     lines = answer.splitlines()
     names = next((line.split()[1:] for line in lines if line.startswith("# ")), [])
     found: dict[str, dict[str, Slot]] = {}
@@ -130,7 +132,7 @@ def parse(answer: str) -> dict[str, dict[str, Slot]]:
 
 
 def tell(path: str, command: str) -> str:
-    """haproxy's answer to a command."""
+    """Send a command to HAProxy's admin socket and return the response."""
     with socket.socket(socket.AF_UNIX) as connection:
         connection.settimeout(5)
         connection.connect(path)
@@ -140,7 +142,7 @@ def tell(path: str, command: str) -> str:
 
 @dataclass
 class Watch:
-    """What Consul says of the services, each asked by a thread of its own."""
+    """Watches the healthy instances of services in Consul, with one thread per service."""
 
     token: str
     consul: str = AGENT
@@ -150,7 +152,7 @@ class Watch:
     _asked: set[str] = field(default_factory=set)
 
     def add(self, services: Iterable[str]) -> None:
-        """Watch these too, from now on."""
+        """Start watching any of these services that are not yet watched."""
         for service in {*services} - self._asked:
             self._asked.add(service)
             threading.Thread(target=self._follow, args=(service,), daemon=True).start()
@@ -164,7 +166,7 @@ class Watch:
                     self.instances[service] = found
                     self.changed.set()
             except (Unreachable, KeyError, TypeError) as error:
-                LOG.warning("Consul, %s: %s", service, error)  # haproxy goes on as it is
+                LOG.warning("Consul, %s: %s", service, error)  # HAProxy keeps its current servers
                 index = 0
                 self.over.wait(RETRY_SECONDS)
 
@@ -184,7 +186,7 @@ class Watch:
 
 
 def synchronise(path: str, watch: Watch) -> None:
-    """Make the slots of the worker those of Consul's answers."""
+    """Update the worker's slots to match the instances in Consul."""
     slots = parse(tell(path, "show servers state"))
     watch.add(slots)
     for backend, have in slots.items():
@@ -196,15 +198,18 @@ def synchronise(path: str, watch: Watch) -> None:
 
 
 def attend(path: str, watch: Watch, worker: str | None, changed: bool) -> str | None:
-    """Look at one haproxy, whose worker was `worker`: the worker now, None when none answers."""
+    """Synchronise one HAProxy if the instances have changed or `worker` was replaced.
+
+    Returns the current worker's pid, or None if HAProxy does not respond.
+    """
     try:
         now = "".join(re.findall(r"^Pid: (\d+)", tell(path, "show info"), re.MULTILINE))
         if changed or now != worker:
             synchronise(path, watch)
-    except OSError as error:  # haproxy is not there yet, or starts again
+    except OSError as error:  # HAProxy has not started yet, or is restarting
         if worker is not None:
             LOG.warning("%s: %s", path, error)
-        return None  # whatever was done: it is told everything when it answers
+        return None  # forces a full sync once it responds
     return now
 
 

@@ -1,15 +1,15 @@
-"""Run a haproxy of its own for each service that is not HTTP, and never reload one of them.
+"""Runs a separate HAProxy for each non-HTTP service, and never reloads it.
 
-After a reload the old worker goes on with its connections but no longer checks its servers: a
-connection to a database would stay with an instance that failed, and end with that worker. So each
-service has a process whose servers are changed over its admin socket alone, by hapsync, and what
-happens to other services does not touch it.
+After a reload the old worker keeps its connections but stops checking its servers. A database
+connection would stay on a failed instance, and be cut when that worker exits. So each service has
+its own process, unaffected by other services, and hapsync changes its servers only through the
+admin socket.
 
     haptcp.py LIST CONFIG SOCKETS
 
-LIST has a line for each service, "name address:port", and is read whenever it changes. CONFIG is
-what each haproxy reads, with SERVICE, DOOR and ADMIN_SOCKET in the environment. SOCKETS is the
-folder of the admin sockets.
+LIST has one "name address:port" line per service, and may change at any time. Every HAProxy reads
+CONFIG, with SERVICE, DOOR and ADMIN_SOCKET in its environment. SOCKETS is the directory for the
+admin sockets.
 """
 
 from __future__ import annotations
@@ -28,22 +28,22 @@ from sidecars.runtime.daemon import Daemon, serve
 from sidecars.runtime.log import LOG
 from sidecars.runtime.process import terminate
 
-LOOK_SECONDS = 0.2  # how soon a new service, or a process that ended, is seen
-UNUSED_SECONDS = 1.0  # the same while there is no such service
-RETRY_SECONDS = 1.0  # between the end of a process and its next start
-GONE_SECONDS = 30.0  # a service may be missing in Consul so long before its connections are cut
+LOOK_SECONDS = 0.2  # poll interval for new services and exited processes
+UNUSED_SECONDS = 1.0  # poll interval while there are no non-HTTP services
+RETRY_SECONDS = 1.0  # delay before restarting a process
+GONE_SECONDS = 30.0  # how long a service may be missing from Consul before its connections are cut
 STOP_SECONDS = 5.0
 
 
 class Changes(NamedTuple):
-    """Services whose haproxy is stopped, and then those whose haproxy is started."""
+    """The services whose HAProxy to stop, and then those whose HAProxy to start."""
 
     stop: tuple[str, ...]
     start: tuple[str, ...]
 
 
 def read(text: str) -> dict[str, str]:
-    """The address:port of each service. An address belongs to the first service that names it."""
+    """Parse the list into an address:port per service. On a conflict, the first service wins."""
     listeners: dict[str, str] = {}
     for words in (line.split() for line in text.splitlines()):
         if len(words) == 2 and words[1] not in listeners.values():
@@ -54,9 +54,9 @@ def read(text: str) -> dict[str, str]:
 def plan(
     wanted: Mapping[str, str], running: Mapping[str, str], since: Mapping[str, float], now: float
 ) -> Changes:
-    """The changes that lead to `wanted`. Both map services to listen addresses. Pure.
+    """Return the changes from `running` to `wanted`, which map services to addresses. Pure.
 
-    `since` tells when a service went whose process runs, or when a process ended by itself.
+    `since` holds the time at which a running service left the list, or its process exited.
     """
     taken = {*wanted.values()}
     stop = tuple(
@@ -98,7 +98,7 @@ class Proxies(Daemon):
             self.stop(name)
 
     def look(self, wanted: Mapping[str, str], now: float) -> None:
-        """Notice who ended and who went, and make the processes those of `wanted`."""
+        """Reap exited processes, then stop and start proxies to match `wanted`."""
         for name, process in list(self._running.items()):
             if process.poll() is not None:
                 LOG.warning("%s: haproxy exited with status %s", name, process.returncode)
@@ -115,7 +115,7 @@ class Proxies(Daemon):
             self._start(name, wanted[name])
 
     def stop(self, name: str) -> None:
-        """End the haproxy of a service, and every connection through it."""
+        """Stop a service's HAProxy, closing all its connections."""
         LOG.info("%s: stopped listening on %s", name, self.listeners[name])
         terminate(self._running[name], STOP_SECONDS)
         self._forget(name)
@@ -123,7 +123,7 @@ class Proxies(Daemon):
 
     def _start(self, name: str, address: str) -> None:
         LOG.info("%s: listening on %s", name, address)
-        # Not our whole environment: a token for Consul is in it.
+        # Do not pass on our environment, which contains a Consul token.
         environment = {
             "PATH": os.environ["PATH"],
             "SERVICE": name,

@@ -26,7 +26,7 @@ from sidecars.runtime import influx
 from sidecars.runtime.influx import WRITABLE, Failed
 
 BODY_BYTES = 8 * 2**20
-STORED_BYTES = 2 * BODY_BYTES  # with timestamps; InfluxDB takes 25 MB
+STORED_BYTES = 2 * BODY_BYTES  # after adding timestamps; InfluxDB accepts 25 MB
 CLIENT_SECONDS = 30.0
 PARALLEL = 4  # bodies that are unpacked and parsed at once
 DATABASES = {
@@ -49,7 +49,7 @@ class Backend(Protocol):
 
 
 class Refused(Exception):
-    """Becomes an error response."""
+    """A rejected request, with the HTTP status to respond with."""
 
     def __init__(self, status: int, reason: str) -> None:
         super().__init__(reason)
@@ -57,7 +57,7 @@ class Refused(Exception):
 
 
 def digest(password: str) -> str:
-    """Passwords are long and random, so a fast hash is enough."""
+    """Hash a password. They are long and random, so a fast hash is enough."""
     return hashlib.sha256(password.encode()).hexdigest()
 
 
@@ -66,7 +66,7 @@ def _too_large() -> Refused:
 
 
 class Server(ThreadingTCPServer):
-    """One thread for each connection, which also does its TLS handshake."""
+    """An HTTPS server with one thread per connection, which also does the TLS handshake."""
 
     allow_reuse_address = daemon_threads = True
     request_queue_size = 512
@@ -105,7 +105,7 @@ class Handler(BaseHTTPRequestHandler):
     do_POST = do_HEAD = do_GET  # noqa: N815
 
     def log_message(self, format: str, *args: Any) -> None:
-        """The load balancer logs failed requests."""
+        """Log nothing, since the load balancer logs failed requests."""
 
     def _route(self) -> None:
         path, _, query = self.path.partition("?")

@@ -63,7 +63,10 @@ def _open(file: Path) -> sqlite3.Connection:
 
 
 class Buffer:
-    """Thread-safe. `limit` is in bytes, and `id` changes when the buffer was lost."""
+    """A thread-safe, on-disk queue of batches.
+
+    `limit` is in bytes. `id` changes whenever the buffer is lost and recreated.
+    """
 
     def __init__(self, directory: Path, limit: int) -> None:
         self.limit = limit
@@ -76,7 +79,7 @@ class Buffer:
         self.id = str(self._one("SELECT id FROM log"))
 
     def append(self, database: str, policy: str, lines: bytes, now: float) -> None:
-        """Returns once the batch is on disk. Raises `Full`."""
+        """Append a batch and sync it to disk. Raises `Full`."""
         body = zlib.compress(lines, 1)
         if not has_room(self._directory):
             raise Full("the relay's disk is nearly full")
@@ -89,7 +92,7 @@ class Buffer:
             self._changed.notify_all()
 
     def follow(self, stores: Collection[str]) -> None:
-        """Keep cursors for these stores. A new one has missed all that was trimmed."""
+        """Keep cursors for exactly these stores. For a new one, trimmed data counts as dropped."""
         with self._transaction(durable=True) as db:
             known = {name for (name,) in db.execute("SELECT store FROM cursors")}
             for name in known - set(stores):
@@ -98,17 +101,17 @@ class Buffer:
                 db.execute("INSERT INTO cursors SELECT ?, trimmed, trimmed FROM log", (name,))
 
     def pending(self, store: str, wait: float = 0.0) -> list[Batch]:
-        """The oldest batches that a store lacks, waiting up to `wait` seconds for one."""
+        """Return the oldest batches that a store lacks, waiting up to `wait` seconds for one."""
         with self._changed:
             return self._changed.wait_for(lambda: list(self._read(store)), wait)
 
     def acknowledge(self, store: str, batch: int) -> None:
-        """Advance a cursor. It is not synced: sending a batch twice is harmless."""
+        """Advance a store's cursor. Not synced to disk, as resending a batch is harmless."""
         with self._transaction(durable=False) as db:
             db.execute("UPDATE cursors SET sent = max(sent, ?) WHERE store = ?", (batch, store))
 
     def trim(self, older_than: float) -> None:
-        """Apply the limits."""
+        """Delete the batches that all stores have, and enforce the age and size limits."""
         with self._transaction(durable=True) as db:
             slowest, fastest = db.execute("SELECT min(sent), max(sent) FROM cursors").fetchone()
             db.execute("DELETE FROM batches WHERE id <= ?", (slowest,))
@@ -130,7 +133,10 @@ class Buffer:
             self._db.executescript("PRAGMA incremental_vacuum")
 
     def status(self, now: float) -> dict[str, Any]:
-        """`lag` is the age in seconds of the oldest batch that a store lacks."""
+        """Return the buffer's id and size, and each store's replication state.
+
+        `lag` is the age in seconds of the oldest batch that a store lacks.
+        """
         query = """SELECT store, dropped,
             (SELECT received FROM batches WHERE id > sent ORDER BY id LIMIT 1) FROM cursors"""
         with self._changed:

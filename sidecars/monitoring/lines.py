@@ -1,4 +1,4 @@
-"""Validates line protocol. The stores see a write only after it was acknowledged."""
+"""Validates line protocol up front, since a write is acknowledged before any store sees it."""
 
 from __future__ import annotations
 
@@ -44,7 +44,10 @@ _SKIPPED = re.compile(rb"\s+|#[^\n]*")
 
 
 def normalize(body: bytes, precision: str, now: int) -> bytes:
-    """The points with timestamps in nanoseconds, so that all stores agree. Raises `ValueError`."""
+    """Validate the points and give each a nanosecond timestamp, so that all stores agree.
+
+    Raises `ValueError` for invalid input.
+    """
     if precision not in PRECISIONS:
         raise ValueError(f"unknown precision; use one of {', '.join(PRECISIONS)}")
     body.decode()

@@ -13,7 +13,7 @@ FRESH = "90s"
 
 
 def export(store: Client) -> str:
-    """Each field as a gauge called bob_<measurement>_<field>. Raises `Failed`."""
+    """Render each field as a gauge named bob_<measurement>_<field>. Raises `Failed`."""
     statements = "".join(
         f"SELECT * FROM {identifier(row['name'])} "  # noqa: S608 - quoted
         f"WHERE time > now() - {SLOW.get(row['name'], FRESH)} "

@@ -29,7 +29,7 @@ from sidecars.runtime.influx import Client, Endpoint, Failed
 
 
 class Relay(Daemon):
-    """Each cycle applies the settings and trims the buffer."""
+    """The relay daemon. Each cycle applies the settings and trims the buffer."""
 
     interval = 2.0
 
@@ -68,12 +68,12 @@ class Relay(Daemon):
         return super().health(path) if self._senders else (503, "it knows no store yet")
 
     def status(self) -> dict[str, Any]:
-        """See `Buffer.status`."""
+        """Return `Buffer.status` plus the number of rejected batches."""
         rejected = max((sender.rejected for sender in self._senders.values()), default=0)
         return self.buffer.status(time.time()) | {"rejected": rejected}
 
     def export(self) -> str:
-        """From the store with the least lag that responds. Raises `Failed`."""
+        """Export metrics from the least lagging store that responds. Raises `Failed`."""
         stores, senders = self.status()["stores"], self._senders
         failure, password = Failed("there is no store"), self._passwords[influx.READER]
         for name in sorted(stores.keys() & senders.keys(), key=lambda each: stores[each]["lag"]):

@@ -13,11 +13,14 @@ from sidecars.runtime.log import LOG, StateLog
 
 IDLE_SECONDS = 30.0
 RETRY_SECONDS = 2.0
-GATHER_SECONDS = 0.5  # a store syncs each request to disk
+GATHER_SECONDS = 0.5  # let batches accumulate, as a store syncs each request to disk
 
 
 class Sender(threading.Thread):
-    """Runs until `stop` is set. `rejected` counts the batches with points the store refused."""
+    """A thread that sends buffered batches to one store until `stop` is set.
+
+    `rejected` counts the batches with points that the store refused.
+    """
 
     def __init__(self, buffer: Buffer, store: str, endpoint: Endpoint) -> None:
         super().__init__(name=store, daemon=True)
@@ -51,7 +54,7 @@ class Sender(threading.Thread):
         except Failed as error:
             if error.status != 400 and "field type conflict" not in str(error):
                 raise
-            if len(batches) > 1:  # one client's fault must not cost another's points
+            if len(batches) > 1:  # resend singly, so that one bad batch does not lose the others
                 for batch in batches:
                     self._send([batch])
             else:

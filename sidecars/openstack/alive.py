@@ -80,7 +80,7 @@ def check(service: str, workers: Sequence[str], config: configparser.RawConfigPa
 
 
 class CachedCheck:
-    """Reuses a passing result, and repeats a failing check, so that a start is noticed soon."""
+    """Caches a passing result. Failures are not cached, so that a start is noticed quickly."""
 
     def __init__(self, run: Callable[[], Result], now: Callable[[], float] = time.monotonic):
         self._run, self._now = run, now

@@ -8,12 +8,12 @@ from typing import Any
 from sidecars.openstack.login import configuration, connect
 from sidecars.runtime import log
 
-WAIT_SECONDS, RETRY_SECONDS = 240, 2  # Keystone, and Heat's own user there, may be new, too
-ROLE = "heat_stack_user"  # of the users that Heat makes
+WAIT_SECONDS, RETRY_SECONDS = 240, 2  # Keystone and Heat's user in it may not be ready yet
+ROLE = "heat_stack_user"  # for the users that Heat creates
 
 
 def ensure_domain(keystone: Any, name: str, admin: str, password: str) -> None:
-    """The domain, its administrator with this password, and the role of its users."""
+    """Ensure that the domain, its admin user with this password, and the stack user role exist."""
     domain = keystone.find_domain(name) or keystone.create_domain(
         name=name, description="Users and projects of stacks"
     )
@@ -28,7 +28,7 @@ def ensure_domain(keystone: Any, name: str, admin: str, password: str) -> None:
 
 
 def main() -> None:
-    """As soon as Keystone lets the service in."""
+    """Create the domain, retrying until Keystone accepts Heat's login."""
     found = configuration("heat")
     wanted = [
         found["DEFAULT"][key]
@@ -38,7 +38,7 @@ def main() -> None:
     while True:
         try:
             ensure_domain(connect(found["keystone_authtoken"]).identity, *wanted)
-        except Exception as error:  # whatever it is: Keystone may still be starting
+        except Exception as error:  # any error may mean that Keystone is still starting
             if time.monotonic() > deadline:
                 raise
             log.LOG.warning("retrying in %s s: %s", RETRY_SECONDS, error)

@@ -1,6 +1,6 @@
-"""Brings Heat's tables up to date, like `heat-manage db_sync`.
+"""Migrates Heat's schema, like `heat-manage db_sync`.
 
-That one refuses a new database in which there is a table already, like the one of once.py.
+That command refuses a new database that already has a table, such as the one from once.py.
 """
 
 import sqlalchemy

@@ -1,6 +1,6 @@
-"""Ironic's conductor; a machine gets the address that Neutron keeps for it.
+"""Runs Ironic's conductor, patched to give each bare-metal node its Neutron address.
 
-Ironic itself leaves that to the DHCP server, which would have to have addresses of its own.
+Ironic leaves address assignment to the DHCP server, which would then need its own pool.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from ironic.cmd import conductor  # before all others: it prepares Python for green threads
+from ironic.cmd import conductor  # must come first: applies eventlet's monkey patches
 from ironic.common import neutron
 from ironic.dhcp.dnsmasq import DnsmasqDHCPApi
 
@@ -17,7 +17,7 @@ describe = DnsmasqDHCPApi.update_dhcp_opts
 
 
 def describe_with_address(self: DnsmasqDHCPApi, task: Any, options: Any, vifs: Any = None) -> None:
-    """Write what the server tells this machine."""
+    """Write the node's dnsmasq host entries, adding its Neutron address."""
     describe(self, task, options, vifs)
     ports = neutron.get_client(context=task.context)
     for mac in {port.address for port in task.ports if port.pxe_enabled}:

@@ -14,7 +14,7 @@ WHOLE_NODE = {
 
 
 def main() -> None:
-    """An existing flavor stays as it is: operators may have changed it."""
+    """Create the flavor unless it exists, since operators may have changed it."""
     nova = connect(configuration("ironic")["nova"]).compute
     if nova.find_flavor(NAME) is None:
         flavor = nova.create_flavor(name=NAME, vcpus=1, ram=1024, disk=10)

@@ -25,20 +25,20 @@ CREATE = "CREATE TABLE IF NOT EXISTS bob_cache (id INT PRIMARY KEY, generation C
 
 
 def is_change(method: str, path: str, status: int) -> bool:
-    """Whether a request may have changed cached data. One that was refused has not."""
+    """Return whether a request may have changed cached data. A rejected one cannot have."""
     login = method == "POST" and path.rstrip("/") in LOGINS
     return method not in READS and not login and not 400 <= status < 500
 
 
 class Generation:
-    """The shared row. It connects at first use, so after uwsgi has forked."""
+    """The generation row shared by all workers. Connects lazily, after uwsgi has forked."""
 
     def __init__(self, url: str) -> None:
         self._url = urlsplit(url)
         self._connection: Any = None
 
     def read(self) -> object:
-        """Return the current generation; one that equals no other if the database fails."""
+        """Return the current generation, or a unique value if the database fails."""
         return self._execute("SELECT generation FROM bob_cache")
 
     def advance(self) -> None:
@@ -97,7 +97,7 @@ class Cache:
         self._due = 0.0
 
     def validate(self, generation: object, fingerprint: Callable[[], object]) -> None:
-        """Empty it if it is outdated or too large. `fingerprint` covers all that may be cached."""
+        """Clear the cache if it is stale or too large. `fingerprint` covers all cacheable data."""
         known = self._generation, self._fingerprint
         self._generation = generation
         if (now := self._now()) >= self._due:
@@ -106,7 +106,7 @@ class Cache:
             self.entries.clear()
 
     def install(self) -> None:
-        """Make it the store of all dogpile regions in memory. Call this before loading Keystone."""
+        """Back all in-memory dogpile regions with this cache. Call before loading Keystone."""
         from dogpile.cache.backends.memory import MemoryBackend
 
         backend: Any = MemoryBackend

@@ -1,7 +1,7 @@
-"""Keeps a user, the roles and the endpoints of each service. All of it may run any number of times.
+"""Maintains each service's Keystone user, roles and endpoints. Idempotent.
 
-Several instances may do it at once: what another one has just made is found at the next attempt. Of
-services and endpoints, whose names may be there twice, the first one stays.
+Several instances may run concurrently: after a conflict, the retry finds what the other one
+created. Keystone allows duplicate services and endpoints; the one with the lowest id is kept.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ from sidecars.runtime.log import LOG
 from sidecars.runtime.settings import load
 
 SETTINGS = Path("/secrets/kolla/settings.json")
-# Type and path of each service; those that are not here have no endpoint. None is empty: the router
-# sends who asks for "/glance" to "/glance/", and OpenStack's clients do not follow there.
+# The type and path of each service that has an endpoint. No path is empty, because the router
+# redirects "/glance" to "/glance/", and OpenStack's clients do not follow the redirect.
 TYPES = {
     "barbican": ("key-manager", "/"),
     "cinder": ("volumev3", "/v3/%(project_id)s"),
@@ -34,14 +34,14 @@ TYPES = {
     "placement": ("placement", "/"),
 }
 ROLES = ("admin", "service")
-VALIDATORS = ("glance", "placement")  # they only ask whether tokens are valid, as "service" may
+VALIDATORS = ("glance", "placement")  # these only validate tokens, for which "service" suffices
 RETRY_SECONDS, IDLE_SECONDS, WAKE_SECONDS = 2, 3600, 15
 REQUEST_SECONDS = 30  # healthcheck restarts a task that is blocked for longer
 
 
 @dataclass(frozen=True)
 class Settings:
-    """`internal` and `public` are base URLs; `passwords` are those of the services, by name."""
+    """The task's settings. `internal` and `public` are base URLs; `passwords` is by service."""
 
     internal: str
     public: str
@@ -51,12 +51,12 @@ class Settings:
 
     @classmethod
     def parse(cls, body: dict[str, Any]) -> Settings:
-        """An operator's own file may have more keys."""
+        """Build the settings, ignoring any extra keys in an operator's own file."""
         return cls(**{key: body[key] for key in cls.__dataclass_fields__})
 
 
 def connect(settings: Settings) -> Any:
-    """Log in to the instance beside this program."""
+    """Log in to the local Keystone instance as admin."""
     url = f"http://127.0.0.1:{os.environ['NOMAD_PORT_api']}/v3"  # noqa: SIM112 - Nomad's name
     return openstack.connect(
         auth_url=url,
@@ -87,7 +87,7 @@ def ensure_all(keystone: Any, settings: Settings) -> None:
         if user is None:
             user = keystone.create_user(name=name, password=password, domain_id="default")
         else:
-            # A new password ends all tokens of the service, so an old one that is right stays.
+            # Setting a password revokes the service's tokens, so test the current one first.
             who = {"user": {"id": user.id, "password": password}}
             body = {"auth": {"identity": {"methods": ["password"], "password": who}}}
             if not keystone.post("/auth/tokens", json=body, authenticated=False).ok:
@@ -105,7 +105,7 @@ def ensure_all(keystone: Any, settings: Settings) -> None:
 
 
 def first(found: list[Any], delete: Callable[[Any], object]) -> Any:
-    """The one that all instances keep; the others are deleted."""
+    """Keep the item with the lowest id, on which all instances agree, and delete the rest."""
     kept, *others = sorted(found, key=lambda each: each.id)
     for each in others:
         delete(each)
@@ -113,7 +113,7 @@ def first(found: list[Any], delete: Callable[[Any], object]) -> Any:
 
 
 def ensure_endpoints(keystone: Any, settings: Settings, name: str, kind: str, path: str) -> None:
-    """Where users reach the service, and where the services among themselves do."""
+    """Create or update the service's catalog entry and its three endpoints."""
 
     def services() -> list[Any]:
         return [each for each in keystone.services() if each.name == name]
@@ -138,7 +138,7 @@ def ensure_endpoints(keystone: Any, settings: Settings, name: str, kind: str, pa
 
 
 class Users(Daemon):
-    """Nomad restarts it when a service's secret changes."""
+    """Reconciles users and endpoints. Nomad restarts it when a service's secret changes."""
 
     interruptible = True
 
@@ -149,7 +149,7 @@ class Users(Daemon):
     def cycle(self) -> None:
         try:
             ensure_all(connect(self._settings).identity, self._settings)
-        except Exception as error:  # whatever it is: Keystone may still be starting
+        except Exception as error:  # any error may mean that Keystone is still starting
             LOG.warning("retrying in %s s: %s", RETRY_SECONDS, error)
             self.interval = RETRY_SECONDS
         else:
@@ -157,7 +157,7 @@ class Users(Daemon):
             self.interval = IDLE_SECONDS
 
     def pause(self, stop: threading.Event, began: float) -> None:
-        """Wake up now and then: healthcheck restarts this task if it uses no CPU time at all."""
+        """Sleep in short intervals, because healthcheck restarts a task that uses no CPU time."""
         for waited in range(0, int(self.interval), WAKE_SECONDS):
             stop.wait(min(self.interval - waited, WAKE_SECONDS))
 

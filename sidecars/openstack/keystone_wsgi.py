@@ -12,7 +12,7 @@ from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
 from sidecars.openstack import keystone_passwords
 from sidecars.openstack.keystone_cache import Cache, Generation, is_change
 
-VERSIONS = ("", "/v3")  # health checks ask these, which must not need the database
+VERSIONS = ("", "/v3")  # used by health checks, so they must not need the database
 URLS = Path("/local/plain-urls")  # each line: an HTTPS base URL, and its plain counterpart
 WITH_CATALOG = ("/v3/auth/tokens", "/v3/auth/catalog")
 
@@ -20,7 +20,7 @@ WITH_CATALOG = ("/v3/auth/tokens", "/v3/auth/catalog")
 def fingerprint(shared: Generation, config: Any) -> object:
     """Return a value that changes with the database and with the Fernet keys.
 
-    With users in a directory it is new each time, because changes there cannot be seen.
+    With an external user directory it differs on every call, as changes there cannot be detected.
     """
     if config.identity.driver == "sql" and not config.identity.domain_specific_drivers_enabled:
         with suppress(OSError):

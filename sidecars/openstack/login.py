@@ -19,14 +19,14 @@ OPTIONS = (
 
 
 def configuration(service: str) -> configparser.RawConfigParser:
-    """The main configuration file of a service."""
+    """Read a service's main configuration file."""
     parser = configparser.RawConfigParser(strict=False)
     parser.read(f"/etc/{service}/{service}.conf")
     return parser
 
 
 def connect(section: Mapping[str, str]) -> Any:
-    """A connection to the internal endpoints. Untyped: the SDK's version is the image's."""
+    """Connect to the internal endpoints. Untyped, as the SDK version depends on the image."""
     options: dict[str, Any] = {name: section[name] for name in OPTIONS}
     return openstack.connect(
         load_envvars=False, load_yaml_config=False, interface="internal", **options

@@ -1,10 +1,10 @@
-"""Makes the databases of Nova and its cells; each step may be repeated, after an interruption, too.
+"""Sets up Nova's databases and cells. Every step is idempotent, even after an interruption.
 
-Nova itself fills the marks in the addresses of a cell from nova.conf, at each use: so another
-password or another host name needs no other cell, and no password is kept in the database.
+The cell URLs are templates that Nova fills from nova.conf on each use. A new password or host name
+therefore needs no new cell, and no password is stored in the database.
 
-To load nova-manage takes longer than most of what it does here (on busy processors ten seconds), so
-it is loaded once, and a copy of this process carries out each command.
+Importing nova-manage takes longer than most of its commands (ten seconds on busy CPUs), so it is
+imported once and each command runs in a fork.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ CELL1 = f"{OWN}{{path}}?{{query}}"
 
 
 def manage(*words: str) -> str:
-    """What `nova-manage` prints. Ends this program when it fails."""
+    """Run a `nova-manage` command and return its output. Exits if the command fails."""
     from nova.cmd import manage as program
 
     reader, writer = os.pipe()
@@ -38,20 +38,20 @@ def manage(*words: str) -> str:
 
 
 def main() -> None:
-    """Up to a cell that hosts can join."""
+    """Migrate the databases and create the cell that hosts join."""
     if os.environ.get("AGAIN"):
         empty = ("/local/once.py", "--empty", "/etc/nova/nova.conf", "api_database")
         subprocess.run([sys.executable, *empty], check=True)
     manage("api_db", "sync")
     manage("cell_v2", "map_cell0", "--database_connection", CELL0)
     manage("db", "sync")
-    # `create_cell` would make a second one each time.
+    # `create_cell` would create a duplicate on every run.
     if "cell1" not in manage("cell_v2", "list_cells").split():
         addresses = ("--database_connection", CELL1, "--transport-url", CELL1)
         manage("cell_v2", "create_cell", "--name", "cell1", *addresses)
 
 
 if __name__ == "__main__":
-    # Its green threads would not survive the copying.
+    # Green threads would not survive the fork.
     os.environ["OS_NOVA_DISABLE_EVENTLET_PATCHING"] = "1"
     main()

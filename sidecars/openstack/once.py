@@ -1,16 +1,19 @@
-"""Runs commands once for a database, however many instances start at the same time.
+"""Runs commands once per database, however many instances start at the same time.
 
-once.py STEP COMMAND...  with DB_HOST, DB_PORT, DB_USER and DB_PASSWORD in the environment. The lock
-is in the database itself, so it ends with its holder; the mark is there too, so it ends with the
-data. A step that was done is not done again; another release is another step, and so is another
-value of ONCE_FOR, like a password that the commands set. DB_MORE names databases that they need
-besides the one called like the user; DB_CA the CA of the server, for TLS.
+    once.py STEP COMMAND...
+    once.py --empty FILE SECTION
 
-A database that cannot take back half a table never completes what was interrupted. So what the very
-first attempt has left is removed before the next one, for which AGAIN is set. Other accounts'
-databases are emptied by the commands:
+The login comes from DB_HOST, DB_PORT, DB_USER and DB_PASSWORD, and the server's CA for TLS from
+DB_CA. DB_MORE lists databases that the commands need besides the one named after the user.
 
-once.py --empty FILE SECTION  with the `connection` of that section
+Both the lock and the record of completed steps live in the database, so the lock is released when
+its holder dies and the record disappears with the data. A completed step is not repeated. A new
+release is a new step, and so is a new value of ONCE_FOR, such as a password that the commands set.
+
+Schema changes cannot be rolled back, so an interrupted one could never be completed. If the very
+first attempt is interrupted, its tables are therefore dropped and the commands rerun with AGAIN
+set. They must then empty other accounts' databases themselves with `--empty`, which uses the
+`connection` option in SECTION of FILE.
 """
 
 from __future__ import annotations
@@ -27,13 +30,13 @@ import pymysql
 
 WAIT_SECONDS = 120
 LOCK_SECONDS = 300
-ROUNDS = 100_000  # the mark of a password must not help to guess it
+ROUNDS = 100_000  # PBKDF2 rounds, so that a step's name does not help to guess a password
 PING_SECONDS = 2
-FIRST = "first attempt"  # a mark: no service has used this database yet
+FIRST = "first attempt"  # marks a database that no service has used yet
 
 
 def connect(host: str, port: int, user: str, password: str, name: str) -> pymysql.Connection:
-    """The database, as soon as it answers."""
+    """Connect to the database, retrying for up to `WAIT_SECONDS`."""
     deadline = time.monotonic() + WAIT_SECONDS
     while True:
         try:
@@ -53,20 +56,23 @@ def connect(host: str, port: int, user: str, password: str, name: str) -> pymysq
 
 
 def tables(cursor: pymysql.cursors.Cursor) -> list[str]:
-    """All but our own."""
+    """List all tables except `bob_once`."""
     cursor.execute("SHOW FULL TABLES WHERE Table_type = 'BASE TABLE'")
     return [row[0] for row in cursor.fetchall() if row[0] != "bob_once"]
 
 
 def empty(cursor: pymysql.cursors.Cursor) -> None:
-    """Remove all tables."""
+    """Drop all tables except `bob_once`."""
     cursor.execute("SET SESSION foreign_key_checks = 0")
     for name in tables(cursor):
         cursor.execute(f"DROP TABLE `{name}`")
 
 
 def run(command: str, connection: pymysql.Connection, **more: str) -> None:
-    """Carry out a command. It ends with our connection: whoever gets the lock next begins anew."""
+    """Run a shell command, and exit if it fails.
+
+    The command is killed if the connection is lost, because the next lock holder starts over.
+    """
     process = subprocess.Popen(["/bin/sh", "-ec", command], env={**os.environ, **more})
     while True:
         try:
@@ -104,7 +110,7 @@ def lock(cursor: pymysql.cursors.Cursor, name: str) -> None:
 
 
 def prepare(cursor: pymysql.cursors.Cursor) -> bool:
-    """Create the other databases; True if an interrupted first attempt had to be removed."""
+    """Create the `DB_MORE` databases. Return True if an interrupted first attempt was wiped."""
     more = os.environ.get("DB_MORE", "").split()
     cursor.execute("SELECT at FROM bob_once WHERE step = %s", (FIRST,))
     again = bool(cursor.fetchone())
@@ -136,13 +142,13 @@ def main(name: str, *commands: str) -> None:
         if done := cursor.fetchone():
             sys.stdout.write(f"{step} was done at {done[0]}\n")
             return
-        if value:  # going back to the previous value is a step, too
+        if value:  # so that reverting to an earlier value reruns the step
             cursor.execute("DELETE FROM bob_once WHERE step LIKE %s", (f"{name}-%",))
         again = prepare(cursor)
         for command in commands:
             run(command, connection, AGAIN="yes" if again else "")
         connection.ping(reconnect=False)
-        # In this order: an interruption in between must not get a complete database emptied.
+        # In this order, so that an interruption cannot cause a complete database to be emptied.
         cursor.execute("DELETE FROM bob_once WHERE step = %s", (FIRST,))
         cursor.execute("INSERT INTO bob_once (step) VALUES (%s)", (step,))
 

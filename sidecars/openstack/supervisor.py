@@ -24,7 +24,7 @@ def wait() -> tuple[int, int]:
 
 
 def main() -> None:
-    """Import the service first, because it patches the standard library."""
+    """Run the service. Import it before patching, as it monkey-patches the standard library."""
     _, module, *sys.argv = sys.argv
     service = import_module(module)
     if oslo := sys.modules.get("oslo_service.service"):

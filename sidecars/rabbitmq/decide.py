@@ -1,21 +1,22 @@
-"""What a node of RabbitMQ has to do, from what all of them say. Pure.
+"""Decides a RabbitMQ node's next action from the records of all nodes. Pure.
 
-    this node                     what the others say                     it
-    has no data                   a cluster runs                          joins it, and nothing else
-                                  nobody has data, and nobody may come    founds one, under a lock
-    has data                      they run, and no longer know it         puts it aside, and joins
-                                  anything else                           starts
-    has data, and keeps crashing  one of them starts, or none does        puts it aside, and joins
-    waits for lost members        too few are missing to have gone on     starts alone, under a lock
-                                  most members have lost their data       puts its own aside, too
-    runs                          a virtual host is down here             starts it
-                                  its definitions have changed            imports them
-    runs, as the first by name    a member has left                       has it forgotten
-                                  a queue has no copy on a member         has one made
-    runs, as do all members       a queue has no leader                   starts an election
+this node                 condition                            action
+has no data               a cluster is running                 join it, never form another
+                          no node has or may bring data        form one, under a lock
+has data                  the running cluster has removed it   set the data aside, join
+                          otherwise                            start
+has data, keeps crashing  a member runs, or all have reported  set the data aside, join
+waits for lost members    the missing ones are no majority     force-boot, under a lock
+                          most members have lost their data    set its own data aside too
+runs                      a virtual host is down here          start the virtual host
+                          the definitions have changed         import them
+runs, first by name       a member has left                    remove the member
+                          a queue lacks a replica on a member  add the replica
+runs, as do all members   a queue has no leader                trigger an election
 
-By itself a node waits for ever for members that are lost: each may have been the last one that ran.
-But a minority pauses (`pause_minority`), so while no majority is missing nobody has gone on alone.
+On its own a node waits forever for lost members, since any of them may have been the last one
+running. But a minority pauses (`pause_minority`), so the missing members cannot have made progress
+unless they form a majority.
 """
 
 from __future__ import annotations
@@ -26,43 +27,43 @@ from dataclasses import asdict, dataclass, field, fields
 from enum import StrEnum
 from typing import Any
 
-SOON = 5.0  # seconds: the records of others may be one round old
-BOOT = 20.0  # hosts that were switched on together come within it
+SOON = 5.0  # seconds; other nodes' records may be one cycle old
+BOOT = 20.0  # hosts powered on together come up within this time
 MAX_FAILED_STARTS = 3
 RETRY = 60.0  # seconds before each further start
-ROLLBACK = 600.0  # the version before cannot read what a new feature has written
+ROLLBACK = 600.0  # delays feature flags: the previous version cannot read their data
 
 
 class Phase(StrEnum):
-    """How far a node is."""
+    """A node's startup phase."""
 
     EMPTY = "empty"  # no data; the server is not started
-    JOINING = "joining"  # no data of its own; the server looks for the others
-    STOPPED = "stopped"  # data; the server is not started
+    JOINING = "joining"  # no data yet; the server is looking for its peers
+    STOPPED = "stopped"  # has data; the server is not started
     STARTING = "starting"
-    WAITING = "waiting"  # for members without which it does not dare to begin, or for a majority
+    WAITING = "waiting"  # for members that it needs in order to boot, or for a majority
     RUNNING = "running"
 
 
 @dataclass(frozen=True)
 class Node:
-    """What a node says of itself. Members are called as RabbitMQ does: rabbit@ADDRESS."""
+    """The state that a node publishes. Members have RabbitMQ's names: rabbit@ADDRESS."""
 
     phase: Phase
     members: tuple[str, ...] = ()
-    """Of its cluster, as it knows it; also those that are down."""
+    """The cluster members known to this node, including those that are down."""
     there: tuple[str, ...] = ()
-    """The members that run."""
+    """The running members."""
     lacking: tuple[str, ...] = ()
-    """Running members on which some quorum queue has no copy."""
+    """Running members on which some quorum queue has no replica."""
     alarms: tuple[str, ...] = ()
-    """Why senders have to wait: "memory", "disk"."""
+    """The resource alarms that block publishers: "memory", "disk"."""
     flags: int = 0
-    """Features that are not enabled."""
+    """The number of disabled feature flags."""
     epoch: int = 0
-    """Of the last majority that it was in: see `History`."""
+    """The epoch of the last majority that included this node; see `History`."""
     leaderless: int = 0
-    """Quorum queues whose replica here knows no leader."""
+    """The number of quorum queues whose local replica knows no leader."""
     vhosts_down: tuple[str, ...] = ()
     """Virtual hosts that refuse connections on this node."""
     new_definitions: bool = False
@@ -72,7 +73,7 @@ class Node:
 
 @dataclass(frozen=True)
 class History:
-    """The last majority that ran. Its number rises with every change, so the highest is newest."""
+    """The last running majority. `epoch` increases with every change."""
 
     epoch: int = 0
     there: tuple[str, ...] = ()
@@ -80,20 +81,20 @@ class History:
 
 @dataclass(frozen=True)
 class Situation:
-    """All that is known. `nodes`: those whose program lives, by name."""
+    """The input to `decide`. `nodes` holds the records of live sidecars, by node name."""
 
     nodes: Mapping[str, Node]
     history: History = History()
     count: int = 0
-    """Instances that are wanted; 0: not known."""
+    """The desired number of instances; 0 if unknown."""
     places: tuple[str, ...] = ()
-    """Where instances may be; empty: not known."""
+    """The nodes on which instances may be placed; empty if unknown."""
     beginner: str = ""
-    """Who holds the lock to begin."""
+    """The holder of the bootstrap lock."""
 
 
 class Do(StrEnum):
-    """What there is to do."""
+    """The actions that a node can take."""
 
     WAIT = "wait"
     START = "start"
@@ -111,7 +112,7 @@ class Do(StrEnum):
 
 @dataclass(frozen=True)
 class Decision:
-    """What to do when it was right for `after` seconds; `target` is the member it is about."""
+    """An action to take once it has held for `after` seconds. `target` is the affected member."""
 
     do: Do
     why: str
@@ -120,7 +121,7 @@ class Decision:
 
 
 def decide(me: str, now: Situation) -> Decision:
-    """What the node `me` has to do."""
+    """Choose the next action for the node `me`."""
     own = now.nodes[me]
     running = sorted(n for n, node in now.nodes.items() if node.phase is Phase.RUNNING and n != me)
     if own.phase is Phase.RUNNING:
@@ -139,7 +140,8 @@ def decide(me: str, now: Situation) -> Decision:
         why = f"the server failed to start {own.failed_starts} times with this data"
         return Decision(Do.ASIDE, why, after=SOON)
     if own.phase is Phase.STOPPED and own.failed_starts >= MAX_FAILED_STARTS:
-        # A crash ends this program and its record: it pauses, so that other such nodes see it.
+        # A crash also stops this sidecar and removes its record. Pause first, so that other
+        # crashing nodes can see the record.
         return Decision(
             Do.START, "it keeps crashing, and some members are not reporting", after=RETRY
         )
@@ -155,7 +157,7 @@ def decide(me: str, now: Situation) -> Decision:
 
 
 def all_well(now: Situation) -> bool:
-    """Every wanted node runs, sees all the others, and has no alarm."""
+    """Return whether all desired nodes are running, see each other and report no problems."""
     names = tuple(sorted(now.nodes))
     return len(names) == now.count and all(
         node.phase is Phase.RUNNING
@@ -166,9 +168,9 @@ def all_well(now: Situation) -> bool:
 
 
 def _has_torn_data(me: str, now: Situation) -> bool:
-    """Whether a crashing node should go on without its data.
+    """Return whether a crashing node should continue without its data.
 
-    It keeps trying while a member that may have the same messages has not been heard from.
+    The node keeps retrying while a member that may hold the same messages has not reported.
     """
     own = now.nodes[me]
     if own.failed_starts < MAX_FAILED_STARTS:
@@ -180,10 +182,10 @@ def _has_torn_data(me: str, now: Situation) -> bool:
 
 
 def _enter(me: str, now: Situation, running: list[str]) -> Decision:
-    """A node without data."""
+    """Decide whether a node without data should join a cluster, form one or wait."""
     if running:
         if any(me in now.nodes[name].members for name in running):
-            # What it had confirmed is gone: it must not vote as if it knew.
+            # The node has lost writes that it acknowledged, so it must not vote as its old self.
             return Decision(Do.WAIT, "the others must first remove this node's old identity")
         return Decision(Do.START, f"joining {_list(running)}", running[0])
     if now.beginner not in ("", me):
@@ -203,7 +205,7 @@ def _enter(me: str, now: Situation, running: list[str]) -> Decision:
 
 
 def _begin(me: str, now: Situation) -> Decision:
-    """A node with data waits for members, and nobody runs."""
+    """Decide whether a node that waits for members may force-boot while none is running."""
     if now.beginner not in ("", me):
         return Decision(Do.WAIT, f"{_host(now.beginner)} bootstraps")
     own = now.nodes[me]
@@ -237,7 +239,7 @@ def _begin(me: str, now: Situation) -> Decision:
 
 
 def _tend(me: str, now: Situation) -> Decision:
-    """A node that runs. One of them does what is to be done once."""
+    """Choose a running node's next action. Only the first by name makes cluster-wide changes."""
     own = now.nodes[me]
     strangers = sorted(
         name
@@ -256,7 +258,7 @@ def _tend(me: str, now: Situation) -> Decision:
         return Decision(Do.WAIT, f"running with {_list(own.there)}")
     for name in sorted(set(own.members) - set(own.there)):
         if name in now.nodes and now.nodes[name].phase is not Phase.EMPTY:
-            continue  # it comes
+            continue  # the member is coming back
         if _lost(name, now):
             return Decision(Do.FORGET, f"{_host(name)} has left", name, SOON)
         if 0 < now.count <= len(own.there):
@@ -271,7 +273,7 @@ def _tend(me: str, now: Situation) -> Decision:
 
 
 def written(me: str, now: Situation) -> History | None:
-    """The history as it has to be written down, by one of those that run; None: it is right."""
+    """Return the new history to store, or None if it is current or not this node's to write."""
     own = now.nodes[me]
     there = tuple(sorted(own.there))
     if own.phase is not Phase.RUNNING or me != min(there, default=""):
@@ -286,7 +288,7 @@ def _has_data(node: Node | None) -> bool:
 
 
 def _lost(name: str, now: Situation) -> bool:
-    """Its data does not come back: the host was removed, or its disk is empty."""
+    """Return whether a member's data is gone: its host was removed, or its disk is empty."""
     if name in now.nodes:
         return not _has_data(now.nodes[name])
     return bool(now.places) and name not in now.places
@@ -301,18 +303,18 @@ def _list(names: tuple[str, ...] | list[str]) -> str:
 
 
 def dump(record: Node | History) -> bytes:
-    """A record as it is kept in Consul."""
+    """Serialise a record for Consul."""
     return json.dumps(asdict(record)).encode()
 
 
 def load_node(value: bytes) -> Node:
-    """Raises `ValueError`. Fields of a newer version are left out."""
+    """Parse a node record, ignoring a newer version's fields. Raises `ValueError`."""
     found = _known(Node, value)
     return Node(**{**found, "phase": Phase(found.get("phase", ""))})
 
 
 def load_history(value: bytes) -> History:
-    """Raises `ValueError`."""
+    """Parse a history record. Raises `ValueError`."""
     return History(**_known(History, value))
 
 

@@ -1,9 +1,9 @@
-"""Runs RabbitMQ on one node of its cluster: starts the server when that is safe, and looks after
-it.
+"""Supervises one RabbitMQ node: starts the server when that is safe, and repairs the cluster.
 
-What it knows of itself is in Consul for as long as it lives; `decide` makes of all records what is
-to be done. It answers at the port `health`: 200 when the server serves, 429 when senders have to
-wait, else 503, with the reason. It runs in the container of the server, with nothing but Python.
+The sidecar keeps its node's record in Consul for as long as it lives, and `decide` derives the next
+action from all records. The `health` port returns 200 while the server is serving, 429 while it is
+slow or blocks publishers, and otherwise 503, with the reason. The sidecar runs in the server's
+container and needs only the standard library.
 """
 
 from __future__ import annotations
@@ -42,10 +42,10 @@ NODES, HISTORY, BEGINNER = "nodes/", "history", "beginner"
 SESSION_SECONDS = 10.0
 ROUND_SECONDS = 2.0
 CALM_SECONDS = 20.0
-LEAVE_SECONDS = 30.0  # with `STOP_SECONDS` less than Nomad waits
-STALE_SECONDS = 2 * COMMAND_SECONDS  # what was seen longer ago says nothing
-SLOW_SECONDS = 45.0  # since its last status, a silent server stays in DNS: all may be slow at once
-ALONE_SECONDS = 15.0  # without Consul a node with data starts all the same
+LEAVE_SECONDS = 30.0  # plus `STOP_SECONDS`, must stay below Nomad's kill timeout
+STALE_SECONDS = 2 * COMMAND_SECONDS  # older observations are not trusted
+SLOW_SECONDS = 45.0  # how long an unresponsive server stays in DNS, as all may be slow at once
+ALONE_SECONDS = 15.0  # after this long without Consul, a node with data starts anyway
 
 TOKEN = Path("/secrets/kolla/consul_token")
 WANTED = Path("/local/wanted.json")
@@ -85,8 +85,11 @@ class Supervisor(Daemon):
             self._session.end()
 
     def pause(self, stop: threading.Event, began: float) -> None:
-        """Until the next round. A healthy cluster is asked rarely, since each question starts a
-        process and connects it to the server; a node that leaves changes the records."""
+        """Wait for the next cycle.
+
+        A healthy cluster is polled rarely, to spare the server. A node that leaves changes the
+        records in Consul, which cuts the wait short.
+        """
         until = time.monotonic() + CALM_SECONDS
         while not stop.wait(ROUND_SECONDS):
             undisturbed = self._calm and self._server.runs() and not self._changed.is_set()
@@ -94,16 +97,16 @@ class Supervisor(Daemon):
                 return
 
     def _leave(self) -> None:
-        """Give up the copies of queues while there is a majority that agrees, if it is for good.
+        """If this host is being removed, drop its queue replicas while a quorum still exists.
 
-        Of two copies the one that is left could do nothing without the other.
+        Otherwise a queue with two replicas would lose its quorum.
         """
         if self._own.phase is Phase.RUNNING and self._server.runs() and self._is_removed():
             LOG.info("this node is leaving the cluster")
             self._server.command("rabbitmq-queues", "shrink", self._name, seconds=LEAVE_SECONDS)
 
     def _is_removed(self) -> bool:
-        """Whether Bob is removing this host from the cluster."""
+        """Return whether Bob is removing this host from the cluster."""
         try:
             record = self._consul.call("GET", f"kv/bob/nodes/{_wanted().node}?raw=true")
         except Unreachable:
@@ -147,18 +150,18 @@ class Supervisor(Daemon):
         if time.monotonic() - self._since >= decision.after:
             try:
                 self._act(decision)
-            except Unreachable as error:  # it is decided anew
+            except Unreachable as error:  # the next cycle decides again
                 LOG.info(str(error))
 
     def _look(self) -> tuple[Situation, dict[str, Entry]]:
-        """What all say. Raises `Unreachable`."""
+        """Publish this node's record and read all records. Raises `Unreachable`."""
         if not self._session.id:
             raise Unreachable(self._session.error)
         told = (self._session.id, dump(self._own))
         if told != self._told:
             key = NODES + self._name
             if not self._consul.take(key, told[1], told[0]):
-                self._consul.delete(key)  # it belongs to the session of a former start
+                self._consul.delete(key)  # held by the session of a previous run
                 return self._look()
             self._told = told
         entries = self._consul.read()
@@ -172,14 +175,14 @@ class Supervisor(Daemon):
             except ValueError as error:
                 LOG.info(f"{PREFIX}{key}: {error}")
         if NODES + self._name not in entries:
-            self._told = ("", b"")  # the session has ended meanwhile
+            self._told = ("", b"")  # the session has expired meanwhile
         beginner = entries[BEGINNER].value.decode() if BEGINNER in entries else ""
         wanted = _wanted()
         nodes[self._name] = self._own
         return Situation(nodes, history, wanted.count, wanted.places, beginner), entries
 
     def _remember(self, now: Situation, entries: dict[str, Entry]) -> None:
-        """Keep up what others need to know when everybody was off."""
+        """Update the history and the local epoch, for recovery after a full outage."""
         if self._own.phase is not Phase.RUNNING:
             return
         if changed := written(self._name, now):
@@ -189,7 +192,7 @@ class Supervisor(Daemon):
             write_durably(EPOCH, str(now.history.epoch))
 
     def _without_consul(self, why: str) -> Decision:
-        """Nothing is decided for others; but a cluster that is there needs no Consul."""
+        """Decide without Consul: an existing cluster may start and run, but is not changed."""
         if self._own.phase is Phase.STOPPED:
             return Decision(
                 Do.START, "it has data, and Consul is not responding", after=ALONE_SECONDS
@@ -204,7 +207,7 @@ class Supervisor(Daemon):
             return
         if decision.do is not Do.WAIT:
             LOG.info(f"{decision.do} {target}".strip())
-            self._since = time.monotonic()  # once more only when it was right for as long again
+            self._since = time.monotonic()  # wait `after` again before repeating the action
         if decision.do is Do.START:
             self._server.start(joins=target)
         elif decision.do is Do.BACK:
@@ -231,7 +234,7 @@ class Supervisor(Daemon):
             self._server.command("rabbitmqctl", "enable_feature_flag", "all")
 
     def _may_begin(self, decision: Decision) -> bool:
-        """Whether it still is right when nobody else can begin."""
+        """Take the bootstrap lock, and return whether the decision still holds under it."""
         if not self._consul.take(BEGINNER, self._name.encode(), self._session.id):
             return False
         now, _ = self._look()
@@ -240,16 +243,16 @@ class Supervisor(Daemon):
 
 @dataclass(frozen=True)
 class Wanted:
-    """What Bob wants of the service: how many instances, and where they may be."""
+    """The service's desired state: the number of instances, and where they may run."""
 
     count: int = 0
     places: tuple[str, ...] = ()
     node: str = ""
-    """What Bob calls this host."""
+    """This host's node name in Bob."""
 
 
 def _wanted() -> Wanted:
-    """Nothing of it while it is not known."""
+    """Read the desired state, or return an empty one if it is not available."""
 
     def parse(found: dict[str, Any]) -> Wanted:
         hosts = found["hosts"]

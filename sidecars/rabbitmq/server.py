@@ -1,4 +1,4 @@
-"""The RabbitMQ of this node: its files, its process, and what it says of itself."""
+"""The local RabbitMQ server: its files, its process and its status."""
 
 from __future__ import annotations
 
@@ -30,22 +30,23 @@ FORGOTTEN = HOME / "forgotten"
 EPOCH = HOME / "epoch"
 MAJOR, FIRST_MAJOR = HOME / "major", 3  # the major version that wrote the data
 FAILED_STARTS = HOME / "failed-starts"  # on disk: this program exits with the server
-# From the first start until it has joined, or until Consul knows of the cluster that it founded.
-# Such data is worth nothing: meanwhile another node may have founded one.
+# Exists from the first start until the node has joined, or its new cluster is recorded in Consul.
+# Until then the data is disposable, since another node may have formed a cluster meanwhile.
 UNFINISHED = HOME / "unfinished"
 PROGRAMS = Path("/usr/lib/rabbitmq/bin")
 CONFIG = Path("/etc/rabbitmq/rabbitmq.conf")
-# The server loads the first at its start. Nomad keeps the second current: new services bring users.
+# The server loads the first at startup. Nomad updates the second as new services add users.
 BOOT_DEFINITIONS = Path("/etc/rabbitmq/definitions.json")
 DEFINITIONS = Path("/secrets/kolla/definitions.json")
 
-# A command of RabbitMQ takes a second of CPU, and erl_call has no TLS: the server itself answers.
+# A script inside the server answers queries, because a RabbitMQ CLI call costs a second of CPU and
+# erl_call has no TLS.
 STATUS_SCRIPT = Path("/local/status.erl")
 STATUS_SOCKET = HOME / "status.sock"
 
 
 def read(path: Path) -> str:
-    """The text of a file; "" when there is none."""
+    """Return a file's text, or "" if it cannot be read."""
     try:
         return path.read_text(encoding="utf-8", errors="replace")
     except OSError:
@@ -53,7 +54,7 @@ def read(path: Path) -> str:
 
 
 def number(path: Path) -> int:
-    """The number in a file; 0 when it is missing or torn."""
+    """Return the number in a file, or 0 if the file is missing or corrupt."""
     text = read(path).strip()
     return int(text) if text.isdecimal() else 0
 
@@ -84,10 +85,10 @@ class Server:
         self._leaderless: frozenset[str] = frozenset()
         self._there: tuple[str, ...] = ()
         self.silent = False
-        """It gave no status at the last look."""
+        """Whether the last status query went unanswered."""
 
     def observe(self) -> Node:
-        """How this node is. Raises `SystemExit` when the server has ended by itself."""
+        """Return this node's state. Raises `SystemExit` if the server has exited unexpectedly."""
         epoch, failed = number(EPOCH), number(FAILED_STARTS)
         if self._process is None:
             if not (DATA / self._name / "schema.DAT").exists():
@@ -120,10 +121,10 @@ class Server:
             FAILED_STARTS.unlink()
         names = ("members", "there", "lacking", "alarms", "vhosts_down")
         lists: dict[str, Any] = {name: tuple(sorted(found[name])) for name in names}
-        # A member that is connected, but slow, stays what it was.
+        # A member that is connected but slow keeps its previous state.
         slow = set(found.get("slow", ())).intersection(self._there)
         lists["there"] = self._there = tuple(sorted({*lists["there"], *slow}))
-        # A new queue is briefly without a leader. Only those count that stay so.
+        # A new queue is briefly leaderless, so count only queues that stay leaderless.
         leaderless = frozenset(found["leaderless"])
         self._leaderless = leaderless & (self._leaderless or leaderless)
         return Node(
@@ -136,11 +137,11 @@ class Server:
         )
 
     def runs(self) -> bool:
-        """Whether the process is alive."""
+        """Return whether the server process is alive."""
         return self._process is not None and self._process.poll() is None
 
     def start(self, joins: str = "") -> None:
-        """Start it. A node without data joins the cluster of this member, or founds one."""
+        """Start the server. Without data it joins the member `joins`, or forms a new cluster."""
         if not (DATA / self._name / "schema.DAT").exists():
             write_durably(UNFINISHED, "")
         # A node that bootstraps after an earlier join must not keep waiting for dead peers.
@@ -154,7 +155,7 @@ class Server:
         )
 
     def stop(self) -> None:
-        """End it in order, or after `STOP_SECONDS` by force."""
+        """Stop the server gracefully, and kill it after `STOP_SECONDS`."""
         if self._process is None:
             return
         for each in (signal.SIGTERM, signal.SIGKILL):
@@ -166,19 +167,25 @@ class Server:
         self._process = None
 
     def force(self) -> None:
-        """Start it without waiting for members that are missing."""
+        """Restart the server without waiting for missing members."""
         self.stop()
         if self.command("rabbitmqctl", "force_boot"):
             self.start()
 
     def elect(self) -> None:
-        """Start elections. A queue declared just before a power cut comes back with empty Raft
-        servers, which wait for ever for somebody to begin."""
+        """Trigger elections for leaderless quorum queues.
+
+        A queue declared just before a power cut comes back with empty Raft servers, none of which
+        ever starts an election.
+        """
         if "elections" not in self._ask("elect", COMMAND_SECONDS):
             LOG.warning("RabbitMQ did not start the elections of its leaderless queues")
 
     def start_vhosts(self) -> None:
-        """A virtual host that one node creates does not start on those that are still booting."""
+        """Start the virtual hosts that are down on this node.
+
+        A virtual host created by one node does not start on nodes that are still booting.
+        """
         self._ask("vhosts", COMMAND_SECONDS)
 
     def import_definitions(self) -> None:
@@ -188,21 +195,21 @@ class Server:
             self._imported = text
 
     def aside(self) -> None:
-        """Begin without data. What there is stays beside, until the next time."""
+        """Move the data to `FORGOTTEN`, replacing any earlier copy, so the node starts empty."""
         shutil.rmtree(FORGOTTEN, ignore_errors=True)
         DATA.rename(FORGOTTEN)
         FAILED_STARTS.unlink(missing_ok=True)
         EPOCH.unlink(missing_ok=True)
 
     def clean(self) -> None:
-        """Remove what a first start has left that did not get to its end."""
+        """Remove the data left by an unfinished first start."""
         if UNFINISHED.exists():
             shutil.rmtree(DATA, ignore_errors=True)
             EPOCH.unlink(missing_ok=True)
             UNFINISHED.unlink()
 
     def command(self, program: str, *words: str, seconds: float = COMMAND_SECONDS) -> bool:
-        """Run a command of RabbitMQ; whether it did what it should."""
+        """Run a RabbitMQ CLI command and return whether it succeeded."""
         argv = [str(PROGRAMS / program), "--longnames", "--quiet", *words]
         try:
             done = subprocess.run(
@@ -216,11 +223,11 @@ class Server:
         return done.returncode == 0
 
     def metrics(self) -> dict[str, Any]:
-        """Numbers for monitoring. Any thread may call it."""
+        """Return the server's metrics. Thread-safe."""
         return self._ask("metrics", ASK_SECONDS)
 
     def _ask(self, request: str, seconds: float) -> dict[str, Any]:
-        """What `STATUS_SCRIPT` says; nothing while nobody answers."""
+        """Send a request to `STATUS_SCRIPT` and return its response, or {} if there is none."""
         try:
             with socket.socket(socket.AF_UNIX) as connection:
                 connection.settimeout(seconds)
@@ -232,6 +239,6 @@ class Server:
         return found
 
     def _members(self) -> tuple[str, ...]:
-        """Of its cluster, as it knew them last: {[all], [those with a disk]}."""
+        """Read the last known cluster members, stored as {[all nodes], [disc nodes]}."""
         text = read(DATA / self._name / "cluster_nodes.config")
         return tuple(sorted(set(re.findall(r"'([^']+@[^']+)'", text))))

@@ -27,13 +27,13 @@ class Observation(NamedTuple):
     lost: float = 0.0
     """Seconds since this server was in sync."""
     choosing: bool = False
-    """Sentinels know a master, so they may be about to fail over."""
+    """Whether sentinels know a master, and so may be about to fail over."""
     contradicted: float = 0.0
     """Seconds since the local sentinel named the real master."""
 
 
 def decide(seen: Observation, failover_seconds: float) -> Action:
-    """See the table above."""
+    """Choose the keeper's next action; see the table in the module docstring."""
     me = seen.me
     if me is None:
         return ""
@@ -47,7 +47,7 @@ def decide(seen: Observation, failover_seconds: float) -> Action:
 
 
 def choose(running: Sequence[Server], majority: int) -> Server | None:
-    """The first server with the newest data; None while one is loading, or without a majority."""
+    """Pick the first server with the newest data; None without a majority or while one loads."""
     if len(running) < majority or any(server.data is None for server in running):
         return None
     return max(running, key=lambda server: server.data or (0, 0))

@@ -34,14 +34,14 @@ class Appointed(NamedTuple):
 
 
 def local_consul() -> Consul:
-    """The agent of this host."""
+    """Return a client for this host's Consul agent."""
     address = os.environ.get("CONSUL_ADDRESS", "127.0.0.1:8500")
     token = token_in(secrets_directory() / "kolla/consul_token")
     return Consul(f"http://{address}", token, PREFIX)
 
 
 def appointed(consul: Consul) -> Appointed:
-    """Raises `Unreachable`."""
+    """Read the last promoted master from Consul. Raises `Unreachable`."""
     found = consul.call("GET", f"kv/{PREFIX}{KEY}?raw")
     try:
         return Appointed(str(found["address"]), int(found["epoch"])) if found else Appointed()
@@ -50,7 +50,7 @@ def appointed(consul: Consul) -> Appointed:
 
 
 def epoch_of(address: str) -> int:
-    """The epoch in which this master was appointed; 0 if the sentinels elected it."""
+    """Return the epoch in which a keeper promoted this master; 0 if sentinels elected it."""
     for _ in range(EPOCH_ATTEMPTS):
         try:
             found = appointed(local_consul())
@@ -62,7 +62,10 @@ def epoch_of(address: str) -> int:
 
 
 class Keeper(Daemon):
-    """`loading` is a file that it removes once the server has loaded its data."""
+    """Keeps the local server attached to a master, promoting one if necessary.
+
+    Removes the file `loading` once the server has loaded its data.
+    """
 
     def __init__(self, peers: Peers, loading: Path) -> None:
         super().__init__(address_of("state"))
@@ -78,7 +81,7 @@ class Keeper(Daemon):
             self._log(f"retrying: {error}")
 
     def health(self, path: str) -> tuple[int, str]:
-        """/master: it is the master. /alive: it responds. /serves: it has the data."""
+        """Check that the server is master (/master), responds (/alive) or has data (/serves)."""
         peers = self._peers
         if path == "/master":
             passes = peers.is_master(peers.me)
@@ -119,7 +122,7 @@ class Keeper(Daemon):
                 self._agreed = time.monotonic()
 
     def _appoint(self, lost: float) -> str:
-        """Promote the best running server, unless another keeper is about to; the outcome."""
+        """Promote the best running server unless another keeper is doing so; return a log line."""
         peers, consul = self._peers, self._consul
         if sum(peers.look(host) is not None for host in peers.hosts) < peers.majority:
             return f"waiting for {peers.majority} of {peers.size} servers"

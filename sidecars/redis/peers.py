@@ -13,9 +13,9 @@ from sidecars.runtime.settings import load, secrets_directory
 
 NAME = "main"
 ANSWER_SECONDS = 1.0
-LOCAL_SECONDS = 2.5  # a slow local answer means a busy host, which is no reason to fail over
-# The time of the last write and the number of keys. The time is stored with the data, in a database
-# that nobody else uses, so that every replica knows its own age.
+LOCAL_SECONDS = 2.5  # a slow local response means a busy host, which is no reason to fail over
+# Lua scripts for the time of the last write and the number of keys. The time is stored with the
+# data, in an otherwise unused database, so that every replica knows its own age.
 AGE = "redis.call('SELECT', 15) local at = redis.call('GET', 'bob:written') or '0' "
 AGE_AND_SIZE = AGE + "redis.call('SELECT', 0) return {at, redis.call('DBSIZE')}"
 WRITE_AGE = AGE + "return redis.call('SET', 'bob:written', math.max(ARGV[1], at + 1))"
@@ -29,7 +29,7 @@ class Server(NamedTuple):
     of: str = ""
     """The master that it replicates, or tries to."""
     linked: bool = False
-    """A replica is in sync; a master has enough replicas to accept writes."""
+    """Whether a replica is in sync, or a master has enough replicas to accept writes."""
     data: tuple[int, int] | None = None
     """Time of the last write, and number of keys; None while it loads its data."""
 
@@ -40,7 +40,7 @@ class Peers:
 
     me: str
     members: tuple[str, ...]
-    """Addresses; "" for a node that Consul does not know."""
+    """The instances' addresses; "" for a node that Consul does not know."""
     password: str
     port: int
     sentinel_port: int
@@ -50,7 +50,7 @@ class Peers:
 
     @classmethod
     def read(cls) -> Peers:
-        """From the task's files. Raises `InvalidSettings`."""
+        """Load the settings from the task's files. Raises `InvalidSettings`."""
 
         def parse(body: dict[str, Any]) -> Peers:
             numbers = (int(body[key]) for key in ("port", "sentinel_port", "down_after", "memory"))
@@ -61,7 +61,7 @@ class Peers:
 
     @property
     def hosts(self) -> list[str]:
-        """The known addresses. A job that was only moved may not list this host."""
+        """The known addresses plus our own, which a job that was only moved may not list."""
         return list(dict.fromkeys([*filter(None, self.members), self.me]))
 
     @property
@@ -74,7 +74,10 @@ class Peers:
 
     @property
     def replicas(self) -> int:
-        """A master with fewer is cut off from the majority, and its writes would be lost."""
+        """The number of replicas that a master needs to accept writes.
+
+        With fewer it is cut off from the majority, and its writes would be lost.
+        """
         return self.size - self.majority
 
     @property
@@ -83,7 +86,7 @@ class Peers:
         return self.down_after / 1000 + 6.0
 
     def ask(self, host: str, port: int, *words: str) -> list[str]:
-        """The strings of a reply; none without a reply, or after an error."""
+        """Send a command and return the reply as strings, or [] on an error or timeout."""
         seconds = LOCAL_SECONDS if host == self.me else ANSWER_SECONDS
         try:
             with socket.create_connection((host, port), seconds) as connection:
@@ -98,7 +101,7 @@ class Peers:
             return []
 
     def look(self, host: str) -> Server | None:
-        """The server of a host, if it is running."""
+        """Return the state of a host's server, or None if it does not respond."""
         role = self.ask(host, self.port, "ROLE")
         if role[:1] == ["master"]:
             replicas = (len(role) - 2) // 3  # address, port and offset of each
@@ -113,27 +116,27 @@ class Peers:
         return (int(found[0]), int(found[1])) if len(found) == 2 else None
 
     def named(self, host: str) -> str:
-        """The master according to a host's sentinel, dead or alive, or ""."""
+        """Return the master that a host's sentinel names, even if it is dead, or ""."""
         found = self.ask(host, self.sentinel_port, "SENTINEL", "get-master-addr-by-name", NAME)
         return found[0] if found else ""
 
     def votes(self) -> Counter[str]:
-        """How many sentinels name each address."""
+        """Count how many sentinels name each address as the master."""
         return Counter(filter(None, map(self.named, self.hosts)))
 
     def master(self, votes: Counter[str] | None = None) -> str:
-        """The server that claims to be master, or "". Of two, the one with more votes."""
+        """Return the server that claims to be master, or "". Sentinel votes break a tie."""
         found = self.votes() if votes is None else votes
         known = dict.fromkeys([*(address for address, _ in found.most_common()), *self.hosts])
         return next(filter(self.is_master, known), "")
 
     def is_master(self, host: str) -> bool:
-        """Whether the server itself says so."""
+        """Return whether the host's server reports itself as master."""
         return self.ask(host, self.port, "ROLE")[:1] == ["master"]
 
 
 def read(stream: BufferedRWPair) -> list[str]:
-    """One answer, with all that is inside of it. Raises `ValueError` for an error or a torn one."""
+    """Read and flatten one RESP reply. Raises `ValueError` for an error or truncated reply."""
     head = stream.readline().decode().strip()
     kind, rest = head[:1], head[1:]
     if kind == "*":

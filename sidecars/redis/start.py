@@ -30,8 +30,11 @@ WAIT_SECONDS = 600.0
 
 
 def other_master(peers: Peers) -> str:
-    """The master, or "". Sentinels that still name this host get time to fail over: the replica
-    that they promote has the latest writes."""
+    """Return the current master, or "".
+
+    Sentinels that still name this host get time to fail over, because the replica that they promote
+    has the latest writes.
+    """
     deadline = time.monotonic() + peers.failover_seconds
     while not (found := peers.master()) and time.monotonic() < deadline:
         if peers.me not in [peers.named(host) for host in peers.hosts if host != peers.me]:
@@ -54,7 +57,7 @@ def repair(data: Path) -> None:
 
 
 def server_config(peers: Peers, data: Path | None) -> list[str]:
-    """redis.conf. Without a `data` directory nothing is persisted."""
+    """Return the lines of redis.conf. Without a `data` directory nothing is persisted."""
     master = other_master(peers)
     return [
         f"bind {peers.me}",
@@ -78,7 +81,7 @@ def server_config(peers: Peers, data: Path | None) -> list[str]:
 
 
 def sentinel_config(peers: Peers) -> list[str]:
-    """sentinel.conf, as soon as there is a master."""
+    """Wait for a master, then return the lines of sentinel.conf."""
     deadline = time.monotonic() + WAIT_SECONDS
     while not (master := peers.master()):
         if time.monotonic() > deadline:

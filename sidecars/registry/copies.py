@@ -1,4 +1,4 @@
-"""What each instance of the registry has, and how it gets from the others what it lacks."""
+"""Replicates images between the registry's instances."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ from urllib.parse import quote, urlsplit
 
 from sidecars.runtime.log import LOG
 
-REPOSITORIES = "docker/registry/v2/repositories"  # where docker-registry keeps what it has
-SILENT_SECONDS = 3.0  # another instance that says nothing for so long is left out
-COPY_SECONDS = 60.0  # the same for one that sends an image, or ourselves when we take it
+REPOSITORIES = "docker/registry/v2/repositories"  # docker-registry's on-disk layout
+SILENT_SECONDS = 3.0  # a peer that does not respond within this time is skipped
+COPY_SECONDS = 60.0  # socket timeout when downloading or uploading an image
 MANIFESTS = ", ".join(
     (
         "application/vnd.docker.distribution.manifest.v2+json",
@@ -31,18 +31,18 @@ NEWS = "/news"
 
 
 class Refused(Exception):
-    """A registry does not do what it was asked for."""
+    """A registry responded with an error."""
 
 
 class Held(TypedDict):
-    """Of one repository: the digests of its images, and what each tag means since when."""
+    """One repository's image digests, and each tag's digest and modification time."""
 
     images: list[str]
     tags: dict[str, list[Any]]  # digest, Unix time
 
 
 class Lack(NamedTuple):
-    """An image that is missing, or is not called `tag` here; there it is since `since`."""
+    """An image or tag that is missing locally. `since` is when the peer's tag was set."""
 
     repository: str
     digest: str
@@ -51,7 +51,7 @@ class Lack(NamedTuple):
 
 
 def held(data: Path) -> dict[str, Held]:
-    """All that is kept in the folder, by repository."""
+    """List the images and tags in a data directory, by repository."""
     root, found = data / REPOSITORIES, {}
     for place, folders, _ in os.walk(root):
         manifests = Path(place, "_manifests")
@@ -68,7 +68,7 @@ def held(data: Path) -> dict[str, Held]:
 
 
 def lacking(mine: Mapping[str, Held], theirs: Mapping[str, Held]) -> Iterator[Lack]:
-    """What another instance has and this one has not. Of two meanings of a tag the newer holds."""
+    """Yield the images and tags that a peer has and we lack. The newer tag wins a conflict."""
     for repository, there in theirs.items():
         here = mine.get(repository) or Held(images=[], tags={})
         for digest in there["images"]:
@@ -81,7 +81,7 @@ def lacking(mine: Mapping[str, Held], theirs: Mapping[str, Held]) -> Iterator[La
 
 
 class Place:
-    """The registry at `address` ("host:port"), asked with the certificate of this host."""
+    """A client for the registry at `address` ("host:port"), using this host's certificate."""
 
     def __init__(self, address: str, tls: ssl.SSLContext) -> None:
         self.address = address
@@ -96,7 +96,7 @@ class Place:
         headers: Mapping[str, str] | None = None,
         accept: tuple[int, ...] = (),
     ) -> Iterator[http.client.HTTPResponse]:
-        """The answer to one request. Raises `Refused` for an error that is not in `accept`."""
+        """Send a request and yield the response. Raises `Refused` for errors not in `accept`."""
         host, _, port = self.address.rpartition(":")
         connection = http.client.HTTPSConnection(
             host, int(port), timeout=COPY_SECONDS, context=self._tls
@@ -112,13 +112,13 @@ class Place:
 
 @dataclass
 class Copier:
-    """Brings images from other instances into the registry `own`, whose folder is `data`."""
+    """Copies images from peers into the registry `own`, whose data directory is `data`."""
 
     data: Path
     own: Place
 
     def copy(self, lack: Lack, source: Place) -> None:
-        """One image: its layers first, so that it is there whole or not at all."""
+        """Copy one image, layers first, so that it appears complete or not at all."""
         base = f"/v2/{quote(lack.repository)}"
         with source.ask(
             "GET", f"{base}/manifests/{lack.digest}", headers={"Accept": MANIFESTS}
@@ -131,7 +131,7 @@ class Copier:
         name = quote(lack.tag) or lack.digest
         with self.own.ask("PUT", f"{base}/manifests/{name}", manifest, {"Content-Type": kind}):
             pass
-        if lack.tag:  # as old as there: else it would look newer than what comes there next
+        if lack.tag:  # keep the source's time, or the copy could beat the source's next update
             link = self.data / REPOSITORIES / lack.repository / "_manifests/tags" / lack.tag
             os.utime(link / "current/link", (lack.since, lack.since))
 
@@ -141,7 +141,7 @@ class Copier:
             if answer.status == http.HTTPStatus.OK:
                 return
         with self.own.ask("POST", f"{base}/uploads/{self._elsewhere(digest)}") as answer:
-            if answer.status == http.HTTPStatus.CREATED:  # another repository had it
+            if answer.status == http.HTTPStatus.CREATED:  # mounted from another repository
                 return
             place = urlsplit(answer.headers["Location"])
         with source.ask("GET", f"{base}/{digest}") as content:
@@ -151,7 +151,7 @@ class Copier:
                 pass
 
     def _elsewhere(self, digest: str) -> str:
-        """The words that take a layer from a repository of this registry."""
+        """Return the query string that mounts a layer from another local repository, or ""."""
         root, layer = self.data / REPOSITORIES, f"_layers/{digest.replace(':', '/')}/link"
         for name in held(self.data):
             if (root / name / layer).exists():
@@ -160,9 +160,9 @@ class Copier:
 
 
 def catch_up(copier: Copier, peers: Mapping[str, Place], state_port: int) -> str:
-    """Copy what the other instances have; what is missing still, in words.
+    """Copy what the peers have and we lack. Return the first failure's message, or "".
 
-    One that does not answer is left out: it is looked at again when it is back.
+    An unresponsive peer is skipped until it is back.
     """
     faults = []
     for host, source in peers.items():
@@ -182,24 +182,24 @@ def catch_up(copier: Copier, peers: Mapping[str, Place], state_port: int) -> str
 
 
 def told(host: str, port: int) -> dict[str, Held]:
-    """What another instance says that it has."""
+    """Fetch a peer's list of images and tags."""
     found: dict[str, Held] = json.loads(ask_state(host, port, "/images"))
     return found
 
 
 def ask_state(host: str, port: int, path: str) -> bytes:
-    """What another instance answers; see `Registry.health`."""
+    """Fetch a path from a peer's state port; see `Registry.health`."""
     with closing(http.client.HTTPConnection(host, port, timeout=SILENT_SECONDS)) as connection:
         connection.request("GET", path)
         return connection.getresponse().read()
 
 
 def tell(hosts: Iterable[str], port: int) -> None:
-    """Let the other instances know that there is something new here."""
+    """Notify the peers that this instance has a new image."""
 
     def say(host: str) -> None:
-        with suppress(OSError, http.client.HTTPException):  # it looks at us when it is back
+        with suppress(OSError, http.client.HTTPException):  # the peer catches up when it is back
             ask_state(host, port, NEWS)
 
-    for host in hosts:  # at once: one that is down takes its time
+    for host in hosts:  # in parallel, since a dead peer blocks until the timeout
         threading.Thread(target=say, args=(host,), daemon=True).start()

@@ -1,14 +1,15 @@
-"""One instance of the cluster's registry: Debian's docker-registry, with all that the others have.
+"""One instance of the cluster's registry: Debian's docker-registry, plus replication.
 
     registry.py DATA PEERS TRUST
 
-DATA is the folder of the images, PEERS a file with the address of each instance, TRUST the folder
-with this host's certificate and the authority behind it. Hosts pull at one port, where nothing can
-be changed, and push at another. Both need a certificate of the cluster; pulls do not with
-ANONYMOUS_PULLS=true, since Docker shows none to an address among its insecure registries. An image
-that another instance has is copied from there, at the start and ever after: whoever gets a new one
-tells the others. While something is missing this instance is not healthy, so the registry's name
-leads to the others.
+DATA is the image directory, PEERS a file with each instance's address, and TRUST the directory with
+this host's certificate and its CA. Hosts pull from a read-only port and push to another. Both
+require a cluster certificate. ANONYMOUS_PULLS=true waives that for pulls, since Docker presents
+none to an address listed among its insecure registries.
+
+Images are copied from the peers at startup and continually afterwards, and an instance that
+receives a push notifies the others. An instance with missing images is unhealthy, so the registry's
+name resolves to the others.
 """
 
 from __future__ import annotations
@@ -44,34 +45,34 @@ from sidecars.runtime.settings import address_of
 
 PUSHED = "/pushed"
 CA, CERTIFICATE, KEY = "ca.pem", "agent.pem", "agent-key.pem"
-LOOK_SECONDS = 1.0  # between two looks at docker-registry, and at the others while things change
-CALM_SECONDS = 5.0  # between two looks at docker-registry after that
-BUSY_SECONDS = 60.0  # an image seldom comes alone
-REST_SECONDS = 60.0  # between two looks at the others after that, for what nobody has told
-LEAST_SECONDS = 0.2  # between two looks, however much is told
-LATE_SECONDS = 30.0  # a new image may be on its way so long; what lacked at the start may not
+LOOK_SECONDS = 1.0  # poll interval for docker-registry and the peers while busy
+CALM_SECONDS = 5.0  # poll interval for docker-registry while idle
+BUSY_SECONDS = 60.0  # stay busy this long after a change, as pushes come in bursts
+REST_SECONDS = 60.0  # poll interval for the peers while idle, in case a notification was lost
+LEAST_SECONDS = 0.2  # minimum poll interval, however many notifications arrive
+LATE_SECONDS = 30.0  # grace period for copying a new image; there is none at startup
 STOP_SECONDS = 10.0
 FETCH_SECONDS = 600.0
 
 
 @dataclass
 class State:
-    """What is said of this instance. `fault` is why it does not serve, or empty."""
+    """This instance's replication state. `fault` says why it is unhealthy, or is empty."""
 
     fault: str = "starting"
-    late: float | None = None  # since when something is missing
-    whole: bool = False  # it had everything once
+    late: float | None = None  # when images were first found missing
+    whole: bool = False  # has caught up at least once
     looked: float = float("-inf")
-    changed: float = float("-inf")  # when something was new or missing last
+    changed: float = float("-inf")  # when an image was last new or missing
 
     def is_due(self, news: bool, now: float) -> bool:
-        """Whether to look at the others now. `news`: there is something new."""
+        """Return whether to poll the peers now. `news` means that a peer has notified us."""
         if news or self.fault or self.late is not None:
             self.changed = now
         return now - self.changed < BUSY_SECONDS or now - self.looked >= REST_SECONDS
 
     def note(self, missing: str, now: float) -> None:
-        """Take in what a look at the others found; `missing` says it in words."""
+        """Record the result of a replication pass. `missing` is its error message, or ""."""
         self.looked = now
         if not missing:
             self.late = None
@@ -84,7 +85,7 @@ class State:
 
 @dataclass
 class Server:
-    """A process of docker-registry. It reads certificates at its start only."""
+    """A docker-registry process. It reads its certificates only at startup."""
 
     data: Path
     address: str
@@ -97,21 +98,21 @@ class Server:
     _way: http.client.HTTPSConnection | None = None
 
     def keep(self) -> bool:
-        """Have it run with the certificate of today; True when it was started."""
+        """Restart the process if it is down or its certificate changed; return True if so."""
         now = (self.trust / CERTIFICATE).read_bytes()
         if self._process and self._process.poll() is None and now == self._certificate:
             return False
         self.stop()
         self._certificate = now
         write_durably(self.config, json.dumps(self._document()), 0o600)
-        # Not our whole environment: a token for Consul is in it.
+        # Do not pass on our environment, which contains a Consul token.
         self._process = subprocess.Popen(
             [program(self.data), "serve", str(self.config)], env={"PATH": os.environ["PATH"]}
         )
         return True
 
     def check(self, tls: ssl.SSLContext) -> None:
-        """Raise when it does not answer. The connection is kept: a new one costs much more."""
+        """Raise unless the registry responds. Reuses the connection, as a new one is costly."""
         if self._way is None:
             host, _, port = self.address.rpartition(":")
             self._way = http.client.HTTPSConnection(
@@ -128,7 +129,7 @@ class Server:
             raise Refused(f"{self.address}: {answer.status}")
 
     def stop(self) -> None:
-        """End it, with what it sends."""
+        """Stop the process, aborting any transfers."""
         self._way = None
         if self._process:
             terminate(self._process, STOP_SECONDS)
@@ -162,9 +163,10 @@ class Server:
 
 
 def program(data: Path) -> str:
-    """docker-registry of this host, or out of Debian's package on a node that came later.
+    """Return the path of docker-registry, unpacking Debian's package if the host lacks it.
 
-    The package is not installed: it would start a registry that is open to everybody.
+    That happens on nodes that joined later. The package is not installed, because it would start an
+    unauthenticated registry.
     """
     own = data / "program"
     if found := shutil.which("docker-registry", path=f"{os.environ['PATH']}:{own}/usr/bin"):
@@ -181,7 +183,7 @@ def program(data: Path) -> str:
 
 
 def credentials(trust: Path) -> ssl.SSLContext:
-    """Whom this host trusts, and what it shows of itself."""
+    """Return a TLS client context with the cluster's CA and this host's certificate."""
     found = ssl.create_default_context(cafile=str(trust / CA))
     found.load_cert_chain(trust / CERTIFICATE, trust / KEY)
     return found
@@ -238,9 +240,10 @@ class Registry(Daemon):
             server.stop()
 
     def health(self, path: str) -> tuple[int, str]:
-        """Also serves the image list to other instances, and takes notifications.
+        """Serve health checks, the image list for peers, and notifications.
 
-        These are unauthenticated: all they can do is start the next replication earlier.
+        Notifications are unauthenticated, since all they can do is start the next replication
+        earlier.
         """
         if path == "/images":
             return 200, json.dumps(held(self._data))

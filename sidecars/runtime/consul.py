@@ -20,21 +20,22 @@ WATCH_SECONDS = 60
 
 
 class Unreachable(Exception):
-    """Consul gave no answer, or one without a leader."""
+    """Consul did not respond, or returned an error such as having no leader."""
 
 
 @dataclass(frozen=True)
 class Entry:
-    """A key: its value, and the index that a change has to know."""
+    """A KV entry's value, and its modify index for check-and-set."""
 
     value: bytes
     index: int
 
 
 class Consul:
-    """Keys below one prefix. Every call has a deadline.
+    """A Consul client for the keys under one prefix. Every call has a timeout.
 
-    Each thread keeps its connection: programs ask each second, and a new one costs more than that.
+    Each thread reuses its connection, because sidecars poll every second and connecting costs more
+    than a request.
     """
 
     def __init__(self, address: str, token: Callable[[], str], prefix: str) -> None:
@@ -44,7 +45,7 @@ class Consul:
         self._kept = threading.local()
 
     def call(self, method: str, path: str, body: bytes | Mapping[str, Any] | None = None) -> Any:
-        """The answer as JSON; None if there is none, or no such thing. Raises `Unreachable`."""
+        """Send a request and return its JSON, or None if empty or 404. Raises `Unreachable`."""
         try:
             data = json.dumps(body).encode() if isinstance(body, Mapping) else body
             status, content = self._ask(method, f"/v1/{path}", data)
@@ -68,13 +69,13 @@ class Consul:
         except BaseException as error:
             way.close()
             if known and method == "GET" and isinstance(error, ConnectionError):
-                return self._ask(method, path, body)  # the agent was started anew since
+                return self._ask(method, path, body)  # the agent has restarted
             raise
         self._kept.way = way
         return answer.status, content
 
     def read(self) -> dict[str, Entry]:
-        """Everything below the prefix, by the rest of each key; never what a former leader knew."""
+        """Return all entries under the prefix, by relative key, using a consistent read."""
         found = self.call("GET", f"kv/{self._prefix}?recurse=true&consistent=true") or []
         return {
             one["Key"].removeprefix(self._prefix): Entry(
@@ -84,7 +85,7 @@ class Consul:
         }
 
     def watch(self, changed: threading.Event) -> None:
-        """From now on set `changed` whenever a key below the prefix changes, or Consul fails."""
+        """Start a thread that sets `changed` on any change under the prefix, or on an error."""
         threading.Thread(target=self._watch, args=(changed,), daemon=True).start()
 
     def _watch(self, changed: threading.Event) -> None:
@@ -100,10 +101,10 @@ class Consul:
             time.sleep(0.2 if index else 1.0)
 
     def block(self, query: str, index: int, seconds: int = WATCH_SECONDS) -> tuple[Any, int]:
-        """A blocking query: the answer and its index. Raises `Unreachable`."""
+        """Run a blocking query and return the response and its index. Raises `Unreachable`."""
         path = f"/v1/{query}&index={index}&wait={seconds}s"
         try:
-            # Consul adds jitter, and a busy agent answers late.
+            # Allow for Consul's jitter, and for a busy agent responding late.
             with closing(HTTPConnection(self._address, timeout=1.5 * seconds)) as connection:
                 connection.request("GET", path, headers={"X-Consul-Token": self._token()})
                 answer = connection.getresponse()
@@ -116,15 +117,15 @@ class Consul:
             raise Unreachable(f"GET {query}: {error}") from None
 
     def change(self, key: str, value: bytes, index: int) -> bool:
-        """Write a key unless somebody else did since `index`; 0: only a new one."""
+        """Write a key if its modify index is still `index`. With 0, only create it."""
         return bool(self.call("PUT", f"kv/{self._prefix}{key}?cas={index}", value))
 
     def take(self, key: str, value: bytes, session: str) -> bool:
-        """Write a key that belongs to a session, or take it as a lock."""
+        """Acquire a key for a session and write it. Return whether that succeeded."""
         return bool(self.call("PUT", f"kv/{self._prefix}{key}?acquire={session}", value))
 
     def release(self, key: str, session: str) -> None:
-        """Give a lock back."""
+        """Release the session's lock on a key."""
         self.call("PUT", f"kv/{self._prefix}{key}?release={session}", b"")
 
     def delete(self, key: str) -> None:
@@ -133,10 +134,10 @@ class Consul:
 
 
 class Session:
-    """Keeps a session alive beside whatever its program does; its keys end with it.
+    """A Consul session, renewed in the background. Its keys are deleted when it expires.
 
-    A new start of the program cannot wait for the end of its old session, so it takes over the keys
-    by deleting them first.
+    A restarted program cannot wait for its old session to expire, so it takes over the keys by
+    deleting them first.
     """
 
     def __init__(self, consul: Consul, name: str, ttl: float) -> None:
@@ -145,25 +146,25 @@ class Session:
         self._ttl = ttl
         self.id = ""
         self.heard = time.monotonic()
-        """When Consul answered last."""
+        """When Consul last responded, in monotonic time."""
         self.error = "there is no session yet"
         """Why there is no `id`."""
         self._ended = threading.Event()
         self._thread = threading.Thread(target=self._keep, daemon=True)
 
     def start(self) -> None:
-        """Begin; the session may come later, when Consul answers."""
+        """Start the background thread, which creates the session once Consul responds."""
         self._thread.start()
 
     def end(self) -> None:
-        """Let others know at once that this program is gone."""
+        """Destroy the session, so that peers see immediately that this program is gone."""
         self._ended.set()
         self._thread.join(CALL_SECONDS + 1)
         if self.id:
             try:
                 self._consul.call("PUT", f"session/destroy/{self.id}")
             except Unreachable:
-                return  # it ends by itself
+                return  # the session expires with its TTL
 
     def _keep(self) -> None:
         while not self._ended.is_set():

@@ -16,35 +16,35 @@ from sidecars.runtime.settings import InvalidSettings
 
 
 class Daemon(ABC):
-    """A subclass supplies one cycle; the loop repeats it until the task is stopped."""
+    """The base class of sidecars. Repeats a subclass's `cycle` until the task is stopped."""
 
     interval = 1.0
     """Seconds between cycles, unless `pause` is overridden."""
     stall_seconds = 60.0
     """A loop that has finished no cycle for this long is `stalled`."""
     interruptible = False
-    """A signal aborts the current cycle, instead of waiting for its end."""
+    """Whether a signal aborts the current cycle instead of letting it finish."""
 
     def __init__(self, health_address: str = "") -> None:
         self.health_address = health_address
         self._progress = time.monotonic()
 
     def start(self) -> None:  # noqa: B027 - optional
-        """Runs before the first cycle."""
+        """Set up before the first cycle."""
 
     @abstractmethod
     def cycle(self) -> None:
-        """Sense, decide, act. An exception ends the daemon, and Nomad restarts it."""
+        """Sense, decide and act once. An exception stops the daemon, and Nomad restarts it."""
 
     def pause(self, stop: threading.Event, began: float) -> None:
         """Wait for the next cycle; the last one `began` at this monotonic time."""
         stop.wait(self.interval)
 
     def shutdown(self) -> None:  # noqa: B027 - optional
-        """Runs after the last cycle, also after an exception."""
+        """Clean up after the last cycle, even after an exception."""
 
     def health(self, path: str) -> tuple[int, str]:
-        """The HTTP status and the reason for a check. Called on another thread."""
+        """Return the HTTP status and reason for a health check. Called on another thread."""
         return (503, "the sidecar is stuck") if self.stalled else (200, "ok")
 
     @property

@@ -16,7 +16,7 @@ class Embedded:
         return importlib.machinery.ModuleSpec(name, self, is_package=True)  # type: ignore[arg-type]
 
     def create_module(self, spec: object) -> None:
-        """Use the default."""
+        """Return None, so that Python creates the module in the default way."""
 
     def exec_module(self, module: object) -> None:
         self.execute(vars(module)["__name__"], vars(module))

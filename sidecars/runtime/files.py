@@ -15,7 +15,7 @@ Owner = tuple[int, int] | None
 
 @contextmanager
 def replacing(path: Path, mode: int = 0o644, owner: Owner = None) -> Iterator[BinaryIO]:
-    """A file that replaces `path` when the block succeeds, and is removed when it fails."""
+    """Yield a temporary file that replaces `path` on success and is removed on failure."""
     part = path.with_name(f".{path.name}{PART}")
     part.unlink(missing_ok=True)
     try:

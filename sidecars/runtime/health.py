@@ -23,7 +23,8 @@ Health = Callable[[str], tuple[int, str]]
 def answer_checks(address: str, health: Health) -> None:
     """Serve `health` at HOST:PORT in the background, for GET and POST.
 
-    Load balancers check many times a second, and `http.server` starts a thread for each request.
+    Avoids `http.server`, which starts a thread per request, because load balancers check many times
+    a second.
     """
     host, _, port = address.rpartition(":")
     listener = socket.create_server((host, int(port)), backlog=128)
@@ -31,8 +32,11 @@ def answer_checks(address: str, health: Health) -> None:
 
 
 def _accept(listener: socket.socket, health: Health) -> None:
-    """Each worker waits for connections itself, so a silent client holds up only one. When the last
-    idle one gets a connection, it starts another."""
+    """Serve connections with a pool of threads that grows on demand.
+
+    Each worker calls `accept` itself, so a stalled client blocks only one. The last idle worker
+    starts another when it gets a connection.
+    """
     idle, counting = 0, threading.Lock()
 
     def work() -> None:
@@ -74,9 +78,9 @@ def _answer(connection: socket.socket, health: Health) -> None:
 
 
 def _read_request(connection: socket.socket) -> bytes | None:
-    """The head of a request; None if it is truncated or too large.
+    """Read a request and return its head, or None if it is truncated or too large.
 
-    The body is read and dropped: closing a socket with unread data resets the connection.
+    The body is read and discarded, because closing a socket with unread data resets the connection.
     """
     received = b""
     while not (end := END_OF_HEAD.search(received)):

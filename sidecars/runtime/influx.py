@@ -39,7 +39,7 @@ _CONTROL = re.compile(r"[\x00-\x1f\x7f\ud800-\udfff]")
 
 
 def tag_value(text: str) -> str:
-    """The text as a tag can store it."""
+    """Replace the characters that a tag value cannot store."""
     return _AMBIGUOUS.sub("\u29f5", _CONTROL.sub(" ", text))
 
 
@@ -55,7 +55,7 @@ def _literal(value: Value) -> str:
 
 
 def line(measurement: str, tags: Mapping[str, str], fields: Mapping[str, Value], time: int) -> str:
-    """One point, at `time` in nanoseconds; "" if it has no field that can be stored."""
+    """Format a point at `time` in nanoseconds, or return "" if no field can be stored."""
     key = "".join([f",{_escaped(name)}={_escaped(text)}" for name, text in tags.items() if text])
     values = [
         f"{_escaped(name)}={_literal(value)}"
@@ -67,31 +67,31 @@ def line(measurement: str, tags: Mapping[str, str], fields: Mapping[str, Value],
 
 @dataclass(frozen=True)
 class Metric:
-    """Numbers of one series. All are stored as floats, so that their types never conflict."""
+    """One sample of a series. All fields are stored as floats, so their types never conflict."""
 
     measurement: str
     fields: Mapping[str, float]
     tags: Mapping[str, str] = field(default_factory=dict)
 
     def line(self, time: float, **tags: str) -> str:
-        """As a point at this Unix time."""
+        """Format the sample as line protocol, at this Unix time."""
         fields = {name: round(float(value), 3) for name, value in self.fields.items()}
         return line(self.measurement, {**self.tags, **tags}, fields, int(time) * NANOSECONDS)
 
 
 def identifier(name: str) -> str:
-    """A name, quoted for InfluxQL."""
+    """Quote a name for InfluxQL."""
     return _literal(name).replace("\n", "\\n")
 
 
 def rows(series: Series) -> list[dict[str, Any]]:
-    """The points of a series, each with its tags."""
+    """Return the points of a series, each with its tags."""
     tags, columns = series.get("tags", {}), series["columns"]
     return [tags | dict(zip(columns, each, strict=True)) for each in series.get("values", ())]
 
 
 def has_room(directory: Path) -> bool:
-    """Whether monitoring may write there. The rest of the file system is kept for Consul."""
+    """Return whether the directory has free space beyond the reserve kept for Consul."""
     usage = shutil.disk_usage(directory)
     return usage.free > min(usage.total * RESERVE_SHARE, RESERVE_BYTES)
 
@@ -118,14 +118,17 @@ class Endpoint:
 
 @lru_cache(maxsize=4)
 def trusting(ca: str) -> ssl.SSLContext:
-    """A client context that trusts only these CAs, in PEM."""
+    """Return a TLS client context that trusts only these PEM-encoded CAs."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.load_verify_locations(cadata=ca)
     return context
 
 
 class Client:
-    """A keep-alive connection for one thread. Calls raise `Failed`, and must be idempotent."""
+    """An InfluxDB client with one keep-alive connection. Not thread-safe.
+
+    Calls raise `Failed`. They must be idempotent, because a stale connection causes a retry.
+    """
 
     def __init__(self, endpoint: Endpoint, timeout: float = 30.0) -> None:
         self.endpoint = endpoint
@@ -141,15 +144,15 @@ class Client:
         list(self._request("POST", f"/write?{urlencode({'db': database, 'rp': policy})}", lines))
 
     def get(self, path: str) -> Any:
-        """A JSON document."""
+        """Fetch a JSON document."""
         return json.loads(b"".join(self._request("GET", path)))
 
     def query(self, statements: str, database: str = "") -> list[Series]:
-        """The results of all statements. A long series comes in several parts."""
+        """Run the statements and return all series. A long series comes in several parts."""
         return list(self.stream(statements, database))
 
     def rows(self, statements: str, database: str = "") -> list[dict[str, Any]]:
-        """The points of all series of a query, each with its tags."""
+        """Run the statements and return the points of all series, each with its tags."""
         return [row for series in self.query(statements, database) for row in rows(series)]
 
     def stream(self, statements: str, database: str = "") -> Iterator[Series]:

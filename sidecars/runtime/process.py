@@ -8,7 +8,7 @@ COMMAND_SECONDS = 90.0
 
 
 def run(*argv: str, check: bool = True, seconds: float = COMMAND_SECONDS) -> str:
-    """The output of a command. Raises `OSError` when it fails or times out."""
+    """Run a command and return its output. Raises `OSError` if it fails or times out."""
     try:
         done = subprocess.run(argv, capture_output=True, text=True, timeout=seconds, check=False)
     except subprocess.TimeoutExpired:

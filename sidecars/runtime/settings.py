@@ -16,7 +16,7 @@ class InvalidSettings(ValueError):
 
 
 def load(path: Path, parse: Callable[[dict[str, Any]], Settings]) -> Settings:
-    """What `parse` makes of a JSON file. Raises `InvalidSettings`."""
+    """Read a JSON file and convert it with `parse`. Raises `InvalidSettings`."""
     try:
         return parse(json.loads(path.read_text(encoding="utf-8")))
     except KeyError as error:
@@ -26,20 +26,20 @@ def load(path: Path, parse: Callable[[dict[str, Any]], Settings]) -> Settings:
 
 
 def with_paths(body: dict[str, Any], *keys: str) -> dict[str, Any]:
-    """The document with the values of these keys as paths."""
+    """Return a copy of the document with the values of these keys converted to paths."""
     return body | {key: Path(body[key]) for key in keys}
 
 
 def token_in(path: Path) -> Callable[[], str]:
-    """Reads a token at each use: Nomad rewrites the file when the token is rotated."""
+    """Return a function that rereads the token, as Nomad rewrites the file on rotation."""
     return lambda: path.read_text(encoding="utf-8").strip()
 
 
 def secrets_directory() -> Path:
-    """The task's secrets."""
+    """Return the task's secrets directory."""
     return Path(os.environ.get("NOMAD_SECRETS_DIR", "/secrets"))
 
 
 def address_of(label: str) -> str:
-    """HOST:PORT of one of the group's ports."""
+    """Return HOST:PORT for one of the task group's port labels."""
     return os.environ[f"NOMAD_ADDR_{label}"]

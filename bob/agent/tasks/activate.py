@@ -1,18 +1,18 @@
-"""Make the links to programs lead to other versions, and have their units run them.
+"""Switch program symlinks to other versions, and restart the units that run them.
 
-    args      {"programs": {"nomad": "/opt/bob/store/nomad-<sum>/nomad", …}, "restart": [units]};
-              with {"look": true} nothing is changed: it fails unless they are in use already;
-              {"unheard": […]} as for `configure`
-    result    {"changed": [programs], "restarted": [units]}
+args      {"programs": {"nomad": "/opt/bob/store/nomad-<sum>/nomad", …}, "restart": [units]}
+          {"look": true}: change nothing, and fail unless these versions are active
+          {"unheard": […]}: as for `configure`
+result    {"changed": [programs], "restarted": [units]}
 
-The versions are in the store already. Nothing is touched unless all of them are. Units of `restart`
-are restarted one after another in this order, provided that a link was changed since they started;
-each is ready before the next is touched. When one does not come up, the former versions are put
-back and run again, so that the node stays of use: without its Consul nobody could reach it.
+Nothing is touched unless all versions are already in the store. The `restart` units are restarted
+in order if a link has changed since they started, each becoming ready before the next. If one fails
+to start, the previous versions are restored and restarted, because a node without its Consul agent
+would be unreachable.
 
-bob-agent among them ends when the result is written. The new one then has to prove itself, and a
-transient unit of systemd looks on: the new process has to be active, which it is when it has taken
-up its work, for some seconds on end. Else the link leads to the former version again.
+If bob-agent is among the units, it exits after writing the result. A transient systemd unit then
+watches the new process, which must report ready and stay active for several seconds. Otherwise its
+link is rolled back.
 """
 
 from __future__ import annotations
@@ -36,27 +36,27 @@ from bob.waiting import Deadline, wait_for
 NAME = "activate"
 TRIAL_UNIT = "bob-agent-trial"
 PROGRAM = re.compile(r"[a-z][a-z0-9-]*")
-LOOKS = 60  # one each second; a busy host takes 20 s to start Python with our libraries
+LOOKS = 60  # one poll per second; on a busy host, Python and our libraries take 20 s to start
 IN_A_ROW = 5
 START_SECONDS = 15.0
 
 
 def begin_trial(machine: Machine, former: str) -> None:
-    """Look after the successor of this process; `former` is the program that we run."""
+    """Start the unit that watches the next agent process and can roll it back to `former`."""
     try:
         ran = machine.run(
             "systemd-run", "--collect", "--no-block", f"--unit={TRIAL_UNIT}",
             "/bin/sh", "-c", trial_script(os.getpid(), former),
             timeout=START_SECONDS,
         )  # fmt: skip
-    except DeadlinePassed as error:  # the task was called done already: nothing may stop the rest
+    except DeadlinePassed as error:  # the task is already reported done, so carry on
         ran = Ran(1, str(error))
     if ran.code:
         logs.get().error("rollback timer not started", reason=ran.output)
 
 
 def trial_script(pid: int, former: str) -> str:
-    """Shell script that ends when another process than `pid` is active, or puts `former` back."""
+    """Return a script that restores `former` unless a successor of `pid` stays active."""
     link = f"{BIN_DIR}/{BOB_UNIT}"
     return (
         f"good=0; for look in $(seq {LOOKS}); do sleep 1; "
@@ -71,7 +71,7 @@ def trial_script(pid: int, former: str) -> str:
 
 
 def run(work: Work) -> dict[str, Any]:
-    """See above. Raises `Permanent` without a version, or when a unit does not come up with it."""
+    """Activate the versions. Raises `Permanent` if one is missing or fails to start."""
     programs = work.args.get("programs", {})
     for name, place in programs.items():
         _check(work, name, place)
@@ -101,7 +101,10 @@ def run(work: Work) -> dict[str, Any]:
 
 
 def _await_trial(work: Work) -> None:
-    """An agent that keeps crashing can still finish a task before it is rolled back."""
+    """Wait for the new agent's trial to finish.
+
+    An agent in a crash loop can still complete a task before it is rolled back.
+    """
     units = Units(work.machine, work.deadline)
     wait_for(
         lambda: not units.active(TRIAL_UNIT),
@@ -144,7 +147,10 @@ def _bring_up(work: Work, units: Units, wanted: Sequence[str]) -> list[str]:
 def _put_back(
     work: Work, links: Mapping[str, Path], wanted: Sequence[str], error: Temporary
 ) -> None:
-    """Have the former versions run again; always raises. The time of the task may be over."""
+    """Roll back to the previous versions, then raise.
+
+    Uses a fresh deadline, since the task's may have passed.
+    """
     former = {name: place for name, link in links.items() if (place := _target(_former(link)))}
     if not former:
         raise error
@@ -162,12 +168,12 @@ def _put_back(
 
 
 def _former(link: Path) -> Path:
-    """Where a program led to, until its successor has proved itself."""
+    """Return the backup link, which holds the previous version until the new one has started."""
     return link.with_name(f".{link.name}.former")
 
 
 def _keep_former(link: Path) -> None:
-    """One that is kept already counts: it is from an attempt that was interrupted."""
+    """Back up the link's target, unless an interrupted attempt has already done so."""
     if (place := _target(link)) and not _target(_former(link)):
         _lead(_former(link), place)
 
@@ -178,7 +184,7 @@ def _forget_former(links: Mapping[str, Path]) -> None:
 
 
 def _lead(link: Path, place: str) -> None:
-    """Replace the link whole: at no moment is there none."""
+    """Point the symlink at `place` atomically."""
     new = link.with_name(f".{link.name}.new")
     new.unlink(missing_ok=True)
     new.symlink_to(place)

@@ -1,12 +1,11 @@
-"""Play a host that has lost its power, for a while: nothing of Bob's and no service runs here.
+"""Simulate a power loss by temporarily stopping Bob and all services on this host.
 
-    args      {"lasts": 30, "addresses": ["10.0.0.200"]}: how many seconds, and which shared
-              addresses this host must not keep meanwhile
-    result    {}: it begins when the result is written
+args      {"lasts": 30, "addresses": ["10.0.0.200"]}: duration in seconds, and VIPs to release
+result    {}; the outage starts after the result is written
 
-A unit of its own does it, and starts everything again at the end, also when the unit is stopped or
-killed: no robot could reach this host to do so. computeha goes on. It finds that no server answers,
-and does with its virtual machines what it does then.
+A transient unit runs the outage. Because the robot cannot reach the host, that unit restarts
+everything afterwards, even if it is stopped or killed. computeha keeps running, and treats its VMs
+as in any loss of contact with the servers.
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ START_SECONDS = 15.0
 
 
 def run(work: Work) -> dict[str, Any]:
-    """See above. Raises `Permanent` for a time that makes no sense."""
+    """Schedule the outage. Raises `Permanent` for an invalid duration."""
     seconds = float(work.args.get("lasts", 0.0))
     if not 0.0 < seconds <= LONGEST_SECONDS:
         raise Permanent(f"invalid outage duration: {seconds} s", cure="This is a bug.")
@@ -50,7 +49,7 @@ def run(work: Work) -> dict[str, Any]:
 
 
 def _start(work: Work) -> None:
-    """In a unit of its own: it ends ours."""
+    """Run the script in a separate unit, because it stops the agent's own."""
     ran = work.machine.run(
         "systemd-run", "--collect", "--no-block", f"--unit={UNIT}",
         f"--property=ExecStopPost=/bin/sh {SCRIPT} back", "/bin/sh", str(SCRIPT), "out",

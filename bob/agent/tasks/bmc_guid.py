@@ -1,8 +1,8 @@
-"""Tell what this host calls its management controller (BMC).
+"""Report the GUID of this host's BMC, as read from the host itself.
 
-    result    {"guid": 32 hex digits, "why": ""}; without a way to it "" and the reason
+result    {"guid": 32 hex digits, "why": ""}, or an empty GUID and the reason
 
-Only by that it is known that an address leads to the BMC of this host, and not of another one.
+The GUID is the only proof that an address belongs to this host's BMC and not to another's.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ NAME = "bmc-guid"
 
 
 def run(work: Work) -> dict[str, Any]:
-    """See above."""
+    """Return the GUID, or why it cannot be read."""
     from computeha.node import ipmi
 
     try:

@@ -1,9 +1,9 @@
 """Create Ceph's monitor and manager on this host, or remove them.
 
-args      {"mon": {"fsid": …, "mons": {node: address}}}: a monitor, and a manager if there is a
-          key for one; `mons` are the first monitors, and nobody needs them once there are some
-          {"remove": ["mon", "mgr"]}: first of all, with all they keep
-payload   {"keyring": text, "monmap": text, "mgr": key}
+args      {"mon": {"fsid": …, "mons": {node: address}}}: create a monitor; `mons` lists the
+          initial monitors and is only needed to bootstrap
+          {"remove": ["mon", "mgr"]}: remove these first, with all their data
+payload   {"keyring": text, "monmap": text, "mgr": key}; with a `mgr` key, create a manager
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ NAME = "ceph"
 
 
 def run(work: Work) -> dict[str, Any]:
-    """See above."""
+    """Remove, then create and start, the requested daemons."""
     secrets = json.loads(work.payload) if work.payload else {}
     units = Units(work.machine, work.deadline)
     for kind in work.names("remove"):

@@ -1,25 +1,25 @@
-"""Make the files of this node as wanted, and its units run with them.
+"""Install this node's configuration files, and restart the units that use them.
 
-    payload   the files, as `bob.state.node_material.encode_files` makes them
-    args      {"stop": […], "restart": […], "start": […], "anew": […]}: names of units;
-              {"remove": […]}: patterns of files that go unless they are in the payload;
-              {"forget_raft": true};
-              {"unheard": […]}: units that may not get ready: cut off, or broken
-    result    {"changed": [paths], "restarted": [units], "stale": [units left alone]}
+payload   the files, encoded by `bob.state.node_material.encode_files`
+args      {"stop": […], "restart": […], "start": […], "anew": […]}: unit names
+          {"remove": […]}: globs of files to delete unless they are in the payload
+          {"forget_raft": true}
+          {"unheard": […]}: units not to wait for, as they may be cut off or broken
+result    {"changed": [paths], "restarted": [units], "stale": [units left alone]}
 
-Units of `stop` are stopped for good, first of all. Then files that differ are replaced. Units of
-`restart` and `start` are brought up one after another, in this order: restarted when a file of
-theirs was replaced since they started, started when they do not run, else left alone; each is ready
-before the next is touched, unless it is one of `unheard`. Those of `anew` restart in any case.
+The `stop` units are stopped and disabled first, and then changed files are replaced. Next the
+`restart` and `start` units are brought up in order: restarted if one of their files was replaced
+since they started, started if they are down, and otherwise left alone. Each must be ready before
+the next is touched, unless it is in `unheard`. The `anew` units always restart.
 
-With `forget_raft` they lose their part of a quorum while they are down, so that a former server can
-never come back with an old one; a second time there is none to lose. Before, Consul's agents leave
-their pool as servers: the others would go on asking one that came back as a client of the same
-name, for minutes, whatever needs gRPC (`lanNodeUpdate` in agent/consul/server_serf.go looks at
-servers only). At last the snapshots go that the robot took here: they hold every secret.
+`forget_raft` deletes the units' Raft state, if any, while they are stopped, so that a former server
+can never return with stale state. Consul agents first leave their pool as servers. Otherwise the
+others would keep sending gRPC requests, for minutes, to the client that returns under the same name
+(`lanNodeUpdate` in agent/consul/server_serf.go considers only servers). Finally the snapshots that
+the robot took here are deleted, as they contain every secret.
 
-Without a payload only the units are looked after. bob-agent itself ends when the result is
-written, and systemd starts it with what is there then.
+Without a payload only the units are handled. If bob-agent itself is stale, it exits after writing
+the result, and systemd restarts it with the new files.
 """
 
 from __future__ import annotations
@@ -42,13 +42,13 @@ from bob.provision.agents import (
 )
 
 NAME = "configure"
-# What a server keeps of its quorum; the second file says when it ran as one last.
+# A server's Raft state. The second file records when it last ran as a server.
 CONSUL_RAFT = ("raft", "server_metadata.json")
 NOMAD_RAFT = ("server",)
 
 
 def run(work: Work) -> dict[str, Any]:
-    """See above. Raises `Temporary` when a unit does not come up."""
+    """Apply the configuration. Raises `Temporary` if a unit fails to start."""
     units = Units(work.machine, work.deadline)
     for unit in work.names("stop"):
         units.stop(unit, disable=True)
@@ -74,16 +74,16 @@ def run(work: Work) -> dict[str, Any]:
 
 
 def _unwanted(work: Work) -> set[str]:
-    """The files of this host that match a pattern of `remove`."""
+    """Return this host's files that match a `remove` glob."""
     found = (place for pattern in work.names("remove") for place in work.machine.matching(pattern))
     return set(found)
 
 
 def _write(work: Work, units: Units, unwanted: set[str]) -> list[str]:
-    """Replace what differs and remove the rest; the units that read it are marked before."""
+    """Mark the affected units stale, delete unwanted files and replace changed ones."""
     if work.payload is None:
         return []
-    from bob.state.node_material import decode_files  # with it comes what makes certificates
+    from bob.state.node_material import decode_files  # lazy: pulls in the certificate code
 
     wanted = decode_files(work.payload)
     unwanted = unwanted.difference(file.path for file in wanted)
@@ -92,10 +92,10 @@ def _write(work: Work, units: Units, unwanted: set[str]) -> list[str]:
     units.mark(units_reading(paths))
     for place in map(work.machine.path, unwanted):
         place.unlink(missing_ok=True)
-        with suppress(OSError):  # others have something there, too
+        with suppress(OSError):  # the directory is not empty
             place.parent.rmdir()
     files.replace(work.machine, *differing)
-    if units.stale():  # also when we were interrupted before we came to this
+    if units.stale():  # also covers an earlier attempt that was interrupted
         units.reload()
     return paths
 
@@ -105,8 +105,8 @@ def _forget_raft(work: Work, units: Units, unit: str) -> None:
     places = [work.machine.path(DATA_ROOT / unit / name) for name in names]
     if not any(place.exists() for place in places):
         return
-    units.mark([unit])  # it is started again, even when we are interrupted
-    if unit != NOMAD_UNIT:  # the robot has Nomad's servers forget it
+    units.mark([unit])  # ensures a restart even if the task is interrupted
+    if unit != NOMAD_UNIT:  # the robot removes a Nomad server from its peers
         units.interrupt(unit, LEAVE_SECONDS)
     units.stop(unit)
     for place in places:
@@ -114,7 +114,7 @@ def _forget_raft(work: Work, units: Units, unit: str) -> None:
 
 
 def _remove(place: Path) -> None:
-    """At one moment it is there whole, at the next it is gone, whatever happens in between."""
+    """Delete a file or directory atomically."""
     aside = place.with_name(f"{place.name}.forgotten")
     if aside.is_dir():
         shutil.rmtree(aside)
@@ -126,7 +126,10 @@ def _remove(place: Path) -> None:
 
 
 def _forgiven(units: Units, unit: str) -> bool:
-    """A unit that does not run is not stale: it will start with what is there."""
+    """Clear a stopped unit's stale mark, and return whether it was cleared.
+
+    Such a unit reads the current files when it next starts.
+    """
     if unit == BOB_UNIT or units.active(unit):
         return False
     units.unmark(unit)

@@ -1,11 +1,11 @@
-"""Tell which disks this host has, and whether they are empty. Changes nothing on them.
+"""List this host's disks and whether they are empty, without writing to them.
 
-    args      {"light": path, "on": bool}: the light at the bay of this disk, if its case has one
-              that `ledctl` (Debian's package ledmon) can switch
-    result    {"disks": [Disk], "memory": bytes, "emulated": bool, "aes": bool}
+args      {"light": path, "on": bool}: switch this disk's locate LED, if the enclosure has one
+          that `ledctl` (Debian package ledmon) supports
+result    {"disks": [Disk], "memory": bytes, "emulated": bool, "aes": bool}
 
-`emulated`: a container, which has no drives of its own but those it was given. `aes`: the processor
-encrypts, so that it costs next to nothing.
+`emulated` means a container, which has only the drives passed to it. `aes` means that the CPU has
+AES instructions, which make encryption almost free.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ SECONDS = 60.0
 
 
 def run(work: Work) -> dict[str, Any]:
-    """See above."""
+    """Switch the locate LED if requested, and report the hardware."""
     from bob.discovery import hardware
 
     if light := work.args.get("light"):
@@ -42,7 +42,7 @@ def run(work: Work) -> dict[str, Any]:
 
 
 def _switch(work: Work, disk: str, *, on: bool) -> None:
-    """Few cases can do it, and nobody has to wait for it."""
+    """Switch a disk's locate LED. Best effort, since few enclosures support it."""
     if shutil.which("ledctl"):
         what = f"{'locate' if on else 'locate_off'}={os.path.realpath(disk)}"
         ended = work.machine.run("ledctl", what, timeout=SECONDS)

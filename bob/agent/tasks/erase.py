@@ -1,4 +1,4 @@
-"""Erase the disks that a person has named in this operation.
+"""Erase the disks that the user named in this operation.
 
 args      {"disks": [{"path", "identity", "osd", "fingerprint"}]}: see `blockdev.Target`
 """
@@ -15,7 +15,7 @@ NAME = "erase"
 
 
 def run(work: Work) -> dict[str, Any]:
-    """Raises `Permanent` for a disk that is in use, has changed, or cannot be written."""
+    """Erase the disks. Raises `Permanent` if one is in use, has changed or is unwritable."""
     devices = Devices(work.machine.path("/"))
     for disk in work.args["disks"]:
         target = Target(**disk)

@@ -1,4 +1,4 @@
-"""Whether a path exists on this host. A child looks, because a mount may hang.
+"""Check whether a path exists on this host.
 
 args      {"path": "/mnt/backups"}
 result    {"exists": bool}
@@ -14,5 +14,5 @@ NAME = "exists"
 
 
 def run(work: Work) -> dict[str, Any]:
-    """See above."""
+    """Test the path in a child process, because a mount may hang."""
     return {"exists": not work.machine.run("test", "-e", work.args["path"], timeout=30.0).code}

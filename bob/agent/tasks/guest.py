@@ -1,11 +1,11 @@
 """Act on the VM with the id `vm` on this host. `action` is one of:
 
-snapshot  take the RBD `snapshots` at one instant, and with `local` hold that state of its local
-          disks; result {"frozen": bool}, then also {"running": bool, "local": their names}
-firmware  result {"firmware": its UEFI variables and TPM state}; `domain` is libvirt's name for it
-restore   put such a `firmware` back
-look      result {"agent": whether the guest agent answers, "written": bytes since its start}
-off       cut its power
+snapshot  take the RBD `snapshots` at one instant; result {"frozen": bool}. With `local`, also
+          snapshot the local disks, and add {"running": bool, "local": their names}
+firmware  result {"firmware": UEFI variables and TPM state}; `domain` is the VM's libvirt name
+restore   restore a saved `firmware`
+look      result {"agent": whether the guest agent responds, "written": bytes since VM start}
+off       force the VM off
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Keep nova-compute from running on this host, and remove VMs that Nova places elsewhere.
 
-args      {"hold": bool, "stop": [uuids]}; a hold ends with the next boot at the latest
-result    {"vms": [uuids], "defined": [uuids]}: what runs afterwards, and all of libvirt's domains
+args      {"hold": bool, "stop": [uuids]}; a hold does not survive a reboot
+result    {"vms": [uuids], "defined": [uuids]}: the VMs still running, and all libvirt domains
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from bob.waiting import Deadline, wait_for
 
 NAME = "hold-compute"
 UNIT, DROP_IN = COMPUTE_UNIT, HOLD_FILE
-# Neutron's agents cache ports, and ignore what the database says with an older revision.
+# Neutron's agents cache ports and ignore database records with an older revision.
 AGENTS = ("bob-vm-switch", "bob-vm-router", "bob-vm-dhcp")
 SHUTDOWN_SECONDS = 60.0
 # A suspended VM's memory is deleted: it no longer matches the disks once the VM runs elsewhere.
@@ -29,7 +29,10 @@ KEEP_DATA = ("--keep-nvram", "--keep-tpm", "--managed-save")
 
 
 def run(work: Work) -> dict[str, Any]:
-    """Raises `Temporary` when a VM cannot be stopped or removed."""
+    """Remove the `stop` VMs, then hold or release nova-compute.
+
+    Raises `Temporary` if a VM cannot be stopped or removed.
+    """
     if not work.machine.path(COMPUTE_HOME).exists():
         return {"vms": [], "defined": []}
     if strays := set(work.names("stop")):
@@ -49,7 +52,7 @@ def hold(work: Work) -> None:
 
 
 def release(work: Work) -> None:
-    """Start it again."""
+    """Lift the hold, restart Neutron's agents and start nova-compute."""
     work.machine.path(DROP_IN).unlink(missing_ok=True)
     Units(work.machine, work.deadline).reload()
     work.machine.run("systemctl", "try-restart", "--no-block", *AGENTS, timeout=QUICK_SECONDS)
@@ -83,7 +86,10 @@ def _unplug(work: Work, vms: set[str]) -> None:
 
 
 def _undefine(work: Work, vms: set[str]) -> None:
-    """Remove the domains and keep their data. Nova moves no VM to a host that has its domain."""
+    """Undefine the domains but keep their data.
+
+    Nova will not move a VM to a host that still has its domain.
+    """
     for vm in sorted(vms & _defined(work)):
         _call(work, "virsh", "undefine", *KEEP_DATA, vm)
 
@@ -91,11 +97,11 @@ def _undefine(work: Work, vms: set[str]) -> None:
 def _call(work: Work, *argv: str) -> list[str]:
     """Run a command, and return the names that it lists. Raises `Temporary` if it fails."""
     output = work.machine.check_output(*argv, timeout=QUICK_SECONDS)
-    return re.findall(r"(?m)^[\w-]+$", output)  # without warnings
+    return re.findall(r"(?m)^[\w-]+$", output)  # skips warnings
 
 
 def _stop(work: Work, vms: set[str]) -> None:
-    """Ask the guests to shut down first."""
+    """Shut the VMs down gracefully, then force off any that keep running."""
 
     def left() -> list[str]:
         return sorted(vms & _running(work))

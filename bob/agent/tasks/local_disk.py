@@ -28,7 +28,7 @@ from bob.provision.agents import BOB_RUN_DIR
 
 NAME = "local-disk"
 UNIT, KEYS = "bob-disk-transfer", Path(BOB_RUN_DIR / "disk-transfer")
-KEPT_FREE = 2**30  # bytes: a full file system would pause the host's other VMs
+KEPT_FREE = 2**30  # bytes; a full file system would pause the host's other VMs
 
 
 def run(work: Work) -> dict[str, Any]:

@@ -1,10 +1,10 @@
-"""Start, stop or remove OSDs of this host.
+"""Start, stop or remove OSDs on this host.
 
 args      {"start" | "stop" | "erase" | "remove": [OSD]}, each as `osds.Spec`; `erase` is for
-          disks that a person has named, and comes before `remove`
-payload   {uuid: key} of those to start
-result    {"lost": [uuid]}: OSDs that have worked, and whose disk now reads as blank
-          {"warnings": [text]}: OSDs that have worked and do not start, disks not erased
+          disks that the user named, and runs before `remove`
+payload   {uuid: key} of the OSDs to start
+result    {"lost": [uuid]}: OSDs that were once up, and whose disk is now blank
+          {"warnings": [text]}: OSDs that were once up but do not start, and disks not erased
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ NAME = "osds"
 
 
 def run(work: Work) -> dict[str, Any]:
-    """Raises when a new OSD cannot be created, after the others were started."""
+    """Apply the actions. If a new OSD cannot be created, raise after starting the others."""
 
     def specs(verb: str) -> list[Spec]:
         return [Spec(**osd) for osd in work.args.get(verb, ())]

@@ -1,10 +1,11 @@
 """Install Debian packages on this host.
 
-    args      {"names": [...], "mask": [...]}: packages, and units of theirs that must never start
-              {"programs": [{"program", "name", "disable", "mask"}]}: as `packages` in service.yaml
-    result    {}
+args      {"names": [...], "mask": [...]}: packages, and their units that must never start
+          {"programs": [{"program", "name", "disable", "mask"}]}: as `packages` in service.yaml
+result    {}
 
-In a unit of its own: bob-agent may restart meanwhile, and has less memory than apt wants.
+apt runs in a transient unit, because bob-agent may restart meanwhile and its memory limit is too
+low for apt.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ STOP_SECONDS = 120.0
 
 @dataclass(frozen=True)
 class _Here:
-    """This host, as `packages` wants one."""
+    """Adapts the local host to the interface that `packages.install` expects."""
 
     name: str
 
@@ -42,7 +43,7 @@ class _Here:
 
 
 def run(work: Work) -> dict[str, Any]:
-    """See above. Raises `NotInstallable` with the cause, and what to do."""
+    """Install the missing packages. Raises `NotInstallable` with the cause and a fix."""
     absent = [each for each in work.args.get("programs", ()) if not _has(each["program"])]
     for unit in (*work.names("mask"), *(each["mask"] for each in absent if each.get("mask"))):
         work.machine.run("systemctl", "mask", "--now", unit, timeout=LOOK_SECONDS)

@@ -1,7 +1,7 @@
 """The steps of a reboot or a shutdown on this host.
 
-args      {"action": one of ACTIONS, "boot": a boot id}; in any other boot nothing is done
-result    {"boot": the present boot id, "forced": VMs that ignored the power button}
+args      {"action": one of ACTIONS, "boot": a boot id}
+result    {"boot": the current boot id, "forced": VMs that ignored the power button}
 """
 
 from __future__ import annotations
@@ -20,20 +20,23 @@ NAME = "power"
 
 
 def run(work: Work) -> dict[str, Any]:
-    """See above."""
+    """Run the action, but only if `boot` matches the current boot id."""
     boot = work.machine.path(BOOT_ID).read_text().strip()
     action = work.args.get("action") if work.args.get("boot") == boot else None
     return {"boot": boot, "forced": (ACTIONS[action](work) if action else None) or []}
 
 
 def _units(work: Work, verb: str, *names: str) -> None:
-    """Not every host has them all."""
+    """Run a systemctl verb on each unit, ignoring failures: not every host has every unit."""
     for name in names:
         work.machine.run("systemctl", *verb.split(), name, timeout=work.deadline.left())
 
 
 def _stop_guests(work: Work) -> list[str]:
-    """Nova does not see them stop, so it starts them again with the host."""
+    """Stop nova-compute, shut down the VMs, and return those that had to be forced off.
+
+    Nova does not see the VMs stop, so it restarts them when the host boots.
+    """
     if not work.machine.path(HOME).exists():
         return []
     hold_compute.hold(work)
@@ -66,7 +69,8 @@ def _resume(work: Work) -> None:
 ACTIONS: Mapping[str, Callable[[Work], list[str] | None]] = {
     "reboot": _reboot,
     "stop-guests": _stop_guests,
-    # computeha disarms the watchdog only while the servers answer. Armed, it would reset the host.
+    # computeha disarms the watchdog only while the servers respond. Left armed, the watchdog would
+    # reset the host.
     "stop-agents": lambda work: _units(work, "stop", NOMAD_UNIT, HA_UNIT),
     "stop-service": _stop_service,
     "off": lambda work: _later(work, "poweroff", work.args["delay"]),

@@ -23,7 +23,7 @@ NAME = "rebuild-monitor"
 
 
 def run(work: Work) -> dict[str, Any]:
-    """See above."""
+    """Collect the OSD maps, start a rebuilt monitor, or report whether a monitor exists."""
     secrets = json.loads(work.payload or b"{}")
     units, unit = Units(work.machine, work.deadline), f"ceph-mon@{work.node}"
     if "collect" in work.args:

@@ -15,7 +15,7 @@ UNITS = ("nova-compute", "bob-vm-metadata", "bob-vm-dhcp", "bob-vm-router", "bob
 
 
 def run(work: Work) -> dict[str, Any]:
-    """Units that this host does not have are skipped."""
+    """Stop the units, skipping any that this host does not have."""
     units = Units(work.machine, work.deadline)
     for unit in UNITS:
         units.stop(unit)

@@ -1,8 +1,8 @@
-"""Look for package updates on this host, or install them. Only old kernels are removed.
+"""Check for package updates on this host, or install them. Only old kernels are removed.
 
-args      {"refresh": bool, "tidy": bool, "upgrade": bool, "drained": bool, "harmless": bool};
+args      {"refresh": bool, "tidy": bool, "upgrade": bool, "drained": bool, "harmless": bool}
           {"debian": "13"} upgrades the release instead
-result    a `Pending`, of afterwards
+result    a `Pending` that describes the state afterwards
 """
 
 from __future__ import annotations
@@ -25,7 +25,10 @@ UPGRADE_SOME = "install", "--only-upgrade", "--no-remove"
 
 
 def run(work: Work) -> dict[str, Any]:
-    """Disruptive packages are upgraded only on a drained host; `harmless` upgrades the others."""
+    """Check for or install updates, and return what is still pending.
+
+    Disruptive packages are upgraded only on a drained host; `harmless` upgrades the others.
+    """
     target = work.args.get("debian")
     if target and (pending := release_upgrade.run(work, debian.named(target))):
         return pending.model_dump()
@@ -46,7 +49,7 @@ def run(work: Work) -> dict[str, Any]:
 
 
 def _harmless(work: Work, found: Pending) -> list[str]:
-    """The pending packages whose upgrade pulls in no disruptive one."""
+    """Return the pending packages whose upgrade pulls in no disruptive package."""
 
     def is_harmless(*names: str) -> bool:
         simulation = call(work, *APT, "--simulate", *UPGRADE_SOME, *names, check=False)
@@ -64,7 +67,10 @@ def _kernels(work: Work) -> list[str]:
 
 
 def _remove_old_kernels(work: Work) -> None:
-    """One that is held or was installed by hand stays, and dpkg refuses one that is needed."""
+    """Purge old kernels, except held or manually installed ones.
+
+    dpkg refuses to purge a kernel that another package depends on.
+    """
     if old := packages.old_kernels(os.uname().release, _kernels(work)):
         names = {f"linux-image-{each}{tail}" for each in old for tail in ("", "-unsigned")}
         names -= {*call(work, "apt-mark", "showhold").split()}  # dpkg --purge ignores a hold

@@ -1,9 +1,6 @@
-"""See that no virtual machine of the cloud runs on this host. Changes nothing.
+"""Verify that none of the cloud's VMs run on this host. Read-only; no arguments or result.
 
-    args      {}
-    result    {}: there is none; else the task fails
-
-On a host that the service `compute` did not prepare, those that run are not ours.
+VMs on a host that the `compute` service has not set up are not ours, and are ignored.
 """
 
 from __future__ import annotations
@@ -18,7 +15,7 @@ NAME = "vms"
 
 
 def run(work: Work) -> dict[str, Any]:
-    """See above."""
+    """Raise `Permanent` if any of the cloud's VMs is running."""
     from computeha.node.vms import Processes
 
     if work.machine.path(COMPUTE_HOME).exists():

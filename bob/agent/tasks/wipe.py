@@ -1,12 +1,12 @@
-"""Make this host bare again. The last task that a node does.
+"""Remove Bob from this host. This is a node's last task.
 
-    args      {"users": ["root"], "end_vms": false}: those whose authorized_keys hold the robot's
-              key; whether virtual machines that run may end
-    result    {}: what is left to do is done by a unit of its own, when the result is written
+args      {"users": ["root"]}: users whose authorized_keys contain the robot's key
+          {"end_vms": false}: whether running VMs may be killed
+result    {}; a transient unit does the rest after the result is written
 
-What that unit does is in `bob.provision.wiping`: Consul's agents leave their pools, bob-agent,
-Consul and Nomad stop, tasks are killed, everything is deleted. It has no way to report, so the
-robot waits until the node has left gossip.
+That unit runs the script from `bob.provision.wiping`: the Consul agents leave their pools;
+bob-agent, Consul and Nomad stop; tasks are killed; and everything is deleted. The unit cannot
+report back, so the robot waits for the node to leave gossip.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ START_SECONDS = 15.0
 
 
 def run(work: Work) -> dict[str, Any]:
-    """See above. Raises `Permanent` when this host belongs to no cluster, or has VMs to keep."""
+    """Schedule the wipe. Raises `Permanent` if the host is in no cluster or has VMs to keep."""
     claim = work.machine.path(CLAIM_FILE)
     if not claim.exists():
         raise Permanent(
@@ -48,7 +48,7 @@ def run(work: Work) -> dict[str, Any]:
 
 
 def _forget_key(work: Work, user: str) -> None:
-    """Take the robot's key out of a user's authorized_keys; everything else there stays."""
+    """Remove the robot's key from a user's authorized_keys."""
     place = Path(pwd.getpwnam(user).pw_dir) / ".ssh" / "authorized_keys"
     keys = work.machine.path(place)
     if not keys.is_file():
@@ -70,7 +70,7 @@ def _forget_key(work: Work, user: str) -> None:
 
 
 def _start(work: Work) -> None:
-    """In a unit of its own: it ends ours with all its processes."""
+    """Run the script in a separate unit, because it kills every process in the agent's own."""
     ran = work.machine.run(
         "systemd-run", "--collect", "--no-block", f"--unit={WIPE_UNIT}", "/bin/sh", str(SCRIPT),
         timeout=START_SECONDS,
