@@ -1,1 +1,1 @@
-"""The service catalogue: data that travels with the program, no logic. See README.md here."""
+"""The service catalogue: package data only, no logic. See README.md in this directory."""

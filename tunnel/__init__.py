@@ -1,5 +1,6 @@
-"""A cluster behind NAT, managed from outside: it dials out, and the manager's requests come back.
+"""Reverse SSH tunnels for managing a cluster behind NAT from outside.
 
-`manager` is the end that listens, on the manager's host. `node` runs beside haproxy on nodes of the
-cluster. Both need nothing but Python and OpenSSH, so that they run where Bob is not installed.
+The cluster dials out, and the manager's requests come back through that connection. `manager` is
+the listening end, on the manager's host. `node` runs next to HAProxy on the cluster's nodes. Both
+use only Python and OpenSSH, so they run where Bob is not installed.
 """

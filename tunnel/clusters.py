@@ -1,4 +1,4 @@
-"""What a manager's end knows of itself and its clusters, and who of them may connect. Pure."""
+"""A manager's settings and cluster records, and the rules for inviting and joining. Pure."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from typing import Any
 
 from tunnel.invitation import NAME
 
-# On loopback, for the clusters: below the ports that Nomad gives to services, and the kernel to
-# whoever connects. A cluster whose port is taken has no way in.
+# The clusters' loopback ports lie below Nomad's dynamic range and the kernel's ephemeral range,
+# because a cluster whose port is taken cannot connect.
 FIRST_PORT = 15001
 INVITED_SECONDS = 3600
 LINE = re.compile(r"ssh-ed25519 [A-Za-z0-9+/]{68}")
@@ -19,17 +19,17 @@ NO_TIME = 0.0
 
 
 class Refused(Exception):
-    """A request that cannot be; says why."""
+    """A rejected request. The message gives the reason."""
 
 
 @dataclass(frozen=True)
 class Settings:
-    """What `bob tunnel serve` was told.
+    """A manager's settings, as given to `bob tunnel serve`.
 
-    Clusters connect to `address` at `port`. Users reach them at `web_port` of names below `domain`,
-    by TLS when there is a `certificate` (with its key, in one file). Both listen at the address
-    `listen`, "": at all of the host. Several hosts share the address `entry`, and the clusters in
-    Consul, whose agent at `consul` takes the `token`.
+    Clusters connect to `address` on `port`. Users reach them on `web_port` at subdomains of
+    `domain`, over TLS if there is a `certificate` (one file, including the key). Both ports bind to
+    `listen`, or to all addresses if it is "". Multiple hosts share the VIP `entry` and keep the
+    clusters in Consul, using the agent at `consul` and `token`.
     """
 
     address: str
@@ -46,7 +46,7 @@ class Settings:
     def of(
         cls, address: str, domain: str = "", web_port: int = 0, certificate: str = "", **more: Any
     ) -> Settings:
-        """With what holds unless somebody says it: names below the address, and usual ports."""
+        """Create settings with defaults: `address` as the domain, and the standard web port."""
         usual = 443 if certificate else 80
         return cls(
             address=address,
@@ -57,7 +57,7 @@ class Settings:
         )
 
     def public(self, name: str, host: str = "") -> str:
-        """Where users reach a cluster."""
+        """Return a cluster's public URL."""
         scheme, usual = ("https", 443) if self.certificate else ("http", 80)
         port = "" if self.web_port == usual else f":{self.web_port}"
         return f"{scheme}://{host or f'{name}.{self.domain}'}{port}"
@@ -65,9 +65,9 @@ class Settings:
 
 @dataclass(frozen=True)
 class Cluster:
-    """A cluster: its port on loopback, where users reach it, its key, and its last invitation.
+    """A cluster's record: loopback port, public URL, key and latest invitation.
 
-    Times are in Unix time, 0: never.
+    Times are Unix times; 0 means never.
     """
 
     port: int
@@ -79,7 +79,7 @@ class Cluster:
 
     @property
     def host(self) -> str:
-        """The name by which haproxy knows it."""
+        """The host name that HAProxy routes by."""
         return self.public.partition("://")[2].partition(":")[0]
 
 
@@ -87,12 +87,12 @@ Clusters = Mapping[str, Cluster]
 
 
 def parse(text: str) -> dict[str, Cluster]:
-    """All clusters by name, as `dump` wrote them."""
+    """Parse the output of `dump` into clusters by name."""
     return {name: Cluster(**body) for name, body in json.loads(text).items()}
 
 
 def dump(known: Clusters) -> str:
-    """As a folder and Consul keep them."""
+    """Serialize clusters for the state directory and Consul."""
     return json.dumps({name: asdict(each) for name, each in known.items()}, indent=2)
 
 
@@ -105,9 +105,10 @@ def invite(
     host: str = "",
     again: bool = False,
 ) -> Cluster:
-    """Let whoever has `key` join once as this cluster. Raises `Refused`.
+    """Allow the holder of `key` to join once as the cluster `name`. Raises `Refused`.
 
-    A cluster that has joined keeps its key until a new one comes; `again`: this is meant.
+    Inviting a cluster that has already joined requires `again`. Its old key stays valid until it
+    presents a new one.
     """
     if not NAME.fullmatch(name):
         raise Refused(f"{name!r} is not a valid name: use up to 40 characters of a-z, 0-9 and -")
@@ -127,9 +128,9 @@ def invite(
 
 
 def accept(cluster: Cluster | None, key: str, now: float) -> Cluster:
-    """What becomes of a cluster that an invitation brings a key. Pure. Raises `Refused`.
+    """Redeem an invitation, returning the cluster with `key` set. Pure. Raises `Refused`.
 
-    An answer may be lost, so the same key may come again.
+    Idempotent for the same key, because the response may be lost.
     """
     if cluster is None or not cluster.invitation:
         raise Refused("the manager has revoked this invitation")
@@ -145,7 +146,7 @@ def accept(cluster: Cluster | None, key: str, now: float) -> Cluster:
 
 
 def state(cluster: Cluster, now: float) -> str:
-    """How far a cluster has come, for people. Pure."""
+    """Describe a cluster's invitation and join status. Pure."""
     if cluster.invitation and not cluster.used:
         left = (cluster.until - now) / 60
         invited = (
@@ -156,6 +157,6 @@ def state(cluster: Cluster, now: float) -> str:
 
 
 def remove(known: dict[str, Cluster], name: str) -> None:
-    """Forget a cluster; its connection ends within seconds. Raises `Refused`."""
+    """Remove a cluster; its connection closes within seconds. Raises `Refused`."""
     if known.pop(name, None) is None:
         raise Refused(f"there is no cluster {name}")

@@ -1,4 +1,4 @@
-"""The files that sshd and haproxy of a manager's end read: what follows from its clusters."""
+"""Renders a manager's sshd and HAProxy configuration from its settings and clusters."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from tunnel.clusters import Clusters, Settings
 
 HOST_KEY, KEYS = "host_key", "authorized_keys"
 SSHD, HAPROXY, CHECK_SOCKET = "sshd.conf", "haproxy.cfg", "check.sock"
-PROGRAM = "program"  # the folder of this program
-PASSED = "X-Bob-Tunnel"  # a header: another host of this end has passed the request on
+PROGRAM = "program"  # subdirectory that holds a copy of this package
+PASSED = "X-Bob-Tunnel"  # header set on requests forwarded by another manager host
 
 
 def authorized_keys(folder: Path, known: Clusters) -> str:
-    """What each key may do."""
+    """Render authorized_keys, with each key's restrictions and forced command."""
     program = f"exec /usr/bin/python3 -P -m tunnel.manager {{}} {folder} {{}}"
     lines = []
     for name, cluster in sorted(known.items()):
@@ -28,7 +28,7 @@ def authorized_keys(folder: Path, known: Clusters) -> str:
 
 
 def sshd(folder: Path, settings: Settings, user: str) -> str:
-    """Its configuration: keys alone, and of all that SSH can do only ports from outside."""
+    """Render the sshd configuration: public key logins and remote port forwarding only."""
     return f"""\
 Port {settings.port}
 {f"ListenAddress {settings.listen}" if settings.listen else ""}
@@ -61,7 +61,7 @@ PrintMotd no
 
 
 def haproxy(folder: Path, settings: Settings, known: Clusters) -> str:
-    """Its configuration: the name that users ask for leads to the port of a cluster."""
+    """Render the HAProxy configuration, which routes by Host header to a cluster's port."""
     tls = f" ssl crt {settings.certificate} alpn h2,http/1.1" if settings.certificate else ""
     scheme = "https" if tls else "http"
     routes = "".join(
@@ -114,9 +114,9 @@ backend nobody
 
 
 def _elsewhere(settings: Settings, port: int) -> str:
-    """Other hosts pass requests on to the one with the shared address, where the tunnel ends.
+    """Render the backend rules that forward requests to the VIP's host, where the tunnel ends.
 
-    If it has the address for a moment only, the cluster is still on its way: they wait there.
+    Just after a VIP failover the cluster has yet to reconnect, so forwarded requests wait there.
     """
     if not settings.entry:
         return ""

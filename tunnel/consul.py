@@ -1,4 +1,4 @@
-"""What a node of a cluster has in Consul: the locks of its tunnels, and how each of them is."""
+"""A node's tunnel state in Consul: a lock and a health check per tunnel."""
 
 from __future__ import annotations
 
@@ -9,17 +9,18 @@ from datetime import UTC, datetime
 from sidecars.runtime.consul import Consul, Session, Unreachable
 
 SESSION_SECONDS = 15.0
-CHECK_SECONDS = 30.0  # without word of a check for so long it fails
-# A host's agent remembers the service over a power loss, and the program may not return to it.
-# Consul removes it after this long in the state critical, so a broken tunnel is only a warning.
+CHECK_SECONDS = 30.0  # TTL of a tunnel's check
+# The Consul agent keeps a service across a power loss, even if this daemon never returns to the
+# host. Consul deregisters it after this long in `critical`, so a broken tunnel reports only
+# `warning`.
 ABANDONED = "1m"
-PREFIX = "tunnel/"  # of the locks
-ROLE = "role"  # the tag of a service that one node alone has
-SAYS_WHY = "says-why"  # the output of its check is a sentence, and below it what to do
+PREFIX = "tunnel/"  # KV prefix of the locks
+ROLE = "role"  # tag: only one node has this service
+SAYS_WHY = "says-why"  # tag: the check's output is a diagnosis, followed by a line of advice
 
 
 class Records:
-    """By the agent of this host. Locks end with this program, and with its host."""
+    """Locks and checks, through the local agent. Locks expire if this process or host dies."""
 
     def __init__(self, address: str, token: Callable[[], str], node: str) -> None:
         self._consul = Consul(address, token, PREFIX)
@@ -28,32 +29,32 @@ class Records:
         self.start, self.end = self._session.start, self._session.end
 
     def holder(self, key: str) -> tuple[str, bool]:
-        """The node that has a lock, or "", and whether it is ours. Raises `Unreachable`."""
+        """Return the lock's holder (or ""), and whether it is ours. Raises `Unreachable`."""
         found = self._consul.call("GET", f"kv/{PREFIX}{key}")
         if not found or not found[0].get("Session"):
             return "", False
         node = base64.b64decode(found[0]["Value"] or "").decode(errors="replace")
         mine = found[0]["Session"] == self._session.id
-        if node == self._node and not mine:  # of a former start of this program
+        if node == self._node and not mine:  # left by a previous run of this daemon
             self._consul.delete(key)
             return "", False
         return node, mine
 
     def take(self, key: str) -> bool:
-        """Get the lock, unless somebody else has it. Raises `Unreachable`."""
+        """Try to acquire the lock, and return whether that succeeded. Raises `Unreachable`."""
         if not self._session.id:
             raise Unreachable(self._session.error)
         return self._consul.take(key, self._node.encode(), self._session.id)
 
     def leave(self, key: str) -> None:
-        """Give the lock to whoever wants it."""
+        """Release the lock."""
         self._consul.release(key, self._session.id)
 
     def tell(self, service: str, good: bool, text: str, *, anew: bool) -> None:
-        """Say of a service of this node how it is; it is there from then on.
+        """Report a tunnel's health, registering its service if needed.
 
-        Consul keeps a text to itself for minutes unless something else of the check changes with
-        it. So with `anew` it gets another note.
+        The agent takes minutes to sync a check's output unless another field changes too, so `anew`
+        also updates the check's notes.
         """
         status = "passing" if good else "warning"
         if self._consul.call("GET", f"agent/service/{service}") is None:
@@ -75,6 +76,6 @@ class Records:
         self._consul.call("PUT", "agent/service/register", body)
 
     def forget(self, service: str) -> None:
-        """This node no longer has the service."""
+        """Deregister the service from this node."""
         if self._consul.call("GET", f"agent/service/{service}") is not None:
             self._consul.call("PUT", f"agent/service/deregister/{service}")

@@ -1,4 +1,4 @@
-"""Who of the nodes holds a tunnel, when it connects again, and what is broken. Pure."""
+"""Decides which node holds a tunnel and when it reconnects, and diagnoses failures. Pure."""
 
 from __future__ import annotations
 
@@ -7,13 +7,13 @@ import re
 from dataclasses import dataclass
 from typing import NamedTuple
 
-# Dead connections are noticed by ssh, within 12 s. These are for programs that hang, and leave time
-# to those of a busy host.
+# ssh itself detects a dead connection within 12 s. These limits catch hung processes, with slack
+# for busy hosts.
 SILENT_SECONDS = 30.0
-TRIES = 2  # in vain, then another node may have a better way out
+TRIES = 2  # failed attempts before yielding to a node that may have a better route
 FIRST_PAUSE, LONGEST_PAUSE = 0.25, 30.0
-BLIND_SECONDS = 10.0  # without haproxy of this node; it may just be replaced
-READY_SECONDS = 60.0  # from the start of ssh until the tunnel stands
+BLIND_SECONDS = 10.0  # tolerated downtime of the local HAProxy, e.g. while it is replaced
+READY_SECONDS = 60.0  # from starting ssh until the tunnel is up
 
 
 class Do(enum.Enum):
@@ -21,16 +21,16 @@ class Do(enum.Enum):
 
     WAIT = "wait"
     TAKE = "take"
-    """Ask Consul for the lock."""
+    """Acquire the Consul lock."""
     CONNECT = "connect"
     END = "end"
-    """End the connection; the lock stays."""
+    """Close the connection, but keep the lock."""
     LEAVE = "leave"
-    """End the connection and give the lock to another node."""
+    """Close the connection, and release the lock for another node."""
 
 
 class Decision(NamedTuple):
-    """What to do, and why, for people."""
+    """An action and its human-readable reason."""
 
     do: Do
     why: str
@@ -38,14 +38,17 @@ class Decision(NamedTuple):
 
 @dataclass(frozen=True)
 class Situation:
-    """What is known at one moment. Times are in seconds.
+    """A node's view of one tunnel. Times are in seconds.
 
-    `holder` is the node that has the lock, "" when nobody has, None when Consul does not answer.
-    `mine`: this node had the lock when Consul answered last. `blind`: for so long haproxy of this
-    node does not answer. `connected`: for so long there is an ssh, None when there is none.
-    `stands`: requests can come back. `silent`: since the manager's end said something.
-    `tries`: in vain, since this node has the lock. `pause`: how long until the next one. `rest`:
-    until this node may take the lock again after it gave it away.
+    - `holder`: the node that holds the lock; "" if it is free, None if Consul is unreachable
+    - `mine`: this node held the lock when Consul last responded
+    - `blind`: how long the local HAProxy has been unresponsive
+    - `connected`: how long ssh has been running; None if it is not
+    - `stands`: the tunnel is established
+    - `silent`: time since the manager's last message
+    - `tries`: failed attempts since this node acquired the lock
+    - `pause`: time until the next attempt
+    - `rest`: time until this node may reacquire a lock that it released
     """
 
     holder: str | None
@@ -60,7 +63,7 @@ class Situation:
 
 
 def decide(now: Situation) -> Decision:
-    """The next step of one node for one manager."""
+    """Choose a node's next action for one manager's tunnel."""
     runs = now.connected is not None
     if now.holder is None:
         return _without_consul(now, runs)
@@ -78,8 +81,11 @@ def decide(now: Situation) -> Decision:
 
 
 def _without_consul(now: Situation, runs: bool) -> Decision:
-    """People may need the tunnel just then. Who had it last may make it again, if its port at the
-    manager is free: another node may have a Consul that answers."""
+    """Decide while Consul is unreachable, which may be just when operators need the tunnel.
+
+    The last holder may reconnect, but only if its port on the manager is free: another node may
+    still reach Consul and have taken over.
+    """
     if runs:
         return _connected(now)
     if now.mine and now.pause <= 0:
@@ -108,7 +114,7 @@ def _connected(now: Situation) -> Decision:
 
 
 def pause(failures: int, chance: float, *, denied: bool = False) -> float:
-    """Seconds before the next attempt. `chance` (0 to 1) keeps clusters from coming all at once.
+    """Return the backoff in seconds. `chance` (0 to 1) adds jitter to spread out reconnects.
 
     Debian 13's sshd locks out an address whose logins are `denied` in quick succession, and with it
     other clusters behind the same NAT.
@@ -122,7 +128,7 @@ def pause(failures: int, chance: float, *, denied: bool = False) -> float:
 
 
 class Broken(NamedTuple):
-    """The part that is broken, what is wrong with it, and what to do."""
+    """A diagnosis: the failed component, the problem and the remedy."""
 
     part: str
     what: str
@@ -187,7 +193,7 @@ SAYINGS = (
 
 
 def explain(said: str) -> Broken:
-    """What broke, from what ssh said on its error output."""
+    """Diagnose a failure from ssh's stderr."""
     for pattern, broken in SAYINGS:
         if re.search(pattern, said):
             return broken

@@ -1,7 +1,7 @@
-"""What a cluster has to know of a manager, as one line of text that people can send and paste.
+"""Invitations: everything a cluster needs to join a manager, as one line of text to paste.
 
-It carries the manager's host key, so the first connection is as safe as the way the text came, and
-a login that works once.
+An invitation carries a single-use login and the manager's host key, so the first connection is as
+secure as the channel that delivered the text.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ import struct
 from dataclasses import dataclass
 
 WORD = "bob-tunnel-1:"
-GENTLY = "gently"  # what a cluster says that takes its port only if no other node has it
+GENTLY = "gently"  # SSH command that claims the cluster's port only if no other node holds it
 KEY_BYTES, DIGEST_BYTES = 32, 4
 KIND = "ssh-ed25519"
 NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,38}[a-z0-9])?")
@@ -24,15 +24,15 @@ PUBLIC = re.compile(r"https?://[A-Za-z0-9]([A-Za-z0-9.-]{0,251}[A-Za-z0-9])?(:[0
 
 
 class Unreadable(ValueError):
-    """A text that is no invitation; says why."""
+    """An invalid invitation. The message gives the reason."""
 
 
 @dataclass(frozen=True)
 class Invitation:
-    """`name` is the cluster's at the manager, `user`, `address` and `port` lead to its sshd.
+    """An invitation for the cluster `name` to a manager's sshd at `user`@`address`:`port`.
 
-    `host_key` is the raw Ed25519 key of the manager's end. `login` is the secret half of a key that
-    works once. `forward` is the port that the cluster gets there, `public` where users reach it.
+    `host_key` is the manager's raw Ed25519 public key, and `login` a single-use private key.
+    `forward` is the cluster's port on the manager, and `public` its public URL.
     """
 
     name: str
@@ -57,18 +57,18 @@ class Invitation:
             raise Unreadable("it has an invalid port")
 
     def __str__(self) -> str:
-        """The text."""
+        """Encode the invitation as one line of text."""
         words = f"{self.name} {self.user} {self.address} {self.port} {self.public}"
         body = self.host_key + self.login + struct.pack(">H", self.forward) + words.encode()
         return WORD + base64.urlsafe_b64encode(body + _digest(body)).decode().rstrip("=")
 
     def __repr__(self) -> str:
-        """Without the login: this may come into a log."""
+        """Omit the login, since this may end up in logs."""
         return f"<invitation of {self.name} to {self.address}:{self.port}>"
 
 
 def read(text: str) -> Invitation:
-    """What a text stands for; a mail may have broken its line. Raises `Unreadable`."""
+    """Decode an invitation, ignoring line breaks added by email. Raises `Unreadable`."""
     found = "".join(text.split())
     if not found.startswith(WORD):
         raise Unreadable(f"an invitation starts with {WORD}")
@@ -92,17 +92,17 @@ def read(text: str) -> Invitation:
 
 
 def public_line(key: bytes) -> str:
-    """A raw Ed25519 key as OpenSSH writes it."""
+    """Format a raw Ed25519 public key for OpenSSH."""
     return f"{KIND} {base64.b64encode(_packed(KIND.encode()) + _packed(key)).decode()}"
 
 
 def key_file(pair: bytes) -> str:
-    """A private key (its secret half, then the public one) as a file that OpenSSH reads.
+    """Format a raw key pair (private, then public bytes) as an OpenSSH private key file.
 
-    See PROTOCOL.key of OpenSSH.
+    See OpenSSH's PROTOCOL.key.
     """
     public, kind = pair[KEY_BYTES:], KIND.encode()
-    check = hashlib.sha256(pair).digest()[:4]  # twice the same: it was read rightly
+    check = hashlib.sha256(pair).digest()[:4]  # written twice; OpenSSH checks that both match
     secret = check + check + b"".join(map(_packed, (kind, public, pair, b"")))
     secret += bytes(range(1, -len(secret) % 8 + 1))
     none = _packed(b"none")

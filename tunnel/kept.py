@@ -1,4 +1,4 @@
-"""What a manager's end keeps: a folder of its host, and Consul where several hosts are one end."""
+"""A manager's persistent state: a local directory, plus Consul if it has several hosts."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ from tunnel.clusters import Cluster, Refused, Settings, dump, parse
 from tunnel.configs import HAPROXY, KEYS, authorized_keys, haproxy
 
 SETTINGS, CLUSTERS, LOCK = "settings.json", "clusters.json", "lock"
-PREFIX, SHARED = "tunnel-end/", "clusters"  # in Consul, where several hosts are one end
+PREFIX, SHARED = "tunnel-end/", "clusters"  # Consul key of a multi-host manager's clusters
 
 
 def clusters(folder: Path) -> dict[str, Cluster]:
-    """All clusters by name."""
+    """Read the clusters from the state directory, by name."""
     with contextlib.suppress(FileNotFoundError):
         return parse((folder / CLUSTERS).read_text(encoding="utf-8"))
     return {}
 
 
 def load_settings(folder: Path) -> Settings:
-    """What this end was told. Raises `Refused`."""
+    """Read the manager's settings. Raises `Refused`."""
     try:
         return load(folder / SETTINGS, lambda body: Settings(**body))
     except InvalidSettings as error:
@@ -35,7 +35,7 @@ def load_settings(folder: Path) -> Settings:
 
 
 def _shared(settings: Settings) -> tuple[dict[str, Cluster], int]:
-    """What all hosts of this end know, and its index in Consul, 0 before the first cluster.
+    """Read the clusters from Consul, with their modify index (0 if the key does not exist).
 
     Raises `Unreachable`.
     """
@@ -43,18 +43,18 @@ def _shared(settings: Settings) -> tuple[dict[str, Cluster], int]:
     return (parse(entry.value.decode()), entry.index) if entry else ({}, 0)
 
 
-@lru_cache(1)  # its connection is kept
+@lru_cache(1)  # reuse the connection
 def _agent(settings: Settings) -> Consul:
     return Consul(settings.consul, lambda: settings.token, PREFIX)
 
 
 @contextlib.contextmanager
 def changing(folder: Path) -> Iterator[dict[str, Cluster]]:
-    """The clusters, to be changed by one at a time; what follows from them is written after.
+    """Yield the clusters under a lock, then save them and regenerate the derived files.
 
-    Other hosts of this end see the change, and this one takes theirs over. While Consul is silent
-    what was known last holds, and a change raises `Refused`. If Consul has lost them, it gets them
-    back from here.
+    Multiple hosts sync through Consul in both directions. While Consul is unreachable, the last
+    known state applies and any change raises `Refused`. If Consul has lost the clusters, they are
+    restored from the local copy.
     """
     with (folder / LOCK).open("a") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -76,7 +76,7 @@ def changing(folder: Path) -> Iterator[dict[str, Cluster]]:
 
 
 def _tell(settings: Settings, text: str, index: int) -> None:
-    """Let the other hosts know, if Consul answered and nobody was faster. Raises `Refused`."""
+    """Compare-and-set the clusters in Consul. Raises `Refused` on a conflict or an outage."""
     try:
         if index < 0:
             raise Unreachable("timed out")
@@ -90,18 +90,18 @@ def _tell(settings: Settings, text: str, index: int) -> None:
 
 
 def follow(folder: Path) -> None:
-    """Have this host and the others know the same. Raises `Unreachable`, `Refused`."""
+    """Sync the local cluster list with Consul. Raises `Unreachable` or `Refused`."""
     if _shared(load_settings(folder))[0] != clusters(folder):
         with changing(folder):
             pass
 
 
 def write(file: Path, text: str) -> None:
-    """Replace a file at once; only the owner of its folder reads it."""
+    """Replace a file atomically, making it readable only by its directory's owner."""
     write_durably(file, text, 0o600, _owner(file.parent))
 
 
 def _owner(folder: Path) -> Owner:
-    """What root writes belongs to the owner of the directory."""
+    """Return the owner for new files: the directory's when running as root, else None."""
     status = folder.stat()
     return (status.st_uid, status.st_gid) if os.geteuid() == 0 else None

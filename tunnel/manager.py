@@ -1,15 +1,15 @@
-"""The manager's end: an sshd that lets each cluster have one port, and haproxy that leads there.
+"""The manager's tunnel end: sshd gives each cluster one port, and HAProxy routes to it.
 
-Everything is in one folder, which belongs to an ordinary user; both programs run as that user. The
-keys of clusters may do nothing but hold their own port and run `watch`, those of invitations run
-`join` once.
+All state is in one directory owned by an unprivileged user, and both programs run as that user. A
+cluster's key can only forward its own port and run `watch`; an invitation's key runs `join` once.
 
-Several hosts can be one end, with an address that moves between them: clusters and users come to
-whoever has it. They all know the same clusters: those are in Consul, too.
+Several hosts can act as one manager behind a VIP. They share the cluster list through Consul.
 
-    python3 -m tunnel.manager serve FOLDER           both programs, until the end
-    python3 -m tunnel.manager join FOLDER NAME       of an invitation: the cluster's key is read
-    python3 -m tunnel.manager watch FOLDER NAME      of a cluster: does a request come back?
+Commands of `python3 -m tunnel.manager`:
+
+- `serve FOLDER`: run sshd and HAProxy until stopped
+- `join FOLDER NAME`: an invitation's forced command, which reads the cluster's key
+- `watch FOLDER NAME`: a cluster's forced command, which probes the tunnel
 """
 
 from __future__ import annotations
@@ -39,11 +39,11 @@ from tunnel.kept import changing, clusters, load_settings, write
 
 ASK_SECONDS, ANSWER_SECONDS = 2.0, 5.0
 FREE_SECONDS = 5.0
-STRAY_SECONDS = 30.0  # at a host without the shared address; then the cluster connects anew
+STRAY_SECONDS = 30.0  # time on a host without the VIP before the cluster must reconnect
 
 
 def ask(folder: Path, host: str) -> str:
-    """Ask haproxy of the cluster as its users do; why no answer came, or ""."""
+    """Probe a cluster through the local HAProxy, as a user would. Returns the error, or ""."""
     connection = HTTPConnection("localhost", timeout=ANSWER_SECONDS)
     connection.sock = socket.socket(socket.AF_UNIX)
     connection.sock.settimeout(ANSWER_SECONDS)
@@ -56,7 +56,7 @@ def ask(folder: Path, host: str) -> str:
 
 
 def answer(connection: HTTPConnection, host: str) -> str:
-    """Ask haproxy of the cluster over a connection that stands; why no answer came, or ""."""
+    """Probe a cluster's HAProxy over an open connection. Returns the error, or ""."""
     try:
         connection.request("GET", "/health", headers={"Host": host})
         status = connection.getresponse().status
@@ -70,13 +70,13 @@ def answer(connection: HTTPConnection, host: str) -> str:
 
 
 def say(**what: Any) -> None:
-    """A line for the other end."""
+    """Send one JSON line to the cluster's end."""
     sys.stdout.write(json.dumps(what) + "\n")
     sys.stdout.flush()
 
 
 def join(folder: Path, name: str) -> None:
-    """Give a cluster the key that comes in, if its invitation still holds."""
+    """Register the key on stdin for a cluster, if its invitation is still valid."""
     key = sys.stdin.readline(200).strip()
     try:
         with changing(folder) as known:
@@ -88,10 +88,10 @@ def join(folder: Path, name: str) -> None:
 
 
 def watch(folder: Path, name: str) -> None:
-    """Hold the only connection of a cluster, and say whether requests come back through it.
+    """Make this the cluster's only connection, and keep reporting the tunnel's health.
 
-    Users come to the host with the shared address, and so has the cluster, as soon as the manager's
-    name leads there.
+    Users connect to the host with the VIP, so a connection to any other host is eventually closed.
+    The cluster then reconnects to wherever the manager's name resolves.
     """
     mine, entry = clusters(folder)[name], load_settings(folder).entry
     if os.environ.get("SSH_ORIGINAL_COMMAND") == GENTLY and taken(mine.port):
@@ -99,7 +99,7 @@ def watch(folder: Path, name: str) -> None:
         return
     free(folder, name, mine.port)
     say(ready=True)
-    limit = time.monotonic() + ANSWER_SECONDS  # the other end has yet to ask for its port
+    limit = time.monotonic() + ANSWER_SECONDS  # the cluster has yet to request its port
     while ask(folder, mine.host) and time.monotonic() < limit:
         time.sleep(0.1)
     stray = time.monotonic() + STRAY_SECONDS
@@ -111,22 +111,22 @@ def watch(folder: Path, name: str) -> None:
         time.sleep(max(ASK_SECONDS + began - time.monotonic(), 0.1))
     else:
         say(refused="the manager has removed this cluster")
-        time.sleep(0.5)  # so that this arrives
+        time.sleep(0.5)  # let the message arrive
     os.kill(sshd_above(os.getpid()), signal.SIGTERM)
 
 
 def cut(folder: Path, *names: str) -> None:
-    """End the connections of a cluster, or of all, but not our own."""
+    """Kill the connections of one cluster, or of all, except the current connection."""
     ours = [b"tunnel.manager", b"watch", *(word.encode() for word in (str(folder), *names))]
     for found in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError, ValueError):
             words = (found / "cmdline").read_bytes().split(b"\0")[3:]
             if words[: len(ours)] == ours and int(found.name) != os.getpid():
-                os.kill(sshd_above(int(found.name)), signal.SIGKILL)  # one that hangs, too
+                os.kill(sshd_above(int(found.name)), signal.SIGKILL)  # even if it is hung
 
 
 def free(folder: Path, name: str, port: int) -> None:
-    """End former connections of the cluster: that of a host without power would keep the port."""
+    """Free a cluster's port by killing its old connections, such as a powered-off host's."""
     cut(folder, name)
     limit = time.monotonic() + FREE_SECONDS
     while taken(port):
@@ -137,7 +137,7 @@ def free(folder: Path, name: str, port: int) -> None:
 
 
 def sshd_above(process: int) -> int:
-    """The sshd that a process belongs to. Raises `ValueError`."""
+    """Return the PID of a process's nearest sshd ancestor. Raises `ValueError`."""
     while process > 1:
         status = Path(f"/proc/{process}/status").read_text(encoding="utf-8")
         fields = dict(line.split(":\t", 1) for line in status.splitlines() if ":\t" in line)
@@ -148,7 +148,7 @@ def sshd_above(process: int) -> int:
 
 
 def ours(address: str) -> bool:
-    """This host has an address."""
+    """Return whether `address` is assigned to this host."""
     with socket.socket() as trial:
         try:
             trial.bind((address, 0))
@@ -158,7 +158,7 @@ def ours(address: str) -> bool:
 
 
 def taken(port: int) -> bool:
-    """Something listens at a port of loopback."""
+    """Return whether a loopback port is in use."""
     with socket.socket() as trial:
         trial.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
@@ -170,14 +170,14 @@ def taken(port: int) -> bool:
 
 @dataclass
 class Child:
-    """A program that is started again when it ends."""
+    """A child process that is restarted when it exits."""
 
     argv: list[str]
     process: subprocess.Popen[bytes] | None = None
     started: float = field(default=-60.0)
 
     def keep(self, now: float) -> None:
-        """Start it if it does not run, at most once in two seconds."""
+        """Start the process if it is not running, at most once every two seconds."""
         if self.process and self.process.poll() is not None:
             LOG.warning("%s exited with status %s", self.argv[0], self.process.returncode)
             self.process = None
@@ -186,7 +186,7 @@ class Child:
             self.process = subprocess.Popen(self.argv)
 
     def stop(self, seconds: float = 5.0) -> None:
-        """End it, by force if it needs longer."""
+        """Terminate the process, killing it after `seconds`."""
         if self.process and self.process.poll() is None:
             terminate(self.process, seconds)
 
@@ -201,7 +201,7 @@ class Servers(Daemon):
         settings = load_settings(folder)
         write(folder / SSHD, sshd(folder, settings, pwd.getpwuid(os.geteuid()).pw_name))
         with changing(folder):
-            pass  # another version may have written the files
+            pass  # regenerate the files, which another version may have written
         self._folder = folder
         self._sshd = Child(["/usr/sbin/sshd", "-D", "-e", "-f", str(folder / SSHD)])
         self._web = Child(["haproxy", "-W", "-db", "-f", str(folder / HAPROXY)])
@@ -224,7 +224,7 @@ class Servers(Daemon):
 
 
 def main() -> None:
-    """One of the programs above."""
+    """Run the command named in the arguments."""
     what, folder, *more = sys.argv[1:]
     if what == "serve":
         try:

@@ -1,10 +1,10 @@
-"""The cluster's end: a program beside haproxy on each node, of which one has the tunnel.
+"""The cluster's tunnel end: a daemon that runs next to HAProxy on each node.
 
-It dials out to each manager with OpenSSH, gets its one port there, and leads that to haproxy of
-this node. Which node does so, Consul's lock decides. How it goes stands in Consul, too: in words,
-with the part that is broken.
+A Consul lock per manager elects one node, which connects with OpenSSH and forwards the cluster's
+port on the manager to its local HAProxy. That node reports the tunnel's status, including any
+failed component, in a Consul check.
 
-    python3 -m tunnel.node SETTINGS
+Usage: `python3 -m tunnel.node SETTINGS`
 """
 
 from __future__ import annotations
@@ -29,13 +29,13 @@ from tunnel.ssh import SSH_SECONDS, Manager, Ssh, load_managers
 
 ROUND_SECONDS = 0.5
 TELL_SECONDS = 5.0
-REST_SECONDS = (3.0, 8.0)  # after a node gave the lock away, so that another one may take it
-STALE_SECONDS = 60.0  # a loop that stands still for so long hangs
+REST_SECONDS = (3.0, 8.0)  # wait after releasing the lock, so another node can take it
+STALE_SECONDS = 60.0  # a loop without progress for this long counts as hung
 
 
 @dataclass(frozen=True)
 class Settings:
-    """What the job says of this node. `entry` and `health` are HOST:PORT."""
+    """This node's settings, as rendered by the Nomad job. `entry` and `health` are HOST:PORT."""
 
     node: str
     entry: str
@@ -47,7 +47,7 @@ class Settings:
 
     @classmethod
     def read(cls, path: Path) -> Settings:
-        """From a file. Raises `InvalidSettings`."""
+        """Load the settings from a file. Raises `InvalidSettings`."""
         return load(path, lambda body: cls(**with_paths(body, "token", "managers", "folder")))
 
 
@@ -63,7 +63,7 @@ class Tunnel:
         self._ran = False
         self._failures = self._tries = 0
         self._next = self._rest = self._seen = self._told = 0.0
-        # As if something were said: what a former start told Consul is still there after a reboot.
+        # Assume that a status is published: one from a previous run survives a reboot.
         self._word: tuple[bool, str] | None = (False, "")
         self._broken: Broken | None = None
         self._log = StateLog()
@@ -73,12 +73,12 @@ class Tunnel:
         self._thread = threading.Thread(target=self._run, daemon=True)
 
     def start(self) -> None:
-        """Begin, beside the other tunnels."""
+        """Start the tunnel's thread."""
         self._seen = time.monotonic()
         self._thread.start()
 
     def end(self) -> None:
-        """End the connection; another node takes over at once."""
+        """Close the connection and release the lock, so that another node takes over at once."""
         self.over.set()
         self._thread.join(2 * SSH_SECONDS)
 
@@ -100,11 +100,11 @@ class Tunnel:
                 self._consul.leave(self.manager.label)
 
     def _patience(self) -> float:
-        """Who has just got the lock connects at once."""
+        """Return the delay before the next round, which is 0 right after acquiring the lock."""
         return 0.0 if self._mine and self.decision.do is Do.TAKE else ROUND_SECONDS
 
     def round(self) -> None:
-        """Look, decide, act."""
+        """Run one iteration of the control loop."""
         now = time.monotonic()
         self._notice(now)
         try:
@@ -130,13 +130,13 @@ class Tunnel:
             self._tell(now, holder)
 
     def _notice(self, now: float) -> None:
-        """A connection that ended since the last look."""
+        """Update the failure counts and backoff from the connection's state."""
         if self._ssh.stands:
             self._failures = self._tries = 0
             self._broken = self._ssh.broken
         if self._ran and not self._ssh.runs:
             self._broken = self._ssh.broken
-            if self._broken is None:  # the manager has just taken our key: use it
+            if self._broken is None:  # the manager has just accepted our key: reconnect now
                 self._next = now
             else:
                 self._failures += 1
@@ -163,9 +163,9 @@ class Tunnel:
                 self._consul.leave(self.manager.label)
 
     def _tell(self, now: float, holder: str) -> None:
-        """Let Consul know, when there is something new and every few seconds.
+        """Publish the tunnel's status to Consul, on change and every few seconds.
 
-        What is broken stands there until another node has the tunnel and can say more.
+        A failure stays published until another node holds the tunnel and can report instead.
         """
         if holder and not self._mine:
             if self._word:
@@ -178,7 +178,7 @@ class Tunnel:
             self._word, self._told = word, now
 
     def _word_now(self) -> tuple[bool, str] | None:
-        """Whether requests come back, and what is broken if not; None while that is not known."""
+        """Return whether the tunnel works and a status message, or None if not yet known."""
         if self._broken:
             return False, str(self._broken)
         if self._ssh.stands:
@@ -187,7 +187,7 @@ class Tunnel:
 
 
 def answers(entry: str) -> bool:
-    """haproxy of this node serves."""
+    """Return whether the local HAProxy is healthy."""
     try:
         with urllib.request.urlopen(f"http://{entry}/health", timeout=1) as answer:
             return bool(answer.status == 200)
@@ -196,7 +196,7 @@ def answers(entry: str) -> bool:
 
 
 class Tunnels(Daemon):
-    """All tunnels of this node; managers come and go while it runs."""
+    """Runs this node's tunnels, adding and removing them as the list of managers changes."""
 
     interval = ROUND_SECONDS
 
@@ -213,7 +213,7 @@ class Tunnels(Daemon):
     def cycle(self) -> None:
         try:
             wanted = load_managers(self._own.managers.read_text(encoding="utf-8"))
-        except (OSError, ValueError) as error:  # it may be half written
+        except (OSError, ValueError) as error:  # the file may be partly written
             self.fault = str(error)
             return
         self.fault = ""
@@ -234,7 +234,7 @@ class Tunnels(Daemon):
         self._consul.end()
 
     def health(self, path: str) -> tuple[int, str]:
-        """Whether the program works, whatever the managers do, and a line about each tunnel."""
+        """Report the daemon's own health, regardless of the managers, with a line per tunnel."""
         now = time.monotonic()
         hangs = any(now - each.looked > STALE_SECONDS for each in self.tunnels.values())
         lines = [f"{label}: {each.decision.why}" for label, each in sorted(self.tunnels.items())]

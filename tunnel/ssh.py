@@ -1,4 +1,4 @@
-"""A manager as a cluster knows it, and OpenSSH that connects to it."""
+"""A cluster's record of a manager, and the OpenSSH client that connects to it."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ from typing import Any
 from tunnel.decide import ENDED, Broken, explain
 from tunnel.invitation import GENTLY, KEY_BYTES, Invitation, key_file, public_line, read
 
-SSH_SECONDS = 15.0  # for one that ends by itself
+SSH_SECONDS = 15.0  # timeout for one-shot ssh commands
 PROXY = Broken("haproxy", "", "On the manager: bob tunnel status. On the cluster: bob status.")
 
 
 @dataclass(frozen=True)
 class Manager:
-    """One manager that may reach this cluster: its invitation, and two private keys.
+    """A manager that may reach this cluster: its invitation and two private keys.
 
-    `key` is the cluster's own there, `login` that of the invitation.
+    `key` is the cluster's own key for this manager; `login` is the invitation's.
     """
 
     invitation: Invitation
@@ -35,23 +35,23 @@ class Manager:
 
     @property
     def label(self) -> str:
-        """Names it in Consul, by where it is."""
+        """The manager's identifier in Consul, derived from its address and port."""
         where = f"{self.invitation.address}-{self.invitation.port}"
         return re.sub(r"[^a-z0-9]+", "-", where.lower())
 
     @property
     def service(self) -> str:
-        """Its service in Consul."""
+        """The name of the tunnel's Consul service."""
         return f"tunnel-{self.label}"
 
     def dump(self) -> dict[str, str]:
-        """As it is kept: a secret of the service."""
+        """Serialize the manager for storage in the service's secret."""
         keys = {name: base64.b64encode(getattr(self, name)).decode() for name in ("key", "login")}
         return {"invitation": str(self.invitation), **keys}
 
 
 def load_managers(text: str) -> dict[str, Manager]:
-    """By label. Raises `ValueError` that tells nothing secret."""
+    """Parse the stored managers, keyed by label. Raises a `ValueError` that leaks no secrets."""
     try:
         found = [
             Manager(read(one["invitation"]), *(base64.b64decode(one[k]) for k in ("key", "login")))
@@ -63,20 +63,20 @@ def load_managers(text: str) -> dict[str, Manager]:
 
 
 class Ssh:
-    """OpenSSH for one manager. Its files are private, and nothing secret is an argument."""
+    """The ssh process for one manager. Secrets go in private files, never in arguments."""
 
     def __init__(self, manager: Manager, entry: str, folder: Path) -> None:
         self._to = manager.invitation
         self._manager = manager
         self._entry = entry
-        # Not by its label: the path of a socket has to be short.
+        # Hash the label, because socket paths must be short.
         self._folder = folder / hashlib.sha256(manager.label.encode()).hexdigest()[:12]
         self._socket = self._folder / "s"
         self._process: subprocess.Popen[bytes] | None = None
         self.started = self.heard = 0.0
         self.runs = self.stands = False
         self.broken: Broken | None = None
-        """What is wrong. When nothing `runs`: why it ended; None: connect once more at once."""
+        """The current fault or, unless `runs`, why ssh exited; None then means reconnect now."""
 
     def _argv(self, key: str, *more: str) -> list[str]:
         options = {
@@ -101,7 +101,7 @@ class Ssh:
         return ["ssh", "-F", "none", "-T", "-i", str(self._folder / key), *words, *more, *where]
 
     def prepare(self) -> None:
-        """Write what ssh reads."""
+        """Write ssh's key and known_hosts files."""
         self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         texts = {
             "known_hosts": f"manager {public_line(self._to.host_key)}\n",
@@ -115,7 +115,10 @@ class Ssh:
                 out.write(text)
 
     def connect(self, *, gently: bool = False) -> None:
-        """Begin; `broken` says what came of it. `gently`: not if another node has the port."""
+        """Start connecting in the background; failures appear in `broken`.
+
+        With `gently`, do not displace another node that holds the port.
+        """
         self.prepare()
         self._socket.unlink(missing_ok=True)
         self.stands, self.broken = False, None
@@ -133,7 +136,7 @@ class Ssh:
         threading.Thread(target=self._follow, args=(self._process,), daemon=True).start()
 
     def _follow(self, process: subprocess.Popen[bytes]) -> None:
-        """Follow what the manager's end says, until the connection ends."""
+        """Handle the manager's messages until the connection closes."""
         refused = ""
         for line in process.stdout or ():
             self.heard = time.monotonic()
@@ -166,13 +169,13 @@ class Ssh:
             self.runs = self.stands = False
 
     def _forward(self) -> Broken | None:
-        """Ask for our port; what is wrong if we do not get it."""
+        """Request the remote port forward. Returns the failure, if any."""
         to = f"127.0.0.1:{self._to.forward}:{self._entry}"
         argv = self._argv("key", "-S", str(self._socket), "-O", "forward", "-R", to)
         return self._once(argv)
 
     def _join(self) -> Broken | None:
-        """The manager does not know our key: bring it with the login of the invitation."""
+        """Register our key with the manager, using the invitation's login. Returns any failure."""
         argv, key = self._argv("login"), public_line(self._manager.key[KEY_BYTES:])
         try:
             done = subprocess.run(
@@ -199,9 +202,9 @@ class Ssh:
         return explain(done.stderr.decode(errors="replace")) if done.returncode else None
 
     def end(self) -> None:
-        """End the connection, if there is one."""
+        """Close the connection, if there is one."""
         process, self._process = self._process, None
         self.runs = self.stands = False
         if process and process.poll() is None:
-            process.kill()  # a connection that hangs would not end in order
+            process.kill()  # a hung connection would not shut down cleanly
             process.wait()

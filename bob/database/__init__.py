@@ -1,1 +1,1 @@
-"""The database of the cloud services: how it is, what people decide of it, and its backups."""
+"""The cloud's MariaDB Galera cluster: state, manual recovery and backups."""

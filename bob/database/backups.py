@@ -1,4 +1,4 @@
-"""Who makes the next backup of the database, and how backups are called."""
+"""Naming and placement of database backups."""
 
 from __future__ import annotations
 
@@ -15,25 +15,25 @@ from galera_bootstrap.facts import Server
 
 
 def name_of(operation: str) -> str:
-    """What an operation calls its backup: the time at which it was asked for."""
+    """Return the name of an operation's backup: the UTC time of the request."""
     return ULID.from_str(operation).datetime.astimezone(UTC).strftime("%Y%m%d-%H%M%S")
 
 
 def time_of(backup: str) -> float:
-    """When a backup of this name was asked for (Unix time)."""
+    """Return the Unix time encoded in a backup's name."""
     return datetime.strptime(backup, "%Y%m%d-%H%M%S").replace(tzinfo=UTC).timestamp()
 
 
 def told(backup: str) -> str:
-    """The same for people."""
+    """Format a backup's time for display."""
     return f"{datetime.fromtimestamp(time_of(backup), UTC):%Y-%m-%d %H:%M} UTC"
 
 
 def choose(database: Database, ready: Collection[str], known: Backups) -> tuple[str, str]:
-    """The node whose server is copied, and the one that keeps the copy.
+    """Choose the node to back up from and the node that stores the backup.
 
-    Neither is the node that takes writes, if there are others. Copies are spread: the next one goes
-    to the node whose newest is oldest. Raises `PreflightRefused` when there is no such pair.
+    Both avoid the writer where possible. To spread backups, the next one goes to the node whose
+    latest backup is oldest. Raises `PreflightRefused` if there is no suitable pair.
     """
     now = database.now
     sources = [name for name in now.those(Server.PRIMARY) if name in ready]
@@ -41,7 +41,7 @@ def choose(database: Database, ready: Collection[str], known: Backups) -> tuple[
         raise PreflightRefused("no database server is healthy", cure="See why: bob db status")
     members = [name for name in database.members if name in ready]
     size = max(now.nodes[name].size for name in sources)
-    # The copy, and a database that is made of it to see whether it is good.
+    # Space for the backup and for the test restore that verifies it.
     need = 2 * size + 2 * LEAST_ROOM
     keepers = [
         name

@@ -1,4 +1,4 @@
-"""Backups between the cluster and a folder of the operator's machine."""
+"""Transfer of backups between the cluster and the workstation."""
 
 from __future__ import annotations
 
@@ -35,12 +35,12 @@ Say = Callable[[str], None]
 
 
 def file_of(folder: Path, backup: Backup) -> Path:
-    """How a backup is called on the operator's machine."""
+    """Return the path of a backup on the workstation."""
     return folder / f"{SERVICE}-{backup.id}{archive.ENDING}"
 
 
 def fetch(nomad: Nomad, image: str, backup: Backup, address: str, file: Path, say: Say) -> int:
-    """Write a backup of the cluster into `file`, whole or not at all; its size in bytes."""
+    """Download a backup to `file` atomically, and return its size in bytes."""
     at = f"{address}:{PORT}"
     part = Part(backup.node, "hand", {"at": at, "backup": backup.id}, BACKUPS)
     with _at_work(nomad, image, part, at, say) as connection:
@@ -54,7 +54,7 @@ def fetch(nomad: Nomad, image: str, backup: Backup, address: str, file: Path, sa
 
 
 def look_at(file: Path) -> dict[str, Any]:
-    """What a file of a backup says of itself. Raises `UsageError` unless it is whole."""
+    """Verify a backup file and return its label. Raises `UsageError` if it is invalid."""
     label: dict[str, Any] = {}
     try:
         with file.open("rb") as source:
@@ -74,7 +74,7 @@ def look_at(file: Path) -> dict[str, Any]:
 def bring(
     nomad: Nomad, image: str, file: Path, node: str, address: str, others: list[str], say: Say
 ) -> None:
-    """Have a node keep the backup in `file`, beside `others`; a server has run with it then."""
+    """Upload `file` to a node, which verifies it by a test restore and stores it with `others`."""
     at, name = f"{address}:{PORT}", look_at(file)["backup"]
     what = {"at": at, "backup": name, "others": others}
     part = Part(node, "keep", what, {**BACKUPS, **RESTORED}, TRY_MEMORY)
@@ -87,7 +87,7 @@ def bring(
 
 @contextmanager
 def _at_work(nomad: Nomad, image: str, part: Part, at: str, say: Say) -> Iterator[SSLSocket]:
-    """A connection to a part that runs for us alone; at the end it has done its work."""
+    """Run `part` as its own job and yield a connection to it; on exit, wait for it to finish."""
     work = Work(nomad, f"database-{part.does}-{new_id().lower()}", image)
     deadline = Deadline(SECONDS)
     try:
@@ -107,7 +107,7 @@ def _at_work(nomad: Nomad, image: str, part: Part, at: str, say: Say) -> Iterato
 
 
 def _connect(work: Work, at: str, trust: SSLContext, node: str) -> SSLSocket:
-    """As soon as it listens. Raises `Temporary` with its own words when it has failed."""
+    """Connect once the part listens. Raises `Temporary` with its error message if it fails."""
     limit = Deadline(BEGIN_SECONDS)
     while True:
         try:

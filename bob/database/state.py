@@ -1,7 +1,7 @@
-"""The database as the programs beside its servers tell of it, and what follows from that.
+"""Database state, derived from the records that the Galera sidecars publish.
 
-They decide by the pure functions of `galera_bootstrap`. The same functions are asked here, so what
-is told to people is what the nodes do.
+This module calls the same pure functions of `galera_bootstrap` as the sidecars, so the operator
+sees the decisions that the nodes actually take.
 """
 
 from __future__ import annotations
@@ -21,16 +21,16 @@ from galera_bootstrap.situation import Decision, Do, Situation, situation
 SERVICE = "mariadb"
 RECORDS = f"{GALERA}{SERVICE}/"
 BEGINS = (Do.FOUND, Do.SEED, Do.SEED_ALIVE)
-WELL = (Do.RUN, Do.CATCH_UP, Do.ADOPT)  # what a server that takes part may do
+WELL = (Do.RUN, Do.CATCH_UP, Do.ADOPT)  # normal actions of a healthy member
 EXPLAIN = "For the state of each node: bob db explain"
 
 
 @dataclass(frozen=True)
 class Database:
-    """What was read. `unreadable` has the records that cannot be read, with the reason.
+    """A snapshot of the database cluster.
 
-    `plain` are the nodes with an instance that tells nothing of itself: a single database, as Bob
-    deployed it when there was no program beside the server.
+    `unreadable` maps each invalid record to its error. `plain` lists the nodes whose instance
+    publishes no records: a standalone database that an older Bob deployed without a sidecar.
     """
 
     now: Situation
@@ -44,23 +44,26 @@ class Database:
 
     @cached_property
     def decisions(self) -> Mapping[str, Decision]:
-        """What each node that says something is about to do, and why."""
+        """The next action of each reporting node, with the reason."""
         return {name: decide(name, self.now) for name in self.now.nodes}
 
     @property
     def running(self) -> tuple[str, ...]:
-        """The nodes that belong to a group which takes writes."""
+        """The nodes in a Galera primary component."""
         return tuple(self.now.those(Server.PRIMARY))
 
     @property
     def writer(self) -> str:
-        """The node that takes the writes of clients; "" when nobody does."""
+        """The node that accepts client writes, or "" if there is none."""
         history = self.now.history
         first = history.writers[0] if history and history.writers else ""
         return first if self.has_joined(first) and self.now.nodes[first].writable else ""
 
     def has_joined(self, name: str) -> bool:
-        """Whether a node serves with the data of this cluster: a record may be some seconds old."""
+        """Return whether a node serves the current cluster's data.
+
+        The cluster id is compared because the node's record may be a few seconds old.
+        """
         node, history = self.now.nodes.get(name), self.now.history
         if node is None or node.server is not Server.PRIMARY or history is None:
             return False
@@ -68,13 +71,13 @@ class Database:
 
     @property
     def gone(self) -> bool:
-        """No data is left: each node says so itself."""
+        """Whether every node reports that it has no data."""
         nodes = self.now.nodes.values()
         all_say = bool(nodes) and not self.now.silent()
         return all_say and all(each.data is Data.EMPTY for each in nodes)
 
     def behind(self, name: str) -> int | None:
-        """How many transactions a node lacks of those that are known; None when nobody can say."""
+        """Return how many known transactions a node lacks, or None if that is unknown."""
         places = {other: each.position for other, each in self.now.nodes.items() if each.position}
         own = places.get(name)
         if own is None or not own.known or self.now.nodes[name].data is Data.TORN:
@@ -86,11 +89,11 @@ class Database:
 
     @cached_property
     def losses(self) -> Mapping[str, str]:
-        """See `without`, for each node that runs."""
+        """The result of `without` for each running node."""
         return {name: self.without(name) for name in self.running}
 
     def without(self, lost: str) -> str:
-        """What happens when a node that runs fails now; "" when the others simply go on."""
+        """Describe the impact of losing a running node now; "" if the others carry on."""
         rest = _after_loss(self.now, lost)
         if rest.those(Server.PRIMARY):
             return ""
@@ -99,7 +102,7 @@ class Database:
         return f"the database stops until {lost} is back"
 
     def complaints(self) -> tuple[str, ...]:
-        """What needs attention, the widest first."""
+        """List the problems that need attention, cluster-wide ones first."""
         if self.plain:
             return ()
         found = [] if self.writer else ["there is no writer"]
@@ -118,14 +121,14 @@ class Database:
 
 
 def told(node: NodeFacts, decision: Decision) -> str:
-    """What a node does and why, as one sentence for people."""
+    """Describe in one sentence what a node is doing and why."""
     waits = " (waiting for an operator)" if decision.do is Do.ASK else ""
     note = f"; {node.note}" if node.note and node.note not in decision.why else ""
     return f"{decision.why}{note if node.server is not Server.PRIMARY else ''}{waits}"
 
 
 def look(consul: Consul) -> Database:
-    """The database now. Raises `UsageError` when it is not deployed."""
+    """Read the database's state. Raises `UsageError` if it is not deployed."""
     spec = read_spec(consul, SERVICE)
     if spec is None:
         raise UsageError(
@@ -141,9 +144,9 @@ def look(consul: Consul) -> Database:
 
 
 def refusal(database: Database, node: str) -> BobError | None:
-    """Why nobody can decide now that the data of this node is right; None when that is asked.
+    """Return the error that rules out `bob db accept` for this node, or None if it is allowed.
 
-    Where all data is gone, it is the node that begins with an empty database.
+    If all data is gone, `node` is the one that bootstraps an empty database.
     """
     now, names = database.now, ", ".join(database.members)
     if node not in database.members:
@@ -167,7 +170,7 @@ def refusal(database: Database, node: str) -> BobError | None:
             cure=EXPLAIN,
         )
     for name, each in database.decisions.items():
-        waits = each.do is Do.SEED and each.after  # for data that would not be in it
+        waits = each.do is Do.SEED and each.after  # for data that the seed would lack
         if (each.do in BEGINS and not waits) or now.nodes[name].server is Server.STARTING:
             return PreflightRefused(
                 f"{name} bootstraps automatically, and no data is at risk: {each.why}",
@@ -187,7 +190,7 @@ def refusal(database: Database, node: str) -> BobError | None:
 
 
 def _after_loss(now: Situation, lost: str) -> Situation:
-    """The others right after a node was lost. Who is left of a group goes on only as most of it."""
+    """Simulate the loss of a node. The rest of its component stays primary only as a majority."""
     rest = {}
     for name, node in now.nodes.items():
         if name == lost:

@@ -1,8 +1,8 @@
-"""Steps around a database that goes back in time, so that no VM runs twice.
+"""Steps that prevent duplicate VMs when the database is rolled back to an earlier state.
 
-Nova may then place a VM on the host that it has left since. RBD's lock passes between writers, so
-a second copy would destroy the guest's file system. nova-compute is therefore held on all hosts
-until the copies that Nova does not expect are stopped.
+Nova may then place a VM on a host that it has since left. RBD's lock passes between writers, so a
+second copy would destroy the guest's file system. nova-compute is therefore held on all hosts until
+the copies that Nova does not expect are stopped.
 """
 
 from __future__ import annotations
@@ -18,14 +18,14 @@ from bob.state.view import ClusterView
 from bob.waiting import Deadline, sleep
 
 COMPUTE = "compute"
-HOLD = "hold-compute"  # task of agents
+HOLD = "hold-compute"  # an agent task
 PAUSE_SECONDS = 5.0
 UNCHECKED = "unchecked-vms"
-"""Accepting this releases nova-compute without the comparison."""
+"""Accepting this risk releases nova-compute without checking where the VMs run."""
 
 
 def warnings(view: ClusterView) -> Iterator[str]:
-    """What the operator should know beforehand."""
+    """Yield warnings about the effect of a database rollback on VMs."""
     if COMPUTE in view.services:
         yield "a VM that has moved since then is restarted on the host that the backup names"
         if away := [name for name in view.specs if not view.alive(name)]:
@@ -40,7 +40,7 @@ def _tell_all(
     hold: bool,
     stop: Mapping[str, Sequence[str]] | None = None,
 ) -> dict[str, list[str]]:
-    """Run the task on all live hosts. Returns the VMs that each has afterwards, running or not."""
+    """Run the hold task on all live hosts. Returns each host's remaining VMs, running or not."""
     view = context.view()
     names = [name for name in view.specs if view.alive(name)]
     for name in names:
@@ -58,7 +58,7 @@ def _probe(context: OperationContext, step: str, reason: str) -> Probe:
 
 
 class HoldCompute(Step[OperationContext]):
-    """VMs keep running."""
+    """Stops nova-compute on all live hosts. VMs keep running."""
 
     name = "hold"
     title = "Stop nova-compute on all hosts, if there is a cloud"
@@ -76,7 +76,10 @@ class HoldCompute(Step[OperationContext]):
 
 
 class ReconcileVms(Step[OperationContext]):
-    """A VM that Nova does not know keeps running, and `bob doctor` lists it."""
+    """Stops the VMs that Nova places on another host, then releases nova-compute.
+
+    A VM unknown to Nova keeps running, and `bob doctor` lists it.
+    """
 
     name = "reconcile"
     title = "Stop the VMs that Nova places elsewhere, then start nova-compute"
@@ -96,7 +99,7 @@ class ReconcileVms(Step[OperationContext]):
     def _await_strays(
         self, context: OperationContext, present: Mapping[str, Sequence[str]], deadline: Deadline
     ) -> dict[str, list[str]]:
-        """Nova and Keystone need a moment to find the database again."""
+        """Find misplaced VMs, retrying while Nova and Keystone reconnect to the database."""
         while True:
             try:
                 return self._strays(context, present)

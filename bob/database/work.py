@@ -1,7 +1,7 @@
-"""Work on the files of the database: a job of Nomad that runs only while there is some.
+"""Nomad batch jobs that work on database files, for backup and restore.
 
-Each part of it runs on one node. Parts that talk to each other show a certificate that is made for
-this work alone, and kept in a variable that no other job can read.
+Each part of a job runs on one node. Parts authenticate to each other with a certificate issued for
+that job alone, stored in a Nomad variable that no other job can read.
 """
 
 from __future__ import annotations
@@ -28,10 +28,10 @@ from bob.waiting import Clock, Deadline, sleep
 JOB, TASK = "work.nomad.hcl", "work"
 PORT = 3309
 PROGRAM = "galera_bootstrap.backup.program"
-BEGIN_SECONDS = 900.0  # a node may have to fetch the image first
+BEGIN_SECONDS = 900.0  # a node may have to pull the image first
 RESULT_BYTES = 64_000
 SECONDS = 24 * 3600.0  # a large database over a slow network
-TRY_MEMORY = 512  # MiB: a server runs with the copy
+TRY_MEMORY = 512  # MiB, for the server that verifies the backup
 TOLD_SECONDS = 30.0
 BACKUPS = {f"{DATA_ROOT}/{SERVICE}-backups": "/backups"}
 RESTORED = {f"{DATA_ROOT}/{SERVICE}-restored": "/restored"}
@@ -41,9 +41,9 @@ HOST = {str(DATA_ROOT): "/host"}
 
 @dataclass(frozen=True)
 class Part:
-    """What one node does: a word of `galera_bootstrap.backup.program`, and what it has to know.
+    """One node's share of a job: a `galera_bootstrap.backup.program` command and its arguments.
 
-    `folders` are those of the host, with their names in the container.
+    `folders` maps host directories to mount points in the container.
     """
 
     node: str
@@ -55,7 +55,7 @@ class Part:
 
 @dataclass(frozen=True)
 class Work:
-    """One job: `id` is the same whoever leads, so another leader goes on with it."""
+    """One batch job. `id` does not depend on the leader, so a new leader resumes the job."""
 
     nomad: Nomad
     id: str
@@ -63,16 +63,16 @@ class Work:
 
     @property
     def job(self) -> BatchJob:
-        """What does it."""
+        """The underlying Nomad job."""
         return BatchJob(self.nomad, self.id, TASK)
 
     def carry_out(
         self, parts: Sequence[Part], deadline: Deadline, say: Callable[[str], None]
     ) -> dict[str, dict[str, Any]]:
-        """From begin to end; what each part has told, by its word, and its node.
+        """Run the job to completion. Returns each part's result and node, keyed by command.
 
-        Raises `Temporary` when one fails, or its node is lost. Nothing of it is left then, but when
-        another agent leads: that one goes on with it.
+        Raises `Temporary` if a part fails or its node is lost. The job is removed in either case,
+        unless leadership was lost: the new leader then resumes it.
         """
         self.begin(parts)
         try:
@@ -86,7 +86,7 @@ class Work:
         return done
 
     def begin(self, parts: Sequence[Part]) -> None:
-        """Have Nomad do it, unless it does already."""
+        """Submit the job, unless it has already been submitted."""
         if self.job.begun:
             return
         self.nomad.variables.put(own(self.id), certificate())
@@ -110,7 +110,7 @@ class Work:
     def follow(
         self, parts: Sequence[Part], deadline: Deadline, say: Callable[[str], None]
     ) -> dict[str, dict[str, Any]]:
-        """Wait for the end of all parts. See `carry_out`."""
+        """Wait for all parts to finish. See `carry_out` for the result."""
         told, begin = "", Deadline(BEGIN_SECONDS, deadline.clock)
         for allocations in self.job.looks(deadline):
             self._check(allocations)
@@ -131,21 +131,21 @@ class Work:
         raise Temporary(f"timed out: {told}")
 
     def check(self) -> None:
-        """Raise `Temporary` with the last words of a part that failed."""
+        """Raise `Temporary` with a failed part's last log line, if any part has failed."""
         self._check(self.nomad.state.allocations(self.id))
 
     def end(self) -> None:
-        """Leave nothing of it. Safe to repeat."""
+        """Delete the job and its certificate. Idempotent."""
         self.job.end()
         self.nomad.variables.delete(own(self.id))
 
     def certificate(self) -> Mapping[str, str]:
-        """What the parts show to each other, for who takes part from elsewhere."""
+        """Return the job's TLS credentials, for a peer outside the job."""
         found = self.nomad.variables.get(own(self.id))
         return found.items if found else {}
 
     def _check(self, allocations: Sequence[Allocation]) -> None:
-        """A lost node is a failure, too: the files are there, and nowhere else."""
+        """Raise if a part failed or its node was lost, since no other node has its files."""
         if failed := [each for each in allocations if each.over and each.status != COMPLETE]:
             raise Temporary("; ".join(map(self._why, failed)), delay=5.0)
 
@@ -155,7 +155,7 @@ class Work:
         return self.job.last_words(each) or f"{each.node_name}: the task could not start"
 
     def _result(self, each: Allocation, clock: Clock) -> dict[str, Any]:
-        """What a part told at its end; its last line may arrive after that."""
+        """Read a part's result from its last output line, which may arrive after it exits."""
         limit = Deadline(TOLD_SECONDS, clock)
         while True:
             try:
@@ -170,7 +170,7 @@ class Work:
 
 
 def certificate() -> dict[str, str]:
-    """For both ends. The key of the authority behind it is forgotten at once."""
+    """Issue one certificate for both ends of a transfer. The CA's key is discarded."""
     from bob.provision.certificates import create_authority, issue
 
     now = datetime.now(UTC)

@@ -1,5 +1,6 @@
-"""Container images with the Kolla contract, made from Debian packages without a docker daemon.
+"""Kolla-compatible container images, built from Debian packages without a Docker daemon.
 
-An image is a chain of layers, one for each recipe: `keystone` on `osbase` on `base`. A layer is the
-upper folder of an overlay over the layers before it, packed so that equal packages give equal bits.
+An image is a chain of layers, one per recipe: `keystone` on `osbase` on `base`. A layer is the
+upper directory of an overlay on the preceding layers, packed so that the same packages give the
+same bytes.
 """

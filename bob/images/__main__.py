@@ -1,8 +1,8 @@
-"""Builds images on a host of the cluster, and sends them to the cluster's registry.
+"""Builds images on a cluster host and pushes them to the cluster's registry.
 
-    bob-agent --part bob.images [--release=NAME] [--fresh] IMAGE…
+Usage: `bob-agent --part bob.images [--release=NAME] [--fresh] IMAGE…`
 
-Nomad runs it for the robot, which reads what it says. Whatever was done before is not done again.
+The robot runs this as a Nomad job and reads its output. Completed work is not repeated.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from bob.provision.agents import REGISTRY, REGISTRY_HOST, REGISTRY_PUSH_PORT
 
 
 def main(words: list[str]) -> int:
-    """Until all of them are in the registry."""
+    """Build and push the named images, and return the exit code."""
     parser = argparse.ArgumentParser()
     parser.add_argument("--release")
     parser.add_argument("--fresh", action="store_true")
@@ -47,7 +47,7 @@ def main(words: list[str]) -> int:
 
 
 def say(line: str) -> None:
-    """One line of progress, or at last why it ended."""
+    """Write a progress or error message to stderr as a single line."""
     sys.stderr.write(f"{' '.join(line.split())}\n")
     sys.stderr.flush()
 

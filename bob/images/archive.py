@@ -1,9 +1,9 @@
-"""From the upper folder of an overlay to a layer: a tar archive that equal content makes equal.
+"""Packs an overlay's upper directory into a reproducible layer archive.
 
-Names are sorted; users and groups are numbers; what the build itself wrote has one fixed time,
-files of packages keep theirs (compiled Python names the time of its source). What the overlay hides
-becomes the marks of the image format: `.wh.NAME` for a removed name, `.wh..wh..opq` for a folder
-that hides all that was below it.
+Entries are sorted and owners are numeric. Files written by the build get a fixed mtime; files from
+packages keep theirs, because Python bytecode records the mtime of its source. Overlay whiteouts
+become those of the image format: `.wh.NAME` for a deleted entry, `.wh..wh..opq` for an opaque
+directory.
 """
 
 from __future__ import annotations
@@ -21,15 +21,15 @@ from typing import Protocol
 
 BUILT = 1_700_000_000  # seconds; any fixed time would do
 SECOND = 10**9  # in nanoseconds
-LEVEL = 6  # gzip's own default: 9 takes twice as long for one per cent
-_WHITEOUT = 0  # device number of a name that the overlay hides
+LEVEL = 6  # gzip's default; 9 takes twice as long and saves 1%
+_WHITEOUT = 0  # device number of an overlay whiteout
 _OPAQUE = ("trusted.overlay.opaque", "user.overlay.opaque")
 _CAPABILITY = "security.capability"
 
 
 @dataclass(frozen=True)
 class Packed:
-    """A written layer. `digest` names the file, `diff_id` the archive inside; sizes in bytes."""
+    """A packed layer. `digest` hashes the gzip file, `diff_id` the tar; sizes are in bytes."""
 
     digest: str
     diff_id: str
@@ -42,7 +42,7 @@ class _Writable(Protocol):
 
 
 class _Hashing(io.RawIOBase):
-    """Counts and hashes all that is written on to `target`."""
+    """A stream that counts and hashes the bytes it forwards to `target`."""
 
     def __init__(self, target: _Writable) -> None:
         self._target = target
@@ -63,11 +63,11 @@ class _Hashing(io.RawIOBase):
 
 
 def settle_times(folder: Path, started_ns: int) -> None:
-    """Give all below `folder` that changed after `started_ns` one fixed time.
+    """Set a fixed mtime on everything under `folder` modified since `started_ns`.
 
-    On the disk, not only in the archive: a later layer may copy a file of this one with its time.
-    Since the second of `started_ns`: what copies a file with its time, like a backup of
-    /etc/group, may copy whole seconds only.
+    This is done on disk, not just in the archive, because a later layer may copy a file with its
+    mtime. `started_ns` is rounded down because such copies, like the backup of /etc/group, may
+    preserve only whole seconds.
     """
     since = started_ns // SECOND * SECOND
     for path in _sorted(folder):
@@ -76,7 +76,7 @@ def settle_times(folder: Path, started_ns: int) -> None:
 
 
 def pack(folder: Path, target: Path) -> Packed:
-    """Write the layer of `folder` to `target`."""
+    """Pack `folder` into the layer archive `target`."""
     with target.open("wb") as raw:
         outer = _Hashing(raw)
         with gzip.GzipFile("", "wb", LEVEL, outer, mtime=0) as compressor:
@@ -105,10 +105,10 @@ def _add(archive: tarfile.TarFile, path: Path, name: str) -> None:
         return
     entry = archive.gettarinfo(path, name)
     entry.uname = entry.gname = ""
-    entry.mtime = int(seen.st_mtime)  # packages have whole seconds, and so has the format
+    entry.mtime = int(seen.st_mtime)  # both packages and tar use whole seconds
     if entry.isreg():
         if capability := _attribute(path, _CAPABILITY):
-            # Archives carry attributes as text in which each byte is a character.
+            # PAX headers are text, so the raw bytes must survive decoding.
             entry.pax_headers = {
                 f"SCHILY.xattr.{_CAPABILITY}": capability.decode("utf-8", "surrogateescape")
             }
@@ -129,5 +129,5 @@ def _mark(archive: tarfile.TarFile, name: str, mark: str) -> None:
 def _attribute(path: Path, name: str) -> bytes:
     try:
         return os.getxattr(path, name, follow_symlinks=False)
-    except OSError:  # not set, or a file system without attributes
+    except OSError:  # not set, or the file system has no xattrs
         return b""

@@ -1,4 +1,4 @@
-"""Building images: one layer after another, two at a time where they do not need each other."""
+"""Builds image layers in dependency order, two at a time where they are independent."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from bob.machine.caching import Say
 from bob.toolchain.children import Children
 from bob.waiting import some_ended
 
-AT_ONCE = 2  # packages are unpacked by one thread each; more only share the disk
+AT_ONCE = 2  # each build unpacks on one thread; more would only contend for the disk
 _NEEDED = ("debootstrap", "unshare", "apt-get")
 
 
@@ -39,11 +39,11 @@ def check() -> None:
 
 
 def build(recipes: Recipes, names: Iterable[str], *, fresh: bool, say: Say) -> list[Layer]:
-    """Build what is missing of these images (of all for no names); `fresh` builds all again.
+    """Build the missing layers of the named images, or of all images if none is named.
 
-    A fresh build takes the newest packages; what comes out equal keeps its digest. Returns the
-    layers in the order in which they are needed. Raises `UsageError`, `PreflightRefused`,
-    `Permanent`, `ScopeHeld`.
+    `fresh` rebuilds every layer with the latest packages; an unchanged layer keeps its digest.
+    Returns the layers in dependency order. Raises `UsageError`, `PreflightRefused`, `Permanent` or
+    `ScopeHeld`.
     """
     check()
     wanted = recipes.in_order(names)
@@ -74,9 +74,9 @@ def each_after_what_it_needs(
     done: dict[str, Layer],
     stop: Callable[[], None],
 ) -> None:
-    """Call `one` for each recipe, and put what it returns into `done` before it is needed.
+    """Call `one` for each recipe in dependency order, collecting the results in `done`.
 
-    After the first failure, or when it is interrupted, it calls `stop`, which ends what runs.
+    On the first failure or an interrupt, calls `stop` to kill the running builds.
     """
     by_name = {recipe.name: recipe for recipe in wanted}
     order = TopologicalSorter({n: [r.base] if r.base else [] for n, r in by_name.items()})

@@ -1,6 +1,6 @@
-"""Making one layer: packages of Debian, installed in an overlay over the layers below.
+"""Builds one layer by installing Debian packages in an overlay on the layers below.
 
-When that fails, apt's own words are turned into what the operator has to do.
+Errors from apt are translated into advice for the operator.
 """
 
 from __future__ import annotations
@@ -24,24 +24,27 @@ from bob.machine.programs import run
 from bob.paths import exclusive
 from bob.toolchain.children import ChildFailed, Children
 
-LISTS_SECONDS = 600.0  # how long we wait for another process that fetches package lists
+LISTS_SECONDS = 600.0  # time to wait for another process that is fetching package lists
 WHEEL_SECONDS = 600.0
 PYTHON = "usr/lib/python3/dist-packages"
-PROGRAM_SECONDS = 3600.0  # a debootstrap takes half a minute, or six where others have precedence
-# These take every mount and process of a build away when it ends, however it ends.
+PROGRAM_SECONDS = 3600.0  # debootstrap takes 30 s, or 6 minutes at low priority on a busy host
+# The namespaces clean up all mounts and processes of a build, however it exits.
 _NAMESPACES = ("unshare", "--mount", "--pid", "--fork", "--kill-child")
-# Some packages look up the name of the machine, which an image does not know.
+# Some packages resolve the hostname, and the build host's name is unknown inside the image.
 _NAMELESS = "hostname localhost\n"
 ROOM_CURE = "Free some disk space, or move the cache with BOB_CACHE."
 _UNKNOWN = re.compile(r"Unable to locate package (\S+)|Package '?([^ ']+)'? has no installation")
 _KILLED = re.compile(r"signal \(Killed\)")
-# What dpkg says of a package that fails, with its reasons below.
+# A dpkg error and its indented detail lines.
 _FAULT = re.compile(r"^dpkg(?:-deb)?: error.*(?:\n .*)*", re.MULTILINE)
 _FULL = re.compile(r"No space left on device|not enough free space", re.IGNORECASE)
 
 
 def patch(file: Path, changes: Mapping[str, str], say: Say) -> None:
-    """One that no longer applies is skipped: it must not hold up a security update."""
+    """Apply text replacements to a file.
+
+    A patch that no longer applies is skipped, so that it cannot block a security update.
+    """
     for old, new in changes.items():
         text = file.read_text() if file.is_file() else ""
         if text.count(old) == 1:
@@ -51,10 +54,10 @@ def patch(file: Path, changes: Mapping[str, str], say: Say) -> None:
 
 
 class Layering:
-    """Makes the layers of one run; may be used by several threads.
+    """The layer builder for one run. Thread-safe.
 
-    `sources` maps a Debian release to its sources.list; `fresh` builds also what the cache has.
-    Whoever stops `children` stops the work. `keys` are those that may have signed the packages.
+    `sources` maps a Debian release to its sources.list, `fresh` bypasses the cache, and `keys` is
+    the keyring that verifies packages. Stopping `children` aborts the build.
     """
 
     def __init__(
@@ -73,11 +76,11 @@ class Layering:
         self._signed = "--no-check-gpg" if apt.unsigned() else f"--keyring={keys}"
         self._fetched: set[Path] = set()
         self._environment = apt.proxy_environment() | {
-            "SOURCE_DATE_EPOCH": str(archive.BUILT),  # the day of the last change in /etc/shadow
+            "SOURCE_DATE_EPOCH": str(archive.BUILT),  # fixes the last-change date in /etc/shadow
         }
 
     def layer(self, recipe: Recipe, below: list[Layer], release: str) -> Layer:
-        """The layer of `recipe` on those `below`, built if it is missing."""
+        """Return the layer of `recipe` on top of `below`, building it if necessary."""
         base = below[-1] if below else None
         target = store.folder_of(recipe, base)
 
@@ -141,7 +144,7 @@ class Layering:
         say(f"built in {time.monotonic() - began:.0f} s, {packed.size / 2**20:.0f} MiB")
 
     def _lists(self, release: str, say: Say) -> Path:
-        """Apt's lists of a release, fetched once by each run that builds something."""
+        """Return the directory of apt's package lists for a release, updated once per run."""
         folder = store.home() / "apt" / release
         folder.mkdir(parents=True, exist_ok=True)
         with exclusive(folder / ".lock", seconds=LISTS_SECONDS):
@@ -168,7 +171,7 @@ class Layering:
             apt.mirror(),
         ]
         self._run(command, recipe, {})
-        shutil.rmtree(root / "dev")  # docker makes its own devices, and a layer holds none
+        shutil.rmtree(root / "dev")  # Docker creates the device nodes; layers contain none
         (root / "dev").mkdir(mode=0o755)
         for of_this_machine in ("etc/hostname", "etc/resolv.conf"):
             (root / of_this_machine).write_text("")
@@ -179,7 +182,7 @@ class Layering:
     def _install(
         self, recipe: Recipe, below: list[Path], folder: Path, lists: Path
     ) -> dict[str, str]:
-        """Run the script; returns the version of each package of the recipe."""
+        """Run the install script, and return the versions of the recipe's packages."""
         root, work = folder / "root", folder / "work"
         debs = store.home() / "apt" / "packages" / recipe.name
         for each in (root, work, debs / "partial"):
@@ -208,7 +211,7 @@ class Layering:
         return found
 
     def _add_wheels(self, recipe: Recipe, target: Path, wanted: Path) -> None:
-        """With the pip that came with Bob: an image needs none."""
+        """Install the recipe's wheels with Bob's own pip, so that the image needs none."""
         lines = (f"{name} --hash=sha256:{digest}\n" for name, digest in recipe.wheels.items())
         wanted.write_text("".join(lines))
         command: list[str | Path] = [
@@ -226,7 +229,7 @@ class Layering:
                 f"build {recipe.name}",
             ) from error
         wanted.unlink()
-        shutil.rmtree(target / "bin", ignore_errors=True)  # they name this machine's Python
+        shutil.rmtree(target / "bin", ignore_errors=True)  # shebangs name the host's Python
 
     def _run(self, command: list[str], recipe: Recipe, settings: Mapping[str, str]) -> None:
         try:
@@ -238,10 +241,10 @@ class Layering:
 
 
 def explain(recipe: Recipe, said: str, whole: str = "") -> Permanent:
-    """The error for a program that ended badly. Pure.
+    """Translate a failed build command's output into an error with advice. Pure.
 
-    `said` holds its last lines. `whole` is all of its output: dpkg goes on with other packages, and
-    tells why the first one failed long before its end.
+    `said` holds the last lines and `whole` the full output. Both are needed because dpkg continues
+    after a failure, so the first error can be far from the end.
     """
     fault = _FAULT.search(whole)
     said = fault[0] if fault else said

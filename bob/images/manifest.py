@@ -1,6 +1,6 @@
-"""The two documents that make layers an image: its configuration and its manifest. Pure.
+"""Generates an image's configuration and manifest. Pure.
 
-Equal layers, versions and recipe give equal bytes: there is no time of the build in them.
+Neither contains the build time, so the same layers, versions and recipe give the same bytes.
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ ENVIRONMENT = [
     "PYTHONUNBUFFERED=1",
 ]
 VERSION_LABEL = "org.opencontainers.image.version"
-PACKAGE_LABEL = "bob.package."  # + name of a package that the recipes of the image ask for
+PACKAGE_LABEL = "bob.package."  # prefix; one label per package listed in the image's recipes
 
 
 @dataclass(frozen=True)
 class Image:
-    """An image ready to be sent: bytes of its two documents, and its layers, the lowest first."""
+    """An image ready to push: configuration, manifest, and layers from the bottom up."""
 
     name: str
     version: str
@@ -41,17 +41,17 @@ class Image:
 
     @property
     def digest(self) -> str:
-        """What the image is called by those who want exactly this one."""
+        """The manifest digest, which identifies exactly this image."""
         return digest_of(self.manifest)
 
     @property
     def size(self) -> int:
-        """Bytes of all compressed layers."""
+        """The total compressed size of the layers, in bytes."""
         return sum(layer.packed.size for layer in self.layers)
 
 
 def image_of(recipe: Recipe, layers: Sequence[Layer], architecture: str) -> Image:
-    """The image of a recipe whose layers are `layers`; `architecture` as Debian calls it."""
+    """Assemble a recipe's image from its layers. `architecture` is the Debian name."""
     versions = {name: version for layer in layers for name, version in layer.versions.items()}
     version = versions[recipe.main_package]
     created = datetime.fromtimestamp(BUILT, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
@@ -101,7 +101,7 @@ def image_of(recipe: Recipe, layers: Sequence[Layer], architecture: str) -> Imag
 
 
 def digest_of(content: bytes) -> str:
-    """The name of some content in a registry."""
+    """Return the digest by which a registry addresses `content`."""
     return f"sha256:{hashlib.sha256(content).hexdigest()}"
 
 

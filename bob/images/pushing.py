@@ -1,4 +1,4 @@
-"""Sending images to a registry: only what it lacks."""
+"""Pushes images to a registry, skipping blobs that it already has."""
 
 from __future__ import annotations
 
@@ -13,41 +13,41 @@ from bob.images.registry import Registry
 from bob.machine import apt
 from bob.machine.caching import Say
 
-NAMESPACE = "bob"  # first part of the names of our images
+NAMESPACE = "bob"  # repository prefix of Bob's images
 
 
 @dataclass(frozen=True)
 class Pushed:
-    """An image that a registry has. `sent` is how many bytes of layers had to be sent."""
+    """A pushed image. `sent` is the number of layer bytes uploaded."""
 
     image: Image
     references: tuple[str, ...]
-    """Its names with tag, the first one its own: "10.101.0.254:5000/bob/lb:bookworm"."""
+    """Tagged references, the primary name first: "10.101.0.254:5000/bob/lb:bookworm"."""
     pinned: str
-    """The name of exactly this image, which no later push changes."""
+    """The reference by digest, which later pushes do not affect."""
     sent: int
 
 
 def tag_of(recipes: Recipes, name: str) -> str:
-    """The tag of an image: the Debian release that it begins with."""
+    """Return an image's tag: the Debian release it is based on."""
     return str(recipes.chain(name)[0].debian)
 
 
 def repositories(recipe: Recipe) -> tuple[str, ...]:
-    """The repositories of an image, its own first."""
+    """Return an image's repository, followed by those of its aliases."""
     return tuple(f"{NAMESPACE}/{name}" for name in (recipe.name, *recipe.also))
 
 
 def image(recipes: Recipes, name: str) -> Image:
-    """A built image. Raises `UsageError` when it has not been built."""
+    """Load a built image. Raises `UsageError` if it has not been built."""
     chain = recipes.chain(name)
     return image_of(chain[-1], store.needed(chain), apt.architecture())
 
 
 def push(recipes: Recipes, names: Iterable[str], registry: Registry, say: Say) -> list[Pushed]:
-    """Send these images (all for no names).
+    """Push the named images, or all images if none is named.
 
-    Nothing is sent before all are found to be built. Raises `UsageError`, `Permanent`, `Temporary`.
+    Nothing is pushed unless all are built. Raises `UsageError`, `Permanent` or `Temporary`.
     """
     wanted = tuple(names) or recipes.names()
     images = [image(recipes, name) for name in wanted]
@@ -58,7 +58,7 @@ def push(recipes: Recipes, names: Iterable[str], registry: Registry, say: Say) -
 def _push_one(
     recipes: Recipes, image: Image, registry: Registry, there: dict[str, str], say: Say
 ) -> Pushed:
-    """`there` is a repository for each digest that is known to be in the registry."""
+    """Push one image. `there` maps known digests to a repository to mount them from."""
     names = repositories(recipes.recipe(image.name))
     tag, sent = tag_of(recipes, image.name), 0
     for name in names:

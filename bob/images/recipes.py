@@ -1,4 +1,4 @@
-"""Reading the recipes: every mistake in a file at once, each with its line."""
+"""Loads image recipes, reporting all errors in a file together with their line numbers."""
 
 from __future__ import annotations
 
@@ -16,12 +16,14 @@ from inventory.document import Document, read
 from inventory.names import InventoryError
 
 SUFFIX = ".yaml"
-OF_RELEASE = "release"  # as `debian`: the one that the OpenStack release names
+OF_RELEASE = "release"  # value of `debian` that selects the OpenStack release's Debian release
 
 
 class Recipes:
-    """The recipes in the directory `root`, by default the data package `images`, as they are for
-    an OpenStack release, by default the latest."""
+    """The recipes in the directory `root`, adapted to an OpenStack release.
+
+    The defaults are the data package `images` and the latest release.
+    """
 
     def __init__(self, root: Traversable | None = None, *, release: str | None = None) -> None:
         self.release = releases.named(release) if release else releases.latest()
@@ -37,11 +39,11 @@ class Recipes:
         self._read: dict[str, Recipe] = {}
 
     def names(self) -> tuple[str, ...]:
-        """All images, ordered by name."""
+        """Return the sorted names of all images."""
         return tuple(sorted(self._files))
 
     def recipe(self, name: str) -> Recipe:
-        """One recipe. Raises `UsageError` for an unknown one, `Permanent` for a broken file."""
+        """Load a recipe. Raises `UsageError` if it is unknown, `Permanent` if it is invalid."""
         if name in self._read:
             return self._read[name]
         if name not in self.names():
@@ -58,7 +60,7 @@ class Recipes:
         return self._read.setdefault(name, found)
 
     def chain(self, name: str) -> tuple[Recipe, ...]:
-        """An image's recipe after those it is built on. Raises `Permanent` for a ring of them."""
+        """Return an image's recipe, preceded by its bases. Raises `Permanent` on a cycle."""
         chain = [self.recipe(name)]
         while (below := chain[0].base) is not None:
             if below in (recipe.name for recipe in chain):
@@ -72,11 +74,11 @@ class Recipes:
         return tuple(chain)
 
     def packages(self, name: str) -> frozenset[str]:
-        """All that an image is asked to have."""
+        """Return the packages listed by an image's recipe and its bases."""
         return frozenset(package for recipe in self.chain(name) for package in recipe.packages)
 
     def in_order(self, names: Iterable[str]) -> tuple[Recipe, ...]:
-        """These images and all they are built on, each after what it needs; all for no names."""
+        """Return the named recipes (all, if none is named) and their bases, bases first."""
         found: dict[str, Recipe] = {}
         for name in names or self.names():
             found |= {recipe.name: recipe for recipe in self.chain(name)}
@@ -84,7 +86,7 @@ class Recipes:
 
 
 def _changed(data: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[str, Any]:
-    """A release adds `files`, drops the packages in `without`, and replaces other keys."""
+    """Apply a release's overrides: merge `files`, drop packages in `without`, replace the rest."""
     found = {**data, **changes}
     if "files" in changes:
         found["files"] = {**data.get("files", {}), **changes["files"]}
@@ -95,7 +97,7 @@ def _changed(data: Mapping[str, Any], changes: Mapping[str, Any]) -> dict[str, A
 
 
 def _recipe(name: str, document: Document, changes: Mapping[str, Any]) -> Recipe:
-    """Raises `InventoryError`, the error of a YAML file with its lines."""
+    """Validate a recipe. Raises `InventoryError`, which carries the YAML line numbers."""
     if not isinstance(document.data, dict):
         raise InventoryError([document.violation((), "must be a mapping of keys to values")])
     violations = list(document.violations)

@@ -1,6 +1,6 @@
-"""A container registry: the part of its HTTP API that is needed to send and to find images.
+"""A client for pushing images to a container registry and looking them up.
 
-The API is that of the distribution project, version 2 (docker-registry, Harbor, and others).
+It uses version 2 of the Distribution API (docker-registry, Harbor and others).
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from bob.images.manifest import MANIFEST_TYPE, PACKAGE_LABEL
 from bob.provision import nomad_config
 from bob.provision.agents import NOMAD_CONFIG_DIR
 
-CONNECT_SECONDS, READ_SECONDS = 5.0, 60.0  # a registry on a busy disk hashes a layer in seconds
+CONNECT_SECONDS, READ_SECONDS = 5.0, 60.0  # on a busy disk, hashing a layer takes seconds
 PAGE = 100  # repositories or tags per request
 _MANIFEST_TYPES = (MANIFEST_TYPE, "application/vnd.oci.image.manifest.v1+json")
 _DIGEST = "Docker-Content-Digest"
@@ -28,7 +28,7 @@ _DIGEST = "Docker-Content-Digest"
 
 @dataclass(frozen=True)
 class Trust:
-    """Files with the authority behind a registry, and with what is shown to it."""
+    """The files for mutual TLS with a registry: its CA, and the client certificate and key."""
 
     authority: Path
     certificate: Path
@@ -36,15 +36,15 @@ class Trust:
 
 
 def trust_of_host() -> Trust:
-    """What a host of the cluster shows to the cluster's own registry."""
+    """Return a cluster host's TLS files for the cluster's own registry."""
     names = (nomad_config.CA_FILE, nomad_config.CERTIFICATE_FILE, nomad_config.KEY_FILE)
     return Trust(*(Path(NOMAD_CONFIG_DIR / name) for name in names))
 
 
 class Registry:
-    """The registry at `address`: "host:port" for plain HTTP, or a URL with its scheme.
+    """The registry at `address`: "host:port" for plain HTTP, or a URL with a scheme.
 
-    `name` is how hosts call it when they reach it otherwise.
+    `name` is its name in image references, if hosts reach it at a different address.
     """
 
     def __init__(self, address: str, name: str = "", trust: Trust | None = None) -> None:
@@ -56,31 +56,31 @@ class Registry:
                 cure="Write host:port, or https://host:port for one with TLS.",
             )
         self.name = name or parts.netloc
-        """How image names begin: "10.101.0.254:5000"."""
+        """The prefix of image references: "10.101.0.254:5000"."""
         self._url = f"{parts.scheme}://{parts.netloc}"
         self._session = requests.Session()
-        self._session.trust_env = False  # a registry of ours is not behind the operator's proxy
+        self._session.trust_env = False  # bypass the operator's HTTP proxy
         routes.follow(self._session)
         if trust:
             self._session.verify = str(trust.authority)
             self._session.cert = (str(trust.certificate), str(trust.key))
 
     def check(self) -> None:
-        """Raise `Temporary` when it does not answer, `Permanent` when it does not let us in."""
+        """Raise `Temporary` if the registry is unreachable, `Permanent` if it denies access."""
         self._ask("GET", "/v2/")
 
     def has_blob(self, repository: str, digest: str) -> bool:
-        """True when the registry has that content in this repository."""
+        """Return whether the repository has the blob."""
         answer = self._ask(
             "HEAD", f"/v2/{repository}/blobs/{digest}", accept=[HTTPStatus.NOT_FOUND]
         )
         return answer.status_code == HTTPStatus.OK
 
     def send_blob(self, repository: str, digest: str, content: bytes | Path, source: str) -> bool:
-        """Let `repository` have content; True when it had to be sent.
+        """Add a blob to `repository`, and return whether it had to be uploaded.
 
-        The registry takes it from the repository `source` if that has it, and refuses what has
-        another digest.
+        The registry mounts the blob from the repository `source` if it can, and rejects content
+        that does not match `digest`.
         """
         answer = self._ask(
             "POST", f"/v2/{repository}/blobs/uploads/", params={"mount": digest, "from": source}
@@ -96,7 +96,7 @@ class Registry:
         return True
 
     def put_manifest(self, repository: str, tag: str, manifest: bytes, digest: str) -> None:
-        """Name an image whose content is there. Raises `Permanent` if it got another digest."""
+        """Tag an image whose blobs are uploaded. Raises `Permanent` on a digest mismatch."""
         answer = self._ask(
             "PUT",
             f"/v2/{repository}/manifests/{tag}",
@@ -111,7 +111,7 @@ class Registry:
             )
 
     def digest(self, repository: str, tag: str) -> str | None:
-        """The digest of the image that a tag names now; None when there is no such tag."""
+        """Resolve a tag to a digest, or return None if the tag does not exist."""
         answer = self._ask(
             "HEAD",
             f"/v2/{repository}/manifests/{tag}",
@@ -121,7 +121,7 @@ class Registry:
         return answer.headers.get(_DIGEST) if answer.status_code == HTTPStatus.OK else None
 
     def packages(self, repository: str, digest: str) -> frozenset[str]:
-        """The Debian packages that one of Bob's images tells of; none for other images."""
+        """Return the Debian packages in an image's labels; empty unless Bob built it."""
         kind = {"Accept": MANIFEST_TYPE}
         path = f"/v2/{repository}/manifests/{digest}"
         answer = self._ask("GET", path, accept=[HTTPStatus.NOT_FOUND], headers=kind)
@@ -135,11 +135,11 @@ class Registry:
         )
 
     def repositories(self) -> list[str]:
-        """Names of all repositories, sorted."""
+        """Return the sorted names of all repositories."""
         return sorted(self._pages("/v2/_catalog", "repositories"))
 
     def tags(self, repository: str) -> list[str]:
-        """Tags of a repository, sorted; none when there is no such repository."""
+        """Return a repository's sorted tags; empty if it does not exist."""
         return sorted(self._pages(f"/v2/{repository}/tags/list", "tags"))
 
     def _pages(self, path: str, key: str) -> list[str]:
@@ -170,9 +170,10 @@ class Registry:
         accept: Collection[int] = (),
         **arguments: Any,
     ) -> requests.Response:
-        """One request; `place` is a path, or a URL that the registry gave.
+        """Send a request to `place`, which is a path or a URL returned by the registry.
 
-        Raises `Temporary` when nothing answers or the registry is in trouble, else `Permanent`.
+        Raises `Temporary` on a connection or server error, and `Permanent` on any other error
+        status not in `accept`.
         """
         url = urljoin(self._url, place)
         try:
@@ -191,7 +192,7 @@ class Registry:
 
 
 def _refusal(registry: str, what: str, answer: requests.Response) -> Permanent | Temporary:
-    """The error for an answer that is none of the expected ones."""
+    """Convert an error response to an exception with advice."""
     try:
         errors = answer.json()["errors"]
         reason = "; ".join(f"{each['code']}: {each['message']}" for each in errors)

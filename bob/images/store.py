@@ -1,12 +1,13 @@
-"""The layers that were built, below the cache.
+"""The cache of built layers.
 
-    <cache>/images/layers/<name>/<key>/diff            content, the lower folder of later layers
-    <cache>/images/layers/<name>/<key>/layer.tar.gz    what a registry gets
-    <cache>/images/layers/<name>/<key>/layer.json      makes it valid
-    <cache>/images/apt/…                               package lists and packages
+Each directory `<cache>/images/layers/<name>/<key>` holds:
 
-The key follows the recipe and the content of the layer below: a layer is never used on another one
-than it was made on.
+- `diff`: the content, used as a lower directory by later layers
+- `layer.tar.gz`: the archive that is pushed to registries
+- `layer.json`: the record that marks the layer as complete
+
+The key is derived from the recipe and the digest of the layer below, so a layer is only ever used
+on the base it was built on. `<cache>/images/apt` holds package lists and packages.
 """
 
 from __future__ import annotations
@@ -25,12 +26,12 @@ from bob.images.archive import Packed
 from bob.images.model import Recipe
 from bob.machine import apt
 
-FORMAT = 1  # part of every key: a new number for layers that are made in another way
+FORMAT = 1  # part of every key; increment it when the way layers are built changes
 RECORD, ARCHIVE, DIFF = "layer.json", "layer.tar.gz", "diff"
 SCRIPT = "layer.sh"
 KEY_LENGTH = 16
-FIRST_DEBIAN = "bookworm"  # of records that name none
-# Program in every image that begins with nothing -> its source beside this file.
+FIRST_DEBIAN = "bookworm"  # assumed for records without a release
+# Programs installed in every from-scratch image: path in the image -> source in this package.
 PROGRAMS = {
     "usr/local/bin/kolla_set_configs": "kolla/set_configs.py",
     "usr/local/bin/kolla_start": "kolla/start.py",
@@ -39,7 +40,7 @@ PROGRAMS = {
 
 @dataclass(frozen=True)
 class Layer:
-    """A layer in the cache. `versions` maps packages to what was installed."""
+    """A cached layer. `versions` maps packages to their installed versions."""
 
     name: str
     folder: Path
@@ -53,33 +54,33 @@ class Layer:
 
     @property
     def built(self) -> float:
-        """When it was built (Unix time)."""
+        """The build time (Unix time)."""
         return (self.folder / RECORD).stat().st_mtime
 
     @property
     def diff(self) -> Path:
-        """The content."""
+        """The directory with the unpacked content."""
         return self.folder / DIFF
 
 
 def home() -> Path:
-    """The folder of everything kept about images."""
+    """Return the root directory of the image cache."""
     return paths.cache_dir() / "images"
 
 
 def folder_of(recipe: Recipe, below: Layer | None, bundle: Path | None = None) -> Path:
-    """Where the layer of a recipe is, or would be: in the cache, or in an offline bundle."""
+    """Return a layer's directory in the cache or in an offline bundle. It may not exist."""
     return (bundle or home()) / "layers" / recipe.name / _key(recipe, below)
 
 
 def save(folder: Path, packed: Packed, versions: Mapping[str, str], debian: str) -> None:
-    """Write the record of a layer that is being made."""
+    """Write the record that completes a layer."""
     record = {"packed": asdict(packed), "versions": dict(versions), "debian": debian}
     (folder / RECORD).write_text(json.dumps(record, indent=1) + "\n")
 
 
 def superseded(target: Path, debian: str) -> list[Path]:
-    """The other builds of the layer `target` for this Debian release, and damaged ones."""
+    """List the other builds of `target` for this Debian release, plus any damaged ones."""
 
     def release_of(folder: Path) -> str:
         try:
@@ -92,7 +93,7 @@ def superseded(target: Path, debian: str) -> list[Path]:
 
 
 def find(recipe: Recipe, below: Layer | None, bundle: Path | None = None) -> Layer | None:
-    """The layer of a recipe on another layer, or None if it has not been built."""
+    """Return the layer of `recipe` on top of `below`, or None if it has not been built."""
     folder = folder_of(recipe, below, bundle)
     try:
         record = json.loads((folder / RECORD).read_text())
@@ -102,7 +103,7 @@ def find(recipe: Recipe, below: Layer | None, bundle: Path | None = None) -> Lay
 
 
 def built(chain: Sequence[Recipe], bundle: Path | None = None) -> tuple[Layer, ...] | None:
-    """The layers of an image, the lowest first; None if one is missing."""
+    """Return an image's layers from the bottom up, or None if any is missing."""
     layers: list[Layer] = []
     for recipe in chain:
         layer = find(recipe, layers[-1] if layers else None, bundle)
@@ -119,7 +120,7 @@ def available(chain: Sequence[Recipe]) -> tuple[Layer, ...] | None:
 
 
 def needed(chain: Sequence[Recipe]) -> tuple[Layer, ...]:
-    """Like `available`. Raises `UsageError` if a layer is missing."""
+    """Return the newest build, like `available`, but raise `UsageError` if there is none."""
     layers = available(chain)
     if layers is None:
         name = chain[-1].name
@@ -128,19 +129,19 @@ def needed(chain: Sequence[Recipe]) -> tuple[Layer, ...]:
 
 
 def programs() -> dict[str, bytes]:
-    """The programs of the Kolla contract by their path in an image."""
+    """Return the Kolla entry-point programs, keyed by their path in an image."""
     package = resources.files("bob.images")
     return {path: (package / source).read_bytes() for path, source in PROGRAMS.items()}
 
 
 def script() -> str:
-    """The shell script that makes a layer's content."""
+    """Return the shell script that installs a layer's content."""
     return (resources.files("bob.images") / SCRIPT).read_text(encoding="utf-8")
 
 
 def _key(recipe: Recipe, below: Layer | None) -> str:
     unseen = {"title", "also", "user", "version_of"}
-    # Keys that came later count only if they are set, so that a layer keeps its name.
+    # These fields count only when set, so that layers that predate them keep their keys.
     unseen |= {name for name in ("wheels", "wheels_in", "patches") if not getattr(recipe, name)}
     made_of = recipe.model_dump(mode="json", exclude=unseen)
     parts = [made_of, below.packed.digest if below else None, apt.architecture(), _tools()]
@@ -149,6 +150,6 @@ def _key(recipe: Recipe, below: Layer | None) -> str:
 
 @cache
 def _tools() -> list[str]:
-    """What else decides how a layer comes out."""
+    """Return the fingerprints of the build tooling, which also affects a layer's content."""
     texts = {name: hashlib.sha256(code).hexdigest() for name, code in programs().items()}
     return [str(FORMAT), hashlib.sha256(script().encode()).hexdigest(), json.dumps(texts)]

@@ -1,1 +1,1 @@
-"""Services that should run: the desired state of each, where it fits, and its job in Nomad."""
+"""Services: their desired state, placement and Nomad jobs."""

@@ -1,8 +1,7 @@
-"""Work that a job of Nomad does once, and then ends: begun, followed and cleared away.
+"""Submitting, monitoring and cleaning up Nomad batch jobs.
 
-The id of the job is the same whoever leads, so another leader goes on with it. What it means that a
-host is lost differs, and whoever follows the work decides it: Nomad begins some work anew on
-another host, and other work needs the very host that it had.
+A job's id does not depend on the leader, so a new leader resumes the job. The caller decides how to
+handle a lost host: Nomad can reschedule some work, while other work is tied to its host.
 """
 
 from __future__ import annotations
@@ -16,14 +15,14 @@ from bob.clients.nomad.jobs import STDERR
 from bob.services.catalogue.render import as_hcl
 from bob.waiting import Deadline, sleep
 
-COMPLETE, FAILED = "complete", "failed"  # Nomad's words for how an allocation ended
+COMPLETE, FAILED = "complete", "failed"  # terminal statuses of a Nomad allocation
 LOOK_SECONDS = 1.0
 LOG_BYTES = 8000
 
 
 @dataclass(frozen=True)
 class BatchJob:
-    """One job by its id; each of its groups has a task of this name."""
+    """A Nomad batch job. Each of its groups has a task named `task`."""
 
     nomad: Nomad
     id: str
@@ -31,21 +30,21 @@ class BatchJob:
 
     @property
     def begun(self) -> bool:
-        """Nomad has it, from us or from a leader before."""
+        """Whether the job is registered and not stopped, whichever leader submitted it."""
         known = self.nomad.jobs.get(self.id)
         return known is not None and not known["Stop"]
 
     def begin(self, text: str, variables: Mapping[str, object]) -> None:
-        """Have Nomad do what a job in HCL says."""
+        """Submit the HCL job `text` with the given variables."""
         lines = "".join(f"{name} = {as_hcl(value)}\n" for name, value in variables.items())
         self.nomad.jobs.register(self.nomad.jobs.parse(text, lines))
 
     def looks(self, deadline: Deadline) -> Iterator[tuple[Allocation, ...]]:
-        """Its allocations every second until the deadline; once at least, if Nomad answers."""
+        """Poll the allocations each second until the deadline; at least once if Nomad responds."""
         while True:
             try:
                 found = self.nomad.state.allocations(self.id)
-            except Unreachable:  # a change of leader in the middle of the work
+            except Unreachable:  # a leader election during the job
                 pass
             else:
                 yield found
@@ -54,8 +53,10 @@ class BatchJob:
             sleep(LOOK_SECONDS, deadline.clock)
 
     def await_all(self, deadline: Deadline, placed: Deadline) -> tuple[Allocation, ...]:
-        """Its allocations once all are over, or at the deadline. A job for all nodes may get none:
-        `placed` limits the wait for the first."""
+        """Return the allocations once all have finished, or at the deadline.
+
+        A job for all nodes may get no allocation, so `placed` limits the wait for the first.
+        """
         found: tuple[Allocation, ...] = ()
         for found in self.looks(deadline):
             if all(each.over for each in found) and (found or placed.passed()):
@@ -76,6 +77,6 @@ class BatchJob:
         return f"{each.node_name}: {lines[-1]}" if lines else ""
 
     def end(self) -> None:
-        """Leave nothing of it. Safe to repeat."""
+        """Purge the job. Idempotent."""
         if self.nomad.jobs.get(self.id):
             self.nomad.jobs.deregister(self.id, purge=True)

@@ -1,4 +1,4 @@
-"""Compute HA follows a change of the admin password."""
+"""Propagates a new Keystone admin password to compute HA."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ PARAMETER = "admin_password"
 
 
 def changes_admin_password(request: Request) -> bool:
-    """Of a request to configure a service."""
+    """Return whether a configure request changes Keystone's admin password."""
     return request.target == KEYSTONE and PARAMETER in (request.params.get("secrets") or ())
 
 
 class UpdateHaPassword(Step[OperationContext]):
-    """A login of another user, or for another Keystone, stays as it is."""
+    """Updates compute HA's login, unless it is for another user or another Keystone."""
 
     name = "ha-password"
     title = "Give compute HA the new password"

@@ -1,4 +1,4 @@
-"""Nomad's plan for a job, in words."""
+"""Formats Nomad job plans for display."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ UPDATES = {
     "Migrate": "move",
     "Stop": "stop",
 }
-WHOLE = {"Added": "added", "Deleted": "removed"}  # one line, not one for each of its fields
-SHOWN = 60  # characters of a value; a template is longer
+WHOLE = {"Added": "added", "Deleted": "removed"}  # shown as one line, not field by field
+SHOWN = 60  # characters shown of a long value, such as a template
 
 
 def describe(plan: Plan) -> tuple[str, ...]:
-    """What registering would do, or nothing."""
+    """Describe what registering the job would change; empty if nothing."""
     if not plan.changes:
         return ()
     if plan.diff_type == "Added":
@@ -29,7 +29,7 @@ def describe(plan: Plan) -> tuple[str, ...]:
 
 
 def unplaced(plan: Plan) -> tuple[str, ...]:
-    """Why there is no host for some instances, one line for each group, in Nomad's terms."""
+    """Describe Nomad's placement failures, one line per task group."""
     return tuple(_reason(group, metrics) for group, metrics in sorted(plan.unplaced.items()))
 
 
@@ -41,7 +41,7 @@ def _updates(plan: Plan) -> Iterator[str]:
 
 
 def _differences(part: Mapping[str, Any], place: str) -> Iterator[str]:
-    """Changed fields of a diff and of everything inside it."""
+    """Yield the changed fields of a diff, recursively."""
     for field in part.get("Fields") or ():
         if field["Type"] != "None":
             old, new = (_short(field[side]) for side in ("Old", "New"))

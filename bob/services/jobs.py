@@ -1,7 +1,8 @@
-"""Makes the Nomad job for a service's desired state, and registers it.
+"""Builds and registers the Nomad job for a service's desired state.
 
-A job names the operation that made it and the leader's epoch in its meta data. Nomad replaces every
-instance when that changes, so the marks stay as they are unless instances are replaced anyway.
+A job's metadata carries marks: the operation that created it and the leader epoch. Nomad replaces
+every instance when metadata changes, so the marks are updated only when instances are replaced
+anyway.
 """
 
 from __future__ import annotations
@@ -32,13 +33,13 @@ OPERATION, EPOCH = "bob_operation", "bob_epoch"
 PEER_TLS = "bob_peer_tls"
 STOP_SECONDS = 180.0
 DIGEST_LENGTH = 12
-TEXTS = 32  # jobs whose text is kept
-PLACE_SECONDS = 60.0  # Nomad looks every 30 s for what a host did not have at first
+TEXTS = 32  # size of the cache of rendered jobs
+PLACE_SECONDS = 60.0  # Nomad checks a host for new capabilities every 30 s
 LOOK_SECONDS = 1.0
 
 
 def completed(job: Job, name: str, wanted: ServiceSpec) -> Job:
-    """The job as it is desired; instances are spread over the zones."""
+    """Return the job with the desired placement and metadata, spread across zones."""
     groups = job["TaskGroups"]
     main = main_group(job, name)
     changed = {**main, **_places(main, wanted)}
@@ -51,7 +52,7 @@ def completed(job: Job, name: str, wanted: ServiceSpec) -> Job:
 
 
 def moved(job: Job, name: str, nodes: tuple[str, ...]) -> Job:
-    """A job that was `completed`, for other nodes."""
+    """Return a `completed` job constrained to different nodes."""
     main = main_group(job, name)
     known = main.get("Constraints") or ()
     kept = [each for each in known if (each["LTarget"], each["Operand"]) != (NODE, ANY_OF)]
@@ -60,7 +61,7 @@ def moved(job: Job, name: str, nodes: tuple[str, ...]) -> Job:
 
 
 def main_group(job: Job, name: str) -> dict[str, Any]:
-    """The group that is called like the service, or the first one."""
+    """Return the task group named after the service, or else the first one."""
     groups: list[dict[str, Any]] = job["TaskGroups"]
     return next((group for group in groups if group["Name"] == name), groups[0])
 
@@ -98,7 +99,7 @@ class Draft:
 
 
 def marks_of(operation: str, epoch: int) -> dict[str, str]:
-    """The marks that an operation under a leader puts on a job."""
+    """Return the job metadata that identifies an operation and a leader epoch."""
     return {OPERATION: operation, EPOCH: str(epoch)}
 
 
@@ -106,7 +107,7 @@ def marks_of(operation: str, epoch: int) -> dict[str, str]:
 def definition(
     catalogue: Catalogue, name: str, image: str | None, release: str = UNRECORDED
 ) -> str:
-    """A digest of all that makes the job but for the number of instances and the configuration."""
+    """Return a digest of a job's definition, excluding its desired count and configuration."""
     service = catalogue.service(name)
     text = render(catalogue, service, image, Settings(release=release))
     text += "journal" if service.logs == "journal" else ""
@@ -119,12 +120,12 @@ def _is_bundled(name: str) -> bool:
 
 
 def is_current(catalogue: Catalogue, name: str, wanted: ServiceSpec) -> bool:
-    """Whether what runs is of the definition in this catalogue, not of another release."""
+    """Return whether `wanted` uses this catalogue's job definition, not another release's."""
     return wanted.definition == definition(catalogue, name, wanted.image, wanted.openstack)
 
 
 def job_text(catalogue: Catalogue, name: str, wanted: ServiceSpec, settings: Settings) -> str:
-    """The job in HCL for a desired state and its configuration. See `render`."""
+    """Render the HCL job for a desired state and its configuration. See `render`."""
     placed = replace(
         settings, nodes=wanted.nodes, release=wanted.openstack, defaults=wanted.defaults
     )
@@ -135,7 +136,7 @@ def job_text(catalogue: Catalogue, name: str, wanted: ServiceSpec, settings: Set
 def _job_text(
     catalogue: Catalogue, name: str, count: int, image: str | None, settings: Settings
 ) -> str:
-    """An operation looks at its jobs again and again: the same text is made once."""
+    """Render a job. Cached, because an operation probes the same jobs repeatedly."""
     service = catalogue.service(name).model_copy(update={"count": count})
     return render(catalogue, service, image, settings)
 
@@ -148,12 +149,11 @@ def draft(
     marks: Mapping[str, str] | None = None,
     settings: Settings = DEFAULTS,
 ) -> Draft:
-    """Make the job of a service and let Nomad plan it.
+    """Build a service's job and have Nomad plan it.
 
-    `marks` are put on a job that is new or whose instances are replaced. A registered job of
-    another definition than this Bob has in its catalogue keeps it, unless it is `wanted` so: only
-    how many instances there are, and where, follows the desired state.
-    `settings` are the configuration of the desired generation.
+    `marks` are applied if the job is new or its instances are replaced. `settings` is the
+    configuration of the desired generation. If `wanted` refers to a definition other than this
+    catalogue's, the running job is kept, and only its count, nodes and restart counter are updated.
     """
     known = nomad.jobs.get(name)
     if known and not known["Stop"] and not is_current(catalogue, name, wanted):
@@ -178,24 +178,24 @@ def draft(
 
 
 def register(nomad: Nomad, made: Draft) -> int | None:
-    """Register exactly what was planned; Nomad's version of the job then, None when it moved on.
+    """Register the planned job. Returns its version, or None if it has already changed again.
 
-    Raises `Refused` when somebody changed the job since it was planned.
+    Raises `Refused` if the job was modified after it was planned.
     """
-    nomad.operator.prepare_scheduler()  # else tasks would end at what is kept free for them
+    nomad.operator.prepare_scheduler()  # or tasks are killed at their memory reservation
     if needs_full_restart(made.plan):
         made = _after_stop(nomad, made.job)
     done = nomad.jobs.register(made.job, made.plan.index)
     job = nomad.jobs.get(made.job["ID"])
     if job is None:
         return None
-    # For a job that was registered like this already Nomad answers with its other index.
+    # If the job was already registered unchanged, Nomad returns its ModifyIndex instead.
     same = done.index in (job["JobModifyIndex"], job.get("ModifyIndex"))
     return job["Version"] if same else None
 
 
 def needs_full_restart(plan: Plan) -> bool:
-    """Whether TLS between the instances is switched on or off: old and new ones cannot connect."""
+    """Return whether the plan toggles peer TLS, so that old and new instances cannot connect."""
     fields = plan.diff.get("Fields") or () if plan.diff_type == "Edited" else ()
     return any(each["Name"] == f"Meta[{PEER_TLS}]" and each["Type"] != "None" for each in fields)
 
@@ -215,13 +215,13 @@ def _after_stop(nomad: Nomad, job: Job) -> Draft:
 
 
 def register_as_planned(nomad: Nomad, job: Job) -> int | None:
-    """Register a whole job, whatever is registered now; its version then. See `register`."""
+    """Plan and register a complete job over the current one. Returns as `register` does."""
     running = {**job, "Stop": False}
     return register(nomad, Draft(running, nomad.jobs.plan(running)))
 
 
 def with_count(job: Job, name: str, count: int) -> Job:
-    """The job with so many instances in its main group: the one called like the service."""
+    """Return the job with its main group scaled to `count`."""
     main = main_group(job, name)
     changed = [{**g, "Count": count} if g is main else g for g in job["TaskGroups"]]
     return {**job, "TaskGroups": changed}
@@ -243,10 +243,10 @@ def _marked(job: Job, marks: Mapping[str, str]) -> Job:
 def await_place(
     name: str, make: Callable[[], Draft], deadline: Deadline, say: Callable[[str], None]
 ) -> Draft:
-    """A draft of `make` that changes nothing or has a host for each instance.
+    """Call `make` until its draft changes nothing or places every instance, and return it.
 
-    Nomad knows a host that has just come back, but not yet all that it has. Raises
-    `PreflightRefused` when there is no place after `PLACE_SECONDS` either.
+    Nomad needs time to detect the capabilities of a host that has just returned. Raises
+    `PreflightRefused` if placement still fails after `PLACE_SECONDS`.
     """
     limit = Deadline(min(PLACE_SECONDS, deadline.left()), deadline.clock)
     while True:

@@ -1,7 +1,7 @@
-"""The logs of tasks in their host's journal, under the identifier <service>.<task>.
+"""Task logging to the host's journal, under the identifier <service>.<task>.
 
-Nomad's own log collection costs one or two processes for each task, which wake up all the time.
-The journal is read by a batch job, so that reading needs nothing but Nomad's API.
+Nomad's own log collection costs one or two constantly waking processes per task. A batch job reads
+the journal, so that reading needs only Nomad's API.
 """
 
 from __future__ import annotations
@@ -19,19 +19,19 @@ from bob.services.batch import COMPLETE, BatchJob
 from bob.services.catalogue import own_catalogue
 from bob.waiting import Deadline
 
-PRIORITIES = {STDOUT: "6", STDERR: "3"}  # as Docker's journald driver has them
+PRIORITIES = {STDOUT: "6", STDERR: "3"}  # the same as Docker's journald driver
 READER, TASK = "journal.nomad.hcl", "read"
 READ_SECONDS = 60.0
 PLACED_SECONDS = 10.0
 
 
 def identifier(service: str, task: str) -> str:
-    """For `journalctl -t`."""
+    """Return a task's syslog identifier, for `journalctl -t`."""
     return f"{service}.{task}"
 
 
 def to_journal(job: Job) -> Job:
-    """The job with its Docker and raw_exec tasks logging to the journal."""
+    """Return the job with its Docker and raw_exec tasks logging to the journal."""
     return map_tasks(job, lambda task: _journaled(job["ID"], task))
 
 
@@ -57,7 +57,7 @@ def _journaled(service: str, task: dict[str, Any]) -> dict[str, Any]:
 def read_logs(
     nomad: Nomad, service: str, places: Sequence[TaskPlace], stream: str, size: int
 ) -> dict[TaskPlace, str | BobError]:
-    """The last `size` bytes of each task's log, wherever it is kept, or why it cannot be read."""
+    """Return the last `size` bytes of each task's log (journal or Nomad), or the read error."""
     job = nomad.jobs.get(service)
     journaled = {
         task["Name"]
@@ -89,7 +89,7 @@ def _unread(service: str, place: TaskPlace) -> BobError:
 def _read_journals(
     nomad: Nomad, service: str, places: Sequence[TaskPlace], stream: str, size: int
 ) -> dict[tuple[str, str], str]:
-    """By node and task. Nodes that do not answer in time are left out."""
+    """Read journal tails, keyed by node and task. Nodes that time out are omitted."""
     nodes, tasks = sorted({p.node_name for p in places}), sorted({p.task for p in places})
     job = BatchJob(nomad, f"logs-{secrets.token_hex(8)}", TASK)
     words = [job.id, PRIORITIES[stream], str(size), *(identifier(service, task) for task in tasks)]
@@ -104,6 +104,6 @@ def _read_journals(
                     texts = nomad.rollouts.log(each.id, TASK, STDOUT, whole).split(job.id)
                     found |= {(each.node_name, t): x for t, x in zip(tasks, texts, strict=False)}
     finally:
-        with suppress(BobError):  # Nomad collects a dead job in the end
+        with suppress(BobError):  # Nomad eventually garbage-collects a dead job
             job.end()
     return found

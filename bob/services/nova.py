@@ -1,4 +1,4 @@
-"""What Nova and Placement know of all VMs and hosts, for the robot."""
+"""The robot's read-only view of VMs and hosts in Nova and Placement."""
 
 from __future__ import annotations
 
@@ -34,7 +34,10 @@ class Server:
 
 
 class NovaReader:
-    """Raises what `Entrance.ask` raises. `alive` is called before each request."""
+    """A read-only client for Nova, Placement and Keystone.
+
+    Errors of `Entrance.ask` propagate. `alive` is called before each Nova or Placement request.
+    """
 
     def __init__(
         self,
@@ -50,32 +53,32 @@ class NovaReader:
         self._alive = alive
 
     def servers(self) -> list[Server]:
-        """The VMs of all projects."""
+        """List the VMs of all projects."""
         return [_server(each) for each in self._pages("servers", {"all_tenants": 1})]
 
     def changes(self, since: float) -> Iterator[Mapping[str, Any]]:
-        """Nova's documents of the VMs that have changed since a Unix time, deleted ones too."""
+        """Yield Nova's records of the VMs changed since a Unix time, including deleted ones."""
         moment = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(since))
         return self._pages("servers", {"all_tenants": 1, "changes-since": moment, "limit": 200})
 
     def projects(self) -> dict[str, str]:
-        """Their names by id."""
+        """Return project names by id."""
         found = self._keystone.ask("GET", "/projects").json()["projects"]
         return {each["id"]: each["name"] for each in found}
 
     def server(self, ident: str) -> Server | None:
-        """One VM; None only when Nova says that there is none. Its list may be incomplete."""
+        """Look up one VM. None proves that it is gone, whereas Nova's list may be incomplete."""
         self._alive()
         answer = self._nova.ask("GET", f"/servers/{ident}", VERSION, accept=(HTTPStatus.NOT_FOUND,))
         return _server(answer.json()["server"]) if answer.status == HTTPStatus.OK else None
 
     def hosts_up(self) -> set[str]:
-        """The hosts whose nova-compute reports to Nova."""
+        """Return the hosts whose nova-compute is up."""
         found = self._pages("hypervisors", {}, "os-hypervisors", HYPERVISORS_VERSION)
         return {host_name(each["service"]["host"]) for each in found if each["state"] == "up"}
 
     def capacities(self) -> dict[str, dict[str, int]]:
-        """Of each host that takes VMs: how much of each resource class it offers in all."""
+        """Return the total capacity, by resource class, of each host that accepts VMs."""
         found = {}
         for each in self._pages("hypervisors", {}, "os-hypervisors", HYPERVISORS_VERSION):
             if (each["state"], each["status"]) != ("up", "enabled"):
@@ -84,7 +87,7 @@ class NovaReader:
             path = f"/resource_providers/{each['id']}/inventories"
             answer = self._placement.ask("GET", path, accept=(HTTPStatus.NOT_FOUND,))
             units = answer.json()["inventories"] if answer.status == HTTPStatus.OK else {}
-            if "VCPU" in units:  # or it is a bare-metal node
+            if "VCPU" in units:  # skip bare-metal nodes
                 found[host_name(each["service"]["host"])] = {
                     name: int((unit["total"] - unit["reserved"]) * unit["allocation_ratio"])
                     for name, unit in units.items()

@@ -1,4 +1,4 @@
-"""How people and programs outside of the cluster log in to its OpenStack."""
+"""OpenStack admin credentials for operators, the robot and compute HA."""
 
 from __future__ import annotations
 
@@ -25,18 +25,18 @@ from bob.services.tls.endpoint import (
 if TYPE_CHECKING:
     from bob.operations.step import LeaderContext
 
-# The name leads to whichever host has the load balancer: an address could be that of the lost one.
+# A Consul name always resolves to a live load balancer; a fixed address could be the failed host's.
 INSIDE = "https://haproxy.service.consul:8598/keystone/v3"
-INSIDE_PLAIN = "http://haproxy.service.consul:8080/keystone/v3"  # of older releases
+INSIDE_PLAIN = "http://haproxy.service.consul:8080/keystone/v3"  # used by older releases
 
 
 def environment(
     catalogue: Catalogue, consul: Consul, variables: Variables, directory: Path | None = None
 ) -> dict[str, str]:
-    """The variables that OpenStack's programs read, of the user `admin`; one is a password.
+    """Return the `OS_*` environment variables of the user `admin`, including the password.
 
-    The file of `OS_CACERT` is written to the cluster's `directory`. Raises `UsageError` when
-    Keystone was never deployed, `Refused` without the right to its secrets.
+    The `OS_CACERT` file is written to the cluster's `directory`. Raises `UsageError` if Keystone
+    was never deployed, and `Refused` without access to its secrets.
     """
     keystone = catalogue.service(KEYSTONE)
     values = newest(consul, KEYSTONE).values
@@ -57,7 +57,7 @@ def environment(
 
 
 def clouds_yaml(cluster: str, found: Mapping[str, str]) -> dict[str, object]:
-    """The variables of `environment` as the content of a clouds.yaml."""
+    """Convert the result of `environment` to the content of a clouds.yaml."""
     options = {name.removeprefix("OS_").lower(): value for name, value in found.items()}
     login = ("auth_url", "username", "password", "project_name")
     auth = {name: options.pop(name) for name in (*login, "user_domain_id", "project_domain_id")}
@@ -65,7 +65,7 @@ def clouds_yaml(cluster: str, found: Mapping[str, str]) -> dict[str, object]:
 
 
 def login_of(consul: Consul, found: Mapping[str, str]) -> dict[str, str]:
-    """Compute HA's login from the variables of `environment`."""
+    """Convert the result of `environment` to compute HA's login."""
     return {
         **_inside(consul),
         "username": found["OS_USERNAME"],
@@ -79,13 +79,13 @@ def login_of(consul: Consul, found: Mapping[str, str]) -> dict[str, str]:
 
 
 def admin_login(context: LeaderContext) -> dict[str, str]:
-    """The same for the robot."""
+    """Return the robot's admin login, in the format of `login_of`."""
     admin = environment(own_catalogue(), context.consul, context.nomad.variables)
     return login_of(context.consul, admin)
 
 
 def upgrade_ha_login(context: LeaderContext) -> None:
-    """Give compute HA's login the current URL and CA. One with an operator's own URL stays."""
+    """Update the URL and CA in compute HA's login, unless the operator set a custom URL."""
 
     def upgraded(entry: KvEntry | None) -> bytes | str | None:
         if entry is None or entry.json().get("auth_url") not in (INSIDE, INSIDE_PLAIN):

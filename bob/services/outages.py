@@ -1,8 +1,8 @@
-"""How long services give no answer, measured from here as their users would notice it.
+"""Measures service downtime from the workstation, as users would experience it.
 
-A service behind the HTTP entry is asked through it, every other one at its own port. Of several
-addresses that users may know, one that answers is enough. Where the firewall closes that port to
-this machine, Consul's health checks stand in.
+A service behind the load balancer is probed through it, any other on its own port. A response from
+any one of its addresses is enough. If the firewall blocks the workstation from that port, Consul's
+health checks are used instead.
 """
 
 from __future__ import annotations
@@ -30,16 +30,16 @@ WINDOW_SECONDS = 15.0
 FIRST_SECONDS = 10.0
 INTERVAL = 0.2
 BUSY_INTERVAL, BUSY_SECONDS = 1.0, 0.1  # probes must not add to the load of a service this slow
-RENEW_SECONDS = 2.0  # between two looks at where the instances of a service are
-NO_SERVICE = "There is no such service"  # what the entry says of a path that leads nowhere
+RENEW_SECONDS = 2.0  # interval for refreshing the instances' addresses
+NO_SERVICE = "There is no such service"  # the load balancer's response to an unknown path
 
 
 @dataclass(frozen=True, slots=True)
 class ServiceEndpoint:
-    """Where a service is asked: `addresses` are host and port; `path` is None unless it is HTTP.
+    """Where to probe a service. `addresses` are (host, port); `path` is None unless it is HTTP.
 
-    `nodes` have its healthy instances. `direct`: the addresses are its own, not a load balancer's.
-    `closed`: they do not admit this machine.
+    `nodes` run its healthy instances. `direct`: the addresses are its own, not a load balancer's.
+    `closed`: they are not reachable from the workstation.
     """
 
     service: str
@@ -50,12 +50,12 @@ class ServiceEndpoint:
     closed: bool = False
 
     def knows(self, host: str) -> bool:
-        """Some users have only this address of it."""
+        """Return whether `host` is among the addresses; some users may know no other."""
         return any(one == host for one, _ in self.addresses)
 
     @property
     def text(self) -> str:
-        """For people."""
+        """The endpoint, formatted for display."""
         if self.closed:
             return "its health checks in Consul"
         head, tail = ("", "") if self.path is None else ("http://", self.path)
@@ -64,7 +64,7 @@ class ServiceEndpoint:
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """One question, with the time when it was asked and when it was over (monotonic, seconds)."""
+    """One probe, with its start and end time (monotonic seconds)."""
 
     asked: float
     over: float
@@ -73,9 +73,10 @@ class Sample:
 
 @dataclass(frozen=True, slots=True)
 class Outage:
-    """`silent`: the longest time without an answer, in seconds. `before`: it answered at first.
+    """How a service fared during a host outage.
 
-    `alone`: it answered while the host was out. `moved`: it answers again from other hosts.
+    `silent`: the longest time without a response, in seconds. `before`: it responded at the start.
+    `alone`: it responded while the host was down. `moved`: it responds again, from other hosts.
     """
 
     silent: float
@@ -85,18 +86,18 @@ class Outage:
 
     @property
     def survived(self) -> bool:
-        """Whether it does without the host, even if its restart outlasted the outage."""
+        """Whether the service works without the host, even if failover outlasted the outage."""
         return self.before and (self.alone or self.moved)
 
 
 def judge(
     samples: Sequence[Sample], back: float, *, moved: bool = False, seconds: float = 0.0
 ) -> Outage:
-    """What the samples of a service say. Pure.
+    """Summarize a service's probes. Pure.
 
-    `back` is when the host began to come back, after an outage of `seconds`. Any answer near the
-    end of the outage counts, because a busy service misses single probes. `moved`: the service has
-    left that host.
+    `back` is when the host began to recover from an outage of `seconds`. Any response near the end
+    of the outage counts, because a busy service misses individual probes. `moved` means that the
+    service has left that host.
     """
     longest, began = 0.0, None
     for sample in samples:
@@ -120,7 +121,7 @@ def judge(
 def doors(
     consul: Consul, catalogue: Catalogue, deployed: Iterable[str]
 ) -> tuple[ServiceEndpoint, ...]:
-    """Where each of these services is asked now; none for one without a port."""
+    """Return the current endpoint of each of these services that has a port."""
     entry = _entry(consul)
     found = []
     for name in sorted(deployed):
@@ -138,7 +139,7 @@ def doors(
 
 
 def _entry(consul: Consul) -> tuple[tuple[str, int], ...]:
-    """The shared address if something brings it to a host, else every haproxy."""
+    """Return the load balancer's addresses: the VIP if there is one, else each HAProxy's."""
     routers = _places(consul.catalog.service(HAPROXY, stale=True))
     if routers and (shared := shared_address(consul)):
         return ((shared, routers[0][1]),)
@@ -150,15 +151,15 @@ def _places(instances: Iterable[ServiceInstance]) -> tuple[tuple[str, int], ...]
 
 
 class Meter:
-    """Asks all services again and again, each in a thread of its own, until `stop`."""
+    """Probes all services continuously, one thread each, until `stop`."""
 
     def __init__(self, look: Callable[[], Sequence[ServiceEndpoint]]) -> None:
-        """`look` tells the doors as they are now. Later it may raise `BobError`."""
+        """`look` returns the current endpoints; after its first call it may raise `BobError`."""
         self._look = look
         self.doors: Mapping[str, ServiceEndpoint] = {
             door.service: replace(door, closed=_is_closed(door)) for door in look()
         }
-        """Where services were asked at first, by name."""
+        """The initial endpoints, by service."""
         self._doors = dict(self.doors)
         self._nodes = {name: door.nodes for name, door in self.doors.items()}
         self.samples: dict[str, list[Sample]] = {name: [] for name in self._doors}
@@ -168,7 +169,7 @@ class Meter:
         self._threads = [threading.Thread(target=work, daemon=True) for work in works]
 
     def start(self) -> None:
-        """Begin; returns when each service was asked once."""
+        """Start probing, and wait for each service's first sample."""
         for thread in self._threads:
             thread.start()
         limit = Deadline(FIRST_SECONDS)
@@ -176,8 +177,10 @@ class Meter:
             self._over.wait(INTERVAL)
 
     def stop(self, patience: float = 0.0) -> Mapping[str, Sequence[Sample]]:
-        """The samples of each service, when all that answered at first do so again, or after
-        `patience` seconds."""
+        """Stop probing, and return each service's samples.
+
+        First waits up to `patience` seconds for the services that responded initially to recover.
+        """
         limit = Deadline(patience)
         while not limit.passed() and any(
             each and each[0].answered and not each[-1].answered for each in self.samples.values()
@@ -209,14 +212,14 @@ class Meter:
             self._over.wait(BUSY_INTERVAL if busy else INTERVAL)
 
     def _renew(self) -> None:
-        """Instances start elsewhere, at other addresses."""
+        """Keep the endpoints current, since rescheduled instances change address."""
         while not self._over.wait(RENEW_SECONDS):
             self._refresh()
 
     def _refresh(self) -> None:
         try:
             found = self._look()
-        except BobError:  # it is being tried how the cluster does without one of its servers
+        except BobError:  # expected while a server is down for the test
             return
         self._nodes = {door.service: door.nodes for door in found}
         for door in found:
@@ -225,12 +228,12 @@ class Meter:
 
 
 def _is_closed(door: ServiceEndpoint) -> bool:
-    """Whether a service is healthy, but its own port does not answer this machine."""
+    """Return whether a service is healthy but its own port is unreachable from here."""
     return door.direct and bool(door.nodes) and not answers(door)
 
 
 def answers(door: ServiceEndpoint, *, patient: bool = False) -> bool:
-    """Whether one of the addresses answers within `ANSWER_SECONDS`, or `SLOW_SECONDS`."""
+    """Return whether any address responds in `ANSWER_SECONDS` (`SLOW_SECONDS` if `patient`)."""
     seconds = SLOW_SECONDS if patient else ANSWER_SECONDS
     ask = _connect if door.path is None else partial(_get, path=door.path, seconds=seconds)
     if len(door.addresses) == 1:
@@ -244,10 +247,10 @@ def answers(door: ServiceEndpoint, *, patient: bool = False) -> bool:
 
 
 def _get(host: str, port: int, path: str, seconds: float) -> bool:
-    """Any answer of the service itself counts: not every one has something at its root."""
+    """Probe over HTTP. The service's own 4xx counts as up, since it may have no root page."""
     try:
         with requests.Session() as session:
-            session.trust_env = False  # a proxy of this machine does not know the cluster
+            session.trust_env = False  # the workstation's proxy cannot reach the cluster
             url = f"http://{host}:{port}{path}"
             found = session.get(url, timeout=(ANSWER_SECONDS, seconds), allow_redirects=False)
     except requests.RequestException:
@@ -257,13 +260,13 @@ def _get(host: str, port: int, path: str, seconds: float) -> bool:
 
 
 def _connect(host: str, port: int) -> bool:
-    """A router takes every connection, and closes it when no instance is there."""
+    """Probe over TCP. A load balancer with no backend accepts the connection, then closes it."""
     try:
         with socket.create_connection((host, port), ANSWER_SECONDS) as connection:
             connection.settimeout(INTERVAL)
             try:
                 return connection.recv(1) != b""
             except TimeoutError:
-                return True  # it waits for us to speak
+                return True  # the server expects the client to send first
     except OSError:
         return False

@@ -1,7 +1,7 @@
-"""Paces the start of services by the load of the hosts.
+"""Throttles service starts according to host load.
 
-Programs that all start at once on saturated CPUs finish no sooner, and starve the servers of Consul
-and Nomad meanwhile.
+Starting everything at once on saturated CPUs is no faster, and starves the Consul and Nomad
+servers.
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ from bob.waiting import Deadline, sleep
 AT_ONCE = 3  # services that may be starting while most hosts are saturated
 PATIENCE_SECONDS = 120.0  # a service that never comes up must not hold up the others
 LOOK_SECONDS = 2.0
-_STARTING = threading.Lock()  # steps in parallel would all see the same free turn
+_STARTING = threading.Lock()  # keeps parallel steps from taking the same free slot
 
 
 def starting(jobs: Iterable[JobState]) -> list[str]:
-    """The services of which Nomad has an instance that is not yet known to be healthy."""
+    """List the services whose instances are not yet placed or still await a health verdict."""
     return sorted(
         job.id
         for job in jobs
@@ -34,13 +34,13 @@ def starting(jobs: Iterable[JobState]) -> list[str]:
 
 
 def must_wait(saturated: Collection[bool], others: Collection[str]) -> bool:
-    """Whether another service has to wait for the `others`, which are starting."""
+    """Return whether a new service must wait for the `others`, which are starting."""
     return len(others) >= AT_ONCE and 2 * sum(saturated) > len(saturated)
 
 
 @contextmanager
 def paced(context: OperationContext, name: str) -> Iterator[None]:
-    """Register a new service within this, once the hosts can take it."""
+    """Wait until the hosts can take a new service. Register it inside this context."""
     limit = Deadline(PATIENCE_SECONDS, context.clock)
     while True:
         with _STARTING:

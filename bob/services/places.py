@@ -1,4 +1,4 @@
-"""Where instances may run and how many there are: the desired state of services. Pure."""
+"""Computes the desired state of services: instance counts and placement. Pure."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ from bob.state.view import LEAVING, MEMBER, ClusterView
 
 
 def may_hold(view: ClusterView, driver: str | None = None) -> tuple[str, ...]:
-    """Names of the nodes that may get an instance now, in the order of the inventory.
+    """List the nodes that can take an instance now, in inventory order.
 
-    `driver` is the task driver it needs; None: unknown, then any node is good enough.
+    `driver` is the required task driver; None does not filter by driver.
     """
     return tuple(
         node.name
@@ -32,7 +32,7 @@ def may_hold(view: ClusterView, driver: str | None = None) -> tuple[str, ...]:
 
 
 def instances_on(view: ClusterView, node: str) -> dict[str, int]:
-    """Running instances on a node of each job that could run elsewhere, by the job's id."""
+    """Count a node's running instances of each reschedulable job, by job id."""
     if node not in view.nodes:
         return {}
     here = view.nodes[node].id
@@ -45,13 +45,13 @@ def instances_on(view: ClusterView, node: str) -> dict[str, int]:
 
 
 def instances_elsewhere(view: ClusterView, job: JobState, node: str) -> int:
-    """Running instances of a job on nodes that are ready, but for one."""
+    """Count a job's running instances on ready nodes other than `node`."""
     ready = {each.id for each in view.nodes.values() if each.ready and each.name != node}
     return sum(a.running and a.node_id in ready for a in job.allocations)
 
 
 def short(view: ClusterView, jobs: Collection[str]) -> tuple[str, ...]:
-    """Which of these jobs have fewer running instances than they could have, in words."""
+    """Describe those of `jobs` that run fewer instances than are desired and would fit."""
     room = len(may_hold(view))
     return tuple(
         f"{name} has {running} of {view.jobs[name].desired} instances"
@@ -70,12 +70,13 @@ def _open(node: Node, driver: str | None) -> bool:
 
 @dataclass(frozen=True)
 class Places:
-    """The nodes of a cluster for services.
+    """The facts about a cluster's nodes that placement depends on.
 
-    `zones` has the zone of each node, but for those that leave: data on them is still there, also
-    when they are down. `members` are those that count for the size of the cluster; `open` has the
-    task drivers of those that may get an instance now; `running` the nodes of each service. With
-    `storage` the cluster has one of its own.
+    - `zones`: the zone of every node that is not leaving; a node that is down still has its data
+    - `members`: the nodes that count towards the cluster size
+    - `open`: the task drivers of each node that can take an instance now
+    - `running`: the nodes of each service
+    - `storage`: whether cluster storage is ready
     """
 
     zones: Mapping[str, str]
@@ -86,7 +87,7 @@ class Places:
 
 
 def places_of(view: ClusterView) -> Places:
-    """As a view shows them. Where a service stays counts as running it, also when it is down."""
+    """Derive `Places` from a view. A pinned service counts on all its nodes, even if down."""
     names = {node.id: name for name, node in view.nodes.items()}
     running = {
         job.id: frozenset(
@@ -107,7 +108,7 @@ def places_of(view: ClusterView) -> Places:
 
 
 def needs_places(service: Service) -> bool:
-    """The catalogue says something about the service for which the nodes must be known."""
+    """Return whether the service's count or placement depends on the cluster's nodes."""
     rule = isinstance(service.count, CountRule)
     return (
         rule
@@ -119,11 +120,11 @@ def needs_places(service: Service) -> bool:
 def count_of(
     service: Service, places: Places, before: ServiceSpec | None, *, current: bool = True
 ) -> int:
-    """Instances: what an operator settled, else what the rule says. A fixed number stays.
+    """Return the desired instance count. An operator's or a fixed count is left unchanged.
 
-    Where data stays on its nodes no instance ends because another node is in maintenance or has
-    left: those that are left would be no majority. Nor does one come before what runs is `current`,
-    of the definition in this catalogue: that of another release may not share its data.
+    A service with local data never drops an instance because another node is in maintenance or has
+    left, as the rest would lose quorum. Nor does it grow until it runs this catalogue's definition
+    (`current`), since another release's job may not replicate its data.
     """
     if before and (before.scaled or isinstance(service.count, int)):
         return before.count
@@ -141,10 +142,10 @@ def count_of(
 def placed(
     service: Service, wanted: ServiceSpec, places: Places, before: ServiceSpec | None
 ) -> ServiceSpec:
-    """The desired state with nodes. Nodes chosen before are kept: data is there, and nothing moves.
+    """Return `wanted` with nodes assigned. Pinned nodes are kept, because they hold the data.
 
-    A service beside another one follows it, but not while that is short of instances: it may just
-    be replacing one.
+    A colocated service follows its partner, except while the partner is short of instances: it may
+    just be replacing one.
     """
     near = before.near if before else _running(service.affinity, places)
     far = before.far if before else _running(service.anti_affinity, places)
@@ -164,7 +165,7 @@ def placed(
 
 
 def _is_pinned(service: Service, places: Places, before: ServiceSpec | None) -> bool:
-    """Whether its data is on its nodes."""
+    """Return whether the service keeps its data on its nodes' local disks."""
     on_ceph = service.stays == WITHOUT_STORAGE and places.storage and not (before and before.nodes)
     return bool(service.stays) and not on_ceph
 
@@ -177,7 +178,7 @@ def choose(
     near: Iterable[str] = (),
     far: Iterable[str] = (),
 ) -> tuple[str, ...]:
-    """`kept` and as many more as are needed: other zones first, then near, not far, by name."""
+    """Extend `kept` to `count` nodes, ranked by least-used zone, not `far`, `near`, then name."""
     chosen, sought, avoided = list(kept), frozenset(near), frozenset(far)
     free = [name for name in allowed if name not in chosen]
     while len(chosen) < count and free:
@@ -189,7 +190,7 @@ def choose(
 
 
 def _fit(service: Service, places: Places) -> list[str]:
-    """Nodes whose drivers are not known are good enough."""
+    """List the open nodes that have the service's driver, or whose drivers are unknown."""
     return [n for n, drivers in places.open.items() if not drivers or service.driver in drivers]
 
 
@@ -201,7 +202,7 @@ NOWHERE = Places({}, frozenset(), {}, {})
 
 
 def refuse_without_storage(services: Iterable[Service], places: Callable[[], Places]) -> None:
-    """Raise `PreflightRefused` when one of them needs the storage of a cluster that has none."""
+    """Raise `PreflightRefused` if a service needs cluster storage and there is none."""
     needy = [service.name for service in services if service.needs_storage]
     if needy and not places().storage:
         raise PreflightRefused(
@@ -222,12 +223,12 @@ def wanted_services(
     size: HostSize | None = None,
     single: Collection[str] = (),
 ) -> dict[str, ServiceSpec]:
-    """Of these services and what they depend on, by name, what is needed first coming first.
+    """Compute the desired state of these services and their dependencies, dependencies first.
 
-    An image that is not named stays what it was. `places` is asked only when a service needs it.
-    `generations` is the newest configuration of each service: a deployment takes it over.
-    Without `release` and `size`, a service keeps its release and its defaults. A new service that
-    is in `single` gets one instance, as by `bob scale`.
+    A service not in `images` keeps its image. `places` is called only if a service needs it.
+    `generations` holds each service's latest configuration, which a deployment adopts. Without
+    `release` and `size`, a service keeps its release and defaults. A new service in `single` gets
+    one instance, as if set with `bob scale`.
     """
     newest = generations or {}
     found: dict[str, ServiceSpec] = {}
@@ -264,6 +265,6 @@ def wanted_services(
 
 
 def _with(places: Places, wanted: Mapping[str, ServiceSpec]) -> Places:
-    """Services of the same deployment count as running where they are going to stay."""
+    """Return `places` with this deployment's services counted on their assigned nodes."""
     coming = {name: frozenset(each.nodes) for name, each in wanted.items() if each.nodes}
     return replace(places, running={**places.running, **coming})

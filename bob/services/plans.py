@@ -1,4 +1,4 @@
-"""What a deployment of services would change in Nomad, without one: no host is asked."""
+"""Previews what deploying services would change in Nomad, without contacting the hosts."""
 
 from __future__ import annotations
 
@@ -20,16 +20,16 @@ from bob.services.sizing import HostSize
 from bob.services.specs import RecordedSpec, ServiceSpec, parse_spec
 from bob.state.view import ClusterView
 
-AT_ONCE = 4  # each plan is some requests, and waits for the answers
-UNKNOWN_TAG = "unknown"  # of an image that nobody named yet: it does not matter for the plan
+AT_ONCE = 4  # parallel plans; each mostly waits on a few requests
+UNKNOWN_TAG = "unknown"  # placeholder for an image not chosen yet; irrelevant to the plan
 
 
 @dataclass(frozen=True)
 class ServicePlan:
-    """`changes` of the job, and why instances have no place; `error`: it cannot be planned.
+    """A service's planned job changes and placement failures, or the `error` from planning.
 
-    `memory`: MB that hosts keep free for all its instances together. `sized`: the parameters whose
-    defaults follow the size of the hosts, with the values that they would have.
+    `memory` is the MB reserved for all its instances. `sized` holds the values that the parameters
+    sized by the hosts would have.
     """
 
     service: str
@@ -49,9 +49,9 @@ def plan_services(
     size: HostSize | None = None,
     release: str = "",
 ) -> tuple[ServicePlan, ...]:
-    """The plan of each service as it would be deployed now, not of what it depends on.
+    """Plan each named service as it would be deployed now, excluding its dependencies.
 
-    Desired states are those of the view: what it shows is not asked for again.
+    Desired states come from `view` and are not read again.
     """
     specs = {name: parse_spec(document) for name, document in view.services.items()}
     places = cache(lambda: places_of(view))
@@ -80,14 +80,14 @@ def plan_services(
         return ServicePlan(name, changes, unplaced(made.plan), reserved(made.job), sized=sized)
 
     names = tuple(names)
-    # First what only computes: threads would do it side by side, each for itself.
+    # Do the pure computation first, since threads would duplicate it.
     everything = [wanted(name) for name in names]
     with ThreadPoolExecutor(AT_ONCE) as pool:
         return tuple(pool.map(planned, names, everything))
 
 
 def reserved(job: Job) -> int:
-    """MB of memory for all instances. A task that ends before the others start shares theirs."""
+    """Return the MB reserved by all instances. Prestart tasks share the other tasks' memory."""
     total = 0
     for group in job["TaskGroups"]:
         first = rest = 0
@@ -110,7 +110,7 @@ def _wanted(
     release: str,
     size: HostSize | None,
 ) -> ServiceSpec:
-    """What a deployment would ask of a service."""
+    """Return the desired state that a deployment would record for a service."""
     images = {
         s.name: f"{s.image or s.pull}:{UNKNOWN_TAG}"
         for s in catalogue.in_order(name)

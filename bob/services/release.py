@@ -19,7 +19,7 @@ STATEFUL = ("mariadb", "rabbitmq")
 
 
 class ReleaseRecord(BaseModel):
-    """`built`: when its images took their packages (Unix time); None if that is not known."""
+    """A cluster's release. `built` is when image packages were fetched (Unix time), if known."""
 
     model_config = ConfigDict(frozen=True, extra="ignore")
 
@@ -28,7 +28,7 @@ class ReleaseRecord(BaseModel):
 
 
 def recorded(consul: Consul) -> ReleaseRecord | None:
-    """The cluster's release; None while it has no cloud."""
+    """Return the cluster's release, or None if it has no cloud yet."""
     if entry := consul.kv.get(RELEASE_KEY):
         return ReleaseRecord.model_validate_json(entry.value)
     for name in STATEFUL:
@@ -38,7 +38,7 @@ def recorded(consul: Consul) -> ReleaseRecord | None:
 
 
 def release_of(consul: Consul, asked: str | None = None) -> str:
-    """The release that a deployment uses. Raises `UsageError` if `asked` is another one."""
+    """Return the release to deploy. Raises `UsageError` if `asked` differs from the cluster's."""
     known = recorded(consul)
     wanted = releases.named(asked) if asked else None
     if known is None:
@@ -52,12 +52,12 @@ def release_of(consul: Consul, asked: str | None = None) -> str:
 
 
 def requested(context: OperationContext) -> str:
-    """The release whose images an operation works with."""
+    """Return the release whose images an operation uses."""
     return str(context.operation.params.get("release") or release_of(context.consul))
 
 
 class RecordRelease(Step[OperationContext]):
-    """It stays when the deployment is aborted: a database may have been created by then."""
+    """Records the release. An abort keeps the record, since a database may exist by then."""
 
     name = "release"
     title = "Record the OpenStack release"

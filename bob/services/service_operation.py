@@ -15,24 +15,23 @@ from bob.state.view import ClusterView
 
 
 class ServiceOperation(Kind):
-    """An operation that changes the desired state of a service and has Nomad run it.
+    """An operation that changes a service's desired state and rolls it out through Nomad.
 
-    The request's target names the service. What it becomes is said by `change`.
+    The request's target names the service. Subclasses compute the new state in `change`.
     """
 
     def __init__(self, catalogue: Catalogue | None = None) -> None:
         self.catalogue = own_catalogue() if catalogue is None else catalogue
 
     def known(self, view: ClusterView) -> Catalogue:
-        """The catalogue with the services that operators added to this cluster."""
+        """Return the catalogue, including this cluster's custom services."""
         return self.catalogue.extended(view.catalogue)
 
     def scopes(self, request: Request, view: ClusterView) -> tuple[str, ...]:
-        """The service."""
         return (f"service/{request.target}",)
 
     def check(self, request: Request, view: ClusterView) -> None:
-        """Raise `UsageError` for a service that is not deployed, or that nobody knows."""
+        """Raise `UsageError` if the service is unknown or not deployed."""
         name = request.target
         if name in view.services:
             return
@@ -41,11 +40,11 @@ class ServiceOperation(Kind):
         raise UsageError(f"there is no service {name!r}", cure=deployed(view))
 
     def first(self, request: Request) -> tuple[Step[OperationContext], ...]:
-        """Steps before the new desired state is recorded."""
+        """Return the steps to run before the new desired state is recorded."""
         return ()
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
-        """Record the desired state, run it, and wait for the end of the roll-out."""
+        """Record the desired state, submit the jobs, and wait for the rollout to finish."""
         return (
             *self.first(request),
             RecordSpecs(self.catalogue, self.specs),
@@ -54,7 +53,7 @@ class ServiceOperation(Kind):
         )
 
     def specs(self, context: OperationContext) -> Mapping[str, ServiceSpec]:
-        """The desired state by service; what this operation recorded already holds."""
+        """Return the desired state by service, reusing what this operation already recorded."""
         known = read_spec(context.consul, context.target)
         if known is None:
             return {}
@@ -63,10 +62,10 @@ class ServiceOperation(Kind):
         return {context.target: wanted} if wanted else {}
 
     def change(self, context: OperationContext, known: RecordedSpec) -> ServiceSpec | None:
-        """What a deployed service becomes; None: its job is not touched."""
+        """Return a deployed service's new desired state, or None to leave its job alone."""
         return known.spec
 
 
 def deployed(view: ClusterView) -> str:
-    """The services that may be named, for an error."""
+    """List the deployed services, as a hint for an error message."""
     return f"Deployed: {', '.join(sorted(view.services)) or 'none'}."

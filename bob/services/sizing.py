@@ -1,4 +1,4 @@
-"""Defaults that follow the size of the hosts. Services run anywhere, so the smallest counts."""
+"""Parameter defaults scaled to the smallest host, since a service may run on any host."""
 
 from __future__ import annotations
 
@@ -22,18 +22,18 @@ CONNECTIONS_PER_WORKER = 500
 
 @dataclass(frozen=True)
 class HostSize:
-    """`memory` is in MiB. Zeros stand for a cluster that declares itself small."""
+    """A host's CPU count and memory in MiB. Zeros stand for a cluster declared as small."""
 
     cpus: int = 0
     memory: int = 0
 
     @classmethod
     def of(cls, params: Mapping[str, Any]) -> HostSize | None:
-        """The size in the parameters of an operation."""
+        """Read the size from an operation's parameters, if present."""
         return cls(**params["size"]) if params.get("size") else None
 
     def params(self) -> dict[str, int]:
-        """As JSON."""
+        """Serialize the size for an operation's parameters."""
         return asdict(self)
 
     def __str__(self) -> str:
@@ -43,7 +43,7 @@ class HostSize:
 
 
 def smallest(sizes: Iterable[tuple[int, int]]) -> HostSize:
-    """The fewest CPUs and the least memory of these hosts."""
+    """Return the minimum CPU count and minimum memory of these hosts."""
     known = [each for each in sizes if all(each)]
     return HostSize(*map(min, zip(*known, strict=True))) if known else HostSize()
 
@@ -51,14 +51,14 @@ def smallest(sizes: Iterable[tuple[int, int]]) -> HostSize:
 def host_size(
     cluster: Callable[[], Cluster], nomad: Nomad, services: Iterable[Service]
 ) -> HostSize | None:
-    """What the defaults of these services are derived from; None if they have no such defaults."""
+    """Return the size to derive defaults from, or None if no service has sized parameters."""
     if not any(each.sized for service in services for each in service.parameters.values()):
         return None
     return HostSize() if cluster().size == "small" else smallest(nomad.state.capacities())
 
 
 def derived(size: HostSize) -> dict[str, int]:
-    """The values that `sized` of a parameter names; none on small hosts."""
+    """Compute the values that a parameter's `sized` can refer to; empty for small hosts."""
     if size.cpus < SMALL_CPUS or size.memory < SMALL_MEMORY:
         return {}
     fit = min(size.cpus // CPUS_PER_WORKER, size.memory // MEMORY_PER_WORKER)
@@ -76,7 +76,7 @@ def derived(size: HostSize) -> dict[str, int]:
 
 
 def defaults_for(service: Service, size: HostSize) -> dict[str, int]:
-    """The parameters of a service whose default is higher on hosts of this size."""
+    """Return the service's parameter defaults that are raised on hosts of this size."""
     values, found = derived(size), {}
     for name, parameter in service.parameters.items():
         if parameter.sized in values and isinstance(parameter.default, int):

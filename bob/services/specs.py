@@ -16,14 +16,19 @@ from bob.state.cluster_records import ClusterRecords
 class ServiceSpec(BaseModel):
     """The desired state of a service.
 
-    `count`: instances, each on a node of its own. `image`: "name:tag" on the hosts, or None.
-    `definition`: digest of the job's definition that was rolled out, so that a Bob with another
-    catalogue replaces nothing by itself. `scaled`: an operator settled the count, which then does
-    not follow the size of the cluster. `generation`: the configuration that the instances run with.
-    `restarts`: raised to replace every instance. `nodes`: the only nodes that may hold one; empty:
-    any. `near` and `far`: nodes that are sought and avoided. `routes`: what routers know of it also
-    while no instance runs. `tls`: the definition that was rolled out has certificates. `release`:
-    the OpenStack release of a pulled image. `defaults`: those that follow the size of the hosts.
+    - `count`: the number of instances, each on a different node
+    - `image`: "name:tag" on the hosts, or None
+    - `definition`: a digest of the deployed job definition, so that a Bob with a different
+      catalogue replaces nothing automatically
+    - `scaled`: an operator set the count, so it does not follow the cluster size
+    - `generation`: the configuration that the instances run with
+    - `restarts`: incremented to replace every instance
+    - `nodes`: the only nodes that may run an instance; empty for any
+    - `near`, `far`: preferred and avoided nodes
+    - `routes`: routing tags that load balancers use even while no instance runs
+    - `tls`: the deployed definition has certificates
+    - `release`: the OpenStack release of a pulled image
+    - `defaults`: parameter defaults sized for the hosts
     """
 
     model_config = ConfigDict(frozen=True, extra="ignore")
@@ -49,12 +54,13 @@ class ServiceSpec(BaseModel):
 
 
 class RecordedSpec(ServiceSpec):
-    """A spec as it is recorded, with its history.
+    """A stored spec, with its history.
 
-    `job_version`: Nomad's version of the job when it was last known to be as desired. `operation`:
-    the id of the operation that recorded it, `before` what was desired before that, or None, and
-    `before_version` the version of the job then. `keys_due`: when the next of the keys that sign
-    is to be changed, in Unix time. `certificates_for`: see the duty `service-certificates`.
+    - `job_version`: the last Nomad job version known to match the spec
+    - `operation`: the id of the operation that recorded it
+    - `before`, `before_version`: the spec and job version before that operation, if any
+    - `keys_due`: when the next step of the signing key rotation is due (Unix time)
+    - `certificates_for`: see the duty `service-certificates`
     """
 
     job_version: int | None = None
@@ -70,7 +76,7 @@ class RecordedSpec(ServiceSpec):
         return ServiceSpec(**{name: getattr(self, name) for name in ServiceSpec.model_fields})
 
     def becomes(self, wanted: ServiceSpec, operation: str) -> RecordedSpec:
-        """What an operation makes of it; the same operation may do so again."""
+        """Return the record after `operation` sets `wanted`. A repeat preserves the history."""
         again = self.operation == operation
         return RecordedSpec(
             **wanted.model_dump(),
@@ -83,18 +89,18 @@ class RecordedSpec(ServiceSpec):
 
 
 def parse_spec(document: Mapping[str, Any]) -> RecordedSpec:
-    """A desired state from its JSON document."""
+    """Parse a desired state from its JSON document."""
     return RecordedSpec.model_validate(document)
 
 
 def read_spec(consul: Consul, name: str) -> RecordedSpec | None:
-    """What is desired of a service, or None when nothing is."""
+    """Read a service's desired state, or None if it is not deployed."""
     entry = consul.kv.get(SERVICES + name)
     return parse_spec(entry.json()) if entry else None
 
 
 def read_specs(consul: Consul) -> dict[str, RecordedSpec]:
-    """What is desired of all services."""
+    """Read the desired state of all services."""
     return {
         entry.key.removeprefix(SERVICES): parse_spec(entry.json())
         for entry in consul.kv.list(SERVICES)
@@ -102,19 +108,19 @@ def read_specs(consul: Consul) -> dict[str, RecordedSpec]:
 
 
 def recorded_by(consul: Consul, operation: str) -> dict[str, RecordedSpec]:
-    """The services whose desired state is that of an operation."""
+    """Return the desired states that `operation` recorded, by service."""
     return {name: spec for name, spec in read_specs(consul).items() if spec.operation == operation}
 
 
 def write_spec(records: ClusterRecords, name: str, spec: RecordedSpec | None) -> None:
-    """Desire this of a service from now on, or nothing."""
+    """Store a service's desired state, or delete it if `spec` is None."""
     records.put(SERVICES + name, spec.model_dump_json(indent=2) if spec else None)
 
 
 def change_spec(
     records: ClusterRecords, name: str, change: Callable[[RecordedSpec], RecordedSpec]
 ) -> None:
-    """Make of a desired state what `change` makes of it as it is now; what is gone stays gone."""
+    """Apply `change` atomically to a service's desired state, unless it has been deleted."""
 
     def changed(entry: KvEntry | None) -> str | None:
         return change(parse_spec(entry.json())).model_dump_json(indent=2) if entry else None
@@ -123,5 +129,5 @@ def change_spec(
 
 
 def remember_version(records: ClusterRecords, name: str, version: int | None) -> None:
-    """Keep Nomad's version of the job, so that a change by somebody else is seen."""
+    """Record Nomad's version of the job, so that external changes can be detected."""
     change_spec(records, name, lambda spec: spec.model_copy(update={"job_version": version}))

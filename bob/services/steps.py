@@ -31,20 +31,20 @@ from bob.state.cluster_records import stored_catalogue
 from bob.waiting import Deadline
 
 FilesOf = Callable[[OperationContext], Mapping[str, Mapping[str, str]]]
-"""For each service that an operation brings along its texts, by path ("web/service.yaml")."""
+"""Returns an operation's custom service files, by service and path ("web/service.yaml")."""
 
-# For each: an image of 100 MB needs 6 s, a database its minute to start, and where processors were
-# busy the ten programs of Nova took five minutes (measured).
+# Per service. Measured: 6 s for a 100 MB image, a minute for a database to start, and five minutes
+# for Nova's ten processes on busy CPUs.
 SERVING_SECONDS = 900.0
 
 
 def catalogue_in(context: LeaderContext, own: Catalogue) -> Catalogue:
-    """The catalogue as it is in this cluster."""
+    """Return `own` extended with the cluster's custom services."""
     return own.extended(stored_catalogue(context.consul))
 
 
 class StoreFiles(Step[OperationContext]):
-    """From here on the robot knows the services, also when the operator's folder is gone."""
+    """Stores custom services in Consul, so the robot does not need the operator's directory."""
 
     name = "catalogue"
     title = "Store your catalogue in Consul"
@@ -68,7 +68,7 @@ class StoreFiles(Step[OperationContext]):
 
 
 def replace_files(txn: Txn, consul: Consul, name: str, wanted: Mapping[str, str]) -> None:
-    """Make the stored files of a service be these."""
+    """Add to `txn` the changes that replace a service's stored files with `wanted`."""
     known = _of(stored_catalogue(consul), name)
     for path in known.keys() - wanted.keys():
         txn.delete(CATALOGUE + path)
@@ -82,16 +82,16 @@ def _of(files: Mapping[str, str], service: str) -> dict[str, str]:
 
 
 def revertible(spec: RecordedSpec | None) -> bool:
-    """Another version of the service ran before this one."""
+    """Return whether the service has a previous job version to roll back to."""
     if spec is None or spec.before is None or spec.before_version is None:
         return False
     return spec.before_version != spec.job_version
 
 
 def take_back(context: OperationContext, name: str, spec: RecordedSpec) -> bool:
-    """Desire and run what was desired before; False when Nomad has forgotten that version.
+    """Roll a service back to its previous version. Returns False if Nomad no longer has it.
 
-    The desired state is written first: from then on the reconciler does the same.
+    The desired state is written first, so that the reconciler works towards the same result.
     """
     if spec.before is None or spec.before_version is None:
         return False
@@ -107,13 +107,13 @@ def take_back(context: OperationContext, name: str, spec: RecordedSpec) -> bool:
 
 
 def version_of(nomad: Nomad, name: str, version: int) -> Job | None:
-    """One version of a job as Nomad remembers it: the latest six."""
+    """Return a version of a job, or None. Nomad keeps the latest six."""
     found = (job for job in nomad.jobs.versions(name) if job["Version"] == version)
     return next(found, None)
 
 
 def known_version(nomad: Nomad, name: str, version: int) -> Job:
-    """Like `version_of`. Raises `Permanent` when Nomad has forgotten it."""
+    """Return a version of a job. Raises `Permanent` if Nomad no longer has it."""
     job = version_of(nomad, name, version)
     if job is None:
         raise Permanent(
@@ -124,11 +124,11 @@ def known_version(nomad: Nomad, name: str, version: int) -> Job:
 
 
 SpecsOf = Callable[[OperationContext], Mapping[str, ServiceSpec]]
-"""What an operation wants of each of its services, in the order in which they are brought up."""
+"""Returns the desired state of each of an operation's services, in start order."""
 
 
 class RecordSpecs(Step[OperationContext]):
-    """From here on the reconciler holds the services to it."""
+    """Records the desired state, which the reconciler enforces from then on."""
 
     name = "wish"
     title = "Record the desired state"
@@ -149,9 +149,9 @@ class RecordSpecs(Step[OperationContext]):
             record_spec(context, name, wanted)
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
-        """Desire what was desired before, and run it. A new service is stopped, unless it is up.
+        """Restore the previous desired state and jobs. Stop new services that never came up.
 
-        The reconciler would do the same, but not where the catalogue has another job by now.
+        The reconciler cannot restore a job whose definition in the catalogue has since changed.
         """
         mine = recorded_by(context.consul, context.operation.id)
         kept = self._kept(context, [name for name, known in mine.items() if known.before is None])
@@ -164,7 +164,7 @@ class RecordSpecs(Step[OperationContext]):
             write_spec(context.records, name, before)
 
     def _kept(self, context: OperationContext, new: Collection[str]) -> set[str]:
-        """Those of the new services that came up, and what they need of the others."""
+        """Return the new services that came up, plus the new services that they depend on."""
         up = [
             name
             for name in new
@@ -175,7 +175,7 @@ class RecordSpecs(Step[OperationContext]):
 
 
 def record_spec(context: OperationContext, name: str, wanted: ServiceSpec) -> None:
-    """Desire this of a service from now on, and remember what was desired before."""
+    """Record a service's desired state, keeping the previous one for rollback."""
     operation = context.operation.id
     known = read_spec(context.consul, name)
     if known and known.spec == wanted:
@@ -189,8 +189,11 @@ def record_spec(context: OperationContext, name: str, wanted: ServiceSpec) -> No
 
 
 def provide_all(context: OperationContext, services: Iterable[Service]) -> None:
-    """Generate all secrets and certificates before anything starts: services find those that
-    others share with them, and a job whose own are missing would wait for ever."""
+    """Generate all secrets and certificates before any service starts.
+
+    Services read secrets that others share with them, and a job blocks indefinitely if its own are
+    missing.
+    """
     for service in services:
         if service.secrets:
             provide(context.nomad.variables, context.consul, service)
@@ -198,14 +201,14 @@ def provide_all(context: OperationContext, services: Iterable[Service]) -> None:
 
 
 class RunJobs(Step[OperationContext]):
-    """What is needed first serves before what needs it is registered.
+    """Registers the jobs, each once its dependencies are serving.
 
-    When an instance of a version that this operation made fails, the version before comes back and
-    the operation fails: the other instances were not touched. One that is only slow is left to go
-    on. Nomad's own `auto_revert` would bring the version back, but not the desired state,
-    which would then be rolled out again.
+    If an instance of a version created by this operation fails, the service is rolled back before
+    its other instances are touched, and the operation fails. An instance that is merely slow is
+    left running. Nomad's `auto_revert` is not enough: it restores the job but not the desired
+    state, which would be rolled out again.
 
-    Services that run already are changed one at a time, unless `together`.
+    Running services are updated one at a time, unless `together` is set.
     """
 
     name = "jobs"
@@ -216,8 +219,8 @@ class RunJobs(Step[OperationContext]):
         self._catalogue = catalogue
         self._specs = specs
         self._together = together
-        self._current: dict[str, tuple[ServiceSpec, int]] = {}  # with Nomad's index of the job
-        # On a saturated host some check always fails: it is enough that each service has served.
+        self._current: dict[str, tuple[ServiceSpec, int]] = {}  # with the job's modify index
+        # On a saturated host some check is always failing, so having served once is enough.
         self._served: dict[str, ServiceSpec] = {}
 
     def probe(self, context: OperationContext) -> Probe:
@@ -250,7 +253,7 @@ class RunJobs(Step[OperationContext]):
 
         for turn in turns(services, new, same):
             await_all(turn.after)
-            record_spec(context, turn.name, specs[turn.name])  # one that came back changed it
+            record_spec(context, turn.name, specs[turn.name])  # a rollback may have reset it
             with paced(context, turn.name) if turn.name in new else nullcontext():
                 self._register(context, turn.name, specs[turn.name], deadline.again())
         await_all(specs)
@@ -295,7 +298,7 @@ class RunJobs(Step[OperationContext]):
         try:
             version = register(context.nomad, made)
         except Refused as refusal:
-            if refusal.status == HTTPStatus.CONFLICT:  # changed in between: look again
+            if refusal.status == HTTPStatus.CONFLICT:  # modified concurrently: retry
                 raise Temporary(refusal.message) from refusal
             raise
         remember_version(context.records, name, version)
@@ -304,8 +307,11 @@ class RunJobs(Step[OperationContext]):
             self._current[name] = wanted, job["JobModifyIndex"]
 
     def _differs(self, context: OperationContext, name: str, wanted: ServiceSpec) -> bool:
-        """Whether the job has to be registered. Nomad parses and plans it only if it or the desired
-        state has changed since they were last found to agree."""
+        """Return whether the job needs to be registered.
+
+        Nomad parses and plans it only if the job or the desired state has changed since they last
+        matched.
+        """
         job = context.nomad.jobs.get(name)
         if job is None:
             return True
@@ -324,7 +330,7 @@ class RunJobs(Step[OperationContext]):
 
 
 class Settle(Step[OperationContext]):
-    """Nomad's own waiting for new instances, and the end of the old ones."""
+    """Waits until Nomad's deployment has finished and the old instances have stopped."""
 
     name = "settled"
     title = "Wait until every instance is healthy"

@@ -1,1 +1,1 @@
-"""Both ends of the tunnel as an operator sets them up; what runs there is the package `tunnel`."""
+"""Setup and administration of both tunnel ends. The daemons are in the package `tunnel`."""

@@ -1,10 +1,9 @@
-"""The manager's end on each host of a cluster; Nomad runs it as the service `tunnel-end`.
+"""The manager's tunnel end, run by Nomad on each cluster host as the service `tunnel-end`.
 
-    bob-agent --part bob.tunnels SETTINGS
+Usage: `bob-agent --part bob.tunnels SETTINGS`
 
-An address that moves between the hosts decides which of them clusters and users come to. All have
-the same host key and know the same clusters, so it does not matter which one that is, and two that
-both think they have the address do no harm.
+A VIP determines which host the clusters and users connect to. All hosts share the host key and the
+cluster list, so any of them will do, and two hosts claiming the VIP at once is harmless.
 """
 
 from __future__ import annotations
@@ -35,11 +34,11 @@ NO_ADDRESS = "waiting for an address: bob config set tunnel-end address=manager.
 
 @dataclass(frozen=True)
 class Own:
-    """What the job says of this host.
+    """This host's settings, as rendered by the Nomad job.
 
-    `address`, `domain`, `port` and `web_port` as `bob tunnel serve` has them, "" and 0 for what it
-    chooses itself. `certificate` is a file of the host, `entry` the address that moves. The files
-    `token` and `host_key` hold secrets: a token for Consul, and 32 bytes in base64.
+    `address`, `domain`, `port` and `web_port` are as for `bob tunnel serve`; "" and 0 select the
+    defaults. `certificate` is a path on the host and `entry` is the VIP. The files `token` and
+    `host_key` hold secrets: a Consul token, and 32 bytes in base64.
     """
 
     address: str
@@ -56,11 +55,11 @@ class Own:
 
     @classmethod
     def read(cls, path: Path) -> Own:
-        """From a file. Raises `InvalidSettings`."""
+        """Load the settings from a file. Raises `InvalidSettings`."""
         return load(path, lambda body: cls(**with_paths(body, "token", "host_key", "folder")))
 
     def settings(self) -> Settings:
-        """For the programs of the end. Raises `OSError`."""
+        """Build the settings for `tunnel.manager`. Raises `OSError`."""
         return Settings.of(
             address=self.address,
             port=self.port,
@@ -74,16 +73,16 @@ class Own:
 
 
 class End(Daemon):
-    """Keeps sshd and haproxy of this host running, and what they know as all hosts know it."""
+    """Supervises this host's sshd and HAProxy, and syncs their cluster list with Consul."""
 
     def __init__(self, own: Own, user: str = manager_host.USER) -> None:
         super().__init__(own.health)
         self._own = own
         self._user = user
-        # Nomad gives us tokens that are not for them, and a folder that they may not enter.
+        # Children must not inherit Nomad's tokens, or a working directory they cannot access.
         clean = ("env", "-i", "--chdir=/", f"PATH={PATHS}")
         self._programs = Child([*clean, *manager_host.foreground(own.folder, user)])
-        self._ports: dict[str, int] = {}  # of each program, once both can start
+        self._ports: dict[str, int] = {}  # by program; set once both are ready to start
         self._certificate: bytes | None = None  # the last one that was tried
         self._wrong = ""
         self._log = StateLog()
@@ -93,7 +92,7 @@ class End(Daemon):
         self._programs.stop(END_SECONDS)
 
     def cycle(self) -> None:
-        """Take over what is new, and start what does not run."""
+        """Apply configuration changes, and restart the programs if they have exited."""
         if not self._own.address:
             self.fault = ""
             return
@@ -106,7 +105,7 @@ class End(Daemon):
         silent = ""
         try:
             kept.follow(self._own.folder)
-        except (Unreachable, Refused, ValueError) as error:  # what was known last holds
+        except (Unreachable, Refused, ValueError) as error:  # keep the last known state
             silent = f"cannot read the clusters from Consul: {error}"
         self.fault = self._deaf()
         self._log(self.fault or self._wrong or silent or self._where)
@@ -116,7 +115,7 @@ class End(Daemon):
         return f"clusters connect to {self._own.address}, port {self._own.port}"
 
     def _prepare(self) -> None:
-        """At the start, and for each new certificate: one that is none leaves the former one."""
+        """Configure at startup and when the certificate changes. An invalid one is not used."""
         try:
             file = self._own.certificate
             pem = Path(file).read_bytes() if file else None
@@ -127,7 +126,7 @@ class End(Daemon):
         except BobError as error:
             self._wrong = f"{error}. {error.cure}".strip()
         except (Refused, OSError, ValueError) as error:
-            self._wrong, self._certificate = str(error), None  # it may be there in a moment
+            self._wrong, self._certificate = str(error), None  # retry: the file may appear soon
 
     def _make(self, pem: bytes | None) -> None:
         own = self._own
@@ -142,7 +141,7 @@ class End(Daemon):
         self._ports = {"sshd": settings.port, "haproxy": settings.web_port}
 
     def _deaf(self) -> str:
-        """Which port nobody serves."""
+        """Describe a program that is not listening on its port, or return ""."""
         for program, port in self._ports.items():
             if not taken(port):
                 return f"{program} is not listening on port {port}"
@@ -157,7 +156,7 @@ class End(Daemon):
 
 
 def main(path: str) -> None:
-    """Run with the settings of a file."""
+    """Run the daemon with the settings file at `path`."""
     logs.start_daemon()
     os.environ["PATH"] = f"{os.environ.get('PATH', '')}:{PATHS}"
     serve(lambda: End(Own.read(Path(path))))

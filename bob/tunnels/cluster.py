@@ -1,4 +1,4 @@
-"""The cluster's end: which managers may reach it, and how the way to each of them is."""
+"""The cluster's side of tunnels: its authorized managers, and the status of each tunnel."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ from tunnel.ssh import Manager, load_managers
 
 SERVICE, SECRET = "tunnel", "managers"
 STANDS_SECONDS = 90.0
-SETTLE_SECONDS = 8.0  # what is said before may be about a former invitation
+SETTLE_SECONDS = 8.0  # earlier status may still refer to a previous invitation
 LOOK_SECONDS = 0.5
-FINAL = ("host key", "login")  # no further attempt mends these parts
+FINAL = ("host key", "login")  # failures that retrying cannot fix
 
 
 @dataclass(frozen=True)
 class Way:
-    """The way from one manager, as the node says that has the tunnel: "" when none has it."""
+    """The status of one manager's tunnel, as reported by `node`, its holder ("" if none)."""
 
     label: str
     public: str
@@ -36,12 +36,12 @@ class Way:
 
     @property
     def part(self) -> str:
-        """What is broken."""
+        """The component that has failed."""
         return self.said.partition(":")[0]
 
 
 def parse(text: str) -> Invitation:
-    """An invitation as somebody pasted it. Raises `UsageError`."""
+    """Parse a pasted invitation. Raises `UsageError`."""
     try:
         return read(text)
     except Unreadable as error:
@@ -52,14 +52,14 @@ def parse(text: str) -> Invitation:
 
 
 class Managers:
-    """Those that may reach the cluster: a secret of the service, which it follows at once."""
+    """The managers that may reach the cluster, stored in a secret that the service reloads."""
 
     def __init__(self, catalogue: Catalogue, variables: Variables) -> None:
         self._service = catalogue.service(SERVICE)
         self._variables = variables
 
     def all(self) -> dict[str, Manager]:
-        """By label."""
+        """Return the managers by label."""
         if SECRET not in known_secrets(self._variables, self._service):
             return {}
         try:
@@ -81,7 +81,7 @@ class Managers:
         return made
 
     def remove(self, label: str) -> Manager:
-        """Leave a manager. Raises `UsageError` if it is none."""
+        """Remove a manager and return it. Raises `UsageError` if it is unknown."""
         known = self.all()
         if label not in known:
             raise UsageError(
@@ -98,9 +98,9 @@ class Managers:
 
 
 def ways(consul: Consul, managers: dict[str, Manager]) -> tuple[Way, ...]:
-    """How the way from each manager is."""
+    """Return the status of each manager's tunnel."""
     every = consul.catalog.checks()
-    lost = lost_nodes(every)  # what they said last stands there still
+    lost = lost_nodes(every)  # their checks still show stale output
     # A former holder's check may be left after a power loss. The last of each service wins.
     ranked = sorted(every, key=lambda check: (check.passing, not check.critical))
     checks = {check.service_name: check for check in ranked if check.node not in lost}
@@ -114,7 +114,7 @@ def ways(consul: Consul, managers: dict[str, Manager]) -> tuple[Way, ...]:
 
 
 def await_way(consul: Consul, manager: Manager, say: Callable[[str], None]) -> Way:
-    """Wait until requests come through. Raises `Permanent` with the part that is broken."""
+    """Wait until the tunnel carries requests. Raises `Permanent` naming the failed component."""
     limit = Deadline(STANDS_SECONDS)
     while True:
         (way,) = ways(consul, {manager.label: manager})

@@ -1,4 +1,4 @@
-"""The manager's end as people work with it: a folder of one host, or the hosts of a cluster."""
+"""Administration of a manager's tunnel end, whether on a single host or on a cluster."""
 
 from __future__ import annotations
 
@@ -39,37 +39,37 @@ DEPLOY = f"bob deploy {SERVICE}"
 
 
 class End(Protocol):
-    """Where a manager's end keeps its clusters, and how it is asked. All may raise `Refused`."""
+    """Access to a manager's state and health. Every method may raise `Refused`."""
 
     @property
     def user(self) -> str:
-        """As whom clusters log in."""
+        """The SSH user that clusters log in as."""
 
     @property
     def log(self) -> str:
-        """The command that shows what the end said."""
+        """The command that shows the manager's log."""
 
     def settings(self) -> Settings:
-        """What it was told."""
+        """Return the manager's settings."""
 
     def host_key(self) -> bytes:
-        """The public half."""
+        """Return the public host key."""
 
     def clusters(self) -> Mapping[str, Cluster]:
-        """All that it knows."""
+        """Return the known clusters by name."""
 
     def changing(self) -> AbstractContextManager[dict[str, Cluster]]:
-        """The same, to be changed."""
+        """Return a context manager that yields the clusters and saves changes on exit."""
 
     def ask(self, cluster: Cluster) -> str:
-        """Why users get no answer from a cluster, or ""."""
+        """Probe a cluster as a user would. Returns the error, or ""."""
 
     def certificate(self) -> bytes:
-        """What it shows to users, as PEM; empty without TLS, or when that cannot be seen now."""
+        """Return the served certificate as PEM; empty without TLS or if unavailable."""
 
 
 class Folder:
-    """That of this host, which may be one of several."""
+    """A manager accessed through its state directory on this host, possibly one of several."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -104,7 +104,7 @@ class Folder:
 
 
 class Hosts:
-    """Those of a cluster with the service `tunnel-end`; they follow what Consul knows."""
+    """A manager run as the cluster service `tunnel-end`, with its state in Consul."""
 
     user, log = USER, f"bob service logs {SERVICE}"
     _key = kept.PREFIX + kept.SHARED
@@ -115,7 +115,7 @@ class Hosts:
         self._service = own_catalogue().service(SERVICE)
 
     def deployed(self) -> bool:
-        """Whether there are such hosts."""
+        """Return whether the service is deployed."""
         return read_spec(self._consul, SERVICE) is not None
 
     def settings(self) -> Settings:
@@ -150,7 +150,7 @@ class Hosts:
             raise Refused("the clusters were changed concurrently: try again")
 
     def ask(self, cluster: Cluster) -> str:
-        """As users do, but by no name: this machine may not be able to look it up."""
+        """Probe a cluster through a host's IP address, since its name may not resolve here."""
         host, port, tls = self._door
         if not host:
             return "no host of the manager is healthy"
@@ -172,7 +172,10 @@ class Hosts:
 
     @cached_property
     def _door(self) -> tuple[str, int, ssl.SSLContext | None]:
-        """Where to ask: any host leads to all clusters. Nothing is said there that is secret."""
+        """The host, port and TLS context for probes. Any healthy host routes to all clusters.
+
+        Probes carry no secrets, so the certificate is not verified.
+        """
         hosts = [each.address for each in self._consul.catalog.service(SERVICE) if each.passing]
         settings, tls = self.settings(), None
         if settings.certificate:
@@ -181,9 +184,10 @@ class Hosts:
         return hosts[0] if hosts else "", settings.web_port, tls
 
     def take_over(self, folder: Path) -> Settings:
-        """Become the end that had this folder on one host; its settings. Raises `UsageError`.
+        """Import a single-host manager's state directory, and return its settings.
 
-        Clusters that had joined it need to know nothing of that: host key, keys and ports stay.
+        This is transparent to joined clusters: the host key, keys and ports are preserved. Raises
+        `UsageError`.
         """
         try:
             settings, theirs = kept.load_settings(folder), kept.clusters(folder)
@@ -213,7 +217,7 @@ class Hosts:
 
 
 def parameters(settings: Settings) -> dict[str, str | None]:
-    """As the service has them; None: what holds unless somebody says it."""
+    """Convert settings to `tunnel-end` parameters, with None for default values."""
     usual = Settings.of(settings.address, certificate=settings.certificate, port=settings.port)
     return {
         ADDRESS: settings.address,
@@ -224,12 +228,12 @@ def parameters(settings: Settings) -> dict[str, str | None]:
 
 
 def is_end(folder: Path) -> bool:
-    """This host has a manager's end, and we may see it."""
+    """Return whether `folder` holds a manager's state that this user can read."""
     return os.access(folder / kept.SETTINGS, os.R_OK)
 
 
 def invite(end: End, name: str, host: str = "", again: bool = False) -> Invitation:
-    """An invitation for a cluster; one before it no longer holds. Raises `UsageError`."""
+    """Create an invitation for a cluster, revoking any earlier one. Raises `UsageError`."""
     login = key_pair()
     with _telling():
         settings, public = end.settings(), public_line(login[KEY_BYTES:])
@@ -254,7 +258,7 @@ def forget(end: End, name: str) -> None:
 
 
 def look(end: End, now: float) -> dict[str, Any]:
-    """How this end and its clusters are, for people and programs."""
+    """Return the status of a manager and its clusters, for display or JSON output."""
     with _telling():
         settings, known = end.settings(), dict(sorted(end.clusters().items()))
         with ThreadPoolExecutor(ASKED_AT_ONCE) as pool:
@@ -281,7 +285,7 @@ def look(end: End, now: float) -> dict[str, Any]:
 
 
 def expiry_warning(until: float | None, now: float) -> str:
-    """What to say of a certificate that expires soon; "" when there is time."""
+    """Return a warning if the certificate has expired or expires soon, else ""."""
     if until is None or until - now > WARN_DAYS * DAY:
         return ""
     when = f"expires in {(until - now) // DAY:.0f} days" if until > now else "has expired"
@@ -290,7 +294,7 @@ def expiry_warning(until: float | None, now: float) -> str:
 
 @contextmanager
 def _telling() -> Iterator[None]:
-    """What cannot be, for people."""
+    """Convert tunnel and file errors to `UsageError`."""
     try:
         yield
     except PermissionError as error:

@@ -1,4 +1,4 @@
-"""Makes this host a manager's end: a user, a folder, a unit, and invitations for clusters."""
+"""Sets up this host as a tunnel manager: user, state directory, keys and systemd unit."""
 
 from __future__ import annotations
 
@@ -62,10 +62,10 @@ WantedBy=multi-user.target
 
 
 def prepare(settings: Settings, certificate: bytes | None, folder: Path, user: str) -> bool:
-    """Everything that `tunnel.manager` needs; whether it has to start anew for that.
+    """Set up everything that `tunnel.manager` needs, and return whether it must restart.
 
-    Clusters and certificates it takes over as it runs. Raises `PreflightRefused`, with nothing
-    changed.
+    Changes to clusters and certificates need no restart. Raises `PreflightRefused` before changing
+    anything.
     """
     if os.geteuid() != 0:
         raise PreflightRefused(
@@ -105,7 +105,7 @@ def _before(folder: Path) -> Settings | None:
 
 
 def _refuse_taken(settings: Settings, before: Settings | None) -> None:
-    """Ports that another program has; those that we had before are ours."""
+    """Refuse ports that another process uses. Previously configured ports count as ours."""
     ours = {before.port, before.web_port} if before else set()
     for port, option in ((settings.port, "--port"), (settings.web_port, "--web-port")):
         if port not in ours and taken(port):
@@ -116,7 +116,7 @@ def _refuse_taken(settings: Settings, before: Settings | None) -> None:
 
 
 def _ensure_user(user: str) -> None:
-    """It needs a shell: sshd starts the programs of its keys with it. It has no password."""
+    """Create the user if missing, with no password but a shell, which forced commands need."""
     try:
         pwd.getpwnam(user)
     except KeyError:
@@ -125,7 +125,10 @@ def _ensure_user(user: str) -> None:
 
 
 def _copy_program(target: Path) -> bool:
-    """This Bob may be in a folder of root's own, which the user cannot read; true if it changed."""
+    """Copy the tunnel packages to `target`, and return whether anything changed.
+
+    Bob itself may be installed in a directory that only root can read.
+    """
     changed = False
     for package in PACKAGES:
         folder = target.joinpath(*package.split("."))
@@ -142,7 +145,7 @@ def _copy_program(target: Path) -> bool:
 
 
 def _refuse_unusable(certificate: bytes) -> None:
-    """One without its key, for one: haproxy would not start with it."""
+    """Refuse a certificate that HAProxy cannot start with, such as one without its key."""
     with tempfile.TemporaryDirectory() as folder:
         pem, config = Path(folder, "pem"), Path(folder, "cfg")
         pem.touch(0o600)
@@ -159,7 +162,7 @@ def _refuse_unusable(certificate: bytes) -> None:
 
 
 def start_unit(settings: Settings, folder: Path, user: str, *, anew: bool) -> None:
-    """Have systemd run it, now and after each boot; `anew`: also when it runs already."""
+    """Install, enable and start the systemd unit. `anew` forces a restart."""
     text = UNIT_TEXT.format(folder=folder, user=user, program=PROGRAM)
     if not UNIT.exists() or UNIT.read_text() != text:
         UNIT.write_text(text)
@@ -177,14 +180,14 @@ def start_unit(settings: Settings, folder: Path, user: str, *, anew: bool) -> No
 
 
 def end_unit() -> None:
-    """From now on Nomad runs it: this host was the whole end before it became one of several."""
+    """Stop and remove the unit of a former single-host manager, so that Nomad can take over."""
     if UNIT.exists():
         run("systemctl", "disable", "--now", "--quiet", UNIT.name)
         UNIT.unlink()
 
 
 def foreground(folder: Path, user: str) -> list[str]:
-    """The command that runs it as its user, in a container for one."""
+    """Return the command that runs the manager as `user` without systemd, e.g. in a container."""
     right = "+net_bind_service"
     return [
         "setpriv", f"--reuid={user}", f"--regid={user}", "--clear-groups",
@@ -195,14 +198,14 @@ def foreground(folder: Path, user: str) -> list[str]:
 
 
 def key_pair(secret: bytes | None = None) -> bytes:
-    """A new Ed25519 key, or that of its secret half: the secret half, then the public one."""
+    """Generate an Ed25519 key, or derive it from `secret`. Returns private, then public bytes."""
     make = Ed25519PrivateKey
     key = make.from_private_bytes(secret) if secret else make.generate()
     return key.private_bytes_raw() + key.public_key().public_bytes_raw()
 
 
 def seed(text: str) -> bytes:
-    """The secret half of a host key from its text. Raises `ValueError` that tells nothing of it."""
+    """Decode a private host key from base64. Raises a `ValueError` that does not leak it."""
     found = b""
     with suppress(binascii.Error, ValueError):
         found = base64.urlsafe_b64decode(text.strip())
@@ -212,7 +215,7 @@ def seed(text: str) -> bytes:
 
 
 def refuse_wrong_names(address: str, domain: str) -> None:
-    """Raise `UsageError` when nobody could reach clusters by these."""
+    """Raise `UsageError` if `address` is invalid or `domain` cannot have subdomains."""
     if not HOST.fullmatch(address):
         raise UsageError(f"{address!r} is not a host name or an IP address")
     try:

@@ -1,1 +1,1 @@
-"""What the leader does for the database of its own accord: each module offers its `DUTY`."""
+"""The robot's database duties. Each module exports a `DUTY`."""

@@ -1,6 +1,6 @@
-"""The database is backed up without anybody thinking of it.
+"""Scheduled database backups.
 
-How often, and how many are kept, are parameters of the service: backup_hours and backups_kept.
+The service parameters `backup_hours` and `backups_kept` set the interval and the retention.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ SCOPES = (f"backup/{SERVICE}", f"service/{SERVICE}", f"data/{SERVICE}", "cluster
 
 
 def note(context: LeaderContext) -> None:
-    """Write down what is settled now, and forget what left with its node."""
+    """Record the current backup settings, and drop the entries of removed nodes."""
     parameters = own_catalogue().service(SERVICE).parameters
     values = newest(context.consul, SERVICE).values
     every, kept = (
@@ -35,7 +35,7 @@ def note(context: LeaderContext) -> None:
         for name in ("backup_hours", "backups_kept")
     )
     if look(context.consul).plain:
-        every = 0.0  # deployed by an older Bob: its image has no program for that
+        every = 0.0  # deployed by an older Bob, whose image has no backup program
     now, nodes = time.time(), context.records.nodes()
 
     def settled(known: Backups) -> Backups:
@@ -48,7 +48,7 @@ def note(context: LeaderContext) -> None:
 
 
 class BackUp:
-    """See the module. One that fails is tried again by the robot, like each of its operations."""
+    """Submits a backup when one is due. The robot retries it like any of its operations."""
 
     name = "backups"
     interval = INTERVAL

@@ -1,1 +1,1 @@
-"""What people and the robot have done with the database: each module offers a kind as `KIND`."""
+"""Database operations. Each module exports a `KIND`."""

@@ -1,4 +1,4 @@
-"""`bob db accept`: a person decides whose data is right when no way is safe."""
+"""`bob db accept`: the operator picks the node to bootstrap from when no choice is safe."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from bob.waiting import Deadline
 from galera_bootstrap.facts import dump
 from galera_bootstrap.situation import ACCEPTED, HISTORY, NODES
 
-BEGIN_SECONDS = 900.0  # a large database reads its log back first
+BEGIN_SECONDS = 900.0  # a large database must first replay its log
 
 
 class Record(Step[OperationContext]):
-    """The nodes wait for this record. They delete it when the database takes writes again."""
+    """Writes the decision that the nodes wait for. They delete it once writes resume."""
 
     name = "record"
     title = "Record which node to bootstrap from"
@@ -42,10 +42,10 @@ class Record(Step[OperationContext]):
 
 
 class RecordEmpty(Step[OperationContext]):
-    """The history says from here on that no client ever wrote: then an empty database is made.
+    """Marks the history as never written to, so that the nodes bootstrap an empty database.
 
-    It is written only if each node still says that it has nothing. What turns up later is not
-    overwritten: a node sets aside what the others do not have.
+    The write succeeds only if every node still reports no data. Data that turns up later is not
+    overwritten: a node sets aside whatever the others lack.
     """
 
     name = "record"
@@ -76,7 +76,7 @@ class RecordEmpty(Step[OperationContext]):
 
 
 def _judge(context: OperationContext, *, gone: bool) -> Database:
-    """The database, if what was asked for still makes sense: much may have changed since."""
+    """Return the current database state, or raise if the request no longer applies to it."""
     database = look(context.consul)
     if refused := refusal(database, context.target):
         raise refused
@@ -87,7 +87,7 @@ def _judge(context: OperationContext, *, gone: bool) -> Database:
 
 
 class Begin(Step[OperationContext]):
-    """The others join by themselves, and set aside what only they have."""
+    """Waits for a writer. The other nodes join automatically and set diverged data aside."""
 
     name = "begin"
     title = "Wait until the database accepts writes again"
@@ -105,15 +105,16 @@ class Begin(Step[OperationContext]):
 
 
 class Accept(Kind):
-    """The target is a node. Who decided, when, and with which words stands in the operation.
+    """Bootstraps the database from the target node.
 
-    Parameter: `empty`, when all data is gone, and the database is to begin without any.
+    The operation records who decided, when, and which risks they accepted. The parameter `empty`
+    bootstraps an empty database after all data has been lost.
     """
 
     name = "db-accept"
 
     def scopes(self, request: Request, view: ClusterView) -> tuple[str, ...]:
-        """Not the service: a deployment may wait for just this."""
+        """Lock the data but not the service: a deployment may be waiting for this decision."""
         return (f"data/{SERVICE}",)
 
     def check(self, request: Request, view: ClusterView) -> None:
@@ -151,7 +152,7 @@ class Accept(Kind):
             yield from vms.warnings(view)
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
-        if request.params.get("empty"):  # Nova knows no VM then, so it starts none
+        if request.params.get("empty"):  # Nova then knows no VMs, so it starts none
             return (RecordEmpty(), Begin())
         return (vms.HoldCompute(), Record(), Begin(), vms.ReconcileVms())
 

@@ -1,4 +1,4 @@
-"""`bob db backup`, which the robot also asks for by itself: one more backup of the database."""
+"""`bob db backup`: back up the database. The robot also submits this on a schedule."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ DRIVER = "docker"
 
 
 class MakeBackup(Step[OperationContext]):
-    """One node copies its server's data, another one keeps it and runs a server with it."""
+    """Streams one node's data to another, which stores it and verifies it by a test restore."""
 
     name = "backup"
     title = "Back up the database to another node, and verify the backup"
@@ -80,12 +80,12 @@ class MakeBackup(Step[OperationContext]):
 
 
 class MakeOne(Kind):
-    """The target is the service."""
+    """Takes one backup. The target is the service."""
 
     name = "db-backup"
 
     def scopes(self, request: Request, view: ClusterView) -> tuple[str, ...]:
-        """Not the service: a backup of a large database must not hold up what people want."""
+        """Lock the backups only, so that a long backup does not block service operations."""
         return (f"backup/{SERVICE}",)
 
     def check(self, request: Request, view: ClusterView) -> None:
@@ -96,7 +96,7 @@ class MakeOne(Kind):
 
 
 def deployed(request: Request, view: ClusterView) -> None:
-    """Raise `UsageError` when there is no database."""
+    """Raise `UsageError` unless the database is deployed."""
     if request.target != SERVICE or SERVICE not in view.services:
         raise UsageError(
             f"the service {SERVICE} is not deployed", cure=f"Deploy it: bob deploy {SERVICE}"
@@ -104,7 +104,7 @@ def deployed(request: Request, view: ClusterView) -> None:
 
 
 def refuse_plain(plain: tuple[str, ...]) -> None:
-    """An image of an older Bob has no program that copies a database while it runs."""
+    """Refuse instances deployed by an older Bob, whose image cannot take online backups."""
     if plain:
         raise PreflightRefused(
             f"the database on {', '.join(plain)} was deployed by an older version of Bob without "
@@ -114,23 +114,23 @@ def refuse_plain(plain: tuple[str, ...]) -> None:
 
 
 def address(nodes: Iterable[Node | KnownNode], node: str) -> str:
-    """Where a node is reached by the others."""
+    """Return a node's management address."""
     found = next(each for each in nodes if each.name == node)
     return str(found.addresses[NetworkName.MGMT])
 
 
 def work_of(context: OperationContext, word: str) -> Work:
-    """The job of Nomad by which an operation works, the same under each leader."""
+    """Return the Nomad job for one phase of the operation. Its id survives a leader change."""
     return Work(context.nomad, job_name(context.operation.id, word), image_of(context.consul))
 
 
 def job_name(operation: str, word: str) -> str:
-    """How such a job is called."""
+    """Return the Nomad job id for one phase of an operation."""
     return f"database-{word}-{operation.lower()}"
 
 
 def image_of(consul: Consul) -> str:
-    """What the servers run in: it has all programs, and is on the nodes already."""
+    """Return the servers' image, which has all the tools and is already on the nodes."""
     spec = read_spec(consul, SERVICE)
     if spec is None or spec.image is None:
         raise BobError(f"the service {SERVICE} is not deployed")

@@ -1,7 +1,8 @@
-"""`bob db restore`: the database becomes what it was when a backup was made.
+"""`bob db restore`: restore the database from a backup.
 
-A database is made of the backup, and a server runs with it, while the present one serves. Only then
-all servers stop, the present data is set aside on each node, and the others copy the restored one.
+The backup is unpacked and verified with a test server while the current database keeps serving.
+Only then do all servers stop. Each node sets its data aside, one starts from the restored data, and
+the others sync from it.
 """
 
 from __future__ import annotations
@@ -39,13 +40,13 @@ COPIES = {**BACKUPS, **RESTORED}
 
 
 def mine(context: OperationContext) -> Restored | None:
-    """How far this operation is; None before there is a database of the backup."""
+    """Return this operation's progress, or None until the backup has been unpacked."""
     found = backups.read(context.consul, SERVICE).restored
     return found if found and found.operation == context.operation.id else None
 
 
 def note(context: OperationContext, restored: Restored | None) -> None:
-    """Write down how far it is."""
+    """Record the progress of the restore."""
 
     def noted(known: Backups) -> Backups:
         return known.model_copy(update={"restored": restored})
@@ -54,19 +55,19 @@ def note(context: OperationContext, restored: Restored | None) -> None:
 
 
 def aside(context: OperationContext) -> str:
-    """Where the data of before is on each node, below /var/lib/bob/mariadb-aside."""
+    """Return the directory under /var/lib/bob/mariadb-aside that gets each node's old data."""
     return f"before-restore-{name_of(context.operation.id)}"
 
 
 def _made(context: OperationContext) -> Restored:
-    """How far this operation is, from the step on that needs the database of the backup."""
+    """Return this operation's progress, for steps that require the unpacked backup."""
     if made := mine(context):
         return made
     raise Permanent("the restored copy is gone", cure="Start the restore again.")
 
 
 class Unfold(Step[OperationContext]):
-    """On a node of the database: the one that keeps the backup, if it is one."""
+    """Unpacks and verifies the backup on a database node, preferably the one that stores it."""
 
     name = "unfold"
     title = "Prepare and verify the backup while the database keeps running"
@@ -123,7 +124,7 @@ class Unfold(Step[OperationContext]):
 
 
 class StopServers(Step[OperationContext]):
-    """A server that goes on would have newer data than the backup, and the others would join it."""
+    """Stops all servers. A survivor would be ahead of the backup, and the others would join it."""
 
     name = "stop"
     title = "Stop the database on all nodes"
@@ -148,7 +149,7 @@ class StopServers(Step[OperationContext]):
 
 
 class Swap(Step[OperationContext]):
-    """Only on the node that begins. If it is lost now, the others can still go on as they were."""
+    """Swaps in the restored data on the seed only, so the others can resume if it is lost."""
 
     name = "swap"
     title = "Set one node's data aside, and swap in the restored data"
@@ -166,7 +167,7 @@ class Swap(Step[OperationContext]):
         note(context, made.model_copy(update={"placed": True}))
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
-        """A node that is lost sets the restored data aside by itself when it is back."""
+        """Swap the old data back. A node that is down sets the restored data aside on return."""
         work_of(context, "swap").end()
         made = mine(context)
         if made and made.node in may_hold(context.view(), DRIVER):
@@ -180,7 +181,7 @@ class Swap(Step[OperationContext]):
 
 
 class Commit(Step[OperationContext]):
-    """From here on what the others have is of another cluster, so they set it aside, too."""
+    """Records the restored cluster in the history, which makes the other nodes' data obsolete."""
 
     name = "commit"
     title = "Set the other nodes' data aside"
@@ -205,13 +206,13 @@ class Commit(Step[OperationContext]):
                 _do(context, "aside", parts, deadline)
             except (LockLost, Conflict):
                 raise
-            except BobError as error:  # they do so by themselves, but need more room for it
+            except BobError as error:  # nodes also do it unaided, using more disk space
                 context.say(f"not set aside everywhere yet: {error}")
         note(context, made.model_copy(update={"swapped": True}))
 
 
 class StartServers(Step[OperationContext]):
-    """The node with the restored data begins, the others get a copy."""
+    """Starts the servers. The node with the restored data bootstraps; the others sync from it."""
 
     name = "start"
     title = "Start the database, and wait until it accepts writes"
@@ -230,7 +231,7 @@ class StartServers(Step[OperationContext]):
 
 
 class Follow(Step[OperationContext]):
-    """Until then only some nodes have the data."""
+    """Waits until every available node has the restored data."""
 
     name = "follow"
     title = "Wait until every node is synced"
@@ -249,7 +250,7 @@ class Follow(Step[OperationContext]):
 
 
 class Restore(Kind):
-    """The target is the service; `backup` and `node` say which backup, and who keeps it."""
+    """Restores the backup `backup`, stored on `node`. The target is the service."""
 
     name = "db-restore"
 
@@ -292,7 +293,7 @@ class Restore(Kind):
 
 
 def place(database: Database, ready: Collection[str], keeper: str) -> str:
-    """The node that begins with the backup. Raises `PreflightRefused` when none is there."""
+    """Choose the node to restore on. Raises `PreflightRefused` if no database node is up."""
     able = [name for name in database.members if name in ready]
     if not able:
         raise PreflightRefused("no database node is up", cure="bob db status")
@@ -300,16 +301,16 @@ def place(database: Database, ready: Collection[str], keeper: str) -> str:
 
 
 def begun(history: History | None, made: Restored) -> History:
-    """The history from the restored data on: what any node has besides it is outdated."""
+    """Return the history with a new epoch for the restored data, superseding all other data."""
     if history and history.cluster == made.cluster:
-        return history  # this was done before
+        return history  # already recorded
     epoch = (history.epoch if history else 0) + 1
     starts = (*(history.starts if history else ()), made.number)[-EPOCHS_KEPT:]
     return History(epoch, made.cluster, starts, made.node, opened=epoch, writers=(made.node,))
 
 
 def start(context: OperationContext) -> None:
-    """Have Nomad run the service as it did."""
+    """Restart the service's Nomad job unchanged, if it is stopped."""
     job = context.nomad.jobs.get(SERVICE)
     if job and job["Stop"]:
         remember_version(context.records, SERVICE, register_as_planned(context.nomad, job))

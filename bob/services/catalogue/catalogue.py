@@ -1,4 +1,4 @@
-"""The catalogue: Bob's own services, and those that operators add; every mistake with its line."""
+"""Loads and validates built-in and custom services, reporting errors with line numbers."""
 
 from __future__ import annotations
 
@@ -19,25 +19,25 @@ from bob.services.catalogue.scripts import script
 from inventory.document import Document, NotText, Place, decode, parse
 from inventory.names import InventoryError, Violation
 
-IMAGE_FOLDER = "image"  # what it holds is on the hosts, as an image; the robot needs its name only
-LARGEST_BYTES = 128 * 1024  # of the texts of one service; an operation and its record hold them
+IMAGE_FOLDER = "image"  # shipped to the hosts as an image; the robot needs only the image's name
+LARGEST_BYTES = 128 * 1024  # per service, because its files travel in an operation's record
 KEY = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.-")
-# Directories that hold no service, and that the web console or an operator may not enter.
+# Directories that hold no service and may be unreadable for the web console or an operator.
 ROOT_ONLY = ("__pycache__", "lost+found")
 SERVICE_FILE = "service.yaml"
-STORED = Path("bob/catalogue")  # the place of stored files in Consul's KV
-OF_A_KEY = "[key]"  # how pydantic ends the place of a key
-VALUE_ERROR = "Value error, "  # how pydantic begins what our own rules say
+STORED = Path("bob/catalogue")  # Consul KV prefix of custom services' files
+OF_A_KEY = "[key]"  # pydantic's location suffix for an invalid mapping key
+VALUE_ERROR = "Value error, "  # pydantic's prefix for messages from our validators
 SHARED_SCRIPTS = {"once.py": "sidecars.openstack.once", "alive.py": "sidecars.openstack.alive"}
 AFTER = "depends"
 NAMED = (AFTER, "colocation", "affinity", "anti_affinity")
 
 
 class Catalogue:
-    """The services below `root`, which is the data package `jobs` unless given.
+    """The services under `root`, by default the data package `jobs`.
 
-    The files belong to a release of Bob and do not change: folder and each file are read once.
-    Services of `added` come on top; one of the same name hides Bob's own.
+    The files are fixed for a release of Bob, so the listing and the definitions are cached.
+    Services from `added` extend the catalogue, and shadow built-in ones of the same name.
     """
 
     def __init__(self, root: Traversable | None = None, added: Source | None = None) -> None:
@@ -49,26 +49,29 @@ class Catalogue:
         self._extended: tuple[Mapping[str, str], Catalogue] | None = None
 
     def extended(self, stored: Mapping[str, str]) -> Catalogue:
-        """With the services that operators left in Consul: content by path ("web/service.yaml")."""
+        """Return the catalogue extended with the custom services stored in Consul.
+
+        `stored` maps paths such as "web/service.yaml" to their content.
+        """
         if not stored:
             return self
-        found = self._extended  # another thread may put another one there meanwhile
+        found = self._extended  # read once: another thread may replace it
         if found is None or found[0] != stored:
             found = self._extended = (dict(stored), Catalogue(self._root, Stored(stored)))
         return found[1]
 
     def beside(self, added: Source) -> Catalogue:
-        """With these services on top."""
+        """Return a catalogue of the built-in services plus `added`."""
         return Catalogue(self._root, added)
 
     def names(self) -> tuple[str, ...]:
-        """All services, ordered by name."""
+        """Return the sorted names of all services."""
         if self._names is None:
             self._names = tuple(sorted({n for source in self._sources for n in source.names()}))
         return self._names
 
     def service(self, name: str) -> Service:
-        """One service. Raises `UsageError` for an unknown one, `Permanent` for a broken file."""
+        """Load a service. Raises `UsageError` if it is unknown, `Permanent` if it is invalid."""
         if name in self._read:
             return self._read[name]
         try:
@@ -77,7 +80,7 @@ class Catalogue:
             raise Permanent(f"the catalogue is invalid:\n{error}") from error
 
     def check(self) -> None:
-        """Read every service, and compare them. Raises `Permanent` with all that is wrong."""
+        """Validate all services and their relations. Raises `Permanent` listing the errors."""
         entries: dict[str, Entry] = {}
         violations: list[Violation] = []
         for name in self.names():
@@ -90,7 +93,7 @@ class Catalogue:
             raise Permanent(f"the catalogue is invalid:\n{InventoryError(violations)}")
 
     def in_order(self, *names: str) -> tuple[Service, ...]:
-        """Services and all they depend on, what is needed first coming first."""
+        """Return the named services and their transitive dependencies, dependencies first."""
         found: dict[str, Service] = {}
         todo = [*names]
         while todo:
@@ -107,7 +110,7 @@ class Catalogue:
             ) from error
 
     def text(self, service: str, file: str) -> str:
-        """A text file in the folder of a service. Raises `Permanent` when there is none."""
+        """Read one of a service's text files. Raises `Permanent` if it is unreadable."""
         source = self._source(service)
         try:
             return source.text(service, file)
@@ -116,21 +119,21 @@ class Catalogue:
             raise Permanent(f"{where} cannot be read: {error}") from error
 
     def shared(self, file: str) -> str:
-        """A text file that the job templates of all services may use."""
+        """Read a text file that is shared by all job templates."""
         if file in SHARED_SCRIPTS:
             return script(SHARED_SCRIPTS[file])
         return (self._root / "shared" / file).read_text(encoding="utf-8")
 
     def where(self, service: str, file: str) -> Path:
-        """How messages call a file of a service."""
+        """Return the path of a service's file for use in messages."""
         return self._source(service).where(service, file)
 
     def files(self, service: str, folder: str) -> dict[str, bytes]:
-        """Content of all files below a folder of a service, by path ("www/health")."""
+        """Read all files in a service's subdirectory, keyed by relative path ("www/health")."""
         return self._source(service).files(service, folder)
 
     def is_own(self, service: str) -> bool:
-        """Return whether a service comes with Bob, and not from an operator."""
+        """Return whether a service is built in rather than custom."""
         return self._source(service) is self._sources[-1]
 
     def _source(self, name: str) -> Source:
@@ -144,15 +147,15 @@ class Catalogue:
 
 @cache
 def own_catalogue() -> Catalogue:
-    """Bob's own services; one for the whole process, which reads and compiles each file once."""
+    """Return the built-in catalogue, shared by the process so that files are compiled once."""
     return Catalogue()
 
 
 def with_folder(own: Catalogue, folder: Path) -> Catalogue:
-    """Bob's own catalogue with the services in `folder`, all of them checked.
+    """Return the built-in catalogue plus the services in `folder`, fully validated.
 
-    Raises `UsageError` when the folder has no service, or one that is called like Bob's own, and
-    `Permanent` with every mistake in its files.
+    Raises `UsageError` if the directory has no service or reuses a built-in name, and `Permanent`
+    listing the errors in its files.
     """
     if not folder.is_dir():
         raise UsageError(
@@ -174,9 +177,10 @@ def with_folder(own: Catalogue, folder: Path) -> Catalogue:
 
 
 def texts(folder: Path, service: str) -> dict[str, str]:
-    """The texts of a service of a folder, by path ("web/service.yaml").
+    """Read a custom service's files, except its image, keyed by path ("web/service.yaml").
 
-    Raises `UsageError` when they are no texts, too many, or have names that are no keys in Consul.
+    Raises `UsageError` if a file is not text, a name is not a valid Consul key, or the total is too
+    large.
     """
     found: dict[str, str] = {}
     for file in sorted(path for path in (folder / service).rglob("*") if path.is_file()):
@@ -202,30 +206,30 @@ def texts(folder: Path, service: str) -> dict[str, str]:
 
 
 class Source(Protocol):
-    """Some services, each with its files."""
+    """A provider of services and their files."""
 
     def names(self) -> tuple[str, ...]:
-        """The services, ordered by name."""
+        """Return the sorted service names."""
 
     def text(self, service: str, file: str) -> str:
-        """A text file of a service. Raises `FileNotFoundError`, `NotText`."""
+        """Read one of a service's text files. Raises `FileNotFoundError` or `NotText`."""
 
     def where(self, service: str, file: str) -> Path:
-        """How messages call a file."""
+        """Return the path of a file for use in messages."""
 
     def files(self, service: str, folder: str) -> dict[str, bytes]:
-        """Content of all files below a folder of a service, by path ("www/health")."""
+        """Read all files in a service's subdirectory, keyed by relative path ("www/health")."""
 
 
 class Folder:
-    """One folder for each service; what has no `service.yaml` is none."""
+    """A source on disk, in which each subdirectory with a `service.yaml` is a service."""
 
     def __init__(self, root: Traversable) -> None:
         self._root = root
         self._names: tuple[str, ...] | None = None
 
     def names(self) -> tuple[str, ...]:
-        """The folder is read once."""
+        """Return the sorted service names, cached after the first call."""
         if self._names is None:
             folders = (e for e in self._root.iterdir() if e.name not in ROOT_ONLY and e.is_dir())
             self._names = tuple(sorted(e.name for e in folders if (e / SERVICE_FILE).is_file()))
@@ -242,7 +246,7 @@ class Folder:
 
 
 class Stored:
-    """Files by their path ("web/service.yaml"), as they are kept in Consul. Images are not."""
+    """A source of files stored in Consul, keyed by path ("web/service.yaml"). Has no images."""
 
     def __init__(self, contents: Mapping[str, str]) -> None:
         self._contents = dict(contents)
@@ -279,14 +283,14 @@ def _walk(folder: Traversable, prefix: str) -> Iterator[tuple[str, bytes]]:
 
 @dataclass(frozen=True)
 class Entry:
-    """A service, and the file that says so, for the lines of what is wrong with it."""
+    """A service and its YAML document, which provides line numbers for errors."""
 
     service: Service
     document: Document
 
 
 def read_service(source: Source, name: str) -> Entry:
-    """Raises `InventoryError`, the error of a YAML file with its lines."""
+    """Parse and validate a `service.yaml`. Raises `InventoryError`, with line numbers."""
     file = source.where(name, SERVICE_FILE)
     try:
         document = parse(file, source.text(name, SERVICE_FILE))
@@ -295,8 +299,8 @@ def read_service(source: Source, name: str) -> Entry:
     if not isinstance(document.data, dict):
         raise InventoryError([document.violation((), "must be a mapping of keys to values")])
     violations = list(document.violations)
-    # A step in "<>" tells which form of a value was taken, and OF_A_KEY that a key is wrong, not
-    # what stands behind it; they are not in the file.
+    # Pydantic's error locations include parts that are not in the file, and are dropped below:
+    # union tags in "<>", and OF_A_KEY, which blames a key rather than its value.
     data = {**document.data, "name": name}
     if "expose" in data and FORMER_EXPOSE in data:
         message = f"is an alias of expose, which is also set: remove {FORMER_EXPOSE}"
@@ -324,7 +328,7 @@ def read_service(source: Source, name: str) -> Entry:
 
 
 def broken_rules(entries: Mapping[str, Entry]) -> Iterator[Violation]:
-    """What is wrong between the services of a catalogue, by name."""
+    """Yield violations of the rules that span services."""
     for name in sorted(entries):
         entry = entries[name]
         for judge in (_unknown, _shared):
@@ -354,9 +358,9 @@ def _shared(entry: Entry, entries: Mapping[str, Entry]) -> Iterator[tuple[Place,
 
 
 def _port_clashes(entries: Mapping[str, Entry]) -> Iterator[Violation]:
-    """Any two services may meet on one node, where a port has one owner.
+    """Yield fixed ports that are claimed twice, since any two services may share a node.
 
-    A service may be exposed at its own port: the router opens it on the shared address only.
+    A service may be exposed on its own port, because the load balancer then binds only the VIP.
     """
     owners: dict[int, tuple[str, str]] = {}
     for name in sorted(entries):

@@ -1,7 +1,7 @@
-"""Container images made here, without a registry and without a docker daemon.
+"""Minimal container images, built locally without a registry or a Docker daemon.
 
-An image holds busybox and the files of one folder. It is bit-identical for identical content, and
-its tag is derived from the content, so a tag never means two things and nothing is sent twice.
+An image holds busybox and the files of one directory. Builds are reproducible and the tag is a
+content hash, so tags are unambiguous and no image is sent twice.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from pathlib import Path, PurePosixPath
 from bob.errors import Permanent
 
 BUSYBOX = Path("/bin/busybox")
-ARCHITECTURES = {0x3E: "amd64", 0xB7: "arm64"}  # e_machine of ELF -> as docker calls it
+ARCHITECTURES = {0x3E: "amd64", 0xB7: "arm64"}  # ELF e_machine -> Docker's name
 PT_INTERP = 3  # program header that names a dynamic linker
 DIGEST_LENGTH = 12
 
@@ -32,9 +32,9 @@ class Image:
 
 
 def build_image(name: str, files: Mapping[str, bytes], busybox: Path = BUSYBOX) -> Image:
-    """An image with `files` (by path) and the operator's busybox as /bin/busybox and /bin/sh.
+    """Build an image from `files` (by path) and the local busybox, as /bin/busybox and /bin/sh.
 
-    Raises `Permanent` when there is no static busybox.
+    Raises `Permanent` if there is no static busybox.
     """
     program = _read_busybox(busybox)
     layer = _tar({"bin/busybox": program, **files}, links={"bin/sh": "busybox"})
@@ -59,8 +59,8 @@ def build_image(name: str, files: Mapping[str, bytes], busybox: Path = BUSYBOX) 
 
 
 def architecture(program: bytes, path: Path) -> str:
-    """What a static ELF program runs on. Raises `Permanent` when it is none."""
-    if program[:6] != b"\x7fELF\x02\x01":  # 64 bits, little end first
+    """Return the architecture of a static ELF binary. Raises `Permanent` for anything else."""
+    if program[:6] != b"\x7fELF\x02\x01":  # 64-bit, little-endian
         raise _unusable(path, "is not a 64-bit Linux binary")
     try:
         machine = struct.unpack_from("<H", program, 18)[0]
@@ -91,10 +91,10 @@ def _unusable(path: Path, reason: str) -> Permanent:
 
 
 def _tar(files: Mapping[str, bytes], links: Mapping[str, str] | None = None) -> bytes:
-    """A tar archive of folders, programs and symbolic links: sorted, without times and owners.
+    """Build a reproducible tar archive of files and symlinks: sorted, without times or owners.
 
-    All files are executable: archives of Python packages do not keep that bit. Folders have an
-    entry of their own, else docker makes them with rights for root only.
+    All files are executable, because Python package archives do not preserve that bit. Directories
+    get explicit entries; Docker would otherwise create them accessible to root only.
     """
     links = links or {}
     names = {*files, *links}

@@ -1,6 +1,6 @@
-"""What `service.yaml` says of a service; `parameter` has the settings that it takes.
+"""The schema of `service.yaml`. Parameters are defined in the module `parameter`.
 
-The name of a service is the name of its folder.
+A service is named after its directory.
 """
 
 from __future__ import annotations
@@ -27,11 +27,14 @@ Size = Annotated[int, Field(ge=1)]
 
 
 WITHOUT_STORAGE = "without_storage"
-FORMER_EXPOSE = "door"  # a second name of the key `expose`
+FORMER_EXPOSE = "door"  # an alias of the key `expose`
 
 
 class CountRule(Part):
-    """`per_node`: so many on each node. `by_size`: from so many nodes on, so many in all."""
+    """An instance count that depends on the cluster size.
+
+    `per_node` is the count on each node; `by_size` maps a minimum number of nodes to a total count.
+    """
 
     per_node: Positive | None = None
     by_size: Mapping[Size, Positive] = {}
@@ -55,7 +58,7 @@ class CountRule(Part):
         return self
 
     def count(self, nodes: int) -> int:
-        """Instances in a cluster of so many nodes."""
+        """Return the instance count for a cluster with this many nodes."""
         if self.per_node is not None:
             return self.per_node * nodes
         return max(count for size, count in self.by_size.items() if size <= max(nodes, 1))
@@ -78,20 +81,20 @@ Count = Annotated[
 
 
 def instances(rule: int | CountRule, nodes: int) -> int:
-    """Instances that a rule asks for in a cluster of so many nodes."""
+    """Resolve a fixed count or a rule for a cluster with this many nodes."""
     return rule if isinstance(rule, int) else rule.count(nodes)
 
 
 class Expose(Part):
-    """A port of a service's own at a router: for HTTP besides its path, else the only way."""
+    """A dedicated load balancer port: the only route for TCP, an addition to the path for HTTP."""
 
     by: Name
-    """The router; one of `depends`."""
+    """The load balancer service; must be in `depends`."""
     port: Annotated[int, Field(strict=True, ge=1, le=65535)]
     mode: Literal["http", "tcp"] = "http"
     """`tcp`: anything that is not HTTP, like a database."""
     check: Annotated[str, Field(pattern="^/[A-Za-z0-9._~/?&=%:,;+@!-]*$")] | None = None
-    """HTTP: the router itself asks for this path, besides looking whether the port is open."""
+    """HTTP only: a path that the load balancer probes, in addition to checking the port."""
 
     @model_validator(mode="after")
     def _check_is_http(self) -> Expose:
@@ -101,7 +104,7 @@ class Expose(Part):
 
 
 def refuse_wrong_expose(expose: Expose, routed_by: str | None, depends: tuple[str, ...]) -> None:
-    """Raise `ValueError` when it contradicts what else is said of the ways to a service."""
+    """Raise `ValueError` if `expose` conflicts with `routed_by` or `depends`."""
     if expose.by not in depends:
         raise ValueError(f"expose.by {expose.by!r} must be in depends")
     if expose.mode == "tcp" and routed_by is not None:
@@ -111,7 +114,7 @@ def refuse_wrong_expose(expose: Expose, routed_by: str | None, depends: tuple[st
 
 
 def tags_for(routed_by: str | None, expose: Expose | None) -> tuple[str, ...]:
-    """The tags of the service in Consul: jobs/README.md says what each means."""
+    """Return a service's Consul routing tags, which are documented in jobs/README.md."""
     if expose is None:
         return (f"routed-by-{routed_by}",) if routed_by else ()
     said = {
@@ -137,32 +140,35 @@ class Package(Part):
     name: str
     """The package to install on a host without the program."""
     disable: str | None = None
-    """A systemd unit that the package starts, and that would be in the way of the service."""
+    """A systemd unit that the package starts and that would conflict with the service."""
     mask: str | None = None
     """A unit of the package that must never start, not even during the installation."""
 
 
 class Check(Part):
-    """How Consul finds out whether an instance serves.
+    """A Consul health check of an instance.
 
-    With `path`: healthy is what answers a GET of it with 2xx. With `command`: the command, run in
-    the task, ends with 0. Otherwise: the port takes connections.
+    With `path`, a GET must return 2xx. With `command`, the command runs in the task and must exit
+    0. Otherwise the port must accept connections.
     """
 
     port: str | None = None
     path: Annotated[str, Field(pattern="^/")] | None = None
     command: tuple[str, ...] = ()
     task: Name | None = None
-    """The task that the command runs in; without it the one called like the service."""
+    """The task that runs the command; by default the one named after the service."""
     interval: Seconds = 1
     timeout: Seconds = 1
     restart_after: Annotated[float, Field(ge=0, le=86400)] = 0
-    """An instance that fails it for so many seconds hangs, and is restarted; 0: never. Not for a
-    check that also fails while data is read or copied, or because another service is down."""
+    """Seconds of failure after which the instance counts as hung and is restarted; 0 for never.
+
+    Unsuitable for a check that also fails while data is loading or syncing, or while another
+    service is down.
+    """
 
     @property
     def kind(self) -> Literal["http", "script", "tcp"]:
-        """Nomad's word for it."""
+        """The Nomad check type."""
         return "http" if self.path else "script" if self.command else "tcp"
 
     @model_validator(mode="after")
@@ -178,29 +184,31 @@ class Update(Part):
     """How a new version replaces the instances of the old one."""
 
     order: Literal["rolling", "canary"] = "rolling"
-    """`canary`: one new instance beside the old ones first, which then has to be healthy."""
+    """`canary` first starts one new instance next to the old ones, which must become healthy."""
     parallel: Positive = 1
-    """How many are replaced at a time."""
+    """How many instances are replaced at a time."""
     healthy_after: Seconds = 1
-    """So long the checks of a new instance have to pass before the next is replaced."""
+    """How long a new instance's checks must pass before the next instance is replaced."""
     deadline: Seconds = 60
-    """An instance that is not healthy by then has failed."""
+    """How long a new instance may take to become healthy."""
     revert: bool = True
-    """When a new instance fails, the version before comes back by itself."""
+    """Whether to roll back automatically if a new instance fails."""
 
 
 class Upgrade(Part):
-    """Shell commands for `bob upgrade cloud`. They run in a copy of the task `prepare`, as the user
-    that is called like the service."""
+    """Shell commands for `bob upgrade cloud`.
+
+    They run in a copy of the task `prepare`, as the user named after the service.
+    """
 
     migrate: tuple[str, ...] = ()
     """Schema migrations, while the service is stopped."""
     online: tuple[str, ...] = ()
-    """Data migrations that are safe while it runs."""
+    """Data migrations that are safe while the service runs."""
     check: str = ""
     """Exits 0 if the service can be upgraded, 1 with warnings."""
     reload: tuple[str, ...] = ()
-    """Not commands, but tasks that get SIGHUP once the hosts run the new release."""
+    """Names of the tasks that get SIGHUP once the hosts run the new release."""
 
 
 class Service(Part):
@@ -210,78 +218,82 @@ class Service(Part):
     title: str
     driver: Literal["docker", "exec", "raw_exec", "qemu"]
     count: Count
-    """Instances, each on a host of its own, unless the operator scales the service."""
+    """The default number of instances, each on a different host."""
     minimum: Positive = 1
-    """Fewer instances than this do not work together."""
+    """The fewest instances that the service can work with."""
     maximum: Positive | None = None
-    """More instances than this do not work together, as when each would have data of its own."""
+    """The most instances that can work together, e.g. because they do not share their data."""
     maximum_pinned: Positive | None = None
-    """The same, but only while its data is on its nodes: see `stays`."""
+    """Like `maximum`, but applies only while the data is on local disks; see `stays`."""
     depends: tuple[Name, ...] = ()
     """Services that are deployed first."""
     routed_by: Name | None = None
-    """The service that leads HTTP requests for `/<name>/` here; one of `depends`."""
+    """The load balancer that routes HTTP requests for `/<name>/` here; must be in `depends`."""
     expose: Annotated[
         Expose | None, Field(validation_alias=AliasChoices("expose", FORMER_EXPOSE))
     ] = None
-    """A port of its own at the router; the only way to what is not HTTP."""
+    """A dedicated load balancer port; required to route anything but HTTP."""
     stays: bool | Literal["without_storage"] = False
-    """Its data is on the nodes where it was first deployed, so it runs nowhere else. Some services
-    keep their data in the storage of the cluster instead, when there is one before them."""
+    """Whether the service has local data, and is thus pinned to the nodes it was deployed on.
+
+    `without_storage` pins it only if the cluster had no storage for its data at that time.
+    """
     needs_storage: bool = False
-    """Its data is in the storage of the cluster, which has to be there first."""
+    """Whether the service keeps its data in cluster storage, which must be deployed first."""
     majority: bool = False
-    """It stops when fewer than most of its instances run."""
+    """Whether the service needs a quorum of its instances."""
     colocation: tuple[Name, ...] = ()
-    """It runs only on nodes that run each of these; they are among `depends`."""
+    """Services that must all run on any node that runs this one; must be in `depends`."""
     affinity: tuple[Name, ...] = ()
-    """It rather runs on nodes that run these."""
+    """Services whose nodes are preferred."""
     anti_affinity: tuple[Name, ...] = ()
-    """It rather runs on nodes that do not run these."""
+    """Services whose nodes are avoided where possible."""
     packages: tuple[Package, ...] = ()
     image: Name | None = None
-    """Name of the image that is made from the folder `image`; its tag comes from its content."""
+    """Name of the image built from the directory `image`; its tag is a content hash."""
     pull: Name | None = None
     """Name of the image that hosts pull from the registry."""
     pull_needs: tuple[str, ...] = ()
     """Debian packages that this image must have, though an instance would start without them."""
     ports: Mapping[Label, Port] = {}
-    """Ports by label (part of names in the task's environment): a number, or `dynamic` for one that
-    Nomad chooses."""
+    """Ports by label: a number, or `dynamic` to let Nomad choose.
+
+    The label appears in the names of the task's environment variables.
+    """
     access: Mapping[Label, Access] | None = None
-    """Who reaches each port; those that are not named are `cluster`. None: all are `public`."""
+    """The access level of each port, `cluster` if unlisted. None makes all ports `public`."""
     port_ranges: tuple[PortRange, ...] = ()
     https: tuple[Label, ...] = ()
     """The ports that speak HTTPS, with the certificate `server`."""
     certificates: Mapping[ItemName, Certificate] = {}
     check: Check | None = None
     checks: tuple[Check, ...] = ()
-    """More than one check; each has to pass."""
+    """Multiple checks, all of which must pass."""
     update: Update = Update()
     upgrade: Upgrade | None = None
     logs: Literal["nomad", "journal"] = "nomad"
     """`journal`: its Docker and raw_exec tasks log to the host's journal, not to Nomad's files."""
     config_update: Literal["auto", "pinned"] = "auto"
-    """`auto`: a new configuration is rolled out. `pinned`: at the next restart or deployment."""
+    """When a new configuration takes effect: at once, or (`pinned`) on restart or deployment."""
     parameters: Mapping[ItemName, Parameter] = {}
     templates: tuple[FileName, ...] = ()
-    """Configuration files in the folder `templates` that an operator may replace."""
+    """Configuration files in the directory `templates` that an operator may override."""
     consul_rules: str = ""
-    """Rights in Consul (HCL) beyond reading, for a token in the secret `consul_token`."""
+    """Consul ACL rules (HCL) beyond read access, for the token in the secret `consul_token`."""
 
     @computed_field  # type: ignore[prop-decorator]
     @property
     def door(self) -> Expose | None:
-        """`expose` by the name that job templates of operators and readers of JSON may know."""
+        """An alias of `expose`, kept for custom job templates and consumers of the JSON."""
         return self.expose
 
     @property
     def all_checks(self) -> tuple[Check, ...]:
-        """Every check."""
+        """`check` and `checks` combined."""
         return ((self.check,) if self.check else ()) + self.checks
 
     def with_defaults(self, defaults: Mapping[str, int]) -> Service:
-        """The service with other defaults for some parameters."""
+        """Return a copy with the defaults of the given parameters replaced."""
         parameters = {
             name: each.model_copy(update={"default": defaults[name]}) if name in defaults else each
             for name, each in self.parameters.items()
@@ -289,25 +301,27 @@ class Service(Part):
         return self.model_copy(update={"parameters": parameters})
 
     def least(self, count: int) -> int:
-        """Of `count` instances so many have to run, or it stops until they do. 0: what is lost
-        starts elsewhere."""
+        """Return how many of `count` instances must run for the service to stay available.
+
+        The result is 0 for an unpinned service, whose lost instances are rescheduled.
+        """
         if not self.stays:
             return 0
         return count // 2 + 1 if self.majority else 1
 
     @property
     def tags(self) -> tuple[str, ...]:
-        """How routers find it in the catalog of Consul."""
+        """The Consul tags by which load balancers discover the service."""
         encrypted = self.routed_by and next(iter(self.ports)) in self.https
         return tags_for(self.routed_by, self.expose) + (f"{self.routed_by}-tls",) * bool(encrypted)
 
     def access_to(self, label: str) -> Access:
-        """Who reaches a port."""
+        """Return a port's access level."""
         return "public" if self.access is None else self.access.get(label, "cluster")
 
     @property
     def closed_ports(self) -> tuple[str, ...]:
-        """The labels of the ports that only the cluster reaches."""
+        """The labels of the ports that are reachable only from within the cluster."""
         return tuple(label for label in self.ports if self.access_to(label) == "cluster")
 
     @property
@@ -317,8 +331,10 @@ class Service(Part):
 
     @property
     def routes(self) -> tuple[str, ...]:
-        """What a router has to know while no instance runs, so that it does not forget the service:
-        `tags`, and whether a host's own address belongs to an instance at the port of `expose`."""
+        """The tags that let a load balancer keep the service's routes while no instance runs.
+
+        These are `tags`, plus a marker if instances bind the exposed port on their host's address.
+        """
         if self.expose and self.expose.port in self.ports.values():
             return (*self.tags, f"{self.expose.by}-port-of-instances")
         return self.tags

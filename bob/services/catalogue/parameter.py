@@ -1,4 +1,4 @@
-"""The settings that a service takes: types, ranges, values as text."""
+"""Service parameters: types, validation, and conversion to and from text."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ TYPES: Mapping[str, tuple[type, ...]] = {
     "number": (int, float),
     "boolean": (bool,),
 }
-LONGEST = 4096  # characters of a value; longer things are configuration files
-PLAIN = re.compile(r"[A-Za-z0-9_.~-]+")  # what SQL, URLs, JSON and env files take without quotes
+LONGEST = 4096  # characters per value; anything longer belongs in a configuration file
+PLAIN = re.compile(r"[A-Za-z0-9_.~-]+")  # needs no escaping in SQL, URLs, JSON or env files
 BOOLEANS = {"true": True, "false": False}
 
 
 class Part(BaseModel):
-    """Never changed, and a key that is not known is an error."""
+    """Base class of the catalogue's models, which are immutable and reject unknown keys."""
 
     model_config = ConfigDict(frozen=True, extra="forbid")
 
@@ -32,7 +32,7 @@ Sized = Literal[
 ]
 Value = str | int | float | bool
 ItemName = Annotated[str, Field(pattern=r"^[a-z][a-z0-9_]{0,62}$")]
-"""Name of a parameter: also a key in Consul, an item of a Nomad variable, a word in a template."""
+"""A parameter name, also used as a Consul key, a Nomad variable item and a template identifier."""
 
 
 class Parameter(Part):
@@ -40,25 +40,25 @@ class Parameter(Part):
 
     type: Literal["text", "integer", "number", "boolean"]
     title: str = ""
-    """What it is, in a few words."""
+    """A short description."""
     default: Value | None = None
     """Used until an operator sets another value. A secret has none."""
     sized: Sized | None = None
-    """The default grows with the hosts, like this value of `bob.services.sizing`."""
+    """The value of `bob.services.sizing` that scales the default with the size of the hosts."""
     unit: str = ""
-    """Of a number, for people: "MiB", "s"."""
+    """A number's display unit: "MiB", "s"."""
     minimum: float | None = None
     maximum: float | None = None
     choices: tuple[str, ...] = ()
-    """The texts that are allowed; none: every text."""
+    """The allowed values of a text; empty allows any."""
     pattern: str | None = None
     """A regular expression that the whole text has to match."""
     live: bool = False
-    """The running service takes a new value over by itself: nothing is restarted."""
+    """Whether the running service picks up a new value without a restart."""
     secret: bool = False
-    """Never in Consul, in a record of an operation, or on a screen."""
+    """Whether to keep the value out of Consul, operation records and output."""
     generate: Literal["password", "fernet", "uuid"] | None = None
-    """Made up at the first deployment: 32 letters and digits, a Fernet key, or a UUID."""
+    """What to generate at the first deployment: 32 letters and digits, a Fernet key or a UUID."""
     shared_with: Mapping[Name, ItemName] = {}
     """Services that are given a copy of the secret, and the item's name there."""
 
@@ -99,7 +99,7 @@ class Parameter(Part):
             raise ValueError("a secret has no default and cannot be live")
 
     def check(self, value: Value, what: str = "") -> None:
-        """Raise `ValueError` with the rule that `value` breaks. `what` begins the sentence."""
+        """Raise `ValueError` if `value` is invalid. `what` prefixes the message."""
         said = "" if self.secret else f"{value!r} "
         if type(value) not in TYPES[self.type]:
             raise ValueError(f"{what}{said}is not of the type {self.type}")
@@ -113,7 +113,7 @@ class Parameter(Part):
             raise ValueError(f"{what}{said}is above the maximum {self._with_unit(self.maximum)}")
 
     def parse(self, text: str) -> Value:
-        """The value that a text stands for. Raises `ValueError` when it is not allowed."""
+        """Parse and validate a value. Raises `ValueError` if it is invalid."""
         value: Value = text
         try:
             if self.type == "integer":
@@ -146,5 +146,5 @@ class Parameter(Part):
 
 
 def as_text(value: Value) -> str:
-    """The value as it stands in Consul and in configuration files."""
+    """Format a value for Consul and configuration files."""
     return str(value).lower() if isinstance(value, bool) else str(value)

@@ -1,6 +1,6 @@
-"""From a service to the text of its Nomad job.
+"""Renders a service's Nomad job from its Jinja templates.
 
-The library behind it is loaded at the first text: an idle bob-agent has no use for it.
+Jinja is imported lazily, because an idle bob-agent does not need it.
 """
 
 from __future__ import annotations
@@ -25,25 +25,25 @@ if TYPE_CHECKING:
     from jinja2 import Environment
 
 
-VARIABLES = "nomad/jobs/"  # Nomad variables below it may be read by the job of that name
+VARIABLES = "nomad/jobs/"  # a job can read the Nomad variables under this prefix plus its name
 TEMPLATE = "job.nomad.hcl.j2"
-TEMPLATES = "templates"  # folder of the configuration files
+TEMPLATES = "templates"  # directory of configuration file templates
 SHARED = "shared/"
-OF = "//"  # between a service and its file in the name of a template; no name of a file has it
-KEPT = 16  # catalogues whose compiled templates are kept: each kind of operation has its own
+OF = "//"  # separates service and file in a template name; cannot occur in a file name
+KEPT = 16  # catalogues whose compiled templates are cached; each operation kind has its own
 
 
 def as_hcl(value: object) -> str:
-    """A value of JSON as HCL that means exactly this: `${` and `%{` in texts stay what they are."""
+    """Encode a JSON value as an HCL literal, escaping `${` and `%{` in strings."""
     return json.dumps(value, ensure_ascii=False).replace("${", "$${").replace("%{", "%%{")
 
 
 def parameter(service: Service, name: str, generation: int = 0) -> str:
-    """The consul-template expression for a parameter: its key in Consul KV, or the default.
+    """Return the consul-template expression that reads a parameter from KV, or its default.
 
-    A job reads the generation that it was made for, which never changes: so an instance that was
-    not replaced yet keeps its configuration, also when it restarts. A live parameter is read as it
-    is now.
+    A job reads the immutable generation it was rendered for, so an instance keeps its
+    configuration, even across restarts, until it is replaced. Live parameters read the current
+    value.
     """
     found = _known(service, name)
     if found.secret:
@@ -54,14 +54,14 @@ def parameter(service: Service, name: str, generation: int = 0) -> str:
 
 
 def secret(service: Service, name: str) -> str:
-    """The consul-template expression for a secret: an item of the job's own Nomad variable."""
+    """Return the consul-template expression that reads a secret from the job's Nomad variable."""
     if not _known(service, name).secret:
         raise Permanent(f"the parameter {name!r} is not secret: write parameter({name!r})")
     return f'{{{{ with nomadVar "{own(service.name)}" }}}}{{{{ .{name} }}}}{{{{ end }}}}'
 
 
 def certificate(service: Service, name: str) -> str:
-    """The consul-template expression for a certificate and its key, as one PEM text."""
+    """Return the consul-template expression for a certificate and its key, as one PEM text."""
     if name not in service.certificates:
         raise Permanent(f"there is no certificate {name!r}")
     item = certificate_item(name)
@@ -69,17 +69,17 @@ def certificate(service: Service, name: str) -> str:
 
 
 def certificate_item(name: str) -> str:
-    """The item of a service's Nomad variable that holds a certificate."""
+    """Return the name of a certificate's item in the service's Nomad variable."""
     return f"tls_{name}"
 
 
 def ca_certificate(name: str) -> str:
-    """The consul-template expression for the certificate of a CA."""
+    """Return the consul-template expression for a CA certificate."""
     return f'{{{{ key "{CA_CERTIFICATES}{name}" }}}}'
 
 
 def value(service: Service, name: str, values: Mapping[str, str]) -> str:
-    """The value of a parameter as text."""
+    """Return a parameter's value as text, for embedding in the job itself."""
     found = _known(service, name)
     if found.secret or found.live:
         raise Permanent(f"the job cannot hold the value of {name!r}: it is secret or live")
@@ -87,27 +87,30 @@ def value(service: Service, name: str, values: Mapping[str, str]) -> str:
 
 
 def default(parameter: Parameter) -> str:
-    """What holds while nobody has set the parameter, as text."""
+    """Return a parameter's default as text."""
     return "" if parameter.default is None else as_text(parameter.default)
 
 
 def params(service: str) -> str:
-    """Where the parameters of a service are as they were set last."""
+    """Return the KV prefix of a service's latest parameter values."""
     return f"{CONFIG}{service}/params/"
 
 
 def params_of(service: str, generation: int) -> str:
-    """Where the parameters of one generation are."""
+    """Return the KV prefix of one generation's parameter values."""
     return f"{CONFIG}{service}/generations/{generation}/params/"
 
 
 def own(service: str) -> str:
-    """The Nomad variable with the secrets of a service."""
+    """Return the path of the Nomad variable that holds a service's secrets."""
     return f"{VARIABLES}{service}"
 
 
 def given(service: str) -> str:
-    """The Nomad variable with what other services share: readable for its main group."""
+    """Return the path of the Nomad variable that holds secrets shared by other services.
+
+    The service's main task group can read it.
+    """
     return f"{VARIABLES}{service}/{service}"
 
 
@@ -119,10 +122,11 @@ def _known(service: Service, name: str) -> Parameter:
 
 @dataclass(frozen=True)
 class Settings:
-    """The configuration of a service: number, set parameters as text, and replaced templates.
+    """The inputs for rendering a job: generation, parameter values and template overrides.
 
-    `nodes` are the nodes that a service stays on, in an order that does not change. `release`
-    is that of its image, by default the latest; `defaults` are those for the size of the hosts.
+    `nodes` are the nodes that the service is pinned to, in a stable order. `release` is its image's
+    OpenStack release, by default the latest. `defaults` are the parameter defaults sized for the
+    hosts.
     """
 
     generation: int = 0
@@ -133,7 +137,7 @@ class Settings:
     defaults: Mapping[str, int] = field(default_factory=dict)
 
     def __hash__(self) -> int:
-        """Mappings have none."""
+        """Hash explicitly, because the mapping fields are not hashable."""
         return hash((self.generation, frozenset(self.values.items()), self.nodes))
 
 
@@ -146,10 +150,9 @@ def render(
     image: str | None = None,
     settings: Settings = DEFAULTS,
 ) -> str:
-    """The job in HCL; `image` is "name:tag" for a service that has one.
+    """Render a service's job as HCL. `image` is "name:tag", if the service has an image.
 
-    docs/checklist-service.md lists what a template sees. Raises `Permanent` that names file and
-    line.
+    docs/checklist-service.md lists the template context. Raises `Permanent` with the file and line.
     """
     environment = _environment(catalogue)
     service = service.with_defaults(settings.defaults)
@@ -188,7 +191,7 @@ def render(
 def render_text(
     environment: Environment, text: str, name: str, where: str, context: dict[str, Any]
 ) -> str:
-    """A text in the place of the template `name`, called `where` in messages."""
+    """Render `text` in place of the template `name`. Error messages refer to it as `where`."""
     try:
         code = environment.compile(text, name, where)
         made = environment.template_class.from_code(environment, code, environment.make_globals({}))
@@ -211,7 +214,7 @@ def _render(
 
 
 def _faults() -> tuple[type[Exception], ...]:
-    """What a template may end with: it is written by people, and can compute."""
+    """Return the exception types that a faulty template, or an expression in it, can raise."""
     from jinja2 import TemplateError
 
     return (
@@ -227,7 +230,7 @@ def _faults() -> tuple[type[Exception], ...]:
 
 
 def _told(error: Exception, where: str) -> Permanent:
-    """The error with file and line, unless it carries them already."""
+    """Add the file and line to an error, unless it already has them."""
     if isinstance(error, _Told):
         return error
     if line := getattr(error, "lineno", None):
@@ -239,7 +242,7 @@ def _told(error: Exception, where: str) -> Permanent:
 
 
 class _Told(Permanent):
-    """Names file and line."""
+    """A template error that already includes its location."""
 
 
 def _hide_comments(template: str) -> str:
@@ -252,16 +255,16 @@ def _hide_comments(template: str) -> str:
 
 @lru_cache(maxsize=KEPT)
 def _environment(catalogue: Catalogue) -> Environment:
-    """Keeps compiled templates: that takes longer than all the rest, and is needed often.
+    """Return a catalogue's Jinja environment, cached because compiling dominates render time.
 
-    One for all services, most of whose jobs begin with the same shared files.
+    All services use one environment, since most of their jobs include the same shared files.
     """
     from jinja2 import FunctionLoader, StrictUndefined
     from jinja2.sandbox import ImmutableSandboxedEnvironment
 
     class Jobs(ImmutableSandboxedEnvironment):
         def join_path(self, template: str, parent: str) -> str:
-            """The files that a template names are shared ones, or beside it."""
+            """Resolve a template name within its parent's service, unless it is a shared file."""
             if template.startswith(SHARED):
                 return template
             return f"{parent.partition(OF)[0]}{OF}{template}"
@@ -276,8 +279,8 @@ def _environment(catalogue: Catalogue) -> Environment:
     environment = Jobs(
         loader=FunctionLoader(load),
         undefined=StrictUndefined,
-        autoescape=False,  # no HTML is made here
-        # `{{` belongs to consul-template; these are the marks of nomad-pack.
+        autoescape=False,  # the output is not HTML
+        # Use nomad-pack's delimiters, because `{{` belongs to consul-template.
         variable_start_string="[[",
         variable_end_string="]]",
         block_start_string="[%",

@@ -1,8 +1,8 @@
-"""Ships a sidecar in a job as one script: the module and everything of Bob that it imports.
+"""Bundles a sidecar module and the Bob modules it imports into one script for a Nomad job.
 
-The script's text is part of the job, so any change to it restarts the service. Comments, docstrings
-and blank lines are therefore left out. The rest is copied line by line: `ast.unparse` would give
-another text with each version of Python.
+The script is part of the job, so any change to it restarts the service. Comments, docstrings and
+blank lines are therefore stripped. The rest is copied line by line, because the output of
+`ast.unparse` varies between Python versions.
 """
 
 from __future__ import annotations
@@ -28,15 +28,15 @@ from sidecars.runtime.health import answer_checks
 
 @cache
 def script(module: str) -> str:
-    """A script that runs `module` as if it were that module. Raises `Permanent`."""
+    """Return a self-contained script that behaves like `module`. Raises `Permanent`."""
     return _standalone(module, _source(module))
 
 
 @cache
 def package(name: str) -> Mapping[str, str]:
-    """The files of a package by name, for operators' job templates. Raises `Permanent`.
+    """Return a package's sources by file name, for custom job templates. Raises `Permanent`.
 
-    Such a template does not ship the runtime, so `__init__.py` brings it along.
+    Such templates do not ship the sidecar runtime, so it is embedded in `__init__.py`.
     """
     if name not in ("localconsul", *ROOTS[1:]):
         raise Permanent(f"unknown package {name!r}")
@@ -47,12 +47,12 @@ def package(name: str) -> Mapping[str, str]:
 
 
 def uncommented(text: str, mark: str = "#") -> str:
-    """A shell or Erlang script without its comment lines."""
+    """Strip the comment lines from a shell or Erlang script."""
     return re.sub(rf"(?m)^[ \t]*{re.escape(mark)}(?!!).*\n", "", text)
 
 
 def stripped(source: str) -> str:
-    """Python source without comments, docstrings and blank lines."""
+    """Strip comments, docstrings and blank lines from Python source."""
     lines = dict(enumerate(source.split("\n"), start=1))
     for token in _tokens(source):
         row, column = token.start
@@ -73,12 +73,12 @@ def stripped(source: str) -> str:
 
 
 def _tokens(source: str) -> Iterator[tokenize.TokenInfo]:
-    """Tokens, not a syntax tree: parsing every sidecar would leave the robot megabytes larger."""
+    """Tokenize source. Building ASTs for all sidecars would grow the robot by megabytes."""
     return tokenize.generate_tokens(io.StringIO(source).readline)
 
 
 def _statements(source: str) -> Iterator[tuple[list[tokenize.TokenInfo], bool]]:
-    """Each logical line, and whether it is the only one in its block."""
+    """Yield each logical line, and whether it is the only one in its block."""
     statement: list[tokenize.TokenInfo] = []
     opens = ended = False
     for token in _tokens(source):
@@ -111,7 +111,7 @@ def _standalone(name: str, source: str) -> str:
 
 
 def _imports(source: str) -> Iterator[str]:
-    """Bob's modules that a source imports, with their parent packages."""
+    """Yield the Bob modules that `source` imports, with their parent packages."""
     for statement, _ in _statements(source):
         if statement[0].string in ("from", "import"):
             words = " ".join(token.string for token in statement if token.string not in "()")

@@ -1,4 +1,4 @@
-"""What `service.yaml` says about firewall rules and certificates."""
+"""The schema of firewall rules and certificates in `service.yaml`."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pydantic import BeforeValidator, Field, model_validator
 from bob.services.catalogue.parameter import Name, Part
 
 Access = Literal["public", "clients", "cluster"]
-"""Who reaches a port: everybody, clients of a data store, or only nodes and trusted addresses."""
+"""Who may reach a port: anyone, a data store's clients, or only nodes and trusted addresses."""
 
 DnsName = Annotated[str, Field(pattern=r"^[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?$")]
 HIGHEST_PORT = 65535
@@ -47,10 +47,10 @@ class Certificate(Part):
     """A certificate for `<service>.service.consul` that the robot issues to all instances."""
 
     ca: Name = "internal"
-    """The CA that signs it; it is created at its first use."""
+    """The signing CA, which is created on first use."""
     names: tuple[DnsName, ...] = ()
-    """Further DNS names."""
+    """Additional DNS names."""
     addresses: bool = False
-    """It also names the mgmt address of every node."""
+    """Whether to include every node's management address."""
     peers: bool = False
-    """Instances authenticate each other with it, so they cannot run beside ones without it."""
+    """Whether instances use it for mutual TLS, and so cannot run alongside instances without it."""

@@ -1,19 +1,22 @@
-"""The configurations of services in Consul's KV, and their secrets in Nomad's variables.
+"""Stores service configuration in Consul KV, and secrets in Nomad variables.
 
-Each change makes a new generation, which is never changed again. So instances that were not yet
-replaced keep their configuration, whatever happens to the roll-out. Only the robot writes what is
-in the KV. A secret can be read by its own job alone.
+Each change creates an immutable generation, so instances that have not been replaced yet keep their
+configuration whatever happens to the rollout. Only the robot writes these keys. No job can read
+another job's secrets.
 
-config/<service>/generation                      number of the newest generation
-config/<service>/params/<name>                   its values, as people look at them; live ones are
-                                                 read here by the running service
-config/<service>/templates/<file>                its replaced templates
-config/<service>/generations/<n>/params/<name>   what the instances of generation n read
-config/<service>/history/<n>                     the whole generation as JSON
-bob/generations/<service>                        the number again: all of them in one look
+Consul keys:
 
-nomad/jobs/<service>             the secrets of a service
-nomad/jobs/<service>/<service>   what other services share with it
+- `config/<service>/generation`: the latest generation's number
+- `config/<service>/params/<name>`: its values, for operators and for live parameters
+- `config/<service>/templates/<file>`: its template overrides
+- `config/<service>/generations/<n>/params/<name>`: the values read by instances of generation n
+- `config/<service>/history/<n>`: the whole generation as JSON
+- `bob/generations/<service>`: a copy of the number, so that one query covers all services
+
+Nomad variables:
+
+- `nomad/jobs/<service>`: the service's secrets
+- `nomad/jobs/<service>/<service>`: secrets that other services share with it
 """
 
 from __future__ import annotations
@@ -34,18 +37,19 @@ from bob.services.catalogue import Parameter, Service, Settings, as_text
 from bob.services.catalogue.render import given, own, params, params_of
 from bob.state.cluster_records import LEADERS_OPERATIONS, Commit
 
-KEPT = 10  # generations; the desired one and the one before it stay longer
+KEPT = 10  # generations; the desired one and its predecessor are never pruned
 CONSUL_TOKEN = "consul_token"  # noqa: S105 - the name of a parameter
 PASSWORD_LENGTH = 32
-LETTERS = string.ascii_letters + string.digits  # what no configuration file has to quote
-ATTEMPTS = 5  # a write meets another one only when two people set secrets of one service at once
+LETTERS = string.ascii_letters + string.digits  # needs no quoting in any configuration file
+ATTEMPTS = 5  # writes conflict only if two operators set one service's secrets at once
 
 
 class Generation(BaseModel):
-    """`values` (as text) and `texts` (templates by file) are what operators set; no defaults.
+    """An immutable version of a service's configuration.
 
-    `secrets` names those that were set anew with it. `at` is UTC, `by` who asked for it, and
-    `operation` the id of the operation that made it.
+    `values` (as text) and `texts` (templates by file) hold operator overrides only, not defaults.
+    `secrets` names the secrets that changed with it. `at` is UTC, `by` is the requester, and
+    `operation` is the id of the operation that created it.
     """
 
     model_config = ConfigDict(frozen=True, extra="ignore")
@@ -60,24 +64,24 @@ class Generation(BaseModel):
 
     @property
     def settings(self) -> Settings:
-        """As the rendering of the job takes it."""
+        """This generation as input for rendering the job."""
         return Settings(self.number, dict(self.values), dict(self.texts))
 
 
 def newest(consul: Consul, service: str) -> Generation:
-    """The configuration that was written last; number 0 when nobody ever did."""
+    """Return the latest generation, or the empty generation 0 if none has been written."""
     entry = consul.kv.get(_number_key(service))
     return generation(consul, service, int(entry.value)) if entry else Generation()
 
 
 def newest_number(consul: Consul, service: str) -> int:
-    """Its number alone."""
+    """Return the latest generation's number, or 0."""
     entry = consul.kv.get(_number_key(service))
     return int(entry.value) if entry else 0
 
 
 def generation(consul: Consul, service: str, number: int) -> Generation:
-    """One generation. Raises `Permanent` when it is no longer kept."""
+    """Read a generation. Raises `Permanent` if it is not in the history."""
     if number == 0:
         return Generation()
     entry = consul.kv.get(f"{_history(service)}{number}")
@@ -90,12 +94,12 @@ def generation(consul: Consul, service: str, number: int) -> Generation:
 
 
 def settings_of(consul: Consul, service: str, number: int) -> Settings:
-    """What the job of a generation is rendered with."""
+    """Return the settings for rendering a generation's job."""
     return generation(consul, service, number).settings
 
 
 def history(consul: Consul, service: str) -> tuple[Generation, ...]:
-    """Those that are kept, oldest first."""
+    """Return the retained generations, oldest first."""
     found = [Generation.model_validate_json(e.value) for e in consul.kv.list(_history(service))]
     return tuple(sorted(found, key=lambda each: each.number))
 
@@ -103,10 +107,10 @@ def history(consul: Consul, service: str) -> tuple[Generation, ...]:
 def write(
     consul: Consul, commit: Commit, service: str, made: Generation, in_use: frozenset[int]
 ) -> Generation:
-    """Make `made` the newest generation, all of it or nothing; it gets its number here.
+    """Store `made` atomically as the latest generation, and return it with its number.
 
-    Generations beyond `KEPT` are forgotten unless they are `in_use`. Raises `Temporary` when
-    somebody else wrote in between.
+    Generations beyond `KEPT` are pruned unless they are `in_use`. Raises `Temporary` on a
+    concurrent write.
     """
     entry = consul.kv.get(_number_key(service))
     number = int(entry.value) + 1 if entry else 1
@@ -130,7 +134,7 @@ def write(
 
 
 def _mirror(txn: Txn, there: tuple[KvEntry, ...], folder: str, wanted: Mapping[str, str]) -> None:
-    """Make a folder hold exactly these values; what is there already is not written again."""
+    """Add to `txn` the minimal changes that make a KV prefix hold exactly `wanted`."""
     found = {
         entry.key.removeprefix(folder): entry.value.decode(errors="replace") for entry in there
     }
@@ -150,7 +154,7 @@ def _history(service: str) -> str:
 
 
 def difference(service: Service, one: Generation, other: Generation) -> tuple[str, ...]:
-    """What differs, one line each; a value that nobody set is the default of the catalogue."""
+    """List the differences between two generations. Unset values show the catalogue's default."""
     return tuple(_difference(service, one, other))
 
 
@@ -178,13 +182,13 @@ def _shown(service: Service, name: str, value: str | None) -> str:
 
 
 def known_secrets(variables: Variables, service: Service) -> frozenset[str]:
-    """Which secrets are set. Their values are not looked at."""
+    """Return the names of the secrets that are set."""
     found = variables.get(own(service.name))
     return frozenset(found.items if found else ()) & frozenset(service.secrets)
 
 
 def reveal(variables: Variables, service: Service, name: str) -> str:
-    """The value of a secret. Raises `UsageError` when there is none, `Refused` without a right."""
+    """Return a secret's value. Raises `UsageError` if it has none, `Refused` if denied access."""
     if name not in service.secrets:
         raise UsageError(
             f"{service.name} has no secret {name!r}",
@@ -200,7 +204,7 @@ def reveal(variables: Variables, service: Service, name: str) -> str:
 
 
 def check_secret(service: Service, name: str, value: str) -> None:
-    """Raise `UsageError` for a value that is not allowed, or a secret that is none."""
+    """Raise `UsageError` if the secret is unknown or the value is invalid."""
     if name not in service.secrets:
         raise UsageError(
             f"{service.name} has no secret {name!r}",
@@ -213,16 +217,16 @@ def check_secret(service: Service, name: str, value: str) -> None:
 
 
 def set_secret(variables: Variables, service: Service, name: str, value: str) -> None:
-    """Store a secret and the copies of it. Raises as `check_secret` does."""
+    """Validate a secret with `check_secret`, then store it and its shared copies."""
     check_secret(service, name, value)
     keep_items(variables, own(service.name), {name: value})
     _share(variables, service, {name: value})
 
 
 def provide(variables: Variables, consul: Consul, service: Service) -> None:
-    """Make up the secrets that are missing; those that exist never change.
+    """Generate a service's missing secrets, leaving existing ones unchanged.
 
-    Raises `PreflightRefused` for secrets that only an operator can know.
+    Raises `PreflightRefused` if a missing secret must be supplied by the operator.
     """
     found = variables.get(own(service.name))
     items = dict(found.items) if found else {}
@@ -264,7 +268,7 @@ def _share(variables: Variables, service: Service, items: Mapping[str, str]) -> 
 def keep_items(
     variables: Variables, path: str, new: Mapping[str, str], *, keep: bool = False
 ) -> dict[str, str]:
-    """Put items into a variable; with `keep` none that is there changes. All items then."""
+    """Merge items into a Nomad variable and return the result. With `keep`, existing items win."""
     for _ in range(ATTEMPTS):
         found = variables.get(path)
         before = dict(found.items) if found else {}
@@ -277,7 +281,7 @@ def keep_items(
 
 
 def made_up(parameter: Parameter) -> str:
-    """A new secret of the kind that the parameter asks for."""
+    """Generate a secret of the kind that the parameter specifies."""
     if parameter.generate == "fernet":
         return base64.urlsafe_b64encode(random.token_bytes(32)).decode()
     if parameter.generate == "password":

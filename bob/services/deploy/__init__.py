@@ -1,1 +1,1 @@
-"""Deploying a service of the catalogue: look, plan, prepare the hosts, register, wait, ask it."""
+"""Service deployment: survey, plan, prepare the hosts, register the job, wait and verify."""

@@ -1,12 +1,12 @@
-"""Where the image of a service comes from: the first place of these that has one.
+"""Resolves each service's image from the first of these sources that has one.
 
-1. what the operator names (--image)
-2. the registry that the inventory names, or --registry
-3. the cluster's own registry, unless the recipe asks for packages by now that its image lacks
-4. what the service runs already
-5. the cache of this machine: it is sent to the cluster's registry
-6. Debian's packages: this machine builds it if it has all that lies below it, and sends it there
-7. the same by a host of the cluster
+1. The operator's `--image`.
+2. The registry in the inventory, or `--registry`.
+3. The cluster's registry, unless its image lacks packages that the recipe now lists.
+4. The image that the service already runs.
+5. The local cache; the image is pushed to the cluster's registry.
+6. A local build and push, if all lower layers are cached.
+7. A build and push on a cluster host.
 """
 
 from __future__ import annotations
@@ -31,32 +31,35 @@ if TYPE_CHECKING:
     from bob.images.registry import Registry, Trust
     from bob.state.operator_context import Context
 
-NAMESPACE = "bob"  # first part of the names in a registry that Bob's own images were sent to
-COPY_SECONDS = 600.0  # an image of 100 MB is everywhere after some seconds
+NAMESPACE = "bob"  # repository prefix of Bob's images
+COPY_SECONDS = 600.0  # a 100 MB image replicates within seconds
 LOOK_SECONDS = 0.5
 
 
 class Images(Protocol):
-    """What is asked of a registry."""
+    """The registry queries needed to resolve images."""
 
     @property
     def name(self) -> str:
-        """As hosts call it: "10.101.0.254:5000"."""
+        """The registry's name in image references: "10.101.0.254:5000"."""
 
     def tags(self, repository: str) -> list[str]:
-        """The tags of a repository; none when it does not exist."""
+        """Return a repository's tags; empty if it does not exist."""
 
     def digest(self, repository: str, tag: str) -> str | None:
-        """What a tag means now."""
+        """Resolve a tag to a digest."""
 
     def packages(self, repository: str, digest: str) -> frozenset[str]:
-        """What an image tells of itself."""
+        """Return the Debian packages listed in an image's labels."""
 
 
 @dataclass(frozen=True)
 class Found:
-    """The images of services, by service: names that hosts can pull, and names of recipes of those
-    that are in this machine's cache, but for one layer, or still to be built."""
+    """The result of image resolution, keyed by service.
+
+    `ready` holds references that hosts can pull. The others hold recipe names: `here` for locally
+    cached images, `nearly` for those that lack only their top layer, and `missing` for the rest.
+    """
 
     release: str = field(default="", compare=False)
     ready: dict[str, str] = field(default_factory=dict)
@@ -77,11 +80,14 @@ def find(
     nearly: Callable[[str], bool] = lambda name: False,
     release: str = releases.UNRECORDED,
 ) -> Found:
-    """See the module. `named` and `own` are the registries of 2 and 3.
+    """Resolve the services' images in the order that the module docstring gives.
 
-    `recipes` can be built, each with its `packages`; those of which `built` says so are in the
-    cache, and of others `nearly` says that only their last layer is missing. Raises `UsageError`
-    with all services for which there is no image and no recipe, or for an outdated one in `named`.
+    `named` is the operator's registry and `own` returns the cluster's. `recipes` are the buildable
+    images. For each, `packages` lists its packages, `built` says whether it is cached, and `nearly`
+    whether only its top layer is missing.
+
+    Raises `UsageError` listing the services with neither image nor recipe, or if an image in
+    `named` is outdated.
     """
     found, unknown = Found(release), []
     for service in services:
@@ -94,7 +100,7 @@ def find(
         image = given.get(service.name)
         if named and not image and (image := newest(named, repository, release)):
             _refuse_outdated(named, image, service, release)
-        # What an operator has chosen once stays, until there is something newer where it is from.
+        # Never replace an image that the operator chose with one from the cluster's registry.
         if not image and (before is None or before.startswith(f"{REGISTRY}/")):
             place = own()
             image = newest(place, repository, release) if place else None
@@ -133,7 +139,7 @@ def _refuse_outdated(registry: Images, image: str, service: Service, release: st
 
 
 def parse_images(texts: Iterable[str]) -> dict[str, str]:
-    """Options like "redis=registry.example.net/redis:7". Raises `UsageError`."""
+    """Parse `--image` values like "redis=registry.example.net/redis:7". Raises `UsageError`."""
     found = {}
     for text in texts:
         service, equals, image = text.partition("=")
@@ -146,7 +152,10 @@ def parse_images(texts: Iterable[str]) -> dict[str, str]:
 
 
 def newest(registry: Images, repository: str, release: str) -> str | None:
-    """By digest: a tag may mean another image when an instance starts elsewhere later."""
+    """Return a reference to the repository's newest image for a release, or None.
+
+    The reference is by digest, because a tag may have moved by the time an instance is rescheduled.
+    """
     others = {each.debian for each in releases.known().values()} - {releases.named(release).debian}
     tags = [tag for tag in registry.tags(repository) if tag not in others]
     if not tags:
@@ -156,7 +165,7 @@ def newest(registry: Images, repository: str, release: str) -> str | None:
 
 
 def lacks(registry: Images, image: str, packages: Collection[str]) -> bool:
-    """An older Bob has made the image: its recipe asks for more packages by now."""
+    """Return whether the image lacks any of `packages`, as one built by an older Bob may."""
     return bool(packages) and not _packages(registry, image).issuperset(packages)
 
 
@@ -165,24 +174,24 @@ def _packages(registry: Images, image: str) -> frozenset[str]:
 
 
 def is_own(image: str) -> bool:
-    """Whether hosts pull it by digest from the cluster's registry."""
+    """Return whether `image` is a digest reference into the cluster's registry."""
     return image.startswith(f"{REGISTRY}/") and "@" in image
 
 
 def is_lost(registry: Images, image: str) -> bool:
-    """Whether the cluster's registry lacks an image that `is_own`."""
+    """Return whether the cluster's registry lacks `image`, which must satisfy `is_own`."""
     return registry.digest(*image.removeprefix(f"{REGISTRY}/").split("@")) is None
 
 
 def trust_of_operator(context: Context) -> Trust:
-    """What this machine shows to the cluster's registry, in the cluster's folder."""
+    """Load or issue the workstation's client certificate for the cluster's registry."""
     from bob.images.registry import Trust
 
     kept = context.nomad_ca_file
     certificate, key = (read_private(kept.with_stem(kept.stem + end)) for end in ("", "-key"))
     if certificate and key:
         authority = KeyPair(certificate, key)
-    else:  # a machine that has not made the cluster may have the certificate alone
+    else:  # a workstation that did not create the cluster may lack the CA's key
         authority = ClusterRecords(context.management()).authorities().nomad
     folder, name = context.folder / "pki" / "operator", "registry"
     load_or_issue(folder, name, authority, LeafRequest(("operator",)), datetime.now(UTC))
@@ -190,7 +199,7 @@ def trust_of_operator(context: Context) -> Trust:
 
 
 def instances(consul: Consul, trust: Trust) -> list[Registry]:
-    """The cluster's own registry, once for each node that has it and is healthy."""
+    """Return a client for each healthy instance of the cluster's registry."""
     from bob.images.registry import Registry
 
     return [
@@ -201,11 +210,11 @@ def instances(consul: Consul, trust: Trust) -> list[Registry]:
 
 
 def own_registry(consul: Consul, trust: Trust) -> Registry | None:
-    """The first instance that answers; None while there is none."""
+    """Return the first registry instance that responds, or None."""
     for registry in instances(consul, trust):
         try:
             registry.check()
-        except Temporary:  # its host has just been lost: the next one has the same
+        except Temporary:  # its host has just failed; try the next replica
             continue
         return registry
     return None
@@ -214,7 +223,7 @@ def own_registry(consul: Consul, trust: Trust) -> Registry | None:
 def await_copies(
     consul: Consul, trust: Trust, references: Iterable[str], deadline: Deadline
 ) -> None:
-    """Until every healthy instance has these images, so that the loss of one loses none."""
+    """Wait until every healthy instance has these images, so that they survive a node's loss."""
     wanted = tuple(references)
 
     def copied() -> bool:

@@ -1,6 +1,6 @@
-"""What deploying a service would change, on the hosts and in Nomad. Nothing is changed here.
+"""Plans what a deployment would change on the hosts and in Nomad, and prepares hosts for it.
 
-A host needs programs from packages, and images, before it can run a service.
+A host needs a service's packages and images before it can run it. Only `prepare` changes anything.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ LOAD_SECONDS = 60.0
 
 @dataclass(frozen=True)
 class Item:
-    """One service: what is wanted of it, its job, and what Nomad would do about it."""
+    """One service's desired state, job and Nomad plan."""
 
     service: Service
     wanted: ServiceSpec
@@ -41,9 +41,9 @@ class Item:
 
 @dataclass(frozen=True)
 class Intent:
-    """Services in the order of deployment, what each host lacks, and hosts that do not answer.
+    """A deployment plan: the services in order, what each host lacks, and unreachable hosts.
 
-    `images` is the name of each image by the service that runs it.
+    `images` maps each service to the name of its image.
     """
 
     items: tuple[Item, ...]
@@ -53,7 +53,7 @@ class Intent:
     size: HostSize | None = None
 
     def lines(self) -> tuple[str, ...]:
-        """Everything that would change, one line each; none: there is nothing to do."""
+        """Describe the changes, one per line; empty if there is nothing to do."""
         hosts = (line for name, lack in sorted(self.lacks.items()) for line in lack.lines(name))
         jobs = (
             f"{item.service.name}: {line}" for item in self.items for line in describe(item.plan)
@@ -61,7 +61,7 @@ class Intent:
         return (*hosts, *jobs)
 
     def full_restarts(self) -> list[str]:
-        """The services that cannot be updated one instance at a time."""
+        """List the services that cannot be updated one instance at a time."""
         return [item.service.name for item in self.items if needs_full_restart(item.plan)]
 
 
@@ -77,12 +77,14 @@ def intend(
     release: str = "",
     single: Sequence[str] = (),
 ) -> Intent:
-    """Look at the hosts and let Nomad plan these services and what they depend on.
+    """Survey the hosts, and have Nomad plan these services and their dependencies.
 
-    `pulled` has the image of each service that hosts pull. A host that does not answer is left
-    out: it gets what it lacks at the next deployment. Raises `PreflightRefused` when Nomad has no
-    host for an instance, no host answers, or a service needs a storage that is not there.
-    `with_storage`: Ceph is deployed by the same operation. `single` is as for `wanted_services`.
+    `pulled` maps services to the images that hosts pull. `with_storage` means that the same
+    operation deploys Ceph. `single` is as for `wanted_services`. An unreachable host is skipped and
+    catches up at the next deployment.
+
+    Raises `PreflightRefused` if Nomad cannot place an instance, no host is reachable, or required
+    storage is missing.
     """
     services = catalogue.in_order(*asked)
     refuse_old_templates(consul, services)
@@ -103,13 +105,13 @@ def intend(
     )
     items = tuple(_item(catalogue, s, wanted[s.name], nomad, consul) for s in services)
     if not any(lack.packages for lack in lacks.values()):
-        # A host that gets a program only now is not yet a place for Nomad.
+        # Placement cannot be judged earlier: Nomad rules out hosts that still lack a program.
         refuse_unplaced(items)
     return Intent(items, lacks, silent, names, size)
 
 
 def refuse_unplaced(items: tuple[Item, ...]) -> None:
-    """Raise `PreflightRefused` with Nomad's reasons when some instance has no host."""
+    """Raise `PreflightRefused` with Nomad's reasons if any instance cannot be placed."""
     reasons = [f"{item.service.name}: {reason}" for item in items for reason in unplaced(item.plan)]
     if reasons:
         raise PreflightRefused(
@@ -121,7 +123,7 @@ def refuse_unplaced(items: tuple[Item, ...]) -> None:
 def look_at_hosts(
     catalogue: Catalogue, services: Sequence[Service], fleet: Fleet
 ) -> tuple[dict[str, Lack], dict[str, BobError], dict[str, Image]]:
-    """What each host lacks, the hosts that do not answer, and the images that are loaded by SSH."""
+    """Return what each host lacks, the unreachable hosts, and the images to load over SSH."""
     images = {
         s.name: build_image(s.image, catalogue.files(s.name, "image")) for s in services if s.image
     }
@@ -148,7 +150,7 @@ def _item(
 
 @dataclass(frozen=True)
 class Lack:
-    """What one host does not have yet."""
+    """The packages and images that a host is missing."""
 
     packages: tuple[Package, ...]
     images: tuple[Image, ...]
@@ -157,14 +159,14 @@ class Lack:
         return bool(self.packages or self.images)
 
     def lines(self, host: str) -> list[str]:
-        """The plan for this host."""
+        """Describe the planned changes to this host."""
         return [f"{host}: install {package.name}" for package in self.packages] + [
             f"{host}: load image {image.name}" for image in self.images
         ]
 
 
 def look(host: Host, packages: Iterable[Package], images: Iterable[Image]) -> Lack:
-    """Ask a host, in one round trip."""
+    """Find the packages and images that a host lacks, in one round trip."""
     packages, images = tuple(packages), tuple(images)
     script = [
         f"{'test -e' if package.program.startswith('/') else 'command -v'} "
@@ -182,9 +184,9 @@ def look(host: Host, packages: Iterable[Package], images: Iterable[Image]) -> La
 
 
 def prepare(host: Host, lack: Lack, say: Callable[[str], None] = lambda _: None) -> None:
-    """Give a host what it lacks. Packages first: one of them may bring docker.
+    """Install a host's missing packages, which may include Docker, then load its images.
 
-    `say` hears what has to be waited for.
+    `say` receives progress messages while waiting.
     """
     if lack.packages:
         if masked := " ".join(quote(package.mask) for package in lack.packages if package.mask):

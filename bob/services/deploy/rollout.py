@@ -1,4 +1,4 @@
-"""Is a registered service up? A snapshot of Nomad and Consul, and a pure verdict on it."""
+"""Orders service rollouts, and judges their progress from snapshots of Nomad and Consul."""
 
 from __future__ import annotations
 
@@ -19,19 +19,19 @@ from bob.waiting import Clock, Deadline, wait_for
 UNDER_WAY = frozenset({"initializing", "pending", "running", "paused", "blocked", "unblocking"})
 FAILED = frozenset({"failed", "cancelled"})
 SUCCESSFUL = "successful"
-STOP = "stop"  # what Nomad wants of an allocation that it ends
-LOST = "lost"  # with its host: no word on the version
-LAST_LINES = 2  # of what a failing task wrote
-LOOK_SECONDS, SLOW_LOOK_SECONDS = 0.2, 1.5  # at first, and after a long wait
-TEMPLATE = "Template"  # Nomad's type of events that list the keys a template waits for
-TELL_SECONDS = 5.0  # between two questions for what holds the instances up
-# A crash loop takes both: a task may exit often while a service that it needs fails over.
+STOP = "stop"  # desired status of an allocation that Nomad is stopping
+LOST = "lost"  # the host failed, which says nothing about the version
+LAST_LINES = 2  # log lines shown for a failing task
+LOOK_SECONDS, SLOW_LOOK_SECONDS = 0.2, 1.5  # initial and maximum poll interval
+TEMPLATE = "Template"  # Nomad event type that lists the keys a template waits for
+TELL_SECONDS = 5.0  # interval between queries for what is blocking the instances
+# A crash loop must reach both limits, since a task may exit often while a dependency fails over.
 CRASHES, CRASH_SECONDS = 10, 180.0
 
 
 @dataclass(frozen=True)
 class Turn:
-    """One service; all of `after` have to serve before its job is registered."""
+    """A service's slot in a rollout: its job is registered once all of `after` are serving."""
 
     name: str
     after: tuple[str, ...]
@@ -40,12 +40,12 @@ class Turn:
 def turns(
     services: Iterable[Service], new: Collection[str], same: Collection[str] = ()
 ) -> Iterator[Turn]:
-    """Every service once, those that need the fewest others first.
+    """Yield the rollout order, services with the fewest prerequisites first.
 
-    `services` come in the order of what they need. One that is `new` is no danger to any other: it
-    starts as soon as what it depends on serves. One that runs already is changed alone, so that a
-    version which does not work is the only thing that is wrong. Those that stay the `same` have no
-    turn, and whoever needs none but them is among the first.
+    `services` must be in dependency order. A `new` service cannot harm the others, so it starts as
+    soon as its dependencies serve. A running service is updated on its own, so that a broken
+    version is the only fault at that time. Services in `same` get no turn, and those that depend
+    only on them are among the first.
     """
     services = tuple(services)
     needs = {service.name: service.depends for service in services}
@@ -62,7 +62,7 @@ def turns(
 
 
 def _waves(services: Iterable[Service], new: Collection[str]) -> list[list[str]]:
-    """Names that may begin together, in order: those of later waves need some of an earlier one."""
+    """Group services into waves that can start together, each after its dependencies."""
     found: list[list[str]] = []
     place: dict[str, int] = {}
     for service in services:
@@ -92,10 +92,11 @@ class Snapshot:
 
 @dataclass(frozen=True)
 class Verdict:
-    """`passing` of `count` instances serve; `failure` is why more will not come, or empty.
+    """The progress of a rollout: `passing` of `count` instances are serving.
 
-    `settled`: Nomad has nothing left to do for this version, and nothing runs that it stops. `sick`
-    are new instances that Nomad found unhealthy, by node; more may still be tried.
+    `failure` says why no more will come up, or is empty. `settled` means that Nomad has finished
+    with this version and nothing is still stopping. `sick` lists the nodes whose new instance Nomad
+    found unhealthy; it may still try others.
     """
 
     passing: tuple[ServiceInstance, ...]
@@ -106,7 +107,7 @@ class Verdict:
 
     @property
     def serving(self) -> bool:
-        """All instances serve."""
+        """Whether all instances are serving."""
         return len(self.passing) == self.count
 
     def __str__(self) -> str:
@@ -114,11 +115,13 @@ class Verdict:
 
 
 def judge(now: Snapshot) -> Verdict:
-    """An instance serves when its allocation of this version runs and its checks in Consul pass.
+    """Evaluate a rollout from a snapshot. Pure.
 
-    Nomad names a Consul service after its allocation, so what an earlier version left in the
-    catalog does not count. An instance that was late, as when Consul was away while it started,
-    stays unhealthy for Nomad, whose deployment then never ends: it is settled when all serve.
+    An instance serves if its allocation of this version is running and its Consul checks pass.
+    Consul service ids contain the allocation id, which excludes leftovers of earlier versions.
+
+    An instance that came up late, e.g. during a Consul outage, stays unhealthy in Nomad, whose
+    deployment then never finishes. Such a rollout counts as settled once all instances serve.
     """
     running = [a.id for a in now.allocations if a.running and a.version == now.version]
     passing = tuple(
@@ -143,7 +146,7 @@ def judge(now: Snapshot) -> Verdict:
 
 
 def was_up(now: Snapshot) -> bool:
-    """This version has come up, though an instance may be out at the moment, as with its host."""
+    """Return whether this version rolled out successfully, even if an instance is down now."""
     made, verdict = now.deployment, judge(now)
     if made is not None and (made.version, made.status) == (now.version, SUCCESSFUL):
         return True
@@ -198,12 +201,12 @@ def await_serving(
     settled: bool,
     strict: bool = False,
 ) -> Verdict:
-    """Wait until all instances serve and, with `settled`, Nomad's deployment has ended.
+    """Wait until all instances serve and, with `settled`, Nomad's deployment has finished.
 
-    `strict`: a new instance that is not healthy is a failure; without it Nomad may go on. The
-    deadline starts again with each further instance that serves. Raises
-    `Permanent` or `DeadlinePassed` with the reasons. `say` is told what it waits for, like an image
-    that is missing: nobody has to wait for the deadline to learn of it.
+    With `strict`, an unhealthy new instance is a failure; otherwise Nomad may keep trying. The
+    deadline is renewed whenever another instance comes up. Blockers such as a missing image are
+    reported through `say` before the deadline. Raises `Permanent` or `DeadlinePassed` with the
+    reasons.
     """
     last, obstacle, most = "", "", 0
     crash_loop = CrashLoop(deadline.clock)
@@ -261,7 +264,7 @@ def await_serving(
 
 
 def _obstacle(nomad: Nomad, service: str, verdict: Verdict) -> str:
-    """What Nomad says of one instance that does not serve yet, if it says something."""
+    """Describe a Nomad task event of one instance that is not serving yet, if there is any."""
     for event in nomad.rollouts.events(service):
         if not any(event.allocation in instance.id for instance in verdict.passing):
             if event.kind == TEMPLATE or event.message.startswith(TEMPLATE):
@@ -273,7 +276,7 @@ def _obstacle(nomad: Nomad, service: str, verdict: Verdict) -> str:
 
 
 def why_not_serving(nomad: Nomad, service: str) -> str:
-    """What Nomad and the tasks say about instances that do not come up."""
+    """Collect the placement failures, task events and logs that explain a stuck rollout."""
     try:
         job = nomad.jobs.get(service)
         if job is None:
@@ -290,7 +293,7 @@ def why_not_serving(nomad: Nomad, service: str) -> str:
 
 
 def _last_words(nomad: Nomad, service: str, events: Iterable[TaskEvent]) -> list[list[str]]:
-    """The end of each task's standard error; nothing where it cannot be read."""
+    """Return the last lines of each task's stderr; empty where it cannot be read."""
     places = [TaskPlace(event.allocation, event.node_name, event.task, "") for event in events]
     try:
         texts = read_logs(nomad, service, places, STDERR, LOG_BYTES).values()

@@ -1,4 +1,4 @@
-"""Carry an intent out: prepare the hosts, have the robot run the jobs, then ask the service."""
+"""The workstation's part of a deployment: prepare hosts, await the rollout, probe services."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ from bob.services.tls.endpoint import (
 from bob.waiting import Deadline, wait_for
 
 REQUEST_SECONDS = 3.0
-ANSWER_BYTES = 2**20  # a service may answer with a whole disk
-HEALTHY_SECONDS = 300.0  # as long as the robot gives a service
-PLACEABLE_SECONDS = 60.0  # Nomad looks every 30 s for a driver that was not there
+ANSWER_BYTES = 2**20  # read limit: a response may be a whole disk image
+HEALTHY_SECONDS = 300.0  # matches the robot's timeout for a service
+PLACEABLE_SECONDS = 60.0  # Nomad checks for new drivers every 30 s
 
 
 @dataclass(frozen=True)
 class Reply:
-    """A successful answer. `text` is the body, "" when that is none."""
+    """A successful response. `text` is the body, or "" if that is binary."""
 
     url: str
     text: str
@@ -47,7 +47,7 @@ class Reply:
 
 @dataclass(frozen=True)
 class Tls:
-    """How to ask a load balancer by HTTPS: its port, the name in its certificate, and the CAs."""
+    """How to reach a load balancer over HTTPS: its port, certificate name and CA file."""
 
     port: int
     name: str
@@ -55,7 +55,7 @@ class Tls:
 
 
 class _Named(HTTPAdapter):
-    """Expects a certificate for another name than that in the URL."""
+    """An adapter that verifies the certificate against `name` instead of the URL's host."""
 
     def __init__(self, name: str) -> None:
         self._name = name
@@ -72,11 +72,11 @@ def ask(
     paths: Sequence[str] = ("/",),
     tls: Tls | None = None,
 ) -> Reply:
-    """Wait until every router leads to the service; the reply of the first one.
+    """Wait until every load balancer routes to the service, and return the first one's reply.
 
-    A router may still be learning of the service. One of `paths` has to be answered: not every
-    service has something to say at its root. Raises `DeadlinePassed` with what each router that did
-    not get there said last.
+    A load balancer may not have discovered the service yet. Success on any of `paths` is enough,
+    since not every service responds at its root. Raises `DeadlinePassed` with the last error from
+    each failing load balancer.
     """
     replies: dict[str, Reply] = {}
     said: dict[str, str] = {}
@@ -112,10 +112,10 @@ def ask(
 
 
 def _get(url: str, tls: Tls | None) -> Reply | str:
-    """The reply, or why there is none."""
+    """GET a URL, and return the reply or an error message."""
     try:
         with requests.Session() as session:
-            session.trust_env = False  # a proxy of this machine does not know the cluster
+            session.trust_env = False  # the workstation's proxy cannot reach the cluster
             if tls:
                 session.verify = str(tls.ca_file)
                 session.mount("https://", _Named(tls.name))
@@ -132,16 +132,16 @@ def _get(url: str, tls: Tls | None) -> Reply | str:
 
 @dataclass(frozen=True)
 class Outcome:
-    """Instances of each service that was deployed, and the answers of those that have a URL."""
+    """Each deployed service's instances, and the responses of those that have a URL."""
 
     instances: dict[str, tuple[ServiceInstance, ...]]
     replies: dict[str, Reply]
 
 
 def prepare_hosts(intent: Intent, nomad: Nomad, fleet: Fleet, say: Callable[[str], None]) -> None:
-    """Give the hosts what they lack, by SSH: there is no registry to pull an image from.
+    """Install missing packages, and load images that are in no registry, over SSH.
 
-    Raises `PreflightRefused` when Nomad has no host for an instance all the same.
+    Raises `PreflightRefused` if Nomad still cannot place an instance.
     """
     if intent.lacks:
         say(f"preparing {', '.join(sorted(intent.lacks))}")
@@ -157,9 +157,9 @@ def await_answer(
     say: Callable[[str], None],
     directory: Path,
 ) -> Outcome:
-    """Wait until every instance serves, and ask the services of `asked` as their users do.
+    """Wait until all instances serve, then probe the `asked` services as a client would.
 
-    Raises `DeadlinePassed` when a service is not healthy within `HEALTHY_SECONDS`.
+    Raises `DeadlinePassed` if a service is not healthy within `HEALTHY_SECONDS`.
     """
     instances = {
         name: await_serving(
@@ -202,7 +202,7 @@ def _with_https_url(reply: Reply, consul: Consul, offered: Listeners) -> Reply:
 
 
 def _await_places(items: tuple[Item, ...], nomad: Nomad, say: Callable[[str], None]) -> None:
-    """Until Nomad sees new programs and has a host for each instance."""
+    """Wait until Nomad has detected the new programs and can place every instance."""
     if not any(item.plan.unplaced for item in items):
         return
     latest = items

@@ -1,1 +1,1 @@
-"""What the leader does for services of its own accord: each module offers its `DUTY`."""
+"""The robot's duties for services. Each module exports a `DUTY`."""

@@ -1,7 +1,7 @@
-"""While the VMs of a failed host are down, its OpenStack instances are not replaced.
+"""Defers replacing a failed host's OpenStack service instances while its VMs are down.
 
-Their starts would take the CPUs that the evacuation needs. An instance waits only while another one
-of its service passes its checks: see `after_evacuation` in jobs/shared/blocks.j2.
+Starting them would compete with the evacuation for CPU. An instance waits only while another
+instance of its service is healthy: see `after_evacuation` in jobs/shared/blocks.j2.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from bob.operations.step import LeaderContext
 from bob.state.view import ClusterView
 
 INTERVAL = 2.0
-LONGEST_SECONDS = 120.0  # an evacuation that is stuck must not cost the services their redundancy
+LONGEST_SECONDS = 120.0  # a stuck evacuation must not cost the services their redundancy
 EVACUATING = "evacuating"
 
 
 class EvacuationFirst:
-    """See the module. `memory` holds since when VMs are down."""
+    """Sets and clears the flag that defers starts. `memory` holds when the VMs went down."""
 
     name = "evacuation-first"
     interval = INTERVAL

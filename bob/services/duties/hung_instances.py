@@ -1,7 +1,7 @@
-"""An instance that has failed a check for its `restart_after` seconds is restarted.
+"""Restarts instances that have failed a check for its `restart_after` seconds.
 
-Time in which the CPUs of its host were saturated does not count: a slow instance is not hung, and
-its restart would only add to the load. Nomad's own `check_restart` cannot tell the two apart.
+Time during which the host's CPUs were saturated does not count: a slow instance is not hung, and a
+restart would only add load. Nomad's own `check_restart` cannot tell the two apart.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from bob.services.catalogue import Catalogue, Service, own_catalogue
 from bob.state.view import ClusterView
 
 INTERVAL = 10.0
-LONGEST_GAP = 30.0  # between two views; of a longer one nothing is known
+LONGEST_GAP = 30.0  # most seconds counted between two views; the rest is unobserved
 
 
 class HungInstances:
-    """See the module. `memory` holds for how long each check has failed, and when that was seen."""
+    """Restarts hung instances. `memory` holds each check's time failing, and the last poll time."""
 
     name = "hung-instances"
     interval = INTERVAL
@@ -49,10 +49,10 @@ class HungInstances:
         ]
 
     def _watched(self, view: ClusterView) -> Iterator[tuple[Check, str, float]]:
-        """Each failing check that can cause a restart, its allocation, and after how long.
+        """Yield each failing check that can trigger a restart, its allocation and time limit.
 
-        Besides the job's own Consul service, those named JOB-PORT count, like nova-console. Others,
-        like redis-master, fail by design.
+        This covers the job's own Consul service and those named JOB-PORT, like nova-console.
+        Others, like redis-master, fail by design.
         """
         catalogue = self._catalogue.extended(view.catalogue)
         for check in view.failing:
@@ -74,7 +74,10 @@ class HungInstances:
 
 
 def _restart_after(service: Service, check: Check) -> float:
-    """0: never. Consul tells only the type of a check, and a script's is `ttl`."""
+    """Return the `restart_after` that applies to a Consul check, or 0 for never.
+
+    Checks can be matched only by type, and Consul reports script checks as `ttl`.
+    """
     kind = "script" if check.type == "ttl" else check.type
     limits = [each.restart_after for each in service.all_checks if each.kind == kind]
     return max(limits) if limits and all(limits) else 0.0

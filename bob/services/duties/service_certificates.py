@@ -1,6 +1,6 @@
-"""Certificates of services follow the nodes, the VIP and the public name, and are renewed in time.
+"""Reissues service certificates before expiry, and when nodes, VIP or public name change.
 
-The robot records with each service for what it has checked them last, so a look costs nothing.
+Each service records a digest of the inputs last checked, which makes polling cheap.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ from bob.state.view import ClusterView
 from inventory import NetworkName
 
 INTERVAL = 3.0
-CHECK_SECONDS = 7 * 86400.0  # they are renewed 30 days before their end
+CHECK_SECONDS = 7 * 86400.0  # certificates are renewed 30 days before they expire
 
 
 def basis(view: ClusterView) -> str:
-    """A digest of all that certificates depend on, and of the week."""
+    """Return a digest of everything that certificates depend on, plus the current week."""
     addresses = sorted(view.cluster.addresses(NetworkName.MGMT).values())
     names = [view.generations.get(name) for name in (KEEPALIVED, KEYSTONE)]
     text = repr((addresses, names, view.routines.get("ca"), view.now // CHECK_SECONDS))
@@ -33,7 +33,7 @@ def basis(view: ClusterView) -> str:
 
 
 def check(context: LeaderContext, service: Service, digest: str, *, tls: bool) -> None:
-    """Issue what is due, and record that."""
+    """Issue a service's certificates as needed, and record `digest` as checked."""
     provide_certificates(context, service)
     if service.name == KEYSTONE and tls:
         upgrade_ha_login(context)
@@ -42,7 +42,7 @@ def check(context: LeaderContext, service: Service, digest: str, *, tls: bool) -
 
 
 class ServiceCertificates:
-    """See the module."""
+    """Checks the certificates of each service whose recorded digest is out of date."""
 
     name = "service-certificates"
     interval = INTERVAL

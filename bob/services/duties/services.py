@@ -1,15 +1,14 @@
-"""Services run as desired, whatever happened to their jobs in Nomad.
+"""Reconciles Nomad jobs with the desired state of their services.
 
-    what is seen of the job                 what is done
-    it is gone, or stopped                  it is registered again
-    another number of instances             it is registered with the right one
-    somebody registered another version     Nomad plans the desired one; a difference is registered
-    the cluster has grown or shrunk         the count follows, where the catalogue has a rule for it
-    instances are missing for a while       it is told: Nomad itself looks for places
-    an older release deployed it            what routers have to know of it is written down
+- The job is missing or stopped: register it again.
+- The instance count differs: register the desired count.
+- Another version was registered: plan the desired job, and register it if it differs.
+- The cluster has grown or shrunk: adjust the count, if the catalogue has a rule for it.
+- Instances stay missing: only report it, since Nomad keeps trying to place them.
+- An older release deployed the service: record its routes for the load balancers.
 
-A service that an operation works on is left alone. An instance on a dead node is Nomad's matter: no
-node is ever drained here, since the replacements would wait for a dead one.
+Services locked by an operation are skipped. Instances on a dead node are left to Nomad. This duty
+never drains a node, because the replacements would wait for the dead node.
 """
 
 from __future__ import annotations
@@ -30,17 +29,17 @@ from bob.services.specs import RecordedSpec, change_spec, parse_spec, read_spec,
 from bob.services.steps import catalogue_in
 from bob.state.view import RECOVERY, ClusterView
 
-RECONCILER = "reconciler"  # stands for an operation in the marks of a job
+RECONCILER = "reconciler"  # used in place of an operation id in a job's metadata
 INTERVAL = 3.0
 FIRST_DELAY, LONGEST_DELAY = 10.0, 300.0  # seconds between two repairs of one service
-PATIENCE_SECONDS = 30.0  # a place for an instance of a lost node is found in 10 s
+PATIENCE_SECONDS = 30.0  # a lost node's instances are rescheduled within 10 s
 
 
 def repair(context: LeaderContext, catalogue: Catalogue, name: str) -> None:
-    """Plan the desired job, and register it when something differs.
+    """Plan the desired job, and register it if it differs.
 
-    Everything is read anew: since it was found wrong an operation may have begun, and then nothing
-    is done. Raises `Refused` when the job is changed meanwhile; the next look sees what is left.
+    State is read again, and nothing is done if an operation has locked the service in the meantime.
+    Raises `Refused` if the job changes concurrently; the next cycle handles what remains.
     """
     spec = read_spec(context.consul, name)
     if spec is None or is_held(context, name):
@@ -50,7 +49,7 @@ def repair(context: LeaderContext, catalogue: Catalogue, name: str) -> None:
     known = catalogue_in(context, catalogue)
     made = draft(context.nomad, known, name, spec.spec, marks, settings)
     if is_held(context, name) or read_spec(context.consul, name) != spec:
-        return  # what was planned would undo what an operation has done meanwhile
+        return  # the plan would undo a concurrent operation's change
     if made.plan.changes:
         version = register(context.nomad, made)
     else:
@@ -60,9 +59,9 @@ def repair(context: LeaderContext, catalogue: Catalogue, name: str) -> None:
 
 
 def follow(context: LeaderContext, catalogue: Catalogue, name: str) -> None:
-    """Desire the instances and nodes that the catalogue gives by now, and make it so.
+    """Adapt a service's desired count and nodes to the current cluster, and update its job.
 
-    Data moves once and for all: the version before, when it comes back, runs where it is by now.
+    Data moves permanently, so a rollback to the previous version also uses the new nodes.
     """
     spec = read_spec(context.consul, name)
     if spec is None or is_held(context, name):
@@ -83,17 +82,17 @@ def follow(context: LeaderContext, catalogue: Catalogue, name: str) -> None:
 
 
 def note_routes(context: LeaderContext, name: str, routes: tuple[str, ...]) -> None:
-    """See `Service.routes`."""
+    """Record `Service.routes` in the service's desired state."""
     change_spec(context.records, name, lambda now: now.model_copy(update={"routes": routes}))
 
 
 def is_held(context: LeaderContext, name: str) -> bool:
-    """Whether an operation works on the service."""
+    """Return whether an operation has locked the service."""
     return ConsulStore(context.consul).active(f"service/{name}") is not None
 
 
 class ServiceKeeper:
-    """See the module. `memory` holds back-off and since when instances are missing."""
+    """The service reconciler. `memory` holds backoff state and when instances went missing."""
 
     name = "services"
     interval = INTERVAL
@@ -122,7 +121,7 @@ class ServiceKeeper:
         now: float,
         memory: Memory,
     ) -> tuple[Action, ...]:
-        """One service that cannot be read must not keep us from the others."""
+        """Decide one service's actions, reporting errors so that they do not block the others."""
         try:
             return tuple(self._service(view, name, parse_spec(document), now, memory))
         except BobError as error:
@@ -159,7 +158,7 @@ class ServiceKeeper:
 
 
 def difference(spec: RecordedSpec, job: JobState | None) -> str:
-    """How a job differs from what is desired, or ""."""
+    """Describe how a job differs from its desired state, or return ""."""
     if job is None:
         return "its job is gone"
     if job.stopped:
@@ -172,7 +171,7 @@ def difference(spec: RecordedSpec, job: JobState | None) -> str:
 
 
 def grown(catalogue: Catalogue, name: str, spec: RecordedSpec, view: ClusterView) -> str:
-    """How the cluster no longer is what instances and nodes were settled for, or ""."""
+    """Describe the cluster change that calls for another count or other nodes, or return ""."""
     service, places = catalogue.service(name), places_of(view)
     count = count_of(service, places, spec)
     if count > spec.count and service.stays and not is_current(catalogue, name, spec):

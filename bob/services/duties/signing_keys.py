@@ -1,13 +1,12 @@
-"""The keys that sign Keystone's tokens are replaced every month, and no token ends with them.
+"""Rotates Keystone's Fernet keys monthly without invalidating any token.
 
-Keystone signs with the key of the highest number and takes tokens of all keys. Each step changes
-one of them: instances that do not have it yet still take what the others sign.
+Keystone signs with the highest-numbered key and accepts tokens from all keys. Each step changes one
+key, so that instances that lag a step behind still accept what the others sign. Between rotations
+`fernet_0` is the next key, `fernet_1` the older key and `fernet_2` the signing key.
 
-    fernet_0   fernet_1   fernet_2
-    next       older      signing
-    next       signing    signing      the older key goes; its tokens ended long ago
-    next       signing    next         the next key signs
-    another    signing    next         and another one will be the next
+1. Copy `fernet_2` to `fernet_1`. The older key's tokens expired long ago.
+2. Copy `fernet_0` to `fernet_2`. The next key now signs.
+3. Generate a new `fernet_0`.
 """
 
 from __future__ import annotations
@@ -27,12 +26,12 @@ SERVICE = "keystone"
 NEXT, OLDER, SIGNING = "fernet_0", "fernet_1", "fernet_2"
 SCOPES = ("cluster", f"service/{SERVICE}")
 INTERVAL = 600.0
-PERIOD = 30 * 86400.0  # longer than a token can live, which is a week
-STEP_SECONDS = 3600.0  # every instance has read a key long before
+PERIOD = 30 * 86400.0  # exceeds the maximum token lifetime of one week
+STEP_SECONDS = 3600.0  # ample time for every instance to pick up a key
 
 
 def step(keys: Mapping[str, str], new: str) -> tuple[str, str]:
-    """Which key is to change, and into what. Pure."""
+    """Return the key to change next, and its new value. Pure."""
     if keys[NEXT] == keys[SIGNING]:
         return NEXT, new
     if keys[OLDER] == keys[SIGNING]:
@@ -41,26 +40,29 @@ def step(keys: Mapping[str, str], new: str) -> tuple[str, str]:
 
 
 def rotate(context: LeaderContext, catalogue: Catalogue) -> None:
-    """Take the step that is due. The time of the following one is written first: one that is taken
-    too early could end tokens, one that is late ends none."""
+    """Perform the rotation step that is due.
+
+    The next step is scheduled first, because an early step could invalidate tokens while a late one
+    is harmless.
+    """
     service = catalogue.service(SERVICE)
     found = context.nomad.variables.get(own(SERVICE))
     if found is None or not {NEXT, OLDER, SIGNING} <= found.items.keys():
-        return  # it is being deployed
+        return  # Keystone is still being deployed
     name, value = step(found.items, made_up(service.secrets[NEXT]))
     wait_until(context, context.view().now + (PERIOD if name == NEXT else STEP_SECONDS))
     set_secret(context.nomad.variables, service, name, value)
 
 
 def wait_until(context: LeaderContext, due: float) -> None:
-    """Write down when the next step is due, in Unix time."""
+    """Record when the next step is due (Unix time)."""
     change_spec(
         context.records, SERVICE, lambda spec: spec.model_copy(update={"keys_due": round(due)})
     )
 
 
 class SigningKeys:
-    """See the module."""
+    """Schedules and runs the steps of the key rotation."""
 
     name = "signing-keys"
     interval = INTERVAL

@@ -20,7 +20,7 @@ GRACE_SECONDS = 30.0  # the agent usually deregisters it within a second
 
 
 class StaleInstances:
-    """`memory` holds since when each instance has been without its allocation."""
+    """Deregisters stale instances. `memory` holds when each was first seen to be stale."""
 
     name = "stale-instances"
     interval = INTERVAL
@@ -37,7 +37,7 @@ class StaleInstances:
 
 
 def _stale(view: ClusterView) -> dict[tuple[str, str], str]:
-    """Map node and id of each such instance to its service. Unknown jobs are left alone."""
+    """Map each stale instance's node and id to its service. Unknown jobs are ignored."""
     over = {each.id: each.over for job in view.jobs.values() for each in job.allocations}
     return {
         (check.node, check.service_id): check.service_name

@@ -1,1 +1,1 @@
-"""Operations on services: each module offers its `bob.operations.kind.Kind` as `KIND`."""
+"""Operations on services. Each module exports its `bob.operations.kind.Kind` as `KIND`."""

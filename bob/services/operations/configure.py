@@ -1,4 +1,4 @@
-"""`bob config set`: another configuration of a service."""
+"""`bob config set`: change a service's configuration."""
 
 from __future__ import annotations
 
@@ -25,22 +25,24 @@ from bob.state.view import ClusterView
 from bob.waiting import Deadline
 from inventory.document import NotText, decode
 
-LARGEST_TEXT = 64 * 1024  # bytes of a replaced template; the operation and its record hold it too
-TRIAL_IMAGE = "trial:0"  # stands for an image while a template is tried
-JUDGED = 8  # changes whose judgement is remembered
-TAKEN_BACK = "/taken-back"  # after the id of the operation, in the generation that ends it
+LARGEST_TEXT = 64 * 1024  # bytes per template override; the operation's record holds a copy
+TRIAL_IMAGE = "trial:0"  # placeholder image for test-rendering a job
+JUDGED = 8  # size of the cache of validated changes
+TAKEN_BACK = "/taken-back"  # suffix of the operation id in the generation that rolls it back
 
 
 class Configure(ServiceOperation):
-    """Parameters: `values`, `texts` (None: the default again), and `secrets` that were set anew.
+    """Writes a new configuration generation and rolls it out.
 
-    With `to` it is the configuration of that number again.
+    Parameters: `values` and `texts`, where None resets an entry to its default, and `secrets`, the
+    names of secrets that have changed. Alternatively, `to` restores the generation with that
+    number.
     """
 
     name = "configure"
 
     def check(self, request: Request, view: ClusterView) -> None:
-        """Values are checked here once more: any program may record a request."""
+        """Validate the values again, since any client can submit a request."""
         catalogue = self.known(view)
         service = catalogue.service(request.target)
         if request.params.get("to") is not None:
@@ -49,7 +51,7 @@ class Configure(ServiceOperation):
         if not (change.values or change.texts or change.secrets):
             raise UsageError("no change was given", cure="Give a parameter and its value.")
         made = changed(catalogue, service, Generation(), change)
-        if made.texts:  # else the leader finds out before it writes anything
+        if made.texts:  # otherwise the leader test-renders it before writing anything
             refuse_broken(catalogue, service, made)
 
     def warnings(self, request: Request, view: ClusterView) -> Iterable[str]:
@@ -62,7 +64,7 @@ class Configure(ServiceOperation):
             )
 
     def first(self, request: Request) -> tuple[Step[OperationContext], ...]:
-        """The configuration is written whether its service is deployed or not."""
+        """Write the configuration, whether or not the service is deployed."""
         return (WriteGeneration(self.catalogue),)
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
@@ -70,7 +72,10 @@ class Configure(ServiceOperation):
         return (*super().steps(request), *last)
 
     def change(self, context: OperationContext, known: RecordedSpec) -> ServiceSpec | None:
-        """Nothing for a service that is pinned, or reads what changed by itself."""
+        """Return the spec for the new generation, or None if no rollout is due.
+
+        None is due, for example, if `config_update` is `pinned` or only live parameters changed.
+        """
         name = context.target
         catalogue = catalogue_in(context, self.catalogue)
         service = catalogue.service(name)
@@ -78,7 +83,7 @@ class Configure(ServiceOperation):
         if service.config_update == "pinned" or latest.operation != context.operation.id:
             return None
         if service.certificates and not known.tls:
-            return None  # the switch to TLS needs its dependencies first: that is for a deployment
+            return None  # switching to TLS takes a deployment, which updates dependencies first
         if not needs_restart(service, generation(context.consul, name, known.generation), latest):
             return None
         changes = {
@@ -89,7 +94,7 @@ class Configure(ServiceOperation):
 
 
 class WriteGeneration(Step[OperationContext]):
-    """The values and templates as Consul shows them from now on."""
+    """Stores the new values and templates in Consul as the latest generation."""
 
     name = "generation"
     title = "Write the new configuration"
@@ -104,7 +109,7 @@ class WriteGeneration(Step[OperationContext]):
         return needed("it is not written")
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
-        """Write it, if the job can be made with it."""
+        """Write the generation, after checking that the job renders with it."""
         known = newest(context.consul, context.target)
         if known.operation == context.operation.id:
             return
@@ -115,9 +120,9 @@ class WriteGeneration(Step[OperationContext]):
         _write(context, made, context.operation.id)
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
-        """Write the one before once more, under a number of its own: numbers only rise.
+        """Restore the previous configuration as a new generation, since numbers only increase.
 
-        A secret stays as it was set: what it was before is not kept anywhere.
+        Secrets are not rolled back, because their old values are not kept.
         """
         known = newest(context.consul, context.target)
         if known.operation != context.operation.id:
@@ -151,21 +156,24 @@ def _write(context: OperationContext, wanted: Generation, operation: str) -> Non
 
 @dataclass(frozen=True)
 class Change:
-    """New values as text and new templates; None: the default again. `secrets` were set already."""
+    """A configuration change: values (as text) and templates, where None resets to the default.
+
+    `secrets` names secrets that have already been stored.
+    """
 
     values: Mapping[str, str | None] = field(default_factory=dict)
     texts: Mapping[str, str | None] = field(default_factory=dict)
     secrets: tuple[str, ...] = ()
 
     def __hash__(self) -> int:
-        """Mappings have none."""
+        """Hash explicitly, because the mapping fields are not hashable."""
         return hash((*map(frozenset, (self.values.items(), self.texts.items())), self.secrets))
 
 
 def changed(
     catalogue: Catalogue, service: Service, before: Generation, change: Change
 ) -> Generation:
-    """The configuration after a change, without its number. Raises `UsageError` with all faults."""
+    """Apply a change, giving an unnumbered generation. Raises `UsageError` listing all errors."""
     values, faults = _judged(catalogue, service.name, change)
     if faults:
         raise _refused(service, faults)
@@ -182,10 +190,10 @@ def changed(
 def refuse_broken(
     catalogue: Catalogue, service: Service, made: Generation, wanted: ServiceSpec | None = None
 ) -> None:
-    """Raise `UsageError` when the job cannot be rendered with this configuration.
+    """Raise `UsageError` if the job cannot be rendered with this configuration.
 
-    Else that would stop the roll-out only after it was stored. With the service as it is `wanted`
-    the text is the one that the roll-out registers, and is not made again for it.
+    The rollout would otherwise fail only after the configuration is stored. Given `wanted`, the
+    text is the one that the rollout registers, so the rollout gets it from the cache.
     """
     image = TRIAL_IMAGE if service.driver == "docker" else None
     try:
@@ -197,7 +205,7 @@ def refuse_broken(
 
 
 def _too_much(before: Generation, made: Generation) -> str:
-    """Why Consul would not take the new generation in one piece, or "". See `store.write`."""
+    """Explain why `store.write` would exceed Consul's transaction limits, or return ""."""
     names = {*before.values, *made.values}
     differing = [name for name in names if before.values.get(name) != made.values.get(name)]
     files = [
@@ -225,10 +233,9 @@ def _refused(service: Service, faults: Iterable[str]) -> UsageError:
 def _judged(
     catalogue: Catalogue, name: str, change: Change
 ) -> tuple[Mapping[str, str | None], tuple[str, ...]]:
-    """The values in the one form that a type has ("TRUE" is "true"), and all that is wrong.
+    """Return a change's normalized values ("TRUE" becomes "true") and its validation errors.
 
-    The same change is judged again on its way to Consul: by the verb, by the check of the
-    operation, and by its step. One judgement in each process is enough.
+    Cached, because the command, the operation's check and its step all validate the same change.
     """
     service = catalogue.service(name)
     values: dict[str, str | None] = {}
@@ -242,7 +249,7 @@ def _judged(
 
 
 def _stored(service: Service, name: str, text: str | None) -> str | None:
-    """A value as it is kept. Raises `ValueError` when it is not allowed."""
+    """Normalize a value for storage. Raises `ValueError` if it is invalid."""
     known = service.parameters.get(name)
     if known is None:
         names = ", ".join(service.settings) or "none"
@@ -267,12 +274,12 @@ def _merged(before: Mapping[str, str], change: Mapping[str, str | None]) -> dict
 
 
 def same(one: Generation, other: Generation) -> bool:
-    """They configure the same; a secret that was set anew is a difference."""
+    """Return whether two generations are equivalent. A changed secret is a difference."""
     return not other.secrets and (one.values, one.texts) == (other.values, other.texts)
 
 
 def needs_restart(service: Service, one: Generation, other: Generation) -> bool:
-    """Instances have to be replaced: more than live parameters differ."""
+    """Return whether two generations differ in anything but live parameters."""
     if other.secrets or one.texts != other.texts:
         return True
     return any(
@@ -283,7 +290,7 @@ def needs_restart(service: Service, one: Generation, other: Generation) -> bool:
 
 
 def params_of(change: Change) -> dict[str, Any]:
-    """The parameters of the operation: JSON values, nothing secret."""
+    """Serialize a change as operation parameters, which contain no secret values."""
     return {
         "values": dict(change.values),
         "texts": dict(change.texts),
@@ -292,7 +299,7 @@ def params_of(change: Change) -> dict[str, Any]:
 
 
 def change_of(request: Request) -> Change:
-    """The change that an operation asks for."""
+    """Read the change from a request's parameters."""
     params = request.params
     return Change(
         dict(params.get("values") or {}),
@@ -302,7 +309,7 @@ def change_of(request: Request) -> Change:
 
 
 def parse_values(texts: Iterable[str]) -> dict[str, str]:
-    """Arguments like "workers=4". Raises `UsageError`; the text after "=" is not quoted in it."""
+    """Parse arguments like "workers=4". Raises `UsageError`, which never echoes a value."""
     found: dict[str, str] = {}
     for text in texts:
         name, equals, value = text.partition("=")
@@ -315,7 +322,7 @@ def parse_values(texts: Iterable[str]) -> dict[str, str]:
 
 
 def parse_templates(texts: Iterable[str]) -> dict[str, str | None]:
-    """Options like "keystone.conf=./mine"; nothing after "=": the catalogue's own again."""
+    """Read the files in options like "keystone.conf=./mine". An empty path resets the template."""
     found: dict[str, str | None] = {}
     for text in texts:
         name, equals, path = text.partition("=")

@@ -1,6 +1,6 @@
-"""`bob deploy`: services of the catalogue with all they depend on.
+"""`bob deploy`: deploy catalogue services and their dependencies.
 
-A host of the cluster builds the images that nobody has.
+Missing images are built on a cluster host.
 """
 
 from __future__ import annotations
@@ -34,27 +34,30 @@ from bob.state.cluster_records import too_much_at_once
 from bob.state.view import ClusterView
 from bob.waiting import Clock, Deadline
 
-RECORD_BYTES = 16 * 1024  # of an operation's record beside its parameters
+RECORD_BYTES = 16 * 1024  # allowance for an operation's record, excluding its parameters
 JOB = "build.nomad.hcl"
 TASK = "build"
-BUILD_SECONDS = 3600.0  # some minutes; a slow mirror or a busy host take many times that
+BUILD_SECONDS = 3600.0  # normally minutes, but far longer with a slow mirror or a busy host
 
 
 class Deploy(ServiceOperation):
-    """The target names the services, with a blank between two.
+    """Deploys the services in the target, which is a space-separated list.
 
-    The parameter `images` has the name of each image ("name:tag") that is on the hosts, or that
-    they can pull; `build` the recipe of each that nobody has, by service.
+    The parameters are:
 
-    `catalogue` has the texts of services that the operator brings along: by service, then by path.
-    `release` is the OpenStack release of the images, `built` when they took their packages, and
-    `size` that of the smallest host. New services that are in `single` get one instance.
+    - `images`: by service, an image ("name:tag") that the hosts have or can pull
+    - `build`: by service, the recipe of an image that must be built
+    - `catalogue`: the files of custom services, by service and then by path
+    - `release`: the OpenStack release of the images
+    - `built`: when the images' packages were fetched
+    - `size`: the size of the smallest host
+    - `single`: services that get one instance if they are new
     """
 
     name = "deploy"
 
     def scopes(self, request: Request, view: ClusterView) -> tuple[str, ...]:
-        """The services and everything that is deployed with them."""
+        """Lock the services and their dependencies."""
         known = self._catalogue(request, view.catalogue)
         names = [service.name for service in known.in_order(*_services(request))]
         return tuple(f"service/{name}" for name in reversed(names))
@@ -100,14 +103,14 @@ class Deploy(ServiceOperation):
         return f"{request.target} {'is' if len(_services(request)) == 1 else 'are'} deployed"
 
     def first(self, request: Request) -> tuple[Step[OperationContext], ...]:
-        """What the operator brings along is kept, and images that are missing are built."""
+        """Store custom services' files, record the release and build images, as needed."""
         files, images = _files(request), _to_build(request)
         kept = (StoreFiles(lambda _: files),) if files else ()
         build = (BuildImages(self.catalogue, images),) if images else ()
         return (*kept, *((RecordRelease(),) if request.params.get("built") else ()), *build)
 
     def specs(self, context: OperationContext) -> Mapping[str, ServiceSpec]:
-        """Of the services and all that they depend on."""
+        """Return the desired state of the services and their dependencies."""
         catalogue, request = catalogue_in(context, self.catalogue), context.request
         names = [service.name for service in catalogue.in_order(*_services(request))]
         known = {name: read_spec(context.consul, name) for name in names}
@@ -130,7 +133,7 @@ class Deploy(ServiceOperation):
             single=request.params.get("single", ()),
             size=HostSize.of(request.params),
         )
-        # What this operation recorded already holds, though nodes come and go meanwhile.
+        # Keep the specs that this operation has already recorded, even if the nodes have changed.
         return {
             name: spec.spec
             if (spec := known[name]) and spec.operation == context.operation.id
@@ -144,10 +147,10 @@ class Deploy(ServiceOperation):
 
 
 def refuse_large(brought: Mapping[str, Mapping[str, str]], kept: Mapping[str, str]) -> None:
-    """Raise `UsageError` when Consul cannot take what an operator brings along.
+    """Raise `UsageError` if custom services' files exceed Consul's transaction limits.
 
-    The record of the operation holds all of it, and the files of a service are written at once.
-    `kept` are the texts that are there already.
+    The operation's record holds all of `brought`, and each service's files are written in one
+    transaction. `kept` holds the files that are already stored.
     """
     size = len(json.dumps(brought, indent=2, ensure_ascii=False).encode())
     if brought and (fault := too_much_at_once(1, size + RECORD_BYTES)):
@@ -166,7 +169,7 @@ def refuse_large(brought: Mapping[str, Mapping[str, str]], kept: Mapping[str, st
 
 
 def _kept(request: Request, view: ClusterView) -> bool:
-    """What the operator brings along is in Consul already."""
+    """Return whether the request's custom service files are already stored in Consul."""
     return all(
         files == {p: t for p, t in view.catalogue.items() if p.startswith(f"{name}/")}
         for name, files in _files(request).items()
@@ -196,8 +199,10 @@ KIND = Deploy()
 
 
 def built(context: OperationContext, images: Mapping[str, str]) -> dict[str, str]:
-    """What hosts pull for each service of `images`, which names their recipes. Raises `Temporary`
-    while the registry does not answer; what it does not have is left out."""
+    """Resolve `images` (service to recipe) to references in the cluster's registry.
+
+    Missing and outdated images are omitted. Raises `Temporary` if the registry is not responding.
+    """
     if not images:
         return {}
     from bob.images.recipes import Recipes
@@ -219,7 +224,7 @@ def built(context: OperationContext, images: Mapping[str, str]) -> dict[str, str
 
 
 def await_replication(context: OperationContext, images: Mapping[str, str], clock: Clock) -> None:
-    """Wait until `built` gets the same answer from every registry instance."""
+    """Wait until `built` gets the same result from every registry instance."""
     from bob.images.registry import trust_of_host
 
     limit = Deadline(COPY_SECONDS, clock)
@@ -227,7 +232,7 @@ def await_replication(context: OperationContext, images: Mapping[str, str], cloc
 
 
 class BuildImages(Step[OperationContext]):
-    """By a job of Nomad: when its host is lost, another host begins anew, whoever leads here."""
+    """Builds images in a Nomad job, which survives a leader change and the loss of its host."""
 
     name = "images"
     title = "Build images from Debian packages on a host (a few minutes)"
@@ -258,7 +263,7 @@ class BuildImages(Step[OperationContext]):
         try:
             _follow(context, job, deadline)
         except Permanent as error:
-            job.end()  # another attempt begins anew
+            job.end()  # so that a retry starts a new job
             words = " ".join(names)
             raise Permanent(
                 f"cannot build {', '.join(names)}: {error} If the hosts cannot download packages, "
@@ -277,9 +282,10 @@ def _job(context: OperationContext) -> BatchJob:
 
 
 def _follow(context: OperationContext, job: BatchJob, deadline: Deadline) -> None:
-    """Tell what the builder does until it has done it. Raises `Permanent` with its last words.
+    """Report the build's progress until it completes.
 
-    A host that is lost is no failure: Nomad has another one begin anew.
+    Raises `Permanent` with the last log line if it fails. A lost host is not a failure: Nomad
+    restarts the build on another one.
     """
     told = ""
     for allocations in job.looks(deadline):

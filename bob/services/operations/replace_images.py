@@ -1,7 +1,8 @@
-"""Services whose image the registry has lost get the newest one, without a rolling update.
+"""Switches services whose image the registry has lost to the newest image.
 
-After all hosts were reinstalled no instance runs, and none is healthy before its data is restored.
-An image that is built again has another digest once Debian has updated one of its packages.
+A rebuilt image has a different digest once Debian has updated any of its packages. There is no
+rolling update: after all hosts are reinstalled no instance runs, and none is healthy until its data
+is restored.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from bob.waiting import Deadline
 
 
 class RecordImages(Step[OperationContext]):
-    """The robot registers the jobs again once the operation has ended."""
+    """Records the new images. The robot re-registers the jobs after the operation finishes."""
 
     name = "record"
     title = "Record the new images"
@@ -48,14 +49,14 @@ class RecordImages(Step[OperationContext]):
 
 
 def with_image(catalogue: Catalogue, name: str, spec: RecordedSpec, image: str) -> RecordedSpec:
-    """The version before is forgotten: its image is lost, too."""
+    """Return `spec` with a new image and no rollback version, whose image is lost too."""
     fields = {"image": image, "definition": definition(catalogue, name, image, spec.openstack)}
     forgotten = dict.fromkeys(("job_version", "before", "before_version"))
     return spec.model_copy(update=fields | forgotten)
 
 
 class ReplaceImages(Kind):
-    """The target names the services; the parameter `build` has the recipe of each."""
+    """Replaces the target services' images. The parameter `build` maps services to recipes."""
 
     name = "replace-images"
 

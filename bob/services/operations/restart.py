@@ -1,4 +1,4 @@
-"""`bob service restart`: every instance anew, one after another."""
+"""`bob service restart`: a rolling restart of all instances."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from bob.services.steps import catalogue_in
 
 
 class Restart(ServiceOperation):
-    """A service whose configuration is pinned takes the newest one over."""
+    """Replaces every instance. A service with pinned configuration adopts the latest generation."""
 
     name = "restart"
 
     def change(self, context: OperationContext, known: RecordedSpec) -> ServiceSpec:
-        """The same once more; with another definition than ours it keeps its configuration."""
+        """Increment `restarts`, and adopt the latest generation if the definition is current."""
         changes: dict[str, int] = {"restarts": known.restarts + 1}
         catalogue = catalogue_in(context, self.catalogue)
         if is_current(catalogue, context.target, known):

@@ -1,4 +1,4 @@
-"""`bob service rollback`: the version of a service that was desired before."""
+"""`bob service rollback`: return a service to its previous version."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from bob.waiting import Deadline
 
 
 class Rollback(ServiceOperation):
-    """Image, configuration, count and job as before; once more, and it is as it was."""
+    """Restores the previous image, configuration, count and job. A second rollback undoes it."""
 
     name = "rollback"
 
     def check(self, request: Request, view: ClusterView) -> None:
-        """Another version has to be known."""
+        """Require a previous version."""
         super().check(request, view)
         if not revertible(parse_spec(view.services[request.target])):
             raise UsageError(
@@ -28,16 +28,16 @@ class Rollback(ServiceOperation):
             )
 
     def first(self, request: Request) -> tuple[Step[OperationContext], ...]:
-        """The job itself comes from Nomad."""
+        """Restore the job from Nomad's version history."""
         return (BringBack(),)
 
     def change(self, context: OperationContext, known: RecordedSpec) -> ServiceSpec:
-        """What was desired before."""
+        """Return the previous desired state."""
         return known.before or known.spec
 
 
 class BringBack(Step[OperationContext]):
-    """The job may be one that this Bob's catalogue no longer makes, so Nomad's memory is used."""
+    """Registers the previous job from Nomad's history; the catalogue may no longer produce it."""
 
     name = "version"
     title = "Register the previous version"

@@ -1,4 +1,4 @@
-"""`bob scale`: more or fewer instances of a service."""
+"""`bob scale`: change a service's instance count."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ AUTO = "auto"
 
 
 class Scale(ServiceOperation):
-    """The parameter `count` is how many instances there shall be, or "auto": what the rule says."""
+    """Scales a service to the parameter `count`: a number, or "auto" for the catalogue's rule."""
 
     name = "scale"
 
@@ -88,7 +88,7 @@ class Scale(ServiceOperation):
             )
 
     def change(self, context: OperationContext, known: RecordedSpec) -> ServiceSpec:
-        """The same service with another count."""
+        """Return the desired state with the new count."""
         look = cache(lambda: places_of(context.view()))
         return self._wanted(context.request, known, look, stored_catalogue(context.consul))
 
@@ -116,7 +116,7 @@ class Scale(ServiceOperation):
 
 
 def _keep_majority(service: Service, count: int, view: ClusterView) -> None:
-    """Raise `UsageError` when the instances that are left would stop, or would soon."""
+    """Raise `UsageError` if scaling would lose quorum, at once or when a host fails."""
     name, size = service.name, len(places_of(view).members)
     enough = instances(service.count, size)
     if count < enough:

@@ -1,4 +1,4 @@
-"""`bob undeploy`: stop a service and forget that it was wanted."""
+"""`bob undeploy`: stop a service and delete its desired state."""
 
 from __future__ import annotations
 
@@ -16,16 +16,16 @@ from bob.state.view import ClusterView
 from bob.waiting import Deadline
 
 DEPENDENTS = "dependents"
-STOPPING_SECONDS = 300.0  # Nomad repeats a stop that docker refused after 5, 25 and 105 s
+STOPPING_SECONDS = 300.0  # if Docker refuses a stop, Nomad retries after 5, 25 and 105 s
 
 
 class Undeploy(ServiceOperation):
-    """What the service depends on stays."""
+    """Removes a service. Its dependencies stay deployed."""
 
     name = "undeploy"
 
     def check(self, request: Request, view: ClusterView) -> None:
-        """What is not deployed may be named, too: then there is nothing to do."""
+        """Reject storage and unknown services. A known service need not be deployed."""
         known = {*self.known(view).names(), *view.services}
         if request.target in view.storage and request.target not in known:
             raise UsageError(
@@ -64,12 +64,12 @@ class Undeploy(ServiceOperation):
 
 
 def _pulls_from_it(desired: Mapping[str, object]) -> bool:
-    """Wherever an instance starts next, it needs its image from the cluster's registry."""
+    """Return whether a service needs the cluster's registry to start new instances."""
     return str(desired.get("image")).startswith(f"{REGISTRY}/")
 
 
 class StopJob(Step[OperationContext]):
-    """Aborted, the reconciler starts it again: the service is desired until the last step."""
+    """Stops the job. After an abort the reconciler restarts it, as the desired state remains."""
 
     name = "stop"
     title = "Stop every instance"
@@ -91,7 +91,7 @@ class StopJob(Step[OperationContext]):
 
 
 class ForgetService(Step[OperationContext]):
-    """From here on nothing is kept but its configuration, its secrets, and its catalogue entry."""
+    """Deletes the desired state and the job; keeps configuration, secrets and catalogue entry."""
 
     name = "forget"
     title = "Delete the service's record"

@@ -1,4 +1,4 @@
-"""Where users reach the load balancer, and whom they have to trust there.
+"""The load balancer's public URL, and the CAs that its clients must trust.
 
 jobs/shared/openstack.j2 derives the same URL on the hosts.
 """
@@ -21,7 +21,7 @@ from bob.services.specs import read_spec
 
 KEYSTONE, KEEPALIVED, HAPROXY = "keystone", "keepalived", "haproxy"
 PUBLIC_CA, INTERNAL_CA = "public", "internal"
-OWN_CA = "_own"  # the root of the operator's own certificate; no CA of Bob can have this name
+OWN_CA = "_own"  # root CA of the operator's certificate; not a valid name for Bob's own CAs
 HTTPS_PORT = 443
 HOST = re.compile(r"([A-Za-z0-9][A-Za-z0-9-]{0,62}\.){0,10}[A-Za-z0-9][A-Za-z0-9-]{0,62}")
 CA_FILE = "pki/https-ca.pem"  # in the cluster's directory
@@ -29,14 +29,14 @@ CA_FILE = "pki/https-ca.pem"  # in the cluster's directory
 
 @dataclass(frozen=True)
 class Listeners:
-    """What the load balancer offers. `https_port` is None until `bob deploy` has upgraded it."""
+    """The load balancer's listeners. `https_port` is None until `bob deploy` upgrades it."""
 
     https_port: int | None
     plain: bool
 
 
 def listeners(consul: Consul) -> Listeners:
-    """As deployed and configured now."""
+    """Return the listeners as currently deployed and configured."""
     spec = read_spec(consul, HAPROXY)
     if spec is None or not spec.tls:
         return Listeners(None, plain=True)
@@ -45,28 +45,31 @@ def listeners(consul: Consul) -> Listeners:
 
 
 def https_port_of(values: Mapping[str, str]) -> int:
-    """The HTTPS port by the parameters of the load balancer."""
+    """Return the HTTPS port from the load balancer's parameters."""
     return int(values.get("https_port", HTTPS_PORT))
 
 
 def plain_http(values: Mapping[str, str]) -> bool:
-    """Whether plain HTTP is on, by the same parameters."""
+    """Return whether the load balancer's parameters enable plain HTTP."""
     return values.get("plain_http") != "false"
 
 
 def https_url(host: str, port: int) -> str:
-    """Without the port if that is the usual one."""
+    """Build an HTTPS URL, omitting the default port."""
     return f"https://{host}" if port == HTTPS_PORT else f"https://{host}:{port}"
 
 
 def configured_url(consul: Consul) -> str:
-    """Keystone's `public_address` as a URL; "" when it is not set."""
+    """Return Keystone's `public_address` as a URL, or "" if it is not set."""
     address = newest(consul, KEYSTONE).values.get("public_address", "")
     return address if not address or address.startswith("https://") else f"http://{address}"
 
 
 def public_url(consul: Consul) -> str:
-    """`public_address`, else the VIP, else a healthy load balancer. Raises `UsageError`."""
+    """Return the cloud's base URL: `public_address`, else the VIP, else a load balancer.
+
+    Raises `UsageError` if `public_address` is unset and no load balancer is healthy.
+    """
     if configured := configured_url(consul):
         return configured
     passing = [each for each in consul.catalog.service(HAPROXY) if each.passing]
@@ -79,35 +82,36 @@ def public_url(consul: Consul) -> str:
 
 
 def shared_address(consul: Consul) -> str:
-    """The VIP; "" when keepalived is not deployed or has none."""
+    """Return the VIP, or "" if keepalived is not deployed or has no address."""
     address = newest(consul, KEEPALIVED).values.get("address", "")
     return address if address and read_spec(consul, KEEPALIVED) else ""
 
 
 def public_hosts(consul: Consul) -> tuple[str, ...]:
-    """The host of `public_address` and the VIP, as far as they are set."""
+    """Return the host of `public_address` and the VIP, omitting whichever is unset."""
     named = urlsplit(configured_url(consul)).hostname
     vip = newest(consul, KEEPALIVED).values.get("address")
     return tuple(host for host in (named, vip) if host)
 
 
 def public_host(consul: Consul, given: str = "") -> str:
-    """The name that a certificate has to be valid for. Raises `UsageError`."""
+    """Return the host name that a certificate must be valid for. Raises `UsageError`."""
     if given and not HOST.fullmatch(given):
         raise UsageError(f"{given!r} is not a host name", cure="Write it like cloud.example.net.")
     return given or urlsplit(public_url(consul)).hostname or ""
 
 
 def ca_certificate(consul: Consul, name: str) -> str:
-    """The certificate of a CA in PEM; "" when there is no such CA."""
+    """Return a CA's certificate as PEM, or "" if there is no such CA."""
     entry = consul.kv.get(CA_CERTIFICATES + name)
     return entry.value.decode() if entry else ""
 
 
 def trusted(consul: Consul) -> str:
-    """The CAs that a client of the public URL needs, in PEM; "" when the cluster has none.
+    """Return the PEM CA bundle for clients of the public URL, or "" if the cluster has no CA.
 
-    A name or a certificate of the operator's may rely on this machine's CAs, too.
+    With an HTTPS `public_address` the system's CAs are included, since the operator's name or
+    certificate may rely on them.
     """
     cluster, own = ca_certificate(consul, PUBLIC_CA), ca_certificate(consul, OWN_CA)
     system = ssl.get_default_verify_paths().cafile
@@ -117,7 +121,7 @@ def trusted(consul: Consul) -> str:
 
 
 def ca_file(consul: Consul, directory: Path) -> Path | None:
-    """`trusted` as a file in the cluster's directory."""
+    """Write the `trusted` bundle to the cluster's directory. Returns its path; None if empty."""
     content, file = trusted(consul).encode(), directory / CA_FILE
     if not content:
         return None

@@ -1,8 +1,8 @@
-"""Issues the certificates that `service.yaml` asks for, into the service's Nomad variable.
+"""Issues the certificates declared in `service.yaml` into the service's Nomad variable.
 
-Each purpose has a CA of its own, so the certificate of an API does not let anybody join the
-database. Only the load balancer can change its certificate without a restart, so only that one is
-short-lived. The others last as long as their CA: a VM keeps its certificate while it runs.
+Each purpose has its own CA, so an API's certificate cannot be used to join the database. Only the
+load balancer can reload its certificate without a restart, so only that one is short-lived. The
+others last as long as their CA, since a VM keeps its certificate while it runs.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from inventory import NetworkName
 
 
 def provide_certificates(context: LeaderContext, service: Service, *, rotate: bool = False) -> None:
-    """Issue those that are missing, near their end, or lack a name.
+    """Issue a service's certificates that are missing, close to expiry, or lack a name.
 
     With `rotate`, all are replaced.
     """
@@ -56,13 +56,16 @@ def provide_certificates(context: LeaderContext, service: Service, *, rotate: bo
 
 
 def ca_name(name: str, cluster: str) -> str:
-    """The common name of a CA. That of `internal` is the same in all clusters: its hash is a file
-    name in jobs/shared/openstack.j2."""
+    """Return a CA's common name.
+
+    The name of `internal` must be the same in all clusters, because its hash is a file name in
+    jobs/shared/openstack.j2.
+    """
     return f"Bob {cluster} CA"[:64] if name == PUBLIC_CA else f"Bob {name} CA"[:64]
 
 
 def ensure_ca(consul: Consul, records: ClusterRecords, name: str, now: datetime) -> KeyPair:
-    """Return a CA, which is created at its first use, and publish its certificate."""
+    """Return a CA, creating it on first use, and publish its certificate."""
 
     def kept(entry: KvEntry | None) -> bytes | str:
         if entry:

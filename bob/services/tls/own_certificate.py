@@ -22,7 +22,7 @@ from bob.services.configuration.store import keep_items
 from bob.services.tls.endpoint import HAPROXY, OWN_CA, PUBLIC_CA
 
 ITEM = "own_certificate"
-LARGEST_BYTES = 24 * 1024  # of a file; a Nomad variable holds 64 KiB
+LARGEST_BYTES = 24 * 1024  # per file; a Nomad variable holds 64 KiB
 UNKNOWN_ISSUER = (2, 20, 21)  # OpenSSL's X509_V_ERR_UNABLE_TO_…
 WRONG_NAME = (62, 64)  # X509_V_ERR_HOSTNAME_MISMATCH and …_IP_ADDRESS_MISMATCH
 UNCHANGED = "Nothing was changed."
@@ -30,7 +30,7 @@ UNCHANGED = "Nothing was changed."
 
 @dataclass(frozen=True)
 class Validated:
-    """`root` is the self-signed end of the chain; "" when this machine's CAs vouch for it."""
+    """A validated chain and key. `root` is its self-signed root; "" if system CAs verify it."""
 
     pair: KeyPair
     root: str
@@ -38,7 +38,7 @@ class Validated:
 
 @dataclass(frozen=True)
 class Served:
-    """The certificate that the load balancer shows to users."""
+    """The certificate that the load balancer presents to clients."""
 
     own: bool
     names: tuple[str, ...]
@@ -82,7 +82,7 @@ def read_cas(file: Path) -> str:
 
 
 def store(management: Consul, variables: Variables, certificate: Validated) -> None:
-    """Have the load balancer serve it. Clients learn of its root first."""
+    """Install the certificate on the load balancer, first publishing its root for clients."""
     if certificate.root:
         known = management.kv.get(CA_CERTIFICATES + OWN_CA)
         roots = known.value.decode() if known else ""
@@ -93,14 +93,14 @@ def store(management: Consul, variables: Variables, certificate: Validated) -> N
 
 
 def forget(management: Consul, variables: Variables) -> None:
-    """Have the load balancer serve the cluster's certificate again."""
+    """Switch the load balancer back to the cluster's certificate."""
     keep_items(variables, own(HAPROXY), {ITEM: ""})
     management.kv.delete(OWN_CERTIFICATE_KEY)
     management.kv.delete(CA_CERTIFICATES + OWN_CA)
 
 
 def served(variables: Variables) -> Served | None:
-    """None before the load balancer has a certificate."""
+    """Describe the load balancer's certificate, or return None if it has none yet."""
     found = variables.get(own(HAPROXY))
     items = found.items if found else {}
     bundle = items.get(ITEM) or items.get(certificate_item(PUBLIC_CA))
@@ -165,7 +165,10 @@ def _names(certificate: x509.Certificate) -> tuple[str, ...]:
 
 
 def handshake(pair: KeyPair, root: str, host: str) -> None:
-    """Verify it in memory, against `root` or else this machine's CAs. Raises `ssl.SSLError`."""
+    """Verify `pair` with an in-memory TLS handshake, against `root` or else the system's CAs.
+
+    Raises `ssl.SSLError`.
+    """
     serving = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     with tempfile.TemporaryDirectory() as directory:
         write_private(Path(directory, "pem"), pair.bundle().encode(), durable=False)

@@ -1,4 +1,4 @@
-"""What stands in the way of TLS on a cluster that an older release deployed."""
+"""Preflight checks for switching a cluster deployed by an older release to TLS."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ NEEDED = {
         "rabbitmq.conf": "listeners.ssl",
     },
 }
-"""A word that each of these templates has since it supports TLS."""
+"""For each template, a string that only its TLS-capable versions contain."""
 
 
 def without_tls(catalogue: Catalogue, specs: Mapping[str, ServiceSpec]) -> list[str]:
-    """The deployed services that `bob deploy` has not yet switched to TLS."""
+    """List the deployed services that `bob deploy` has not yet switched to TLS."""
     return [
         name
         for name, spec in sorted(specs.items())
@@ -35,7 +35,7 @@ def without_tls(catalogue: Catalogue, specs: Mapping[str, ServiceSpec]) -> list[
 
 
 def refuse_old_templates(consul: Consul, services: Iterable[Service]) -> None:
-    """Raise `PreflightRefused` for a replaced template with which these would not work."""
+    """Raise `PreflightRefused` if a template override of these services predates TLS."""
     names = [service.name for service in services]
     for name in names:
         texts = newest(consul, name).texts if name in NEEDED else {}
@@ -65,7 +65,7 @@ def refuse_https_only(consul: Consul, catalogue: Catalogue) -> None:
 def other_https_port(
     consul: Consul, catalogue: Catalogue, deploying: Iterable[Service]
 ) -> tuple[int, str] | None:
-    """A port for the load balancer if another service has 443, and the name of that service."""
+    """If another service uses port 443, return a free HTTPS port and that service's name."""
     names = {service.name for service in deploying}
     if HAPROXY not in names or "https_port" in newest(consul, HAPROXY).values:
         return None
@@ -73,7 +73,7 @@ def other_https_port(
     for name in sorted((names | read_specs(consul).keys()) & {*catalogue.names()}):
         service = catalogue.service(name)
         ports = [*service.ports.values(), *([service.expose.port] if service.expose else ())]
-        if name == TUNNEL_END:  # without a port of its own it takes 443 as soon as it has TLS
+        if name == TUNNEL_END:  # unless web_port is set, it takes 443 once it has TLS
             ports.append(int(newest(consul, name).values.get("web_port", 0)) or HTTPS_PORT)
         owners |= dict.fromkeys(ports, name)
     if HTTPS_PORT not in owners:
