@@ -1,13 +1,13 @@
-"""What the steps of `bob init` share: the inventory, the hosts, and the operator's folder.
+"""State shared by the steps of `bob init`: inventory, hosts and the operator's state directory.
 
 ~/.local/state/bob/clusters/<name>/
-  cluster-id        names this cluster on its hosts and in its records
+  cluster-id        identifies this cluster on its hosts and in its records
   secrets.json      tokens and gossip keys                          0600
-  pki/              authorities and certificates                    0600
-  known_hosts       SSH keys of the hosts, pinned at first contact
-  ops/              the record of the operation, before Consul has it
+  pki/              CAs and certificates                            0600
+  known_hosts       SSH host keys, pinned at first contact
+  ops/              the operation record, until Consul has it
   context.json      what the other commands need to find the cluster
-  inventory.json    the inventory it was made from
+  inventory.json    the inventory that the cluster was built from
 """
 
 from __future__ import annotations
@@ -34,13 +34,15 @@ from bob.waiting import Deadline
 from inventory import Cluster, NetworkName
 from inventory.model import choose_servers
 
-LOOK_LASTS = 900.0  # seconds: firewalls and mirrors are not taken for the same any longer
+LOOK_LASTS = 900.0  # seconds to cache a `Look`; firewalls and mirrors may change
 
 
 @dataclass(frozen=True)
 class Look:
-    """What took long to find out about the hosts. `found` is how they were then, `packages` and
-    `ports` are the answers of `judge_packages` and `try_ports`. `lines` is what people were told.
+    """Cached results of the slow preflight checks.
+
+    `found` holds the host reports at the time of the checks. `packages` and `ports` are the results
+    of `judge_packages` and `try_ports`. `lines` is what the user was shown.
     """
 
     found: Mapping[str, HostReport]
@@ -50,7 +52,7 @@ class Look:
     fresh: Deadline = field(default_factory=lambda: Deadline(LOOK_LASTS))
 
     def holds(self, found: Mapping[str, HostReport]) -> bool:
-        """Whether the hosts are still as they were, but for what changes all the time."""
+        """Return whether the cache is fresh and the hosts are unchanged, volatile fields aside."""
         return not self.fresh.passed() and _lasting(found) == _lasting(self.found)
 
 
@@ -63,11 +65,16 @@ def _lasting(found: Mapping[str, HostReport]) -> dict[str, HostReport]:
 
 @dataclass
 class InitContext:
-    """One run of `bob init`. `reports` is filled by the preflight step, and `spare` by the one that
-    looks at the whole cluster: whether a host may fail. `standing` are hosts that were servers
-    before this run: the preflight step finds them, and nobody asks for `servers` before. `mended`
-    tells what was put right besides the steps. `look` is what the preflight step found, or a look
-    before this run. `bundle` is an unpacked offline bundle."""
+    """The state of one `bob init` run.
+
+    - `reports`: filled in by the preflight step.
+    - `spare`: whether the cluster tolerates a host failure; filled in by the verify step.
+    - `standing`: the hosts that were servers before this run. The preflight step finds them, so
+      `servers` must not be read earlier.
+    - `mended`: repairs done outside the steps.
+    - `look`: cached preflight results, from this run or from a check before it.
+    - `bundle`: an unpacked offline bundle.
+    """
 
     cluster: Cluster
     folder: Path
@@ -91,8 +98,8 @@ class InitContext:
     def servers(self) -> tuple[str, ...]:
         """Names of the nodes that form the quorum.
 
-        Whoever is a server already stays one: the robot may have chosen others since, and what the
-        cluster knows is only there.
+        Existing servers keep their role: the robot may have replaced the original ones, and only
+        the current servers hold the cluster's state.
         """
         wanted = choose_servers(self.cluster)
         if len(self.standing) > len(wanted):
@@ -102,28 +109,28 @@ class InitContext:
 
     @property
     def clients(self) -> tuple[str, ...]:
-        """Names of the other nodes."""
+        """Names of the nodes that are not servers."""
         return tuple(n.name for n in self.cluster.nodes if n.name not in self.servers)
 
     @cached_property
     def claim(self) -> str:
-        """What a host of this cluster holds in its claim file: name and id."""
+        """The content of the claim file on this cluster's hosts: cluster name and id."""
         return f"{self.cluster.name} {cluster_id(self.folder)}"
 
     @cached_property
     def secrets(self) -> secrets.Secrets:
-        """Tokens and gossip keys; made here when this is the first use."""
+        """Tokens and gossip keys, generated on first use."""
         return secrets.load_or_create(self.folder / SECRETS_FILE, self.cluster)
 
     @cached_property
     def authorities(self) -> certificates.Authorities:
-        """The certificate authorities; made here when this is the first use."""
+        """The CAs, generated on first use."""
         return certificates.load_or_create_authorities(
             self.folder / "pki", self.cluster.name, datetime.now(UTC)
         )
 
     def files(self, name: str) -> tuple[NodeFile, ...]:
-        """Everything but programs that belongs on a node."""
+        """Return all files to install on a node, except the programs."""
         if name not in self._files:
             self._files[name] = node_files.files_for(
                 self.cluster,
@@ -138,11 +145,11 @@ class InitContext:
         return self._files[name]
 
     def own_units(self, name: str) -> tuple[str, ...]:
-        """The units that run Bob itself on a node."""
+        """Return the systemd units of Bob's own daemons on a node."""
         return agents.own_units(self.cluster, self.cluster.node(name), server=name in self.servers)
 
     def issued(self, name: str) -> certificates.NodeCertificates:
-        """The certificates of a node; made here when this is their first use."""
+        """Return a node's certificates, issuing them on first use."""
         return certificates.node_certificates(
             self.folder / "pki",
             self.authorities,
@@ -154,16 +161,16 @@ class InitContext:
 
     @cached_property
     def client_context(self) -> Context:
-        """What the operator's other commands know of this cluster."""
+        """The connection details that the operator's other commands use for this cluster."""
         return Context.of(self.cluster, self.servers)
 
     def secret_files(self) -> tuple[Path, ...]:
-        """What cannot be made again: tokens, gossip keys and the authorities with their keys."""
+        """Return the paths of the irreplaceable files: tokens, gossip keys, CAs and CA keys."""
         pki_files = ("consul-ca.pem", "consul-ca-key.pem", "nomad-ca.pem", "nomad-ca-key.pem")
         return (self.folder / SECRETS_FILE, *(self.folder / "pki" / name for name in pki_files))
 
     def consul(self, network: NetworkName) -> Consul:
-        """The Consul API of a network, with the right to do everything; connections are kept."""
+        """Return a cached Consul client for a network, with the management token."""
         if network not in self._consul:
             known = self.client_context
             urls = [known.consul_url(server, network) for server in known.servers]
@@ -172,14 +179,14 @@ class InitContext:
         return self._consul[network]
 
     def consul_of(self, server: str, network: NetworkName) -> Consul:
-        """The Consul API of a network on one server."""
+        """Return a Consul client for a network that talks to one server only."""
         known = self.client_context
         node = next(node for node in known.servers if node.name == server)
         token = self.secrets.consul_management[network].get_secret_value()
         return Consul(known.consul_url(node, network), token, known.consul_ca_file)
 
     def nomad_of(self, server: str) -> Nomad:
-        """The Nomad API of one server, without a token: for how it stands to the others."""
+        """Return a tokenless Nomad client for one server, for leader and join requests."""
         known = self.client_context
         node = next(node for node in known.servers if node.name == server)
         return Nomad(known.nomad_url(node), "", known.nomad_ca_file)
@@ -192,12 +199,12 @@ class InitContext:
         return Nomad.any(urls, token, known.nomad_ca_file)
 
     def nomad(self) -> Nomad:
-        """The Nomad API, with the right to do everything; connections are kept."""
+        """Return a cached Nomad client with the management token."""
         return self._nomad
 
 
 def cluster_id(folder: Path) -> str:
-    """The id that tells this cluster from another of the same name; made once."""
+    """Return the id that distinguishes clusters of the same name, generating it on first use."""
     with locked(folder):
         path = folder / CLUSTER_ID_FILE
         if known := read_private(path):

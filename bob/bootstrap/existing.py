@@ -1,4 +1,4 @@
-"""A cluster that looks after itself: `bob init` must not undo what its robot has done since."""
+"""Detect an existing cluster, so that `bob init` does not undo the robot's changes."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ from bob.waiting import Deadline, sleep
 from inventory import Cluster, NetworkName
 from inventory.model import choose_servers
 
-SECONDS = 2.5  # a cluster that does not answer is one to work on
+SECONDS = 2.5  # request timeout; `bob init` goes ahead if the cluster does not respond
 LOOK_SECONDS = 0.5
-# Operations that change nothing of what `bob init` puts on hosts.
+# Operations that do not change anything that `bob init` installs on hosts.
 HARMLESS = frozenset(
     {
         "init",
@@ -36,7 +36,7 @@ HARMLESS = frozenset(
 
 @dataclass(frozen=True)
 class Existing:
-    """What a cluster says of itself: its inventory, its servers, its operations."""
+    """The inventory, servers and operations recorded in a running cluster."""
 
     inventory: Cluster
     servers: frozenset[str]
@@ -44,8 +44,10 @@ class Existing:
 
 
 def look(cluster: str, patience: float) -> Existing | None:
-    """Ask the cluster of that name; None when it is not known here, or gives no answer within
-    `patience` seconds: one that is busy must not be taken for none."""
+    """Read the named cluster's records, or return None if it is unknown here or unreachable.
+
+    Retries for `patience` seconds, so that a busy cluster is not mistaken for a missing one.
+    """
     limit = Deadline(patience)
     while True:
         try:
@@ -82,7 +84,7 @@ def refuse_changed(cluster: Cluster, found: Existing) -> None:
 
 
 def reshaped(cluster: Cluster, found: Existing) -> str:
-    """What the robot has made otherwise than `bob init` would; empty when nothing."""
+    """Describe how the robot has changed what `bob init` set up, or return "" if it has not."""
     for operation in reversed(found.operations):
         if not _harmless(operation) and operation.state is not State.ABORTED:
             return f"{operation.kind} {operation.target}"

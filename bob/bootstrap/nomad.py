@@ -1,8 +1,8 @@
-"""Nomad's access rules, how its jobs log in to Consul, and then its clients on every node.
+"""Set up Nomad's ACLs and workload identity, then start the Nomad client on every node.
 
-The servers have run without their client part so far (`servers`); it is added here. A client of a
-server reports for the first time up to 10 seconds after it has registered, and is ready only then
-(`initialHeartbeatStagger` in client/client.go): Bob's daemons start meanwhile.
+The `servers` module starts the servers with their client disabled; it is enabled here. A server's
+client becomes ready only with its first heartbeat, up to 10 seconds after it registers
+(`initialHeartbeatStagger` in client/client.go). Bob's daemons start during that wait.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ CALM_SECONDS = 10
 
 
 class NomadAccess(Step[InitContext]):
-    """The first Nomad token is ours, and jobs get their Consul tokens by their identity."""
+    """Bootstrap Nomad's ACLs with our token, and give jobs Consul tokens by workload identity."""
 
     name = "nomad-access"
     title = "Set up Nomad's ACLs and workload identity"
@@ -54,7 +54,7 @@ class NomadAccess(Step[InitContext]):
 
 
 def _let_healthcheck_look(context: InitContext) -> None:
-    """Make a token of Nomad's for the healthchecks of servers, and keep it where they read it."""
+    """Create a Nomad token for the servers' healthcheck daemons and store it in Consul KV."""
     acl, name = context.nomad().acl, policies.HEALTH_NOMAD_POLICY
     acl.ensure_policy(name, policies.HEALTH_NOMAD_RULES, "The healthcheck looks at nodes and jobs")
     secret = acl.ensure_token(name, [name])
@@ -62,7 +62,7 @@ def _let_healthcheck_look(context: InitContext) -> None:
 
 
 class NomadClients(Step[InitContext]):
-    """Every node ready to run jobs."""
+    """Start the Nomad clients and wait until every node is ready to run jobs."""
 
     name = "nomad-clients"
     title = "Start the Nomad clients on every node"
@@ -78,8 +78,8 @@ class NomadClients(Step[InitContext]):
 
     def apply(self, context: InitContext, deadline: Deadline) -> None:
         outdated = context.fleet.each(lambda h: _outdated(context, h), context.servers)
-        # One after the other, the leader last: a client that starts while there is no leader is
-        # refused, and tries again only after 15 to 30 seconds (measured).
+        # Restart one at a time, the leader last: a client that starts while there is no leader is
+        # rejected and retries only after 15 to 30 seconds (measured).
         leader = _leader(context)
         for name in sorted(context.servers, key=lambda each: each == leader):
             if outdated[name]:
@@ -95,8 +95,8 @@ class NomadClients(Step[InitContext]):
             return everybody <= _ready(_nodes(context))
 
         wait_for(known, what="every node registered in Nomad", deadline=deadline, cure=cure)
-        # Not before, and on one server after the other: they take a processor for some seconds, and
-        # a quorum that misses its heartbeats loses its leader. `agents` finds them ready.
+        # Start Bob's daemons only now, one server at a time: they occupy a CPU for a few seconds,
+        # and a quorum that misses heartbeats loses its leader. The `agents` step finds them ready.
         for name in context.servers:
             context.fleet[name].run(_started(context.own_units(name)))
         context.fleet.each(
@@ -106,28 +106,28 @@ class NomadClients(Step[InitContext]):
 
 
 def _outdated(context: InitContext, host: Host) -> bool:
-    """Whether Nomad runs there with another configuration than the final one."""
+    """Return whether Nomad on the host has yet to load its final configuration."""
     differs = install.differing(host, [nomad_config_file(context, host.name)])
     return bool(differs) or agents.NOMAD_UNIT in install.stale_units(host)
 
 
 def _leader(context: InitContext) -> str:
-    """Name of Nomad's leader, "" without one."""
+    """Return the name of the Nomad leader, or "" if there is none."""
     raft = ask_early(context.nomad().operator.raft)
     return raft.leader.name if raft and raft.leader else ""
 
 
 def _restart_server(context: InitContext, name: str, deadline: Deadline) -> None:
-    """Give a server its final configuration, and wait until it follows a leader again."""
+    """Restart a Nomad server with its final configuration and wait until it sees a leader."""
     operator, host = context.nomad().operator, context.fleet[name]
-    with suppress(BobError):  # else its restart costs an election
+    with suppress(BobError):  # best effort: transferring leadership saves an election
         raft = operator.raft()
         heirs = [peer.id for peer in raft.peers if peer.voter and not peer.leader]
         if heirs and raft.leader and raft.leader.name == name:
             operator.transfer_leadership(heirs[0])
     install.send_files(host, [nomad_config_file(context, name)], [agents.NOMAD_UNIT])
-    # One that has led takes two seconds to stop in order. That is for jobs, which a server without
-    # its client part has none of.
+    # A former leader takes two seconds to shut down gracefully. That only matters to jobs, and a
+    # server without a client runs none.
     kill = f"systemctl kill --kill-who=main -s KILL {agents.NOMAD_UNIT}"
     host.run(f"[ -e {agents.NOMAD_DATA_DIR}/client ] || {kill} || :\n" + _start(agents.NOMAD_UNIT))
     wait_for(
@@ -139,18 +139,18 @@ def _restart_server(context: InitContext, name: str, deadline: Deadline) -> None
 
 
 def _start(*units: str) -> str:
-    """Shell script that starts units, and Nomad anew when it runs with another configuration."""
+    """Return a script that starts `units`, and restarts Nomad if its configuration changed."""
     return install.restart_script([agents.NOMAD_UNIT]) + install.start_script(units)
 
 
 def _started(units: Sequence[str]) -> str:
-    """Shell script that starts units and gives them some time until they are ready."""
+    """Return a script that starts `units` and waits up to `CALM_SECONDS` for them to be ready."""
     wait = f"timeout {CALM_SECONDS} systemctl start {' '.join(units)} || :\n"
     return install.start_script(units) + wait
 
 
 def _nodes(context: InitContext) -> tuple[Node, ...] | None:
-    """The nodes that Nomad knows; None while it gives no answer that counts."""
+    """Return the nodes registered in Nomad, or None while it gives no usable response."""
     return ask_early(context.nomad().state.nodes)
 
 

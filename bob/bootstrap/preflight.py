@@ -1,4 +1,4 @@
-"""Look at every host before anything is changed on any of them."""
+"""Check every host before changing any of them."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from inventory import Cluster
 
 
 class Preflight(Step[InitContext]):
-    """Refuse, with every finding at once, unless all hosts can become members."""
+    """Check that all hosts can become members, and report all failures together."""
 
     name = "preflight"
     title = "Check the hosts: root, system, clock, ports, disks, names, networks"
@@ -68,7 +68,10 @@ class Preflight(Step[InitContext]):
 
     @staticmethod
     def _bmcs(cluster: Cluster, facts: Mapping[str, HostReport]) -> list[Finding]:
-        """Compute HA needs their passwords; a host that is a member already has brought its own."""
+        """Report unreadable BMC passwords, which compute HA needs.
+
+        For an existing member this is only a warning: its password was supplied earlier.
+        """
         reasons = accounts.unreadable(cluster.nodes) if cluster.compute_ha else {}
         return [
             Finding(name, f"its BMC cannot be used: {reason}", accounts.CURE, not facts[name].claim)

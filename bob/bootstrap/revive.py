@@ -1,8 +1,8 @@
-"""Hosts of a cluster that nobody in it can bring back: `bob init` does, before all else.
+"""Repair hosts that the cluster cannot repair itself. `bob init` does this first.
 
-Whoever was off for too long has certificates that have ended: no agent speaks to it, so none can
-bring it new ones. An upgrade of Debian may take away the Python for which Bob was made. All else
-stays as it is, whatever the robot has made of the cluster meanwhile.
+A host that was off for too long has expired certificates, so no agent can connect to it to deliver
+new ones. A Debian upgrade may remove the Python version that Bob was built for. Everything else is
+left unchanged, including the robot's changes to the cluster.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ from bob.waiting import Deadline, wait_for
 from inventory import Cluster, NetworkName
 
 RENEW_SECONDS = 900.0
-ANSWER_SECONDS = 120.0  # the servers have to find each other and to choose a leader
+ANSWER_SECONDS = 120.0  # time for the servers to find each other and elect a leader
 
 _SHOWN = f"""
 [ "$(cat {CLAIM_FILE} 2>/dev/null)" = "$claim" ] || exit 0
@@ -49,16 +49,17 @@ cat {agents.CONFIG_ROOT}/*/{CERTIFICATE_FILE} 2>/dev/null; :
 
 @dataclass(frozen=True)
 class Shown:
-    """Whether a host of ours is a server, and whether a certificate of its agents has ended."""
+    """Whether a member host is a server, and whether any of its agent certificates has expired."""
 
     server: bool
     ended: bool
 
 
 def read(answer: str, now: datetime) -> Shown | None:
-    """What a host says to `_SHOWN`; None from one that is not ours, or has no certificates.
+    """Parse the output of `_SHOWN`. Return None for a foreign host or one without certificates.
 
-    A wrong clock, here or there, ends no certificate.
+    A certificate counts as expired only if the local clock and the host's agree, as one may be
+    wrong.
     """
     clock, _, rest = answer.partition("\n")
     role, _, texts = rest.partition("\n")
@@ -72,7 +73,7 @@ def follow_ca_rotation(cluster: Cluster, folder: Path, fleet: Fleet) -> None:
     """Catch up with a CA rotation, so that `bob init` does not install retired CAs again."""
     try:
         context = Context.read(cluster.name)
-    except UsageError:  # a first run
+    except UsageError:  # first run
         return
     if (folder / CLUSTER_ID_FILE).exists() and operator_cas.from_hosts(context, fleet):
         operator_cas.from_consul(context, context.management())
@@ -81,15 +82,15 @@ def follow_ca_rotation(cluster: Cluster, folder: Path, fleet: Fleet) -> None:
 def certify(
     cluster: Cluster, folder: Path, fleet: Fleet, say: Callable[[str], None] = lambda _: None
 ) -> list[str]:
-    """Give new certificates to hosts whose own have ended; who got them, in words."""
+    """Renew the hosts' expired certificates and return messages about the renewals."""
     if not (folder / CONTEXT_FILE).exists():
-        return []  # nothing was made here yet
+        return []  # the cluster has not been set up from this workstation
     claim, now = f"{cluster.name} {cluster_id(folder)}", datetime.now(UTC)
 
     def look(host: Host) -> Shown | None:
         return read(host.run(f"claim={quote(claim)}\n{_SHOWN}").stdout, now)
 
-    kept = kept_inventory(folder)  # without nodes that were removed meanwhile
+    kept = kept_inventory(folder)  # excludes nodes that have since been removed
     known = {node.name for node in (kept or cluster).nodes}
     found, _ = fleet.attempt(look, [node.name for node in cluster.nodes if node.name in known])
     late = {name: shown for name, shown in found.items() if shown and shown.ended}
@@ -105,7 +106,7 @@ def certify(
         for name, shown in late.items()
     }
     fleet.each(lambda host: _bring(host, cluster, issued[host.name]), late)
-    with suppress(DeadlinePassed):  # `bob init` finds out what else is wrong
+    with suppress(DeadlinePassed):  # the later steps report any remaining problem
         wait_for(
             lambda: existing.look(cluster.name, 0.0) is not None,
             what="a response from Consul",
@@ -117,7 +118,7 @@ def certify(
 
 
 def _bring(host: Host, cluster: Cluster, issued: NodeCertificates) -> None:
-    """Agents that serve read them as they run; others wait for somebody, and begin anew."""
+    """Install the certificates, reload active agents, and restart those stuck waiting for peers."""
     units = [*(one.unit for one in agents.consul_agents(cluster)), agents.NOMAD_UNIT]
     install.send_files(host, certificate_files(cluster, issued), units)
     host.run(
@@ -128,7 +129,7 @@ def _bring(host: Host, cluster: Cluster, issued: NodeCertificates) -> None:
 
 
 def _remember(cluster: str, issued: Mapping[str, NodeCertificates]) -> None:
-    """Else the robot would replace them at once."""
+    """Record the new certificates in Consul, or the robot would replace them immediately."""
     consul = Context.read(cluster).management(NetworkName.MGMT)
     records = ClusterRecords(consul)
     with suppress(BobError):
@@ -138,7 +139,7 @@ def _remember(cluster: str, issued: Mapping[str, NodeCertificates]) -> None:
 
 
 def replace_python(context: InitContext) -> list[str]:
-    """Have Bob run again where an upgrade of Debian has brought another Python."""
+    """Reinstall Bob on hosts where a Debian upgrade has changed the Python version."""
     found, _ = context.fleet.attempt(lambda host: setup.outgrown(host, context.claim))
     names = [name for name, outgrown in found.items() if outgrown]
     context.fleet.each(lambda host: setup.renew(host, Deadline(RENEW_SECONDS)), names)

@@ -1,4 +1,4 @@
-"""One run of `bob init`: take up the operation that is there or record a new one, and run it."""
+"""Run `bob init`: resume the unfinished operation, or record and run a new one."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ from inventory import Cluster
 KIND = "init"
 SCOPE = "control-plane"
 INVENTORY_CHANGE = "inventory-change"
-BUSY_SECONDS = 15.0  # for a cluster that was complete once: an election takes up to 10
+BUSY_SECONDS = 15.0  # wait for a previously completed cluster; an election takes up to 10 s
 FIRST_CHANGE = "claim"  # the first step that changes a host
 
 
@@ -50,15 +50,14 @@ def init(
     seen: Look | None = None,
     bundle: Path | None = None,
 ) -> tuple[Operation, InitContext]:
-    """Make `cluster` of its hosts, or go on with it. Returns the record and the context.
+    """Build `cluster` on its hosts, or resume building it. Return the operation and its context.
 
-    A cluster that its robot has changed since is left alone. `say` hears what a step waits for.
-    `seen` is what `look` has found, and `bundle` an unpacked offline bundle.
+    A cluster that the robot has since changed is left alone. `say` receives progress messages from
+    waiting steps. `seen` is an earlier result of `look`, and `bundle` an unpacked offline bundle.
 
-    Raises `ScopeHeld` when another process does the same now, `GuardRefused` when the inventory
-    is not the one that was begun with, or not the one that the cluster has been given since, or
-    when this machine did not make a cluster that its robot has changed, and the error of the step
-    that failed.
+    Raises `ScopeHeld` if another process is running the same command. Raises `GuardRefused` if the
+    inventory differs from the original one or from the cluster's current one, or if the robot has
+    changed a cluster that this workstation did not build. A failed step's error propagates.
     """
     folder = private_folder(paths.cluster_dir(cluster.name))
     with alone(folder, cluster.name):
@@ -92,17 +91,16 @@ def init(
                 return untouched, context
             _remember(cluster, folder)
             done = Engine(store, STEPS, observer).run(operation.id, context)
-            (folder / BEFORE).unlink(missing_ok=True)  # the agents have what this folder has now
+            (folder / BEFORE).unlink(missing_ok=True)  # the agents now match this directory
             return done, context
         finally:
             fleet.close()
 
 
 def look(cluster: Cluster, bundle: Path | None = None) -> Look:
-    """Check the hosts as `init` does first of all, and change nothing. Raises `PreflightRefused`.
+    """Run the preflight checks of `init` without changing any host. Raises `PreflightRefused`.
 
-    The lines of the answer are what people should know: packages that will be installed, and
-    warnings.
+    The result's `lines` are for the user: the packages that will be installed, and warnings.
     """
     folder = private_folder(paths.cluster_dir(cluster.name))
     fleet = make_fleet(cluster, folder)
@@ -120,7 +118,7 @@ def look(cluster: Cluster, bundle: Path | None = None) -> Look:
 
 
 def brought(reports: Mapping[str, HostReport], offers: Mapping[str, Offer]) -> Iterator[str]:
-    """Which packages hosts will get, and from where; hosts that lack the same have one line."""
+    """Describe the packages to install and their mirrors, grouping hosts that need the same."""
     from bob import console  # nodes have no terminal
 
     alike: dict[tuple[str, ...], list[str]] = {}
@@ -135,7 +133,7 @@ def brought(reports: Mapping[str, HostReport], offers: Mapping[str, Offer]) -> I
 
 
 def begun(cluster: Cluster) -> bool:
-    """Whether this machine was told before to build the cluster."""
+    """Return whether `bob init` was started for this cluster on this workstation before."""
     operations = FileStore(paths.cluster_dir(cluster.name) / "ops").list()
     return any(operation.kind == KIND for operation in operations)
 
@@ -146,22 +144,23 @@ def _in_known_order(cluster: Cluster, folder: Path) -> Cluster:
 
 
 def _remember(cluster: Cluster, folder: Path) -> None:
-    """What the next run goes by, also when this one does not get far."""
+    """Save the inventory for the next run, even if this one fails early."""
     write_private(folder / INVENTORY_FILE, inventory_content(cluster))
 
 
 def _remember_proxy(cluster: Cluster, folder: Path) -> None:
-    """The route to the hosts belongs to this workstation, so the robot never records it."""
+    """Save the SSH proxy settings, which are local to this workstation and unknown to the robot."""
     if kept := kept_inventory(folder):
         ssh = kept.ssh.with_proxy(cluster.ssh.proxy_keys())
         _remember(kept.model_copy(update={"ssh": ssh}), folder)
 
 
 def _looked_after(store: FileStore, cluster: Cluster) -> Operation | None:
-    """The last `bob init` that came to its end, when the robot has changed since what that made.
+    """Return the last completed `bob init` if the robot has since changed the cluster.
 
-    A later one that was refused or broke off does not matter: the robot went on meanwhile. Raises
-    `GuardRefused` when this machine knows of none: it has the cluster's folder from a backup.
+    Later runs that were refused or interrupted are ignored, because the robot kept working. Raises
+    `GuardRefused` if this workstation has no record of a completed run, as when its state directory
+    was restored from a backup.
     """
     made = [o for o in store.list() if o.kind == KIND and o.state is State.DONE]
     found = existing.look(cluster.name, BUSY_SECONDS if made else 0.0)
@@ -182,7 +181,7 @@ def _looked_after(store: FileStore, cluster: Cluster) -> Operation | None:
 
 
 def take_up(store: FileStore, cluster: Cluster, accepted: Collection[str]) -> Operation:
-    """The unfinished operation of this cluster, or a new one, for the inventory as it is now."""
+    """Return the unfinished operation, updated to the current inventory, or create a new one."""
     active = store.active(SCOPE)
     inits = (operation for operation in store.list() if operation.kind == KIND)
     at_work = [o for o in inits if o.step(FIRST_CHANGE).state is not StepState.PENDING]
@@ -203,7 +202,8 @@ def take_up(store: FileStore, cluster: Cluster, accepted: Collection[str]) -> Op
         store.create(operation)
         return operation
     operation, version = store.read(active)
-    if at_work and operation.inventory != cluster.digest():  # its own was accepted when it began
+    # The operation's own inventory was accepted when it started.
+    if at_work and operation.inventory != cluster.digest():
         _guard_inventory(at_work[-1], cluster, accepted)
     changed = operation.with_accepted(accepted).model_copy(
         update={
@@ -217,7 +217,7 @@ def take_up(store: FileStore, cluster: Cluster, accepted: Collection[str]) -> Op
 
 
 def _of_today(recorded: Sequence[StepRecord]) -> tuple[StepRecord, ...]:
-    """The steps of this version of Bob; another one may have recorded the operation."""
+    """Map the recorded steps onto `STEPS`; another Bob version may have recorded them."""
     known = {step.name: step for step in recorded}
     return tuple(known.get(step.name, step) for step in records_of(STEPS))
 

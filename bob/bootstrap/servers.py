@@ -1,9 +1,9 @@
-"""The servers of Consul and of Nomad, all at once: neither needs the other to find its quorum.
+"""Start the Consul and Nomad servers concurrently; neither needs the other to reach quorum.
 
-A Nomad client that registers before the first leader has made the keyring is refused and tries
-again only after 15 to 30 seconds (measured). So Nomad's servers start without their client part,
-which `nomad` adds once there is a leader. They start as soon as their program is on a host, and
-find each other while the rest travels.
+A Nomad client that registers before the first leader has created the keyring is rejected and
+retries only after 15 to 30 seconds (measured). The Nomad servers therefore start with their client
+disabled, and the `nomad` module enables it once there is a leader. Servers start as soon as their
+binary is on the host, and discover each other while the remaining files are copied.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ NOMAD_CONFIG = f"{agents.NOMAD_CONFIG_DIR}/{nomad_config.CONFIG_FILE}"
 
 
 class Servers(Step[InitContext]):
-    """A leader and all voters on each network, and of Nomad."""
+    """Start the servers and wait for a leader and all voters, in Nomad and on every network."""
 
     name = "servers"
     title = "Start the servers: Consul on every network, and Nomad"
@@ -57,7 +57,7 @@ class Servers(Step[InitContext]):
 
 
 def start_nomad(context: InitContext, host: Host) -> None:
-    """Start a server of Nomad, without its client part. One that runs stays as it is."""
+    """Start a Nomad server with its client disabled, unless Nomad is already running."""
     if host.run(f"systemctl is-active {agents.NOMAD_UNIT} || :").stdout.strip() == "active":
         return
     final = nomad_config_file(context, host.name)
@@ -67,10 +67,10 @@ def start_nomad(context: InitContext, host: Host) -> None:
 
 
 def _introduce(context: InitContext, name: str, other: str) -> None:
-    """Have the servers on a node join those on another one.
+    """Join the Consul and Nomad servers on node `name` to those on node `other`.
 
-    While they start they look for each other. Those that started behind a firewall have given up,
-    and bob-agent, which looks all the time, is not there yet.
+    Servers look for their peers only at startup. Any that started behind a firewall have given up,
+    and bob-agent, which retries continuously, is not running yet.
     """
     known = context.client_context
     node = next(node for node in known.servers if node.name == name)
@@ -85,7 +85,7 @@ def _introduce(context: InitContext, name: str, other: str) -> None:
 
 
 def consul_lack(context: InitContext, network: NetworkName) -> str:
-    """What the quorum of a network lacks; empty when it is complete."""
+    """Describe why a network's Consul quorum is incomplete, or return "" if it is complete."""
     consul = context.consul(network)
     try:
         if not consul.leader():
@@ -96,13 +96,16 @@ def consul_lack(context: InitContext, network: NetworkName) -> str:
     except Refused as refusal:
         if refusal.status != HTTPStatus.FORBIDDEN:
             raise
-        # A new leader answers for a moment before it has made the management token.
+        # A new leader briefly serves requests before it has created the management token.
         return f"Consul does not know the management token on {network}"
     return f"{', '.join(sorted(missing))} not a voter on {network}" if missing else ""
 
 
 def nomad_lack(context: InitContext) -> str:
-    """What the quorum of Nomad lacks. Asked without a token: Nomad knows none yet."""
+    """Describe why the Nomad quorum is incomplete, or return "" if it is complete.
+
+    Uses only endpoints that need no token, because Nomad's ACLs are not bootstrapped yet.
+    """
     nomad = context.nomad()
     try:
         peers = nomad.peers() if nomad.leader() else frozenset()
@@ -113,12 +116,12 @@ def nomad_lack(context: InitContext) -> str:
 
 
 def nomad_config_file(context: InitContext, name: str) -> NodeFile:
-    """The final configuration of Nomad on a node."""
+    """Return a node's final Nomad configuration file."""
     return next(file for file in context.files(name) if file.path == NOMAD_CONFIG)
 
 
 def without_client(file: NodeFile) -> NodeFile:
-    """The same configuration for a server that runs no jobs yet."""
+    """Return a copy of a Nomad configuration file without the `client` block."""
     config = json.loads(file.content)
     del config["client"]
     return dataclasses.replace(file, content=json.dumps(config, indent=2).encode())

@@ -1,4 +1,4 @@
-"""Put the programs and the configuration on every host."""
+"""Install packages, programs and configuration on every host."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from bob.waiting import Deadline
 
 
 class Packages(Step[InitContext]):
-    """What Debian has for all that comes after; what a host has already stays as it is."""
+    """Install the Debian packages that later steps need, leaving installed ones unchanged."""
 
     name = "packages"
     title = "Install missing Debian packages"
@@ -59,14 +59,14 @@ class Packages(Step[InitContext]):
 
 
 class Binaries(Step[InitContext]):
-    """Each program travels once to each host, packed, and is verified there.
+    """Copy each program to each host once, compressed, and verify it there.
 
-    The servers of Consul and Nomad start as soon as theirs is there.
+    The Consul and Nomad servers start as soon as their binary has arrived.
     """
 
     name = "binaries"
     title = "Copy consul, nomad, consul-template and Bob to every host"
-    timeout = 3600  # for each program: many hosts share a slow link
+    timeout = 3600  # per program; many hosts may share a slow link
 
     def probe(self, context: InitContext) -> Probe:
         missing = context.fleet.each(
@@ -94,7 +94,7 @@ class Binaries(Step[InitContext]):
 
 
 class Configuration(Step[InitContext]):
-    """Configuration, certificates, tokens and units; agents that run already take them up."""
+    """Write configuration, certificates, tokens and units, and restart affected running agents."""
 
     name = "configuration"
     title = "Write configuration, certificates and units to every host"
@@ -109,18 +109,17 @@ class Configuration(Step[InitContext]):
             return setup.configure(host, wanted(context, host.name), deadline)
 
         for name, units in context.fleet.each(configure).items():
-            # One host at a time: an agent that runs already may be a voter. The command returns
-            # when the agent has joined again (Type=notify).
+            # One host at a time, because a running agent may be a voter. The command returns once
+            # the agent has rejoined (Type=notify).
             if units:
                 context.fleet[name].run(install.restart_script(units), timeout=120)
 
 
 def wanted(context: InitContext, name: str) -> list[NodeFile]:
-    """The files of a node, but for the configuration of Nomad on servers, which has two stages."""
+    """Return a node's files, except a server's Nomad configuration, which comes in two stages."""
     staged = name in context.servers
     return [f for f in context.files(name) if not (staged and f.path == NOMAD_CONFIG)]
 
 
 def _programs(context: InitContext, name: str) -> tuple[install.Program, ...]:
-    """What a host gets."""
     return setup.programs(context.binaries, context.reports[name], context.own_units(name))

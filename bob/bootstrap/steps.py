@@ -1,8 +1,8 @@
-"""What `bob init` does: `STEPS` at the end has it in order, and the titles are the documentation.
+"""The steps of `bob init`. `STEPS`, at the end, lists them in order; their titles describe them.
 
-What is made once and kept by the operator comes before any host is touched, and the mark of the
-cluster before anything else is put on a host. The last step hands the cluster over to itself: what
-was asked for and done is written to its own KV.
+The operator's secrets are generated before any host is changed, and a host is claimed before
+anything is installed on it. The last step writes the desired state and the operation record to
+Consul KV, after which the cluster manages itself.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ SCHEMA = "1"
 
 
 class Claim(Step[InitContext]):
-    """Two clusters that are made of the same host at once: the file system lets one of them win."""
+    """Claim the hosts for this cluster. The file system settles a race between two clusters."""
 
     name = "claim"
     title = "Mark the hosts as members of this cluster"
@@ -55,7 +55,7 @@ class Claim(Step[InitContext]):
 
 
 class Keys(Step[InitContext]):
-    """Authorities, gossip keys and tokens. What exists is never made again."""
+    """Generate the CAs, gossip keys and tokens. Existing ones are never regenerated."""
 
     name = "keys"
     title = "Generate the CAs, gossip keys and tokens"
@@ -78,7 +78,7 @@ def _same(path: Path, content: bytes) -> bool:
 
 
 class Names(Step[InitContext]):
-    """What counts is libc's answer, as every program on the host gets it."""
+    """Set up DNS for `*.consul`, and verify it through libc, as the host's programs resolve it."""
 
     name = "names"
     title = "Set up DNS for *.consul on every host"
@@ -99,7 +99,7 @@ def _resolver(context: InitContext, host: Host) -> Resolver:
 
 
 class Verify(Step[InitContext]):
-    """Every node alive on every network, every server a voter, every Nomad node ready."""
+    """Wait until all nodes are alive on every network and ready in Nomad, and all servers vote."""
 
     name = "verify"
     title = "Wait until the whole cluster is healthy"
@@ -116,7 +116,11 @@ class Verify(Step[InitContext]):
 
 
 class Agents(Step[InitContext]):
-    """Active means that it has seen Consul, and runs the code and configuration that are there."""
+    """Start Bob's daemons on every node.
+
+    A daemon counts as running once it has reached Consul and uses the installed code and
+    configuration.
+    """
 
     name = "agents"
     title = "Start bob-agent and healthcheck on every node"
@@ -139,8 +143,8 @@ class Agents(Step[InitContext]):
 
 
 def start_script(units: Sequence[str]) -> str:
-    """Shell script that has units run with what is there."""
-    # One may have been replaced by a run that was stopped before systemd read it.
+    """Return a script that starts `units` and restarts those whose files have changed."""
+    # An interrupted run may have replaced a unit file without reloading systemd.
     reload = "".join(
         f"! [ -e {install.STALE}/{unit} ] || systemctl daemon-reload\n" for unit in units
     )
@@ -148,7 +152,7 @@ def start_script(units: Sequence[str]) -> str:
 
 
 class ConsulAccess(Step[InitContext]):
-    """Policies and tokens; their secrets were chosen before, so a second time finds them."""
+    """Create Consul's policies and tokens. Idempotent, as the secrets are generated beforehand."""
 
     name = "consul-access"
     title = "Create Consul policies and a token for each agent and purpose"
@@ -176,7 +180,7 @@ class ConsulAccess(Step[InitContext]):
         for name in context.servers:  # they started before their tokens existed
             own = context.secrets.consul_agents[name][network].get_secret_value()
             context.consul_of(name, network).agent.renew_token("agent", own)
-        acl.ensure_token(last)  # now the probe finds all of them: the agents have theirs, too
+        acl.ensure_token(last)  # last, so that the probe passes only after the renewals
 
     @staticmethod
     def _access(context: InitContext, network: NetworkName) -> access.Access:
@@ -184,7 +188,7 @@ class ConsulAccess(Step[InitContext]):
 
 
 class ConsulClients(Step[InitContext]):
-    """Every node alive on every network."""
+    """Start the Consul clients and wait until every node is alive on every network."""
 
     name = "consul-clients"
     title = "Start the Consul clients"
@@ -206,9 +210,10 @@ class ConsulClients(Step[InitContext]):
 
 
 class Record(Step[InitContext]):
-    """Last step: the operation's own record goes along, as it will be when this step is done.
+    """Write the cluster's records to Consul, including this operation, already marked as done.
 
-    A run that found nothing to do leaves no record, or the history would be full of them.
+    This must be the last step. A run that changed nothing is not recorded, to avoid cluttering the
+    history.
     """
 
     name = "record"
@@ -239,7 +244,7 @@ class Record(Step[InitContext]):
             kv.put(f"{NODES}{node.name}", spec.model_dump_json())
             remember_certificates(records, node.name, context.issued(node.name))
             remember_host(records, context.reports[node.name])
-        # Else the robot reads the certificates: what that takes it would keep, 15 MB.
+        # Saves the robot from parsing the certificates, which would cost it 15 MB permanently.
         remember_end(records, consul)
         if context.cluster.compute_ha:
             known = accounts.known(consul)
@@ -251,7 +256,7 @@ class Record(Step[InitContext]):
         kv.put(f"{HISTORY}{operation.id}", document)
 
     def _finished(self, operation: Operation) -> Operation:
-        """The record as it will be in a moment."""
+        """Return the operation with this step and the operation itself marked as done."""
         own = operation.step(self.name).model_copy(
             update={"state": StepState.DONE, "finished": datetime.datetime.now(datetime.UTC)}
         )
@@ -259,7 +264,7 @@ class Record(Step[InitContext]):
 
 
 def changed_something(operation: Operation) -> bool:
-    """Whether any step of the operation, but for looking and recording, was applied."""
+    """Return whether any step other than preflight and record was applied."""
     quiet = (Preflight.name, Record.name)
     return any(step.attempts for step in operation.steps if step.name not in quiet)
 

@@ -1,1 +1,1 @@
-"""What Bob's daemons share: their threads, systemd's notifications, numbers, a check in Consul."""
+"""Shared code of Bob's daemons: threads, systemd notifications, metrics and a Consul check."""

@@ -1,8 +1,8 @@
-"""A service of this node in Consul, with one check whose output is what the daemon says last.
+"""Publish a daemon's status as a Consul service on this node, with a single TTL check.
 
-Consul keeps a new output to itself for minutes (`check_update_interval`) unless something else
-of the check changes too. So the check is registered again with the time of the sentence as its
-note: the sentence is seen within a second, and other checks keep their thrift.
+The Consul agent delays syncing new check output for minutes (`check_update_interval`) unless
+another field of the check changes too. The check is therefore re-registered with a timestamp in its
+notes. New output is visible within a second, while other checks stay rate-limited.
 """
 
 from __future__ import annotations
@@ -20,16 +20,16 @@ from bob.errors import BobError
 PASSING, WARNING, CRITICAL = "passing", "warning", "critical"
 STOPPED = "stopped"
 LOOK_SECONDS = 1.0
-BETWEEN_SECONDS = 2.0  # at least, however fast sentences change: each costs the servers a write
+BETWEEN_SECONDS = 2.0  # minimum time between updates; each costs the servers a write
 REFRESH_SECONDS = 10.0
-TTL_SECONDS = 30  # an agent that hangs turns critical after this
+TTL_SECONDS = 30  # the check of a hung daemon turns critical after this
 STOP_SECONDS = 2.0
 PATIENCE = 60.0
 
 
 @dataclass(frozen=True)
 class Said:
-    """A status and its sentence."""
+    """A check status and its output text."""
 
     status: str
     sentence: str
@@ -37,7 +37,7 @@ class Said:
 
 @dataclass(frozen=True)
 class Published:
-    """What Consul knows, and when (seconds of a monotonic clock) it was told so."""
+    """The status last sent to Consul, and when it was sent (monotonic seconds)."""
 
     said: Said
     moment: float
@@ -45,20 +45,20 @@ class Published:
 
 @dataclass(frozen=True)
 class Announce:
-    """Let everybody see this."""
+    """An update that is synced to the servers immediately."""
 
     said: Said
 
 
 @dataclass(frozen=True)
 class Refresh:
-    """Say again that nothing has changed: the local agent alone hears it."""
+    """A TTL refresh with an unchanged status, which reaches only the local agent."""
 
     said: Said
 
 
 def decide(published: Published | None, said: Said, now: float) -> Announce | Refresh | None:
-    """What to tell Consul now."""
+    """Return the update to send to Consul now, if any."""
     if published is None:
         return Announce(said)
     age = now - published.moment
@@ -68,9 +68,9 @@ def decide(published: Published | None, said: Said, now: float) -> Announce | Re
 
 
 class CheckReporter:
-    """Keeps the check as `said` wants it. `consul` needs the right to write `service`.
+    """A reporter that keeps a service's Consul check in sync with the result of `said()`.
 
-    `details` are its `port` and `tags`.
+    `consul` needs write access to `service`. `details` are the service's `port` and `tags`.
     """
 
     def __init__(
@@ -90,7 +90,7 @@ class CheckReporter:
         self._fault = logs.Fault("check")
 
     def run(self, stop: threading.Event, beat: Beat) -> None:
-        """Report until `stop` is set; the last word is that we stopped."""
+        """Report the status until `stop` is set, then mark the check as stopped."""
         while not stop.is_set():
             beat(PATIENCE)
             self.step()
@@ -98,18 +98,18 @@ class CheckReporter:
         self.close()
 
     def step(self) -> None:
-        """Tell Consul what is new; a failure is logged, and made up for at the next look."""
+        """Send any update that is due. A failure is logged and retried on the next call."""
         if action := decide(self._published, self._said(), self._now()):
             self._act(action)
 
     def close(self) -> None:
-        """The last word is that we stopped."""
+        """Set the check to critical, with the output `stopped`."""
         self._act(Announce(Said(CRITICAL, STOPPED)))
 
     def _act(self, action: Announce | Refresh) -> None:
         agent, said = self._consul.agent, action.said
         try:
-            if self._published is None:  # it may know us from before, with another token
+            if self._published is None:  # an old registration may have another token
                 agent.register_service(
                     self._service, TTL_SECONDS, _note(), said.status, **self._details
                 )

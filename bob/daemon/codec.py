@@ -1,9 +1,9 @@
-"""JSON as dataclasses, by the types of their fields: files of daemons, and entries in the KV.
+"""Decode JSON into dataclasses by field type, for daemon configuration files and KV entries.
 
-In the KV nodes of different versions meet. So what is unknown there is skipped, but nothing that is
-missing is guessed. In a file both are mistakes of the writer, or mean the default.
+Nodes of different versions share the KV store, so there an unknown field is ignored and a missing
+one is an error. In a file, an unknown field is an error and a missing one takes its default.
 
-The library for models does more of it, and doubles the memory of a daemon.
+Pydantic can do more, but would double a daemon's memory use.
 """
 
 from __future__ import annotations
@@ -27,12 +27,12 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 Reader = Callable[[Any], Any]
 ADDED = "added"
-SCHEMA = 1  # rises when an older reader would take a new text for something else
+SCHEMA = 1  # increment when an older reader would misinterpret the new format
 CURE = "Write it again with bob init on the workstation."
 
 
 class Wrong(ValueError):
-    """Names what is missing, unknown or of another type, like `times.lease`; never its value."""
+    """A missing, unknown or mistyped field. Gives its path (`times.lease`), never its value."""
 
     def __init__(self, *place: str) -> None:
         super().__init__(".".join(place))
@@ -40,31 +40,32 @@ class Wrong(ValueError):
 
 
 def added(absent: T) -> T:
-    """A field that earlier releases do not write: what they mean is `absent`."""
+    """Declare a field that earlier releases do not write, with `absent` as its default."""
     found: T = field(default=absent, metadata={ADDED: True})
     return found
 
 
 def added_mapping() -> Mapping[str, Any]:
-    """Like `added`, for a mapping that is empty when it is absent."""
+    """Declare a mapping field that earlier releases do not write, empty by default."""
     found: Mapping[str, Any] = field(default_factory=dict, metadata={ADDED: True})
     return found
 
 
 def read(kind: type[T], body: Any) -> T:
-    """`body`, which came out of JSON, as a `kind`. Raises `Wrong`.
+    """Convert parsed JSON to a `kind`. Raises `Wrong`.
 
-    The writer may be of another version: unknown fields are skipped, and none that is missing is
-    guessed, but for those that were `added` since.
+    The writer may run another version, so unknown fields are ignored. A missing field is an error
+    unless it was declared with `added`.
     """
     found: T = _reader(kind, False)(body)  # type: ignore[arg-type]  # every class can be hashed
     return found
 
 
 def read_file(kind: type[T], body: Any, **own: Reader) -> T:
-    """The same of a file: unknown fields are refused, and one that is missing has its default.
+    """Convert a parsed JSON file to a `kind`, rejecting unknown fields and applying defaults.
 
-    A field that the file has in another form is what `own` makes of the whole body.
+    `own` holds custom readers for fields that the file stores in another form. Each receives the
+    whole body.
     """
     known = {one.name: one.default for one in fields(kind)}  # type: ignore[arg-type]
     if unknown := sorted(set(_typed(dict, body)) - set(known)):
@@ -80,7 +81,7 @@ def read_file(kind: type[T], body: Any, **own: Reader) -> T:
 
 
 def part(body: Mapping[str, Any], key: str, reader: Callable[[Any], T]) -> T:
-    """What `reader` makes of the value of `key`. Raises `Wrong` with the whole place."""
+    """Apply `reader` to `body[key]`. Raises `Wrong` with the field's full path."""
     if key not in body:
         raise Wrong(key)
     try:
@@ -91,7 +92,7 @@ def part(body: Mapping[str, Any], key: str, reader: Callable[[Any], T]) -> T:
 
 @cache
 def _reader(kind: Any, file: bool) -> Reader:
-    """What turns JSON into a `kind`."""
+    """Build the function that converts parsed JSON to a `kind`."""
     origin, arguments = get_origin(kind), get_args(kind)
     if origin is tuple:
         item = _reader(arguments[0], file)
@@ -120,7 +121,7 @@ def _fields(kind: Any) -> Reader:
     def read_fields(body: Any) -> Any:
         _typed(dict, body)
         values = []
-        try:  # not by `part`: leaders read thousands of these each minute
+        try:  # inlines `part` for speed: leaders decode thousands of these a minute
             for name, reader in parts:
                 known = name in body or name not in later
                 values.append(reader(body[name]) if known else later[name])
@@ -147,9 +148,9 @@ def _typed(kind: type[T], body: Any) -> T:
 
 
 def load_file(path: Path, kind: type[T], **own: Reader) -> T:
-    """The file as a `kind`, whose fields are its keys; for `own` see `read_file`.
+    """Load a JSON file whose keys are the fields of `kind`. See `read_file` for `own`.
 
-    Raises `Permanent`, or `Exposed` when others may read the file.
+    Raises `Permanent` if the file is missing or damaged, and `Exposed` if other users can read it.
     """
     content = read_private(path)
     if content is None:
@@ -163,7 +164,7 @@ def load_file(path: Path, kind: type[T], **own: Reader) -> T:
 
 
 def own_networks(kind: type[T]) -> Reader:
-    """Reads `networks`, an object for each name, as a tuple of `kind`, which has a `name`, too."""
+    """Return a reader that turns the `networks` object into a tuple of `kind`, named by key."""
 
     def read(document: Mapping[str, Any]) -> tuple[T, ...]:
         return tuple(part(document, "networks", partial(_networks, kind)))
@@ -188,17 +189,17 @@ def _network(kind: type[T], name: str, body: Any) -> T:
 
 
 class Unreadable(Permanent):
-    """A text is damaged, or of a newer version."""
+    """A document is damaged or has a newer schema version."""
 
 
 def dump(value: object) -> bytes:
-    """A dataclass as compact JSON; the same value gives the same bytes."""
+    """Serialize a dataclass as compact, deterministic JSON."""
     document = {"schema": SCHEMA, **_document(value)}
     return json.dumps(document, default=_document, separators=(",", ":")).encode()
 
 
 def load(kind: type[T], content: bytes) -> T:
-    """What `dump` made of a `kind`. Raises `Unreadable`."""
+    """Deserialize the output of `dump` into a `kind`. Raises `Unreadable`."""
     try:
         body = json.loads(content)
         schema = body["schema"]
@@ -214,10 +215,10 @@ def load(kind: type[T], content: bytes) -> T:
 
 
 class Shelf(Generic[T]):
-    """All entries of one kind below `prefix`, by what follows it in their keys.
+    """A caching decoder for KV entries of one type under `prefix`.
 
-    Only what has changed is decoded. What cannot be read is left out, and logged once; with
-    `instead` there is something in its place.
+    Only changed entries are decoded. An unreadable entry is logged once and omitted, or replaced by
+    the result of `instead` if that is given.
     """
 
     def __init__(
@@ -229,7 +230,7 @@ class Shelf(Generic[T]):
         self._known: dict[str, tuple[bytes, T | None]] = {}
 
     def read(self, entries: Iterable[KvEntry]) -> dict[str, T]:
-        """What the entries hold."""
+        """Return the decoded entries by key, with the prefix removed."""
         known = {}
         for entry in entries:
             before = self._known.get(entry.key)
@@ -248,5 +249,5 @@ class Shelf(Generic[T]):
 
 
 def _document(value: Any) -> dict[str, Any]:
-    """The fields of a dataclass; those inside of it are left to the encoder."""
+    """Return a dataclass's fields as a shallow dict; the encoder handles nested dataclasses."""
     return {name: getattr(value, name) for name in value.__dataclass_fields__}

@@ -1,7 +1,7 @@
-"""The echo that a node gives on every network, and a short question: is anybody there?
+"""The UDP echo protocol that nodes serve on every network, and a reachability probe using it.
 
-A question and its answer are 32 bytes: a mark, a number that the answer repeats, and in the answer
-the time of the neighbour's clock. Who answers tells nothing else and remembers nothing.
+Requests and replies are 32 bytes: a magic string, a nonce that the reply repeats and, in the reply,
+the responder's clock time. The responder is stateless and reveals nothing else.
 """
 
 from __future__ import annotations
@@ -17,24 +17,24 @@ from contextlib import ExitStack
 from bob.waiting import Deadline
 
 QUESTION, ANSWER = b"bob-echo?", b"bob-echo!"
-FORM = struct.Struct("!9s15sd")  # mark, number, seconds since 1970
+FORM = struct.Struct("!9s15sd")  # magic, nonce, Unix time
 NUMBER_BYTES = 15
 
 
 def question(number: bytes) -> bytes:
-    """What to send; `number` has `NUMBER_BYTES`."""
+    """Build an echo request. The nonce `number` is `NUMBER_BYTES` long."""
     return FORM.pack(QUESTION, number, 0.0)
 
 
 def answer(content: bytes) -> bytes | None:
-    """What a question is answered with; None for anything else."""
+    """Build the reply to an echo request, or return None if `content` is not one."""
     if len(content) != FORM.size or not content.startswith(QUESTION):
         return None
     return FORM.pack(ANSWER, FORM.unpack(content)[1], time.time())
 
 
 def read(content: bytes) -> tuple[bytes, float] | None:
-    """Number and time in an answer; None for anything else."""
+    """Return the nonce and time in an echo reply, or None if `content` is not one."""
     if len(content) != FORM.size or not content.startswith(ANSWER):
         return None
     _, number, theirs = FORM.unpack(content)
@@ -47,10 +47,10 @@ def reached(
     neighbours: Mapping[str, Collection[str]],
     seconds: float,
 ) -> frozenset[str]:
-    """The networks on which a neighbour gave a sign of life within `seconds`.
+    """Return the networks on which at least one neighbour responded within `seconds`.
 
-    `own` are our addresses, `neighbours` those to ask, both by network. A host that refuses since
-    nobody listens there is reached, too.
+    `own` holds the local addresses and `neighbours` the addresses to probe, both by network. A
+    "connection refused" error also proves that the host is reachable.
     """
     found: set[str] = set()
     with ExitStack() as held:
@@ -61,9 +61,9 @@ def reached(
                 held.enter_context(way)
                 try:
                     way.bind((own[network], 0))
-                    way.connect((address, port))  # else the kernel keeps refusals to itself
+                    way.connect((address, port))  # only connected sockets get ICMP errors
                     way.send(question(os.urandom(NUMBER_BYTES)))
-                except OSError:  # no route, or the address is gone: nobody is reached
+                except OSError:  # no route, or the local address is gone
                     continue
                 ways[way] = network
         deadline = Deadline(seconds)
@@ -84,5 +84,5 @@ def _sign(way: socket.socket) -> bool:
         return read(way.recv(FORM.size + 1)) is not None
     except ConnectionRefusedError:
         return True
-    except OSError:  # its address is not answered for on this network
+    except OSError:  # the host is unreachable on this network
         return False

@@ -14,10 +14,11 @@ VALID_SECONDS = 60.0
 
 @dataclass(frozen=True, slots=True)
 class HostFaults:
-    """`faults` name what does not work. `storage_ok`: Ceph has answered without a break for longer
-    than it takes to report `STORAGE`, so this host is a witness that Ceph itself works.
+    """The faults that healthcheck has found on this host.
 
-    `written` is on the monotonic clock.
+    `faults` names the broken components. `storage_ok` means that Ceph has responded continuously
+    for longer than it takes to report `STORAGE`, so this host is a witness that Ceph itself works.
+    `written` is a monotonic timestamp.
     """
 
     faults: tuple[str, ...] = ()
@@ -26,14 +27,14 @@ class HostFaults:
 
 
 def write(found: HostFaults, now: float, file: Path = FILE) -> None:
-    """Replace the file. Raises `OSError`."""
+    """Replace the faults file atomically. Raises `OSError`."""
     new = file.with_suffix(".new")
     new.write_bytes(dump(replace(found, written=now)))
     new.replace(file)
 
 
 def read(now: float, file: Path = FILE) -> HostFaults:
-    """Return what healthcheck has written lately; nothing if it does not run."""
+    """Return healthcheck's latest report, or an empty one if it is missing, damaged or stale."""
     try:
         found = load(HostFaults, file.read_bytes())
     except (OSError, Unreadable):

@@ -1,4 +1,4 @@
-"""Numbers for Prometheus on a port of the loopback address."""
+"""A Prometheus metrics endpoint on the loopback address."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from bob.daemon.parts import Beat
 from bob.errors import Permanent
 
 TYPE = "text/plain; version=0.0.4; charset=utf-8"
-LOOK_SECONDS = 30.0  # between two looks at whether to stop; nobody waits for that
+LOOK_SECONDS = 30.0  # how often to check the stop flag; shutdown does not wait for it
 REQUEST_SECONDS = 5.0
 PATIENCE = 60.0
 
 
 @dataclass(frozen=True)
 class Sample:
-    """One number. A name that ends with `_total` only rises."""
+    """One metric sample. A name that ends in `_total` denotes a counter."""
 
     name: str
     value: float
@@ -29,7 +29,7 @@ class Sample:
 
 
 def text(samples: Iterable[Sample]) -> str:
-    """Samples in Prometheus' text format; those of one name stand together."""
+    """Render samples in the Prometheus text format, grouped by name."""
     by_name: dict[str, list[Sample]] = {}
     for sample in samples:
         by_name.setdefault(sample.name, []).append(sample)
@@ -41,7 +41,7 @@ def text(samples: Iterable[Sample]) -> str:
 
 
 def process() -> Iterable[Sample]:
-    """Memory and time of this process, by the names that Prometheus' own libraries use."""
+    """Yield this process's memory, CPU and descriptor usage under the standard metric names."""
     pages = int(Path("/proc/self/statm").read_text().split()[1])
     yield Sample("process_resident_memory_bytes", pages * os.sysconf("SC_PAGE_SIZE"))
     yield Sample("process_cpu_seconds_total", time.process_time())
@@ -49,7 +49,7 @@ def process() -> Iterable[Sample]:
 
 
 class MetricsServer:
-    """Answers `GET /metrics`. Raises `Permanent` when the port is taken."""
+    """An HTTP server for `GET /metrics`. Raises `Permanent` if the port is in use."""
 
     def __init__(self, address: str, port: int, collect: Callable[[], Iterable[Sample]]) -> None:
         class Handler(BaseHTTPRequestHandler):
@@ -67,7 +67,7 @@ class MetricsServer:
                 self.wfile.write(body)
 
             def log_message(self, format: str, *args: object) -> None:
-                """A request for numbers is no news."""
+                """Suppress the access log."""
 
         try:
             self._server = HTTPServer((address, port), Handler)
@@ -80,7 +80,7 @@ class MetricsServer:
         self.port = self._server.server_address[1]
 
     def run(self, stop: Event, beat: Beat) -> None:
-        """Answer until `stop` is set."""
+        """Serve requests until `stop` is set."""
         while not stop.is_set():
             beat(PATIENCE)
             self._server.handle_request()

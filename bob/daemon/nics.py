@@ -1,6 +1,6 @@
-"""The NICs of this host, asked from the kernel through netlink (rtnetlink(7)).
+"""Query and watch this host's NICs through netlink (rtnetlink(7)).
 
-With the standard library alone: the library for netlink takes 20 MB, more than a whole daemon.
+Uses only the standard library: the netlink library needs 20 MB, more than a whole daemon.
 """
 
 from __future__ import annotations
@@ -18,14 +18,14 @@ NLMSG_ERROR, NLMSG_DONE = 2, 3
 NLM_F_REQUEST, NLM_F_DUMP = 0x1, 0x300
 HEAD = struct.Struct("=IHHII")  # length, type, flags, sequence, port
 ADDRESS = struct.Struct("=BBBBI")  # family, prefix, flags, scope, index of the NIC
-LINK = struct.Struct("=BxHiII")  # family, type, index, flags, which of them have changed
+LINK = struct.Struct("=BxHiII")  # family, type, index, flags, change mask
 ATTRIBUTE = struct.Struct("=HH")  # length, type
 NUMBER = struct.Struct("=I")
 IFA_LOCAL = 2
 IFLA_IFNAME, IFLA_MASTER, IFLA_LINKINFO, IFLA_CARRIER_CHANGES = 3, 10, 18, 35
-IFLA_INFO_SLAVE_KIND = 4  # inside of IFLA_LINKINFO
-TYPE_MASK = 0x3FFF  # the highest bits of an attribute's type say how it is written
-IFF_UP, IFF_LOWER_UP = 0x1, 0x10000  # switched on; what carries it has a link
+IFLA_INFO_SLAVE_KIND = 4  # nested in IFLA_LINKINFO
+TYPE_MASK = 0x3FFF  # the top bits of an attribute's type are encoding flags
+IFF_UP, IFF_LOWER_UP = 0x1, 0x10000  # administratively up; has carrier
 ALIGNED = 4
 BUFFER = 65536
 ANSWER_SECONDS = 2.0
@@ -33,9 +33,10 @@ ANSWER_SECONDS = 2.0
 
 @dataclass(frozen=True, slots=True)
 class Link:
-    """A NIC. `changes`: how often its link has come and gone since the boot.
+    """The state of a NIC.
 
-    `bond` is the index of the bond that it carries together with others, 0 without one.
+    `changes` counts carrier changes since boot. `bond` is the index of the bond that the NIC
+    belongs to, or 0.
     """
 
     index: int
@@ -47,7 +48,7 @@ class Link:
 
 
 def places_of(addresses: Mapping[str, str]) -> dict[str, int]:
-    """The index of the NIC that has each network's address; none where no NIC has it."""
+    """Map each network to the index of the NIC with its address, omitting unassigned ones."""
     wanted = {socket.inet_aton(address): name for name, address in addresses.items()}
     found = {}
     for body in _ask(RTM_GETADDR, NLM_F_DUMP, ADDRESS.pack(socket.AF_INET, 0, 0, 0, 0)):
@@ -58,13 +59,13 @@ def places_of(addresses: Mapping[str, str]) -> dict[str, int]:
 
 
 def links(index: int = 0) -> Iterator[Link]:
-    """All NICs, or the one with this index if it is there."""
+    """Yield all NICs, or only the one with `index` if it exists."""
     body = LINK.pack(socket.AF_UNSPEC, 0, index, 0, 0)
     return map(link_of, _ask(RTM_GETLINK, 0 if index else NLM_F_DUMP, body))
 
 
 class News:
-    """What the kernel tells of NICs and their addresses from now on, until it is closed."""
+    """A subscription to the kernel's link and IPv4 address events."""
 
     def __init__(self) -> None:
         self._kernel = socket.socket(
@@ -79,17 +80,17 @@ class News:
         self._kernel.close()
 
     def wait(self, seconds: float) -> bool:
-        """Whether there is any within so many seconds."""
+        """Wait up to `seconds` for an event and return whether one is pending."""
         return bool(select.select([self._kernel], [], [], seconds)[0])
 
     def concern(self, indexes: Collection[int] | None) -> bool:
-        """Whether the next news are about addresses or these NICs; None stands for all NICs.
+        """Read the next events and return whether they concern an address or one of these NICs.
 
-        NICs of VMs come and go all the time.
+        None matches all NICs. The filter exists because VM NICs come and go constantly.
         """
         try:
             content = self._kernel.recv(BUFFER)
-        except OSError:  # ENOBUFS: more has changed than fits
+        except OSError:  # ENOBUFS: the buffer overflowed and events were lost
             return True
         return indexes is None or any(
             kind not in (RTM_NEWLINK, RTM_DELLINK) or LINK.unpack_from(body)[2] in indexes
@@ -98,7 +99,7 @@ class News:
 
 
 def messages(content: bytes) -> Iterator[tuple[int, bytes]]:
-    """Type and body of each message of a datagram; the last one may be cut short."""
+    """Yield the type and body of each message in a datagram. The last may be truncated."""
     at = 0
     while at + HEAD.size <= len(content):
         length, kind, *_ = HEAD.unpack_from(content, at)
@@ -107,7 +108,7 @@ def messages(content: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 def attributes(content: bytes) -> Iterator[tuple[int, bytes]]:
-    """Type and value of each attribute of a message."""
+    """Yield the type and value of each attribute in a message."""
     at = 0
     while at + ATTRIBUTE.size <= len(content):
         length, kind = ATTRIBUTE.unpack_from(content, at)
@@ -116,7 +117,7 @@ def attributes(content: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 def link_of(body: bytes) -> Link:
-    """A message of the kernel about a NIC."""
+    """Parse the body of a netlink link message."""
     index, flags = LINK.unpack_from(body)[2:4]
     found = dict(attributes(body[LINK.size :]))
     leg = dict(attributes(found.get(IFLA_LINKINFO, b""))).get(IFLA_INFO_SLAVE_KIND, b"")
@@ -135,7 +136,7 @@ def _number(value: bytes | None) -> int:
 
 
 def _ask(kind: int, flags: int, body: bytes) -> Iterator[bytes]:
-    """The bodies of the kernel's answers; none for what it does not know."""
+    """Send a netlink request and yield the response bodies. An error response yields nothing."""
     head = HEAD.pack(HEAD.size + len(body), kind, NLM_F_REQUEST | flags, 1, 0)
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_ROUTE) as kernel:
         kernel.settimeout(ANSWER_SECONDS)

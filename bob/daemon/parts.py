@@ -1,7 +1,8 @@
-"""The threads of a daemon: each has to show progress, and the end of one is the end of all.
+"""Supervise a daemon's threads ("parts"): each must report progress, and if one exits, all stop.
 
-systemd hears how they are (sd_notify(3)): one datagram to the socket it names, none outside of it.
-It also keeps open what must not be closed while a daemon is started anew.
+The daemon's state goes to systemd as datagrams on its notification socket (sd_notify(3)); outside
+systemd nothing is sent. systemd also holds the file descriptors that must stay open across a
+restart.
 """
 
 from __future__ import annotations
@@ -15,15 +16,15 @@ from collections.abc import Callable, Mapping, Sequence
 from bob import logs
 
 Beat = Callable[[float], None]
-"""`beat(seconds)`: progress was made, and more will be made within so many seconds."""
+"""`beat(seconds)`: report progress, and promise another beat within `seconds`."""
 Works = Mapping[str, Callable[[threading.Event, Beat], None]]
-"""What the parts of a daemon do, by their names."""
+"""The main functions of a daemon's parts, by name."""
 
-LOOK_SECONDS = 5.0  # between two looks at the parts; an end wakes us at once
+LOOK_SECONDS = 5.0  # polling interval; a part that exits wakes the main thread immediately
 RETRY_SECONDS = 10.0
 MICROSECONDS = 1_000_000
-LOOK_PATIENCE = 120.0  # for one look of a repeated part
-FIRST_KEPT = 3  # the descriptor where those begin that systemd hands over, see sd_listen_fds(3)
+LOOK_PATIENCE = 120.0  # time allowed for one iteration of a `repeated` part
+FIRST_KEPT = 3  # the first descriptor that systemd passes; see sd_listen_fds(3)
 
 
 def repeated(
@@ -32,7 +33,7 @@ def repeated(
     seconds: float,
     expected: tuple[type[Exception], ...],
 ) -> Works:
-    """A part that looks every so many `seconds`, and goes on after `expected` errors."""
+    """Return a part that calls `look` every `seconds`, logging and surviving `expected` errors."""
 
     def run(stop: threading.Event, beat: Beat) -> None:
         fault = logs.Fault(name)
@@ -50,7 +51,7 @@ def repeated(
 
 
 def paced(name: str, step: Callable[[], float]) -> Works:
-    """A part that sleeps for as many seconds as each step returns. No error ends it."""
+    """Return a part that loops over `step`, sleeping the seconds it returns and retrying errors."""
 
     def run(stop: threading.Event, beat: Beat) -> None:
         fault, seconds, failures = logs.Fault(name), 0.0, 0
@@ -67,7 +68,7 @@ def paced(name: str, step: Callable[[], float]) -> Works:
 
 
 class Part:
-    """A thread that runs `work(stop, beat)` until `stop` is set. `ended` is set when it is over."""
+    """A thread that runs `work(stop, beat)` until `stop` is set, and sets `ended` on exit."""
 
     def __init__(
         self,
@@ -85,19 +86,17 @@ class Part:
         self._thread = threading.Thread(target=self._run, name=name, daemon=True)
 
     def start(self) -> None:
-        """Begin."""
         self._thread.start()
 
     def alive(self) -> bool:
-        """It has not ended."""
         return self._thread.is_alive()
 
     def stuck(self) -> bool:
-        """It has not shown the progress that it promised."""
+        """Return whether the thread's next heartbeat is overdue."""
         return time.monotonic() > self._due
 
     def join(self, seconds: float) -> bool:
-        """Wait for its end, so long at most. False when it goes on."""
+        """Wait up to `seconds` for the thread to exit, and return whether it did."""
         self._thread.join(seconds)
         return not self._thread.is_alive()
 
@@ -120,10 +119,10 @@ def watch(
     wake: threading.Event,
     sentence: Callable[[], str],
 ) -> Part | None:
-    """The main thread: look after the parts, and tell systemd how the daemon is, until the end.
+    """Supervise the parts from the main thread and report to systemd, until the daemon stops.
 
-    Returns the part that ended unasked, None when the end was asked for.
-    `wake` is set when there is something to look at, `sentence` is for `systemctl status`.
+    Returns the part that exited unexpectedly, or None if `stop` was set. Setting `wake` triggers an
+    immediate check. `sentence` supplies the text for `systemctl status`.
     """
     look = LOOK_SECONDS
     if patience := watchdog_seconds():
@@ -132,7 +131,7 @@ def watch(
         if ended := next((part for part in parts if not part.alive()), None):
             return ended
         stuck = [part.name for part in parts if part.stuck()]
-        if stuck:  # systemd's watchdog, if it is set, ends us
+        if stuck:  # no ping, so systemd's watchdog (if enabled) kills the daemon
             logs.get().error("no progress", parts=stuck)
         else:
             tell_alive(sentence())
@@ -142,37 +141,37 @@ def watch(
 
 
 def tell_ready() -> None:
-    """The unit counts as active from now on."""
+    """Notify systemd that startup is complete, which makes the unit active."""
     _send("READY=1")
 
 
 def tell_stopping(reason: str) -> None:
-    """A stop is under way."""
+    """Notify systemd that the daemon is shutting down."""
     _send(f"STOPPING=1\nSTATUS={reason}")
 
 
 def tell_alive(sentence: str) -> None:
-    """Keeps systemd's watchdog quiet; the sentence is shown by `systemctl status`."""
+    """Ping systemd's watchdog and set the text that `systemctl status` shows."""
     _send(f"WATCHDOG=1\nSTATUS={sentence}")
 
 
 def watchdog_seconds() -> float:
-    """How long systemd waits for `tell_alive` before it ends us; 0 when it does not wait."""
+    """Return systemd's watchdog timeout for `tell_alive`, or 0 if the watchdog is disabled."""
     return int(os.environ.get("WATCHDOG_USEC", "0")) / MICROSECONDS
 
 
 def keep_open(name: str, descriptor: int) -> None:
-    """Have systemd hold it, too, until `let_close`, or until the unit is stopped for good."""
+    """Keep a descriptor in systemd's store until `let_close`, or until the unit fully stops."""
     _send(f"FDSTORE=1\nFDNAME={name}", descriptor)
 
 
 def let_close(name: str) -> None:
-    """Nobody needs it after us."""
+    """Remove a descriptor from systemd's file descriptor store."""
     _send(f"FDSTOREREMOVE=1\nFDNAME={name}")
 
 
 def take_over(name: str) -> int | None:
-    """What the process before us has kept open, once; None without any."""
+    """Return the descriptor that the previous process stored, or None. Succeeds only once."""
     names = os.environ.get("LISTEN_FDNAMES", "").split(":")
     if os.environ.get("LISTEN_PID") != str(os.getpid()) or name not in names:
         return None

@@ -1,4 +1,4 @@
-"""The record of VMs that QEMU had paused, and that their host has resumed or reset."""
+"""The history of VMs that QEMU paused and their host then resumed or reset."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from bob.clients.consul import Consul
 from bob.daemon.codec import Shelf, dump
 from bob.keys import HEALTH_PAUSES
 
-IO_ERROR, WATCHDOG = "ioerror", "watchdog"  # libvirt's reasons
-KEPT = 20  # for each host
+IO_ERROR, WATCHDOG = "ioerror", "watchdog"  # libvirt's pause reasons
+KEPT = 20  # pauses per host
 
 
 @dataclass(frozen=True, slots=True)
 class Pause:
-    """`at` is the Unix time when the host noticed it, `back` when the VM ran again."""
+    """One VM pause. `at` is the Unix time when the host noticed, `back` when the VM ran again."""
 
     vm: str
     reason: str
@@ -24,13 +24,13 @@ class Pause:
 
 @dataclass(frozen=True, slots=True)
 class Pauses:
-    """Those of one host, oldest first."""
+    """The pauses on one host, oldest first."""
 
     pauses: tuple[Pause, ...] = ()
 
 
 def append(consul: Consul, host: str, pause: Pause) -> None:
-    """Add one to a host's record, unless it is there. Raises `BobError`."""
+    """Add a pause to a host's record, unless it is already there. Raises `BobError`."""
     entry = consul.kv.get(HEALTH_PAUSES + host)
     known = Shelf(Pauses, HEALTH_PAUSES).read([entry] if entry else []).get(host, Pauses()).pauses
     if pause not in known:

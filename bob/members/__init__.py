@@ -1,1 +1,1 @@
-"""The nodes of a cluster: they join, become servers and clients, rest, and leave."""
+"""Cluster membership: adding, promoting, demoting, maintaining and removing nodes."""

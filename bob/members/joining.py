@@ -1,8 +1,8 @@
-"""A bare host on its way into a cluster that exists: what a request says of it, and who may join.
+"""Adding a bare host to an existing cluster: the request, admission rules and host preparation.
 
-The rules are pure: the inventory and a view in, a refusal or nothing out. The operator's machine
-looks at the host first, installs packages and lets the robot's key in; the steps of `add-node` then
-reach it as a `Site`.
+The rules are pure functions of the inventory and a cluster view. The workstation first checks the
+host, installs packages and authorizes the robot's SSH key. The steps of `add-node` then reach the
+host through a `Site`.
 """
 
 from __future__ import annotations
@@ -51,8 +51,8 @@ RULES = (
     addresses_are_unique,
     free_addresses_are_free,
 )
-PASSWORD = {"bmc": {"password"}}  # never in a record: operators read those
-FAREWELL = "farewell"  # the step that takes our key away from the host
+PASSWORD = {"bmc": {"password"}}  # excluded from operation records, which operators can read
+FAREWELL = "farewell"  # the step that removes the robot's SSH key from the host
 
 
 def refuse(view: ClusterView, wanted: Wanted) -> None:
@@ -73,7 +73,7 @@ def refuse_invalid(cluster: Cluster, node: Node) -> None:
 
 
 def member_reason(view: ClusterView, node: Node) -> str:
-    """That the node is a sound member already; empty when it is not."""
+    """Return a message if the node is already a healthy member, or "" otherwise."""
     spec = view.specs.get(node.name)
     if spec is None or spec.state == JOINING or not view.whole(node.name):
         return ""
@@ -81,7 +81,7 @@ def member_reason(view: ClusterView, node: Node) -> str:
 
 
 def refuse_member(view: ClusterView, node: Node, *, again: bool) -> None:
-    """A member may be added again only when its host was installed anew (`again`)."""
+    """Refuse to add an existing member, unless its host was reinstalled (`again`)."""
     name, spec = node.name, view.specs.get(node.name)
     if spec is None or spec.state == JOINING:
         return
@@ -161,7 +161,7 @@ def _fact(position: int, node: Node) -> NodeFact:
 
 
 class Reach(BaseModel):
-    """How the leader reaches the host by SSH. `host_key` as in `bob.clients.ssh.Login`."""
+    """The leader's SSH settings for the host. See `bob.clients.ssh.Login` for `host_key`."""
 
     model_config = ConfigDict(frozen=True, extra="forbid")
 
@@ -172,10 +172,10 @@ class Reach(BaseModel):
 
 
 class Wanted(BaseModel):
-    """A node as requested.
+    """The parameters of an `add-node` request.
 
-    `claim` is what hosts of the cluster hold in their claim file. `again`: the node was a member,
-    and its host has been installed anew.
+    `claim` is the content of the claim file on the cluster's hosts. `again` means that the node was
+    a member and its host has been reinstalled.
     """
 
     model_config = ConfigDict(frozen=True, extra="forbid")
@@ -187,7 +187,7 @@ class Wanted(BaseModel):
 
     @classmethod
     def of(cls, request: Request) -> Wanted:
-        """What a request says. Raises `UsageError`."""
+        """Parse and validate a request's parameters. Raises `UsageError`."""
         try:
             wanted = cls.model_validate(dict(request.params))
         except ValidationError as error:
@@ -200,12 +200,12 @@ class Wanted(BaseModel):
         return wanted
 
     def params(self) -> dict[str, Any]:
-        """As parameters of a request."""
+        """Serialize as request parameters, without the BMC password."""
         return self.model_dump(mode="json", exclude={"node": PASSWORD})
 
 
 def describe(error: ValidationError) -> str:
-    """What is wrong with values that an operator gave, in one line."""
+    """Format a validation error as one line for the operator."""
     return "; ".join(
         f"{'.'.join(map(str, one['loc']))}: {one['msg'].removeprefix('Value error, ')}"
         for one in error.errors()
@@ -213,7 +213,7 @@ def describe(error: ValidationError) -> str:
 
 
 def with_node(cluster: Cluster, node: Node) -> Cluster:
-    """The inventory with this node, in the place of a former one of its name."""
+    """Return the inventory with `node` added, replacing any node of the same name."""
     if all(known.name != node.name for known in cluster.nodes):
         return cluster.model_copy(update={"nodes": (*cluster.nodes, node)})
     nodes = tuple(node if known.name == node.name else known for known in cluster.nodes)
@@ -221,7 +221,7 @@ def with_node(cluster: Cluster, node: Node) -> Cluster:
 
 
 class Site:
-    """One host. The connection is kept between steps, and ends with the run."""
+    """The host being added. The steps share its SSH connection, which closes with the run."""
 
     def __init__(self, wanted: Wanted) -> None:
         self.wanted = wanted
@@ -231,11 +231,10 @@ class Site:
 
     @property
     def name(self) -> str:
-        """Name of the node."""
         return self.wanted.node.name
 
     def host(self, context: OperationContext) -> Host:
-        """The host, by the cluster's own key and the host key that the operator has seen."""
+        """Return the connection, using the cluster's SSH key and the host key the operator saw."""
         if self._host is None:
             ssh = self.wanted.ssh
             self._host = Host(
@@ -252,40 +251,40 @@ class Site:
         return self._host
 
     def close(self) -> None:
-        """End the connection; the next use opens a new one."""
+        """Close the connection; the next use opens a new one."""
         if self._host is not None:
             self._host.close()
 
     @property
     def looked_at(self) -> bool:
-        """The host was looked at in this run."""
+        """Whether a host report was gathered in this run."""
         return self._report is not None
 
     def look(self, context: OperationContext) -> HostReport:
-        """Look at the host now."""
+        """Gather and cache a fresh host report."""
         self._report = gather(self.host(context))
         return self._report
 
     def report(self, context: OperationContext) -> HostReport:
-        """The host as it was found in this run."""
+        """Return this run's host report, gathering it on first use."""
         return self._report or self.look(context)
 
     def own_units(self, context: OperationContext) -> tuple[str, ...]:
-        """The units that run Bob itself there: it joins as a client."""
+        """Return the units of Bob's own daemons on the node, which joins as a client."""
         return agents.own_units(context.records.cluster(), self.wanted.node, server=False)
 
     def binaries(self, context: OperationContext) -> tuple[Binary, ...]:
-        """The programs that the host gets besides Bob itself."""
+        """Return the binaries to install besides Bob itself."""
         self._binaries = self._binaries or context.programs()
         return self._binaries
 
     @staticmethod
     def left(context: OperationContext) -> bool:
-        """Our key was taken away in an earlier run: all that needs it was done then."""
+        """Return whether the SSH key's removal has begun, so all steps that need it are done."""
         return context.operation.step(FAREWELL).state is not StepState.PENDING
 
     def try_to(self, context: OperationContext, script: str, timeout: float) -> str:
-        """Run a script if the host can be reached; what it said, or why it could not be run."""
+        """Run a script on the host and return its output, or the error message on failure."""
         try:
             return self.host(context).run(script, timeout=timeout).stdout.strip()
         except BobError as error:
@@ -295,7 +294,7 @@ class Site:
 
 @dataclass(frozen=True)
 class HostSurvey:
-    """What was found on one host."""
+    """A host's report and SSH host key."""
 
     report: host_report.HostReport
     host_key: str
@@ -309,9 +308,9 @@ def look(
     claim: str,
     bundle: Path | None = None,
 ) -> tuple[dict[str, HostSurvey], tuple[str, ...]]:
-    """Look at every host. Returns what was seen by name, and warnings.
+    """Run the preflight checks on the new hosts. Return their surveys by name, and warnings.
 
-    Raises `PreflightRefused` with everything that is wrong with any of them.
+    Raises `PreflightRefused` with the failures of all hosts.
     """
     seen, errors = fleet.attempt(lambda host: HostSurvey(host_report.gather(host), host.host_key()))
     findings = [fitness.unreachable(name, error) for name, error in errors.items()]
@@ -335,7 +334,7 @@ def look(
 
 
 def server_endpoints(view: ClusterView) -> list[Endpoint]:
-    """Where the servers take new nodes in, on every network where they are alive."""
+    """Return the server endpoints that a new node must reach, on networks where they are alive."""
     return [
         endpoint
         for name in view.servers
@@ -345,7 +344,7 @@ def server_endpoints(view: ClusterView) -> list[Endpoint]:
 
 
 def wanted(view: ClusterView, node: Node, host: Host, seen: HostSurvey, claim: str) -> Wanted:
-    """The request for a host that was looked at."""
+    """Build the `add-node` parameters for a surveyed host."""
     spec = view.specs.get(node.name)
     at = host.login
     return Wanted(
@@ -358,7 +357,7 @@ def wanted(view: ClusterView, node: Node, host: Host, seen: HostSurvey, claim: s
 
 @contextmanager
 def let_in(host: Host, cluster: Cluster, secrets: Secrets) -> Iterator[None]:
-    """Let the robot's key in; it is taken away again when what is inside fails."""
+    """Authorize the robot's SSH key on the host, and remove it again if the block fails."""
     try:
         setup.allow_login(host, cluster, secrets)
         yield
@@ -377,11 +376,11 @@ def install_packages(
     stored: Mapping[str, str],
     say: Callable[[str], None],
 ) -> dict[str, intent.Lack]:
-    """Give the hosts the packages that all hosts need, and the packages and images of services that
-    are deployed. Returns what they lacked of the latter.
+    """Install the base packages, plus the packages and images of the deployed services.
 
-    Done before they join: Nomad may place an instance as soon as it sees a node. `stored` are the
-    texts of services that operators added; their images come with the next deployment.
+    Returns the service packages and images that each host lacked. Runs before the hosts join,
+    because Nomad may place an instance as soon as it sees a node. `stored` holds the definitions of
+    operator-added services, whose images arrive with the next deployment.
     """
     lacking = {name: one.report.lacks for name, one in seen.items() if one.report.lacks}
     for name, names in lacking.items():

@@ -1,1 +1,1 @@
-"""What is known of a cluster: on this machine, in Consul, and how it is right now."""
+"""Cluster state: the workstation's files, the records in Consul, and live views."""

@@ -1,6 +1,6 @@
-"""Which backups of a service there are, and whether they are as new as they should be.
+"""The record of a service's backups and their schedule.
 
-bob/backups/<service>    this record. Only the robot writes it.
+Stored at `bob/backups/<service>`, and written only by the robot.
 """
 
 from __future__ import annotations
@@ -15,12 +15,15 @@ from bob.releases import UNRECORDED
 from bob.state.cluster_records import ClusterRecords
 
 HOUR = 3600.0
-FIRST_HOURS = 1.0  # a cluster that is just being set up has other things to do
+FIRST_HOURS = 1.0  # delay of the first backup, as a new cluster is busy being set up
 
 
 class Backup(BaseModel):
-    """One backup, whose name is the time (UTC) at which it was asked for. `node` keeps it, `source`
-    is the node that it was made of, and `release` the OpenStack release of its schemas."""
+    """One backup, whose id is the UTC time of its request.
+
+    `node` stores it, `source` is the node that it was taken from, and `release` is the OpenStack
+    release of its schemas.
+    """
 
     model_config = ConfigDict(frozen=True, extra="ignore")
 
@@ -34,10 +37,11 @@ class Backup(BaseModel):
 
 
 class Restored(BaseModel):
-    """How far an operation is that brings a backup back.
+    """The progress of a restore operation.
 
-    `cluster` and `number` are where the restored database begins. `placed`: it is the data of its
-    node now. `swapped`: no node has other data in its place any more.
+    `cluster` and `number` are the restored database's starting position. `placed` means that the
+    restored data is in place on `node`, and `swapped` that no node has other data in place any
+    more.
     """
 
     model_config = ConfigDict(frozen=True, extra="ignore")
@@ -51,7 +55,10 @@ class Restored(BaseModel):
 
 
 class Backups(BaseModel):
-    """The record. `every`: hours between two, 0: none are made. `since`: when it was begun."""
+    """A service's backup schedule and its existing backups.
+
+    `every` is the interval in hours; 0 disables backups. `since` is when the schedule started.
+    """
 
     model_config = ConfigDict(frozen=True, extra="ignore")
 
@@ -59,11 +66,11 @@ class Backups(BaseModel):
     kept: int = 0
     since: float = 0.0
     backups: tuple[Backup, ...] = ()
-    """The newest last."""
+    """Oldest first."""
     restored: Restored | None = None
 
     def due(self, now: float) -> bool:
-        """Whether it is time for the next one."""
+        """Return whether the next backup is due."""
         if not self.every:
             return False
         if not self.backups:
@@ -71,12 +78,12 @@ class Backups(BaseModel):
         return now - self.backups[-1].made >= self.every * HOUR
 
     def late(self, now: float) -> bool:
-        """Whether a person has to see to it: one that should be there was not made in time."""
+        """Return whether a backup is so overdue that the operator should investigate."""
         last = self.backups[-1].made if self.backups else self.since
         return bool(self.every) and now - last >= (2 * self.every + FIRST_HOURS) * HOUR
 
     def find(self, text: str) -> Backup | None:
-        """The backup with this id or beginning of one; the newest for "last"."""
+        """Return the backup with this id or unique id prefix, or the newest if `text` is `last`."""
         if text == "last":
             return self.backups[-1] if self.backups else None
         found = [each for each in self.backups if each.id.startswith(text)]
@@ -84,13 +91,13 @@ class Backups(BaseModel):
 
 
 def read(consul: Consul, service: str) -> Backups:
-    """The record; an empty one when nobody has written it yet."""
+    """Return a service's backup record, or an empty one if none exists."""
     entry = consul.kv.get(BACKUPS + service)
     return Backups.model_validate_json(entry.value) if entry else Backups()
 
 
 def change(records: ClusterRecords, service: str, changed: Callable[[Backups], Backups]) -> None:
-    """Make of the record what `changed` makes of it as it is now."""
+    """Update a service's backup record by applying `changed` to its current value."""
 
     def new(known: bytes | None) -> str:
         before = Backups.model_validate_json(known) if known else Backups()

@@ -1,9 +1,10 @@
-"""How the leader of compute HA logs in to BMCs: a secret in Consul's KV.
+"""The BMC credentials that the compute HA leader uses, stored as a secret in Consul KV.
 
 bob/secret/parts/computeha/bmc    {node: the fields of `Bmc.login`, and password}
 
-Passwords are read on the operator's machine, which alone has their files and variables, and written
-with its management token. So they are in no argument, no request and no record of an operation.
+Only the workstation has the password files and environment variables. It reads them and writes the
+key with its management token, so passwords never appear in an argument, a request or an operation
+record.
 """
 
 from __future__ import annotations
@@ -26,20 +27,20 @@ CURE = "Put its password where the inventory expects it, or correct the inventor
 
 
 def known(consul: Consul) -> Accounts:
-    """The accounts that the cluster has, by node."""
+    """Return the accounts stored in the cluster, by node."""
     return _parse(consul.kv.get(HA_BMC_ACCOUNTS_KEY))
 
 
 def unreadable(nodes: Iterable[Node]) -> dict[str, str]:
-    """Compute nodes for whose BMC there is no password here, and why."""
+    """Map each compute node whose BMC password cannot be read locally to the reason."""
     return _read(nodes)[1]
 
 
 def wanted(nodes: Iterable[Node], before: Mapping[str, Account]) -> Accounts:
-    """The accounts of all compute nodes among `nodes` that have a BMC.
+    """Return the accounts of all compute nodes in `nodes` that have a BMC.
 
-    An operator may have no password here: then the one that the cluster has stays, as long as it is
-    for the same BMC and user. Raises `PreflightRefused` when there is none.
+    If a password is not available locally, the one in `before` is kept, provided that the BMC and
+    user are unchanged. Raises `PreflightRefused` if there is neither.
     """
     nodes = tuple(nodes)
     found, reasons = _read(nodes)
@@ -55,19 +56,19 @@ def wanted(nodes: Iterable[Node], before: Mapping[str, Account]) -> Accounts:
 
 
 def new(context: Context, nodes: Iterable[Node]) -> Accounts:
-    """Those of `wanted` that the cluster does not have, or otherwise. For an operator's machine."""
+    """Return the `wanted` accounts that are new or changed. Runs on the workstation."""
     before = known(context.management())
     found = wanted(nodes, before)
     return {name: found[name] for name in changed(found, before)}
 
 
 def changed(found: Mapping[str, Account], before: Mapping[str, Account]) -> list[str]:
-    """The nodes whose account the cluster does not have, or otherwise."""
+    """Return the nodes whose account is missing from `before` or differs from it."""
     return [name for name, account in found.items() if before.get(name) != account]
 
 
 def remember(records: ClusterRecords, found: Mapping[str, Account]) -> None:
-    """Have the cluster know these accounts, besides those it has."""
+    """Store these accounts, and keep all others."""
     _change(records, lambda accounts: accounts | dict(found))
 
 
@@ -77,7 +78,7 @@ def replace(records: ClusterRecords, found: Mapping[str, Account]) -> None:
 
 
 def forget(records: ClusterRecords, node: str) -> None:
-    """Have it forget that of a node."""
+    """Delete a node's account."""
     _change(records, lambda accounts: {k: v for k, v in accounts.items() if k != node})
 
 
@@ -98,7 +99,7 @@ def _parse(entry: KvEntry | None) -> Accounts:
 
 
 def _read(nodes: Iterable[Node]) -> tuple[Accounts, dict[str, str]]:
-    """Accounts, and the reasons why others have none."""
+    """Read the local passwords. Return the accounts, and an error for each node that failed."""
     found: Accounts = {}
     reasons = {}
     for node in nodes:

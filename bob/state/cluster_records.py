@@ -1,15 +1,15 @@
-"""What the cluster says of itself: its own description in its KV, and a view of all of it.
+"""Read and write the cluster's records in Consul KV, and gather a view of the whole cluster.
 
-`ClusterRecords` is the only place that writes the description:
+`ClusterRecords` is the only writer of these keys:
 
-bob/cluster          the inventory with its digest; without passwords and the mirror of programs
-bob/nodes/<node>     what the node should be (`NodeSpec`)
-bob/secret/…         tokens, gossip keys, authorities: for the robot alone
+bob/cluster          the inventory and its digest, without passwords and the toolchain mirror
+bob/nodes/<node>     the node's desired state (`NodeSpec`)
+bob/secret/…         tokens, gossip keys and CAs; for the robot only
 
-`sense` makes a `ClusterView`: one request for each kind of data, whatever the number of nodes.
-Every network and Nomad are asked at the same time. Whoever has just lost its leader gives no answer
-until the time limit, and a host that took several leaders with it must not cost one after another:
-until there is a view, nobody starts elsewhere what ran there.
+`sense` builds a `ClusterView` with one request per kind of data, regardless of the number of nodes.
+All networks and Nomad are queried concurrently. A Raft cluster that has just lost its leader blocks
+until the timeout, and those timeouts must not add up when one host was the leader of several: its
+instances are not rescheduled until there is a view.
 """
 
 from __future__ import annotations
@@ -58,17 +58,17 @@ from inventory import Cluster, NetworkName
 if TYPE_CHECKING:
     from bob.provision.certificates import Authorities
 
-ATTEMPTS = 5  # a write meets another one only when an operator changes the same key by hand
+ATTEMPTS = 5  # writes conflict only when an operator edits the same key by hand
 
-LEADERS_OPERATIONS = MAX_OPERATIONS - 1  # in one transaction: the leader adds a look at its lock
-OPERATION_BYTES = 256  # of an operation beside its value
+LEADERS_OPERATIONS = MAX_OPERATIONS - 1  # per transaction; the leader adds a check of its lock
+OPERATION_BYTES = 256  # overhead per transaction operation, on top of its value
 
 Commit = Callable[[Txn], TxnResult]
 T = TypeVar("T")
 
 
 def too_much_at_once(operations: int, size: int) -> str:
-    """Why the leader could not write so many entries with so many bytes together, or ""."""
+    """Return why this many operations and bytes do not fit in one leader transaction, or ""."""
     if operations > LEADERS_OPERATIONS:
         return f"{operations} Consul keys would change; the limit is {LEADERS_OPERATIONS}"
     possible = (MAX_BYTES - operations * OPERATION_BYTES) * 3 // 4
@@ -76,33 +76,37 @@ def too_much_at_once(operations: int, size: int) -> str:
 
 
 class ClusterRecords:
-    """Reads need the right to read; `commit` carries out writes (`Elector.commit` of a leader)."""
+    """Access to the cluster's records in Consul KV.
+
+    Reads use `consul`, which needs read access. Writes go through `commit`; a leader passes
+    `Elector.commit`.
+    """
 
     def __init__(self, consul: Consul, commit: Commit = lambda txn: txn.commit()) -> None:
         self._consul = consul
         self._commit = commit
 
     def cluster(self) -> Cluster:
-        """The inventory. Raises `Permanent` when this Consul belongs to no cluster of Bob."""
+        """Return the inventory. Raises `Permanent` if this Consul is not part of a Bob cluster."""
         return _cluster(self._known(CLUSTER_KEY).value)
 
     def nodes(self) -> dict[str, NodeSpec]:
-        """What every node should be."""
+        """Return the desired state of every node."""
         return {
             entry.key.removeprefix(NODES): NodeSpec.model_validate_json(entry.value)
             for entry in self._consul.kv.list(NODES)
         }
 
     def secrets(self) -> Secrets:
-        """Tokens and gossip keys."""
+        """Return the tokens and gossip keys."""
         return parse(self._known(SECRETS_KEY).value, SECRETS_KEY)
 
     def authorities(self) -> Authorities:
-        """The certificate authorities with their keys."""
+        """Return the CAs with their private keys."""
         from bob.provision.certificates import Authorities, KeyPair
 
         def pair(name: str) -> KeyPair:
-            # One read: a rotation replaces both halves together.
+            # Read certificate and key in one request, as a rotation replaces them together.
             found = {entry.key: entry for entry in self._consul.kv.list(AGENT_CAS[name])}
             keys = (f"{AGENT_CAS[name]}{half}.pem" for half in ("", "-key"))
             return KeyPair(*((found.get(key) or self._known(key)).value for key in keys))
@@ -110,7 +114,7 @@ class ClusterRecords:
         return Authorities(consul=pair("consul"), nomad=pair("nomad"))
 
     def set_node(self, name: str, spec: NodeSpec | None) -> None:
-        """Desire a node to be this, or forget it."""
+        """Set a node's desired state, or delete it if `spec` is None."""
         self.change(NODES + name, lambda _: spec.model_dump_json() if spec else None)
 
     def change_node(self, name: str, **changes: str | float | None) -> None:
@@ -125,7 +129,7 @@ class ClusterRecords:
         self.change(NODES + name, change)
 
     def change_cluster(self, change: Callable[[Cluster], Cluster]) -> Cluster:
-        """Replace the inventory by what `change` makes of it. Returns it as it is then."""
+        """Apply `change` to the stored inventory and return the result."""
 
         def changed(entry: KvEntry | None) -> str | None:
             if entry is None:
@@ -136,7 +140,7 @@ class ClusterRecords:
         return self.cluster()
 
     def change_secrets(self, change: Callable[[Secrets], Secrets]) -> Secrets:
-        """Replace the secrets by what `change` makes of them."""
+        """Apply `change` to the stored secrets and return the result."""
 
         def changed(entry: KvEntry | None) -> bytes | None:
             if entry is None:
@@ -147,7 +151,7 @@ class ClusterRecords:
         return self.secrets()
 
     def put(self, key: str, value: bytes | str | None) -> None:
-        """Make one key hold this value, or delete it."""
+        """Set a key, or delete it if `value` is None."""
         self.change(key, lambda _: value)
 
     def delete_tree(self, prefix: str) -> None:
@@ -157,7 +161,7 @@ class ClusterRecords:
         self._commit(self._consul.txn().delete_tree(prefix))
 
     def change(self, key: str, change: Callable[[KvEntry | None], bytes | str | None]) -> None:
-        """Read, change, write if nobody wrote in between; writes nothing when nothing changes."""
+        """Update a key by compare-and-set, retrying on conflict. Skips a write with no effect."""
         for _ in range(ATTEMPTS):
             entry = self._consul.kv.get(key)
             value = change(entry)
@@ -184,7 +188,7 @@ class ClusterRecords:
 
 @lru_cache(maxsize=1)
 def _cluster(record: bytes) -> Cluster:
-    """Every look at a cluster needs it, and reading it is a sixth of the look (measured)."""
+    """Parse the inventory record. Cached, as parsing is a sixth of a view's cost (measured)."""
     inventory = json.loads(record)["inventory"]
     if disks := packing.unpack(inventory.pop("disks", None)):
         for node, its in zip(inventory["nodes"], disks, strict=True):
@@ -193,7 +197,7 @@ def _cluster(record: bytes) -> Cluster:
 
 
 def cluster_record(cluster: Cluster) -> str:
-    """The value of `bob/cluster`. In a large one, the disks of all nodes are packed."""
+    """Serialize the inventory for `bob/cluster`, packing the nodes' disks if it is large."""
     document = public_inventory(cluster)
     if len(text := json.dumps(document, indent=2)) <= packing.LARGE:
         return text
@@ -203,9 +207,9 @@ def cluster_record(cluster: Cluster) -> str:
 
 
 def public_inventory(cluster: Cluster) -> dict[str, Any]:
-    """The inventory as Consul shows it: with its digest, without passwords written in the file.
+    """Return the inventory as stored in Consul: with its digest, without inline passwords.
 
-    The address of a mirror may hold a login, and only the operator's machine uses it.
+    The mirror URL is also omitted: it may contain credentials, and only the workstation uses it.
     """
     content = cluster.model_dump(
         mode="json",
@@ -219,9 +223,10 @@ def sense(
     nomad: Nomad,
     now: Callable[[], float] = time.time,
 ) -> ClusterView:
-    """Look at everything. What does not answer is unknown in the view, but for mgmt's KV.
+    """Gather a view of the whole cluster. Sources that do not respond appear as unknown.
 
-    Raises `Unreachable` when that does not answer: then nothing can be recorded either.
+    The KV store on mgmt is required: raises `Unreachable` without it, since nothing could be
+    recorded either.
     """
     with ThreadPoolExecutor(len(networks) + 1, "look") as pool:
         pools = {network: pool.submit(_network, consul) for network, consul in networks.items()}
@@ -236,7 +241,7 @@ def sense(
 
 @dataclass(frozen=True, slots=True)
 class _Network:
-    """What a network's Consul says; None: it gave no answer."""
+    """The responses of one network's Consul. None means no response."""
 
     members: tuple[Member, ...] | None
     quorum: Quorum
@@ -244,7 +249,7 @@ class _Network:
 
 @dataclass(frozen=True, slots=True)
 class _Nomad:
-    """What Nomad says; None: it gave no answer."""
+    """The responses of Nomad. None means no response."""
 
     gossip: tuple[Server, ...] | None
     nodes: tuple[Node, ...] | None
@@ -258,7 +263,7 @@ def _network(consul: Consul) -> _Network:
 
 
 def _nomad(nomad: Nomad) -> _Nomad:
-    """Who does not tell its nodes tells no jobs either: that would cost another time limit."""
+    """Query Nomad. If listing nodes fails, skip jobs and volumes to avoid more timeouts."""
     nodes = _ask(nomad.state.nodes)
     return _Nomad(
         gossip=_ask(nomad.state.servers),
@@ -331,7 +336,7 @@ def _view(
 
 
 def stored_catalogue(consul: Consul) -> dict[str, str]:
-    """The services that operators added: texts by path ("web/service.yaml")."""
+    """Return the files of operator-added services by path, such as "web/service.yaml"."""
     return {
         entry.key.removeprefix(CATALOGUE): entry.value.decode(errors="replace")
         for entry in consul.kv.list(CATALOGUE)
@@ -339,7 +344,7 @@ def stored_catalogue(consul: Consul) -> dict[str, str]:
 
 
 def compute_hosts(consul: Consul) -> dict[str, ComputeHost]:
-    """The compute nodes that have a lease. What cannot be read counts as nothing: others tell."""
+    """Return the compute nodes with a lease. Skips unreadable entries, which other code reports."""
     leases, records = _documents(consul, HA_LEASES), _documents(consul, HA_HOSTS)
     return {
         name: ComputeHost(
@@ -352,7 +357,7 @@ def compute_hosts(consul: Consul) -> dict[str, ComputeHost]:
 
 
 def saturated_hosts(consul: Consul) -> dict[str, bool]:
-    """Whether each node's healthcheck reports saturated CPUs."""
+    """Return, by node, whether its healthcheck reports saturated CPUs."""
     return {
         node: any(found.get("subject") == SATURATED_CPU for found in record.get("findings", ()))
         for node, record in _documents(consul, HEALTH_NODES).items()
@@ -373,13 +378,13 @@ def _documents(consul: Consul, prefix: str) -> dict[str, Mapping[str, Any]]:
 
 def _quorum(operator: Operator) -> Quorum:
     raft = _ask(lambda: operator.raft(stale=True))
-    # Without a leader the question of its judgement hangs until the time limit.
+    # Without a leader, the autopilot request blocks until the timeout.
     health = _ask(operator.autopilot) if raft and raft.leader else None
     return Quorum(raft, health)
 
 
 def _by_name(nodes: tuple[Node, ...]) -> dict[str, Node]:
-    """A node that was installed anew is known by two ids for a day: the ready one counts."""
+    """Index nodes by name. A reinstalled node has two ids for a day; the ready one wins."""
     found: dict[str, Node] = {}
     for node in nodes:
         if node.name not in found or node.ready:
@@ -390,7 +395,7 @@ def _by_name(nodes: tuple[Node, ...]) -> dict[str, Node]:
 def _volumes(
     nodes: tuple[Node, ...], volumes: tuple[tuple[str, str], ...]
 ) -> dict[str, tuple[str, ...]]:
-    """Names of volumes by name of node, whatever the installation they are from."""
+    """Group volume names by node name, including those of a node's earlier installations."""
     names = {node.id: node.name for node in nodes}
     found: dict[str, tuple[str, ...]] = {}
     for node, volume in volumes:

@@ -1,4 +1,4 @@
-"""The cluster as a program on one of its servers reaches it."""
+"""Cluster access for a program that runs on one of the servers."""
 
 from __future__ import annotations
 
@@ -23,21 +23,21 @@ CA_FILES = {
 
 @dataclass(frozen=True, kw_only=True)
 class NodeContext(Context):
-    """It needs no state directory. Dead servers are not asked: each costs a timeout."""
+    """A `Context` that needs no state directory, and skips dead servers to avoid timeouts."""
 
     credentials: Tokens
     alive: frozenset[str] = frozenset()
 
     @classmethod
     def on_server(cls, records: ClusterRecords) -> NodeContext:
-        """`records` need the rights of the robot."""
+        """Build a context from `records`, which must have the robot's permissions."""
         servers = (name for name, spec in records.nodes().items() if spec.role == SERVER)
         known = vars(Context.of(records.cluster(), servers)) | CA_FILES
         return cls(**known, credentials=Tokens.of(records.secrets()))
 
     @classmethod
     def unpack(cls, packed: Mapping[str, Any], directory: Path) -> NodeContext:
-        """The CAs become files in `directory`."""
+        """Rebuild a context from the output of `pack`, writing its CA files to `directory`."""
         known = dict(packed["context"])
         del known["schema"]
         for name in CA_FILES:
@@ -46,12 +46,12 @@ class NodeContext(Context):
         return cls(**vars(parsed(known)), credentials=Tokens(**packed["tokens"]))
 
     def pack(self) -> dict[str, Any]:
-        """For another process, with the tokens."""
+        """Serialize the context, including its tokens, for another process."""
         cas = {name: getattr(self, name).read_text() for name in CA_FILES}
         return {"context": json.loads(self.content()), "tokens": asdict(self.credentials), **cas}
 
     def among(self, alive: Collection[str]) -> NodeContext:
-        """With only these servers to ask, unless that would leave none."""
+        """Return a copy that contacts only the servers in `alive`, or all if that leaves none."""
         return replace(self, alive=frozenset(alive))
 
     @property

@@ -1,7 +1,7 @@
-"""The files a node should have, made from what the cluster knows of itself.
+"""Generate a node's files from the cluster's records.
 
-Certificates are kept in `bob/secret/pki/<node>`, so that the next leader makes the same files and
-no agent restarts for nothing. `bob/facts/<node>` remembers how the host was found.
+Certificates are stored in `bob/secret/pki/<node>`, so that the next leader generates identical
+files and no agent restarts needlessly. `bob/facts/<node>` holds the host's original settings.
 """
 
 from __future__ import annotations
@@ -43,9 +43,9 @@ class _Facts(BaseModel):
 def wanted_files(
     consul: Consul, records: ClusterRecords, node: str, servers: Sequence[str]
 ) -> tuple[NodeFile, ...]:
-    """All files of `node` in a cluster whose servers are `servers`.
+    """Return all files of `node` in a cluster with these servers.
 
-    Certificates that are missing, near their end or of another role are issued and kept.
+    Issues and stores a new certificate where one is missing, about to expire, or for another role.
     """
     cluster, authorities = records.cluster(), records.authorities()
     known = cluster.node(node)
@@ -65,18 +65,18 @@ def wanted_files(
 
 
 def remember_host(records: ClusterRecords, report: HostReport) -> None:
-    """Keep how a host resolved names before Consul did, and which addresses its services get."""
+    """Store a host's original DNS resolver, and which addresses its services get."""
     facts = {"resolver": asdict(report.resolver), "own_address": report.own_address}
     records.put(FACTS + report.name, json.dumps(facts, indent=2))
 
 
 def resolver_of(consul: Consul, node: str) -> Resolver:
-    """How a host resolved names before Consul did."""
+    """Return the DNS resolver that a host used before Consul."""
     return _facts(consul, node).resolver
 
 
 def _facts(consul: Consul, node: str) -> _Facts:
-    """What was kept of a host; the default when nothing was, or when the host has spoilt it."""
+    """Return a host's stored facts, or the defaults if they are missing or corrupt."""
     entry = consul.kv.get(FACTS + node)
     try:
         return _Facts.model_validate_json(entry.value) if entry else _Facts()
@@ -85,7 +85,7 @@ def _facts(consul: Consul, node: str) -> _Facts:
 
 
 def remember_certificates(records: ClusterRecords, node: str, issued: NodeCertificates) -> None:
-    """Keep a node's certificates with their keys."""
+    """Store a node's certificates and private keys."""
     pairs = {_name(network): pair for network, pair in issued.consul.items()}
     pairs[NOMAD] = issued.nomad
     document = {
@@ -96,14 +96,14 @@ def remember_certificates(records: ClusterRecords, node: str, issued: NodeCertif
 
 
 def encode_files(files: Sequence[NodeFile]) -> bytes:
-    """Files as the payload of a task for the node's agent."""
+    """Encode files as the payload of a task for the node's agent."""
     return json.dumps(
         [asdict(file) | {"content": base64.b64encode(file.content).decode()} for file in files]
     ).encode()
 
 
 def decode_files(payload: bytes) -> tuple[NodeFile, ...]:
-    """What `encode_files` made."""
+    """Decode a payload produced by `encode_files`."""
     return tuple(
         NodeFile(**{**one, "content": base64.b64decode(one["content"])})
         for one in json.loads(payload)

@@ -1,10 +1,10 @@
-"""A cluster that this machine knows: written by `bob init`, read by every later command.
+"""The workstation's files for a cluster, written by `bob init` and read by every later command.
 
-~/.local/state/bob/current                        name of the cluster initialised last
-~/.local/state/bob/clusters/<name>/context.json   where its nodes are; nothing secret
-~/.local/state/bob/clusters/<name>/inventory.json its inventory
-~/.local/state/bob/clusters/<name>/secrets.json   its tokens (`bob.provision.secrets`)
-~/.local/state/bob/clusters/<name>/seen           whether these are current (`operator_refresh`)
+~/.local/state/bob/current                        name of the most recently initialised cluster
+~/.local/state/bob/clusters/<name>/context.json   node addresses; no secrets
+~/.local/state/bob/clusters/<name>/inventory.json the inventory
+~/.local/state/bob/clusters/<name>/secrets.json   the tokens (`bob.provision.secrets`)
+~/.local/state/bob/clusters/<name>/seen           digest of the last refresh (`operator_refresh`)
 """
 
 from __future__ import annotations
@@ -45,12 +45,12 @@ TO_NAME_ONE = "Choose one: --cluster NAME"
 
 T = TypeVar("T")
 C = TypeVar("C", Consul, Nomad)
-PATIENCE = 10.0  # while servers choose a leader: some seconds after a loss, or in an upgrade
+PATIENCE = 10.0  # seconds to retry during a leader election, after a failure or in an upgrade
 
 
 @dataclass(frozen=True)
 class KnownNode:
-    """A node as it was initialised. What it is now is asked from the cluster."""
+    """A node as recorded on the workstation. Query the cluster for its current state."""
 
     name: str
     zone: str
@@ -60,9 +60,9 @@ class KnownNode:
 
 @dataclass(frozen=True)
 class Tokens:
-    """The tokens with which commands look at a cluster.
+    """The tokens that commands need to access a cluster.
 
-    All of its secrets are in `Secrets`, which takes longer to import than such a command may run.
+    A subset of `Secrets`, which takes longer to import than a quick command may run.
     """
 
     operator: str = field(repr=False)
@@ -72,7 +72,7 @@ class Tokens:
 
     @classmethod
     def of(cls, known: Secrets) -> Tokens:
-        """Out of all secrets."""
+        """Extract the tokens from the full secrets."""
         return cls(
             operator=known.operator.get_secret_value(),
             requests=known.requests.get_secret_value(),
@@ -86,7 +86,7 @@ class Tokens:
 
 @dataclass(frozen=True)
 class Context:
-    """How to find a cluster. Paths are relative to its folder."""
+    """A cluster's connection details. Paths are relative to its state directory."""
 
     cluster: str
     datacenters: Mapping[NetworkName, str]
@@ -97,7 +97,7 @@ class Context:
 
     @classmethod
     def of(cls, cluster: Cluster, servers: Iterable[str]) -> Context:
-        """The context of an inventory whose quorum is on `servers` (node names)."""
+        """Build the context for an inventory whose servers are the nodes named in `servers`."""
         quorum = frozenset(servers)
         names = cluster.network_names()
         return cls(
@@ -116,14 +116,14 @@ class Context:
 
     @classmethod
     def load(cls, cluster: str | None = None) -> Context:
-        """Like `read`; this process then connects through the cluster's SSH proxy."""
+        """Read the context and route this process's connections through its SSH proxy."""
         context = cls.read(cluster)
         routes.use(context.proxy)
         return context
 
     @classmethod
     def read(cls, cluster: str | None = None) -> Context:
-        """The context of `cluster`, or of `current_cluster()`. Raises `UsageError`."""
+        """Read the context of `cluster`, or of `current_cluster()`. Raises `UsageError`."""
         name = cluster or current_cluster()
         path = paths.cluster_dir(name) / CONTEXT_FILE
         cure = "Write it again with: bob init -f cluster.yaml"
@@ -142,11 +142,11 @@ class Context:
                 f"cluster {name!r} is not known on this workstation (no {path})",
                 cure=f"Available: {known}. {TO_NAME_ONE}" if known else TO_KNOW_ONE,
             ) from None
-        except (ValueError, KeyError, TypeError, AttributeError) as error:  # no JSON, a bad field
+        except (ValueError, KeyError, TypeError, AttributeError) as error:  # bad JSON or field
             raise UsageError(f"{path} is damaged: {error}", cure=cure) from error
 
     def proxy(self) -> Proxy:
-        """The SSH proxy to the cluster, read without the inventory's slow model."""
+        """Return the cluster's SSH proxy, without importing the slow inventory model."""
         try:
             ssh = json.loads((self.folder / INVENTORY_FILE).read_bytes())["ssh"]
             key = Path(ssh["key"]) if ssh.get("key") else None
@@ -156,19 +156,19 @@ class Context:
         return effective_proxy(given, str(self.nodes[0].addresses[NetworkName.MGMT]))
 
     def save(self) -> Path:
-        """Write the context and make this cluster the current one. Returns the file."""
+        """Write the context, make this the current cluster, and return the file's path."""
         path = self.write()
         write_private(paths.state_dir() / CURRENT_FILE, self.cluster.encode() + b"\n")
         return path
 
     def write(self) -> Path:
-        """Write the context, whichever cluster is the current one. Returns the file."""
+        """Write the context without changing the current cluster, and return the file's path."""
         path = self.folder / CONTEXT_FILE
         write_private(path, self.content())
         return path
 
     def content(self) -> bytes:
-        """What `save` writes."""
+        """Serialize the context for `context.json`."""
         content = {
             "schema": SCHEMA,
             "cluster": self.cluster,
@@ -181,7 +181,7 @@ class Context:
 
     @property
     def folder(self) -> Path:
-        """The folder of this cluster on the operator's machine."""
+        """This cluster's state directory on the workstation."""
         return paths.cluster_dir(self.cluster)
 
     @property
@@ -191,30 +191,30 @@ class Context:
 
     @property
     def servers(self) -> tuple[KnownNode, ...]:
-        """The nodes that were initialised as servers."""
+        """The nodes recorded as servers."""
         return tuple(node for node in self.nodes if node.server)
 
     @property
     def consul_ca_file(self) -> Path:
-        """The authority behind every Consul certificate."""
+        """The path of the Consul CA certificate."""
         return self.folder / self.consul_ca
 
     @property
     def nomad_ca_file(self) -> Path:
-        """The authority behind every Nomad certificate."""
+        """The path of the Nomad CA certificate."""
         return self.folder / self.nomad_ca
 
     def consul_url(self, node: KnownNode, network: NetworkName = NetworkName.MGMT) -> str:
-        """The Consul API of a network on a server."""
+        """Return the URL of a server's Consul API for a network."""
         port = agents.consul_agent(network).https_port
         return f"https://{node.addresses[NetworkName.MGMT]}:{port}"
 
     def nomad_url(self, node: KnownNode) -> str:
-        """The Nomad API of a server."""
+        """Return the URL of a server's Nomad API."""
         return f"https://{node.addresses[NetworkName.MGMT]}:{agents.NOMAD_HTTP_PORT}"
 
     def inventory(self, cure: str = "Write it again with: bob init -f cluster.yaml") -> Cluster:
-        """The inventory as this machine keeps it, with the SSH login. Raises `UsageError`."""
+        """Read the workstation's inventory, which has the SSH login. Raises `UsageError`."""
         from inventory import Cluster
 
         path = self.folder / INVENTORY_FILE
@@ -229,39 +229,39 @@ class Context:
         return tuple(file.read_bytes() for file in files if file.exists())
 
     def secrets(self) -> Secrets:
-        """All secrets of the cluster. Raises `SecretsUnusable` or `Exposed`."""
+        """Load all of the cluster's secrets. Raises `SecretsUnusable` or `Exposed`."""
         from bob.provision.secrets import load
 
         return load(self.folder / SECRETS_FILE, self.cluster)
 
     def tokens(self) -> Tokens:
-        """What commands look with. Raises `SecretsUnusable` or `Exposed`."""
+        """Load only the tokens. Raises `SecretsUnusable` or `Exposed`."""
         try:
             found = json.loads(read_private(self.folder / SECRETS_FILE) or b"")
             if found.pop("cluster") == self.cluster:
                 return Tokens(**{each.name: found[each.name] for each in fields(Tokens)})
         except (ValueError, KeyError, TypeError, AttributeError):
             pass
-        return Tokens.of(self.secrets())  # says what is wrong with the file
+        return Tokens.of(self.secrets())  # the full parser reports what is wrong with the file
 
     def consul(self, network: NetworkName = NetworkName.MGMT) -> Consul:
-        """The Consul API of a network on whichever server answers, with the operator's token."""
+        """Return a Consul client for a network, with the operator token and server failover."""
         urls = [self.consul_url(node, network) for node in self.servers]
         return _patient(Consul.any(urls, self.tokens().operator, self.consul_ca_file))
 
     def requests(self) -> Consul:
-        """The main Consul on whichever server answers, with the right to record requests."""
+        """Return a Consul client for mgmt that may submit requests, with server failover."""
         urls = [self.consul_url(node) for node in self.servers]
         return _patient(Consul.any(urls, self.tokens().requests, self.consul_ca_file))
 
     def management(self, network: NetworkName = NetworkName.MGMT) -> Consul:
-        """The Consul API of a network on whichever server answers, with every right."""
+        """Return a Consul client for a network, with the management token and server failover."""
         urls = [self.consul_url(node, network) for node in self.servers]
         token = self.tokens().consul_management[network]
         return _patient(Consul.any(urls, token, self.consul_ca_file))
 
     def nomad(self) -> Nomad:
-        """The Nomad API of whichever server answers, with the right to do everything."""
+        """Return a Nomad client with the management token and server failover."""
         urls = [self.nomad_url(node) for node in self.servers]
         token = self.tokens().nomad_management
         return _patient(Nomad.any(urls, token, self.nomad_ca_file))
@@ -284,7 +284,7 @@ def _patient(client: C) -> C:
 
 
 def parsed(content: dict[str, Any]) -> Context:
-    """Raises one of several errors when a field is missing, unknown or of another kind."""
+    """Build a `Context` from JSON. Missing, unknown or mistyped fields raise built-in errors."""
     nodes = tuple(
         KnownNode(**node | {"addresses": _by_network(node["addresses"], IPv4Address)})
         for node in content.pop("nodes")
@@ -300,7 +300,7 @@ def _by_network(found: Mapping[str, str], kind: Callable[[str], T]) -> dict[Netw
 
 
 def kept_inventory(folder: Path) -> Cluster | None:
-    """The inventory in the folder of a cluster; None without one. Raises `Exposed`."""
+    """Return the inventory in a cluster's state directory, or None. Raises `Exposed`."""
     from inventory import Cluster
 
     content = read_private(folder / INVENTORY_FILE)
@@ -308,23 +308,26 @@ def kept_inventory(folder: Path) -> Cluster | None:
 
 
 def inventory_content(cluster: Cluster) -> bytes:
-    """What INVENTORY_FILE holds of it."""
+    """Serialize the inventory for `INVENTORY_FILE`, including the SSH proxy settings."""
     content = cluster.model_dump(mode="json", by_alias=True)
     content["ssh"] |= cluster.ssh.proxy_keys()
     return json.dumps(content, indent=2, ensure_ascii=False).encode()
 
 
 def unchoose(cluster: str) -> None:
-    """The folder of a cluster is gone. While others are known it stays the current one: commands
-    would go to another one, unasked."""
+    """Unset the current cluster after its state directory was deleted, if no other remains.
+
+    While other clusters are known it stays current, so that commands do not silently switch to one
+    of them.
+    """
     if _chosen() == cluster and not known_clusters():
         (paths.state_dir() / CURRENT_FILE).unlink()
 
 
 def current_cluster() -> str:
-    """The cluster that was initialised last here, else the only one whose folder is here.
+    """Return the cluster most recently initialised here, or else the only known one.
 
-    Raises `UsageError` when there is none, or several.
+    Raises `UsageError` if there is none, or if the choice is ambiguous.
     """
     if name := _chosen():
         return name
@@ -339,12 +342,12 @@ def current_cluster() -> str:
 
 
 def known_clusters() -> list[str]:
-    """Names of the clusters whose folders are here."""
+    """List the clusters that have a state directory on this workstation."""
     files = paths.state_dir().glob(f"clusters/*/{CONTEXT_FILE}")
     return sorted(file.parent.name for file in files)
 
 
 def _chosen() -> str:
-    """What the file `current` says; "" without one."""
+    """Return the cluster name in the `current` file, or "" if the file does not exist."""
     current = paths.state_dir() / CURRENT_FILE
     return current.read_text(encoding="utf-8").strip() if current.exists() else ""

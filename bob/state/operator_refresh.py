@@ -1,7 +1,7 @@
-"""Keeps the workstation's files of a cluster current as nodes, roles and tokens change.
+"""Keep the workstation's files for a cluster up to date as nodes, roles and tokens change.
 
-Most of the time nothing has changed. Then a few entries are read and compared as they are: their
-models take longer to import than a quick command may run.
+Usually nothing has changed. That case only reads a few KV entries and compares their raw bytes,
+because their models take longer to import than a quick command may run.
 """
 
 from __future__ import annotations
@@ -30,15 +30,15 @@ if TYPE_CHECKING:
     from bob.provision.secrets import Secrets
     from inventory import Cluster, Node
 
-SECONDS = 2.5  # for each read; a command must not wait long for what it can do without
+SECONDS = 2.5  # timeout per read; short, because a command can run without the refresh
 SEEN_FILE = "seen"
-"""The digest of what the cluster said last, and of the files that were made of it."""
+"""Holds a digest of the KV entries last read and of the files derived from them."""
 
 
 def refresh(context: Context) -> Context:
-    """Bring the files of a cluster up to date; the context as it is then.
+    """Update the cluster's local files and return the resulting context.
 
-    What cannot be read now stays as it is: this never stops a command.
+    Best effort: anything that cannot be read stays unchanged, and the command continues.
     """
     try:
         return _refreshed(context)
@@ -48,11 +48,11 @@ def refresh(context: Context) -> Context:
 
 
 def merged_inventory(kept: Cluster | None, recorded: Cluster) -> Cluster:
-    """The cluster's inventory with what only this machine knows.
+    """Merge the workstation's own settings into the cluster's inventory.
 
-    The way to hosts and to programs, and passwords of BMCs, are matters of the machine.
+    These are the SSH settings, the toolchain and the BMC passwords.
     """
-    if kept is None:  # a command from the cluster must not run on the workstation
+    if kept is None:  # a proxy command from the cluster must not run on the workstation
         return recorded.model_copy(update={"ssh": recorded.ssh.with_proxy({})})
     known = {node.name: node for node in kept.nodes}
     nodes = tuple(_with_login(node, known.get(node.name)) for node in recorded.nodes)
@@ -61,9 +61,9 @@ def merged_inventory(kept: Cluster | None, recorded: Cluster) -> Cluster:
 
 
 def merged_secrets(kept: Secrets, recorded: Secrets) -> Secrets:
-    """The cluster's secrets, with those that were made here and are not recorded yet.
+    """Merge the cluster's secrets with local ones that it has not recorded yet.
 
-    `bob init` makes the secrets of new nodes on this machine before the cluster has them.
+    `bob init` generates the secrets of new nodes on the workstation before the cluster has them.
     """
     from inventory.values import FrozenMapping
 
@@ -115,7 +115,7 @@ def _digest(context: Context, said: Iterable[KvEntry]) -> bytes:
 
 
 def _merged(context: Context, consul: Consul) -> Context | None:
-    """The context when all that is kept follows the cluster; None when it must not."""
+    """Update the local files from Consul and return the new context, or None if that is unsafe."""
     from bob.provision.secrets import dump
     from bob.state.cluster_records import ClusterRecords
     from bob.state.view import SERVER
@@ -128,7 +128,7 @@ def _merged(context: Context, consul: Consul) -> Context | None:
     with locked(context.folder):
         own, recorded = context.secrets(), records.secrets()
         if recorded.generation < own.generation:
-            return None  # a backup is being put back: the tokens that agents have are only here
+            return None  # during a restore, only the workstation has the agents' tokens
         merged = merged_inventory(kept_inventory(context.folder), cluster)
         _replace(context, INVENTORY_FILE, inventory_content(merged))
         _replace(context, SECRETS_FILE, dump(merged_secrets(own, recorded)))

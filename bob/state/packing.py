@@ -1,7 +1,7 @@
-"""Keeps large JSON documents well below Consul's limit of 512 KB for a value.
+"""Keep large JSON documents well below Consul's limit of 512 KB per value.
 
-A small one is indented, as it always was. In a large one, the bulk is compressed into a text, which
-an older Bob refuses to read rather than mistaking it for an empty list.
+A small document is stored as indented JSON. In a large one, the bulk is compressed into a string,
+which an older Bob rejects rather than mistaking it for an empty list.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ LARGE = 128 * 1024  # bytes
 
 
 def compact(document: Any) -> str:
-    """JSON without spaces."""
+    """Serialize as JSON without whitespace."""
     return json.dumps(document, separators=(",", ":"))
 
 
@@ -25,7 +25,7 @@ def pack(bulk: Any) -> str:
 
 
 def unpack(value: Any) -> Any:
-    """Undo `pack`. Anything but text is returned as it is. Raises `ValueError`."""
+    """Reverse `pack`, returning a non-string value unchanged. Raises `ValueError`."""
     if not isinstance(value, str):
         return value
     try:

@@ -1,6 +1,7 @@
-"""The robot's pause: who asked for it, why, and until when. Kept in `bob/pause`; absent: none.
+"""The robot's pause: who requested it, why, and until when.
 
-While it is in force the leader keeps its lock and looks on, but begins no step and no duty.
+Stored in `bob/pause`; without that key there is no pause. A paused leader keeps its lock and keeps
+observing the cluster, but starts no steps or duties.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ RUNS_WHILE_PAUSED = "shutdown"
 
 
 class Pause(BaseModel):
-    """A pause as stored. `until` is UTC; None: until somebody ends it."""
+    """A stored pause. `until` is in UTC; None means until an operator ends the pause."""
 
     model_config = ConfigDict(frozen=True, extra="ignore")
 
@@ -30,12 +31,12 @@ class Pause(BaseModel):
     until: datetime.datetime | None = None
 
     def in_force(self, now: float) -> bool:
-        """Whether the robot rests at `now` (Unix time, seconds)."""
+        """Return whether the pause is in effect at `now` (Unix time in seconds)."""
         return self.until is None or now < self.until.timestamp()
 
     @property
     def sentence(self) -> str:
-        """For people: "paused by ann@desk until 2026-01-31 14:30 UTC: work on the switches"."""
+        """A summary such as `paused by ann@desk until 2026-01-31 14:30 UTC: switch upgrade`."""
         until = f" until {self.until:%Y-%m-%d %H:%M} UTC" if self.until else ""
         return f"paused by {self.who or 'an operator'}{until}" + (
             f": {self.why}" if self.why else ""
@@ -43,7 +44,7 @@ class Pause(BaseModel):
 
 
 def parse_pause(value: bytes) -> Pause:
-    """What is in the key; one that cannot be read pauses all the same, since somebody wanted it."""
+    """Parse `bob/pause`. An unreadable value still pauses the robot, as that was its intent."""
     try:
         found = Pause.model_validate_json(value)
     except ValueError:
@@ -54,9 +55,9 @@ def parse_pause(value: bytes) -> Pause:
 
 
 def parse_until(text: str, now: datetime.datetime) -> datetime.datetime:
-    """The end of a pause as an operator writes it, in UTC. Raises `UsageError`.
+    """Parse the value of `--until` into a UTC time. Raises `UsageError`.
 
-    `now` has the operator's time zone, which also holds for a time that names none.
+    `now` is in the operator's time zone, which also applies to a time given without one.
     """
     word = text.strip()
     if match := DURATION.fullmatch(word):

@@ -22,20 +22,20 @@ WEEKDAYS = ("thursday", "friday", "saturday", "sunday", "monday", "tuesday", "we
 
 
 class Routine(BaseModel):
-    """A document that both commands and the robot change."""
+    """Base class for a routine's KV document, which both commands and the robot update."""
 
     model_config = ConfigDict(frozen=True, extra="allow")
 
     @classmethod
     def read(cls, consul: Consul, name: str) -> Self:
-        """The defaults if there is none."""
+        """Read the named routine, or return the defaults if it is not stored."""
         return cls._of(consul.kv.get(ROUTINES + name))
 
     @classmethod
     def change(
         cls, records: ClusterRecords, name: str, fields: Callable[[Self], Mapping[str, Any]]
     ) -> None:
-        """Set the `fields` that follow from its present content."""
+        """Update the named routine with the values that `fields` computes from its content."""
 
         def changed(entry: KvEntry | None) -> str:
             known = cls._of(entry)
@@ -49,7 +49,7 @@ class Routine(BaseModel):
 
 
 def parse_offset(text: str, period: int) -> int:
-    """Seconds into the period, of "02:00", or "sun 02:00" for a week. Raises `UsageError`."""
+    """Parse "02:00", or "sun 02:00" for a week, as seconds into `period`. Raises `UsageError`."""
     found = re.fullmatch(r"(?:([a-z]{3,9}) +)?([01]?[0-9]|2[0-3]):([0-5][0-9])", text.lower())
     days = [n for n, day in enumerate(WEEKDAYS) if found and day.startswith(found[1] or "sun")]
     if not found or not days or (found[1] and period != WEEK):
@@ -67,13 +67,13 @@ def time_zone(name: str) -> tzinfo:
 
 
 def in_zone(unix: float, zone: str) -> str:
-    """Write a Unix time like 2026-01-31 14:30:00+01:00, or for UTC as `timestamp` does."""
+    """Format a Unix time like 2026-01-31 14:30:00+01:00, or with `timestamp` if `zone` is empty."""
     local = datetime.fromtimestamp(int(unix), time_zone(zone))
     return local.isoformat(" ") if zone else timestamp(unix)
 
 
 def describe(period: int, offset: int, zone: str = "") -> str:
-    """Like "every day at 02:00 UTC"."""
+    """Describe a schedule, such as "every day at 02:00 UTC"."""
     if period == HOUR:
         return f"every hour at minute {offset // 60}"
     day = WEEKDAYS[offset // DAY].title() if period == WEEK else "day"
@@ -81,9 +81,9 @@ def describe(period: int, offset: int, zone: str = "") -> str:
 
 
 def last_due(now: float, period: int, offset: int, zone: str = "") -> int:
-    """Return the latest scheduled time up to `now`, by the clocks of a time zone.
+    """Return the latest scheduled time at or before `now`, by the wall clock of a time zone.
 
-    A time that a change of the clocks skips is due an hour later; one that it repeats, once.
+    A time that a DST change skips is due an hour later; a time that it repeats is due only once.
     """
     local = datetime.fromtimestamp(int(now), time_zone(zone))
     wall = int(local.replace(tzinfo=UTC).timestamp())

@@ -1,6 +1,6 @@
-"""The cluster at one moment, for everything that judges it: checks, guards, keeper, reconciler.
+"""A point-in-time view of the cluster: the input of preconditions, safety checks and duties.
 
-Nothing here asks anybody: `sense` makes a view, and the simulations do.
+This module does no I/O. Views are built by `sense`, or by the simulations.
 """
 
 from __future__ import annotations
@@ -24,16 +24,18 @@ JOINING, MEMBER, MAINTENANCE, LEAVING = "joining", "member", "maintenance", "lea
 IN_SERVICE, FENCED = "in service", "fenced"
 OPEN = "open"  # the phase of a host where virtual machines may run
 RECOVERY = "recovery"  # a routine during a disaster recovery; it lists the `stopped` services
-WAITING = ("fencing", "evacuating", "unfencing")  # VMs of the host are about to start somewhere
+WAITING = ("fencing", "evacuating", "unfencing")  # the host's VMs are waiting to be restarted
 
 
 class NodeSpec(BaseModel):
-    """What a node should be, as kept in `bob/nodes/<node>`.
+    """A node's desired state, stored in `bob/nodes/<node>`.
 
-    `role` is server or client. `state` is joining, member, maintenance or leaving. `server_since`
-    is the id of the operation that made it a server last; ids rise with time. It was away while
-    certificates were replaced when `certificates_until` is set: its own may end then (Unix time).
-    `before` is the state that a leaving node had; it has it again when it stays after all.
+    - `role`: server or client.
+    - `state`: joining, member, maintenance or leaving.
+    - `before`: a leaving node's previous state, restored if the removal is rolled back.
+    - `server_since`: the id of the operation that last promoted it; ids sort by time.
+    - `certificates_until`: set if the node missed a certificate rotation; the Unix time at which
+      its own certificates may expire.
     """
 
     model_config = ConfigDict(frozen=True, extra="ignore")
@@ -48,9 +50,12 @@ class NodeSpec(BaseModel):
 
 @dataclass(frozen=True)
 class ComputeHost:
-    """What compute HA knows of a node: how many VMs ran there when they were counted last, and how
-    far it is with it ("in service", "fenced", …; see `computeha.model.Stage`). `empty`: it was open
-    and ran none. One that has killed its VMs says that it runs none, too, but is closed."""
+    """Compute HA's state for one node.
+
+    `vms` is the latest VM count, and `stage` a `computeha.model.Stage` such as "in service" or
+    "fenced". `empty` means that the host was open and ran no VMs. A host that has killed its VMs
+    also reports none, but is closed.
+    """
 
     vms: int = 0
     stage: str = IN_SERVICE
@@ -58,37 +63,42 @@ class ComputeHost:
 
     @property
     def holds_vms(self) -> bool:
-        """There are VMs, or some wait to be started here or elsewhere."""
+        """Whether the host has VMs that are running, or waiting to restart here or elsewhere."""
         return not self.empty and (self.waits or (self.vms > 0 and self.stage != FENCED))
 
     @property
     def waits(self) -> bool:
-        """VMs may be down until compute HA is done with the host."""
+        """Whether VMs may be down until compute HA is done with the host."""
         return self.stage in WAITING
 
 
 @dataclass(frozen=True)
 class ClusterView:
-    """What is desired and what is seen.
+    """The desired and observed state of the cluster.
 
-    `now` is Unix time in seconds. `members` are the gossip members of each network by name;
-    `consul` the quorum of each network; `nodes` Nomad's nodes by name (the ready one of several;
-    the others are `former_nodes`); `nomad_gossip` who is in the gossip of Nomad's servers, and
-    whether alive (a dead one for about 35 s more); `jobs` all jobs of Nomad by id; `services` the
-    desired states in `bob/services/` (JSON documents).
-    `catalogue` has the services that operators added: texts by path ("web/service.yaml").
-    `generations` is the number of the newest configuration of each service that has one.
-    `volumes` names the volumes that Nomad made on a host, and which are nowhere else, by node.
-    `tuning` are the settings by size that were written last (`bob.upkeep.tuning.steps`).
-    `certificates_until` is when the first certificate ends (Unix time), None when nobody noted it.
-    `backups` has a record for each service that has backups (`bob.database.backups`).
-    `compute` has the compute nodes that compute HA knows; none in a cluster without it.
-    `storage` has what `bob/storage/` holds, by its last word (`bob.storage.record`).
-    `failing` are the critical checks of services, and `saturated` those of their nodes whose CPUs
-    are saturated. `starts_deferred`: further instances of services wait for an evacuation.
-    `firewall` is the published policy as JSON (`bob.firewall.policy`), or empty.
-    `held` maps each held scope to the operation that holds it. A network that could not be asked
-    is missing in `members`; `nomad_known` is False when Nomad gave no answer.
+    - `now`: Unix time in seconds.
+    - `members`: each network's gossip members by name. Unreachable networks are missing.
+    - `consul`: each network's quorum.
+    - `nodes`: Nomad's nodes by name. Of several with one name, the ready one is here and the others
+      are in `former_nodes`.
+    - `nomad_gossip`: whether each server in Nomad's gossip is alive. A dead one appears alive for
+      about 35 s.
+    - `jobs`: all Nomad jobs by id.
+    - `services`: the desired states in `bob/services/`, as JSON documents.
+    - `catalogue`: the files of operator-added services by path ("web/service.yaml").
+    - `generations`: the newest generation number of each service that has one.
+    - `volumes`: the names of Nomad's host volumes, which are not replicated, by node.
+    - `tuning`: the size-dependent settings last written (`bob.upkeep.tuning.steps`).
+    - `certificates_until`: the earliest certificate expiry (Unix time), or None if not recorded.
+    - `backups`: the record of each service that has backups (`bob.database.backups`).
+    - `compute`: the nodes known to compute HA; empty if it is disabled.
+    - `storage`: the documents in `bob/storage/`, by last key segment (`bob.storage.record`).
+    - `held`: the operation that holds each locked scope.
+    - `failing`: the critical service checks.
+    - `saturated`: the nodes with a failing check whose CPUs are saturated.
+    - `starts_deferred`: whether further service instances wait for an evacuation.
+    - `nomad_known`: False if Nomad did not respond.
+    - `firewall`: the published policy as JSON (`bob.firewall.policy`), or empty.
     """
 
     now: float
@@ -130,7 +140,7 @@ class ClusterView:
 
     @property
     def clients(self) -> tuple[str, ...]:
-        """Names of the members that should be no servers."""
+        """Names of the nodes that should be clients."""
         return tuple(
             n.name
             for n in self.cluster.nodes
@@ -139,28 +149,28 @@ class ClusterView:
 
     @property
     def quorums(self) -> Mapping[str, Quorum]:
-        """Every raft by a name for people: "Consul mgmt", "Nomad"."""
+        """Every Raft cluster by display name, such as "Consul mgmt" or "Nomad"."""
         consul = {f"Consul {network.value}": quorum for network, quorum in self.consul.items()}
         return {**consul, "Nomad": self.nomad}
 
     def alive(self, node: str, network: NetworkName = NetworkName.MGMT) -> bool:
-        """The node is alive in the gossip of a network."""
+        """Return whether the node is alive in a network's gossip."""
         member = self.members.get(network, {}).get(node)
         return member is not None and member.status is MemberStatus.ALIVE
 
     def gone(self, node: str) -> bool:
-        """Gossip on mgmt could be asked, and does not know the node as alive."""
+        """Return whether gossip on mgmt responded and does not list the node as alive."""
         return NetworkName.MGMT in self.members and not self.alive(node)
 
     def whole(self, node: str) -> bool:
-        """The node is alive on every network, and Nomad finds it ready."""
+        """Return whether the node is alive on every network and ready in Nomad."""
         everywhere = all(self.alive(node, network) for network in self.cluster.network_names())
         return everywhere and node in self.nodes and self.nodes[node].ready
 
     def votes(self, node: str) -> bool:
-        """The node is a voter in every raft."""
+        """Return whether the node is a voter in every Raft cluster."""
         return all(node in quorum.voters for quorum in self.quorums.values())
 
     def zones(self) -> Counter[str]:
-        """How many servers each zone has."""
+        """Count the servers in each zone."""
         return Counter(self.specs[name].zone for name in self.servers)

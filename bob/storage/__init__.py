@@ -1,1 +1,1 @@
-"""Storage that outlives hosts: Ceph, deployed and kept by the robot."""
+"""Replicated storage: Ceph, deployed and maintained by the robot."""

@@ -1,4 +1,4 @@
-"""How much the storage holds, now and after it has lost disks. Pure."""
+"""Ceph's usable capacity, now and after disk failures. Pure functions."""
 
 from __future__ import annotations
 
@@ -8,41 +8,41 @@ from typing import Protocol
 from bob.storage.placement import COPIES
 
 BACKFILL_FULL = 0.9
-"""Ceph copies nothing more onto a disk that is this full."""
+"""Ceph stops backfilling onto an OSD at this utilization."""
 
 
 class Usage(Protocol):
-    """An OSD that holds data."""
+    """The location and utilization of an OSD that holds data."""
 
     @property
     def id(self) -> int:
-        """Its number."""
+        """The OSD id."""
 
     @property
     def node(self) -> str:
-        """Its host."""
+        """The name of the OSD's host."""
 
     @property
     def domain(self) -> str:
-        """Its failure domain: its zone or its host."""
+        """The failure domain: a zone or a host."""
 
     @property
     def size(self) -> int:
-        """In bytes."""
+        """The capacity in bytes."""
 
     @property
     def used(self) -> int:
-        """In bytes."""
+        """The used space in bytes."""
 
 
 def usable(domains: Iterable[int]) -> float:
-    """Bytes of data that fit into failure domains of these sizes, with one copy at most in each."""
+    """Return the usable bytes in failure domains of these sizes, at most one replica in each."""
     sizes = sorted(domains, reverse=True)
     return min(sum(sizes[skipped:]) / (COPIES - skipped) for skipped in range(COPIES))
 
 
 def domain_sizes(disks: Iterable[Usage]) -> list[int]:
-    """The bytes that each failure domain has."""
+    """Return the raw capacity of each failure domain in bytes."""
     sizes: dict[str, int] = {}
     for disk in disks:
         sizes[disk.domain] = sizes.get(disk.domain, 0) + disk.size
@@ -50,9 +50,10 @@ def domain_sizes(disks: Iterable[Usage]) -> list[int]:
 
 
 def fill_without(disks: Sequence[Usage], lost: Collection[int]) -> float | None:
-    """How full the disks get that take over the data of the `lost` ones, from 0 up.
+    """Return the utilization of the other OSDs after recovering the `lost` ones; may exceed 1.
 
-    None when no disk can: the data then has one copy less until they are replaced.
+    Returns None if no OSD can take over the data, which then lacks a replica until the lost ones
+    are replaced.
     """
     left = [disk for disk in disks if disk.id not in lost]
     if len({disk.domain for disk in left}) < COPIES:
@@ -62,7 +63,7 @@ def fill_without(disks: Sequence[Usage], lost: Collection[int]) -> float | None:
 
 
 def worst_loss(disks: Sequence[Usage]) -> tuple[Usage, float] | None:
-    """The disk whose loss fills the others most, and how full they get."""
+    """Return the OSD whose loss would fill the others most, and their resulting utilization."""
     largest = {disk.node: disk for disk in sorted(disks, key=lambda disk: disk.size)}
     fills = [(disk, fill_without(disks, [disk.id])) for disk in largest.values()]
     known = [(disk, fill) for disk, fill in fills if fill is not None]

@@ -41,41 +41,41 @@ class Disk:
 
     @classmethod
     def parse(cls, found: Mapping[str, Any]) -> Disk:
-        """From the result of an agent's task."""
+        """Build a `Disk` from the result of an agent task."""
         return replace(cls(**found), links=tuple(found.get("links", ())))
 
     @property
     def name(self) -> str:
-        """As people know it: sdb."""
+        """The short display name, such as `sdb`."""
         return "file" if is_file(self.path) else self.path.removeprefix("/dev/")
 
     @property
     def wwid(self) -> str:
-        """Its worldwide unique id; "" without one. Serials repeat among virtual disks."""
+        """The globally unique id, or "". Serials do not count: virtual disks can share them."""
         found = re.fullmatch(r"(?:mpath-)?(?:naa\.|eui\.)([0-9a-f]{16,})", self.identity)
         found = found or re.fullmatch(r"mpath-[23]([0-9a-f]{16,})", self.identity)
         return found[1] if found and int(found[1], 16) else ""
 
     def called(self, word: str) -> bool:
-        """Whether people mean this disk by a word."""
+        """Return whether `word` is one of this disk's names."""
         return word in (self.path, self.alias, self.name, *self.links)
 
 
 def is_file(name: str) -> bool:
-    """Whether an inventory entry is a file on the system disk."""
+    """Return whether an inventory entry denotes a file on the system disk."""
     return name.startswith("file:")
 
 
 def stable_name(path: str, links: Iterable[str]) -> str:
-    """The name of a disk that survives reboots and erasing; the kernel's when there is none."""
+    """Return a disk name that survives reboots and wiping, or else the kernel's name."""
     ranked = sorted((rank, link) for link in links if (rank := _rank(link.rpartition("/")[2])))
     return ranked[0][1] if ranked else path
 
 
 def _rank(link: str) -> int:
-    """Lower is better, 0 is unusable.
+    """Rank a device link by stability: lower is better, and 0 is unusable.
 
-    LVM's links are made of the disk's content. An NVMe link without a namespace number is claimed
+    LVM's links derive from the disk's content. An NVMe link without a namespace number is claimed
     by all namespaces of the drive.
     """
     patterns = ("dm-uuid-mpath-.*", "wwn-.*", r"nvme-(eui|uuid|nvme)\..*", r"nvme-.*_\d{1,3}", ".*")
@@ -85,7 +85,7 @@ def _rank(link: str) -> int:
 
 
 def one_per_wwid(disks: Iterable[Disk]) -> tuple[Disk, ...]:
-    """Of several paths to one disk the first, with the names of all."""
+    """Merge multiple paths to the same disk into the first one, keeping all their names."""
     found: dict[str, Disk] = {}
     for disk in disks:
         first = found.setdefault(disk.wwid or disk.path, disk)
@@ -98,7 +98,7 @@ def one_per_wwid(disks: Iterable[Disk]) -> tuple[Disk, ...]:
 
 
 def mark_shared(hosts: Mapping[str, Sequence[Disk]]) -> dict[str, tuple[Disk, ...]]:
-    """The same disks; an empty one that several hosts see is `SHARED`."""
+    """Return the disks by host, marking empty ones that several hosts see as `SHARED`."""
     seen = Counter(disk.wwid for disks in hosts.values() for disk in disks if disk.wwid)
     return {
         host: tuple(
@@ -110,7 +110,7 @@ def mark_shared(hosts: Mapping[str, Sequence[Disk]]) -> dict[str, tuple[Disk, ..
 
 
 def locate(key: str, osd: Osd, found: Sequence[Disk]) -> Disk | None:
-    """The disk of an OSD: by its label, else by its identity, else by its name."""
+    """Find an OSD's disk by its label, else by its identity, else by its name."""
     unlabelled = [disk for disk in found if not disk.osd]
     candidates = (
         *(disk for disk in found if disk.osd == key),
@@ -122,7 +122,7 @@ def locate(key: str, osd: Osd, found: Sequence[Disk]) -> Disk | None:
 
 @dataclass(frozen=True)
 class Choice:
-    """The disks that a host gives, by the inventory entry that names each, and what it refuses."""
+    """A host's new OSD disks, each with the inventory entry that names it, and any rejections."""
 
     disks: Mapping[Disk, str]
     refused: tuple[str, ...] = ()
@@ -135,10 +135,10 @@ def choose(
     wipe: Collection[str] = (),
     elsewhere: Collection[str] = (),
 ) -> Choice:
-    """The new OSDs of a host. `wanted` is as in the inventory, `own` are the OSDs it has.
+    """Choose the disks that become new OSDs on a host.
 
-    A disk with any trace of data is taken only when `wipe` names it. `elsewhere` are the WWIDs of
-    disks that other hosts use.
+    `wanted` holds its inventory entries and `own` its existing OSDs. A disk with any trace of data
+    is used only if `wipe` names it. `elsewhere` holds the WWIDs of disks that other hosts use.
     """
     in_use = {locate(key, osd, found) for key, osd in own.items()}
     satisfied = {name for osd in own.values() for name in (osd.disk, osd.inventory_name)}
@@ -164,9 +164,9 @@ def choose(
 
 
 def successor(old: Osd, by: str, free: Iterable[Disk], wanted: Sequence[str]) -> Disk | None:
-    """The disk that replaces `old`: the one called `by`, else another empty one of its size.
+    """Choose the replacement for `old`: the disk named `by`, else an empty one large enough.
 
-    If the inventory selects disks by size, it has to allow the new one.
+    If the inventory selects disks by size, an automatic choice must match it.
     """
     if is_file(old.disk):
         return Disk(old.disk, old.disk, _file_size(old.disk), EMPTY)
@@ -186,7 +186,7 @@ def _is_free(disk: Disk) -> bool:
 
 
 def _fits(word: str, size: int) -> bool:
-    """Whether a disk has the size that `empty>=1TB` asks for."""
+    """Return whether `size` satisfies a selector such as `empty>=1TB`."""
     limit = re.fullmatch(r"empty([<>])=([0-9.]+)([GT])B", word)
     if limit is None:
         return True
@@ -196,7 +196,7 @@ def _fits(word: str, size: int) -> bool:
 
 
 def _files(wanted: Iterable[str], taken: Collection[str]) -> Iterable[Disk]:
-    """Files that are still to be made; two of one size are two files."""
+    """Yield the file-backed disks still to be created. A repeated entry means another file."""
     for word, count in Counter(filter(is_file, wanted)).items():
         for number in range(1, count + 1):
             name = word if number == 1 else f"{word}#{number}"

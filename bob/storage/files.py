@@ -1,4 +1,4 @@
-"""Every file that a host has for Ceph, but for what its daemons keep: pure functions."""
+"""Generate a host's Ceph files, except the daemons' own data. Pure functions."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ from inventory import Cluster, NetworkName, Node
 
 CONFIG, SETTINGS = "/etc/ceph/ceph.conf", "/etc/default/ceph"
 KEYRINGS = {ADMIN: "/etc/ceph/ceph.client.admin.keyring", compute_ha.USER: compute_ha.KEYRING}
-"""What servers have: for people, and to shut out lost hosts."""
+"""The keyrings on servers: one for operators, one for blocklisting failed hosts."""
 USER = "ceph"
 DAEMONS = ("mon", "mgr", "osd")
 DROP_IN = "ceph"
-"""Name of our additions to the units of the packages."""
+"""The name of Bob's drop-ins for the packaged systemd units."""
 
 LEAST_CACHE, MOST_CACHE = 64 * 2**20, 3 * 2**30
 PART_FOR_STORAGE = 0.25  # of a host's memory
-BESIDE_CACHE = 2**30  # an OSD needs about so much more
+BESIDE_CACHE = 2**30  # approximate memory that an OSD needs on top of its cache
 
 RBD = "profile rbd"
 CAPS: Mapping[str, Mapping[str, str]] = {
@@ -43,12 +43,14 @@ CAPS: Mapping[str, Mapping[str, str]] = {
     },
     compute_ha.USER: compute_ha.CAPS,
 }
-"""Who may do what; users may do it to the pools of their service alone."""
+"""The CephX capabilities of each entity. Service users are limited to the pools they need."""
 CLIENTS = {"glance": "client.glance", "cinder": "client.nova", "compute": "client.nova"}
-"""As whom services speak to Ceph. Cinder has virtual machines open volumes as the user that it is
-itself, and their hosts have the key of one."""
+"""The Ceph user of each service.
+
+Cinder shares Nova's user: VMs attach volumes as Cinder's user, and compute hosts have only one key.
+"""
 CLIENT_ITEM = "ceph"
-"""What a service is given: all that `client_config` says."""
+"""The name of the item through which a service receives its `client_config`."""
 MANAGER_CAPS = {"mon": "allow profile mgr", "osd": "allow *", "mds": "allow *"}
 OSD_CAPS = {"mon": "allow profile osd", "mgr": "allow profile osd", "osd": "allow *"}
 
@@ -56,7 +58,7 @@ TUNED = {
     "global": {
         "osd_heartbeat_grace": 5,
         "mon_warn_on_slow_ping_time": 2000,
-        # Whoever talks to the monitor of a lost host hears nothing for 30 s otherwise.
+        # Otherwise a client of a dead host's monitor stalls for 30 s.
         "mon_client_ping_interval": 1,
         "mon_client_ping_timeout": 4,
     },
@@ -64,8 +66,8 @@ TUNED = {
     "client": {"rbd_default_clone_format": 2},
     "osd": {
         "osd_heartbeat_interval": 1,
-        "osd_mon_report_interval": 1,  # whom they miss they tell the monitors only so often
-        # After a power cut a disk is locked by its former user until nobody awaits that one.
+        "osd_mon_report_interval": 1,  # how often OSDs report failed peers to the monitors
+        # After a power cut, an RBD image stays locked until its former client's watch expires.
         "osd_client_watch_timeout": 15,
     },
     "mon": {
@@ -76,8 +78,11 @@ TUNED = {
         "mon_election_timeout": 2,
     },
 }
-"""A host without power is noticed after some seconds instead of half a minute: clients of its disks
-wait so long. Ceph's monitors keep these, so they can be changed while it runs."""
+"""Settings that detect a dead host in seconds instead of half a minute.
+
+I/O to the host's OSDs blocks for that long. The monitors store these settings, so they can be
+changed at runtime.
+"""
 
 ENCRYPTED = ("ms_cluster_mode", "ms_service_mode", "ms_client_mode")
 
@@ -87,9 +92,9 @@ UNUSED_MODULES = (
     "telegraf", "test_orchestrator", "zabbix",
 )  # fmt: skip
 
-# Debian's OSD is built for another allocator than this, and needs twice the memory with glibc's.
-# And daemons call themselves by their process number unless told otherwise: one that has just died
-# would still be shut out when its successor has the same.
+# Debian's OSD is not built against tcmalloc, and needs twice the memory with glibc's allocator.
+# Daemons use their PID as the nonce by default, so a restarted daemon with the same PID would still
+# be blocklisted.
 _ENVIRONMENT = """\
 # Written by Bob; changes are lost.
 LD_PRELOAD=libtcmalloc.so.4
@@ -103,10 +108,11 @@ StartLimitIntervalSec=0
 [Service]
 RestartSec=2
 """
-_PYTHON = "/etc/ceph"  # managers are not root, and may read it
+_PYTHON = "/etc/ceph"  # readable by the managers, which do not run as root
 _OWN_PYTHON = f"Environment=PYTHONPATH={_PYTHON}\n"
-# Managers load each of their modules in an interpreter of its own, and all of them want bcrypt, for
-# the passwords of their web page alone. That of Debian 13 refuses, and no module would run.
+# A manager loads each module in its own subinterpreter, and all modules import bcrypt, which only
+# the dashboard's passwords need. Debian 13's bcrypt refuses to load there, so without this shim no
+# module would run.
 _BCRYPT = f"""\
 # Written by Bob; changes are lost. Ceph's managers can do without the real one.
 import sys
@@ -122,7 +128,7 @@ if found:
         sys.modules[__name__] = own
 """
 BLOCKDEV = "/etc/ceph/bob-blockdev.py"
-# Disks may change their names at each boot. For restarts beyond the limit: `bob.storage.restarts`.
+# Device names may change at each boot. `bob.storage.restarts` handles restarts beyond the limit.
 _OSD_UNIT = f"""\
 # Written by Bob; changes are lost.
 [Unit]
@@ -135,20 +141,20 @@ ExecStartPre=/usr/bin/python3 -I {BLOCKDEV} link /var/lib/ceph/osd/ceph-%i
 
 
 def storage_network(cluster: Cluster) -> NetworkName:
-    """The network that Ceph uses: mgmt when there is no other."""
+    """Return the network that Ceph uses: storage if the cluster has it, otherwise mgmt."""
     network = NetworkName.STORAGE
     return network if network in cluster.networks else NetworkName.MGMT
 
 
 def address(cluster: Cluster, node: str) -> str:
-    """Where the daemons of a host listen."""
+    """Return the address on which a host's Ceph daemons listen."""
     return str(cluster.node(node).addresses[storage_network(cluster)])
 
 
 def files_of(
     storage: Storage, cluster: Cluster, node: str, keys: Mapping[str, str]
 ) -> tuple[NodeFile, ...]:
-    """The files of one host. `keys` are those of `KEYRINGS`, for servers only."""
+    """Return a host's Ceph files. `keys` holds the keys for `KEYRINGS`, on servers only."""
     units = (
         NodeFile(
             f"{UNIT_DIR}/ceph-{kind}@.service.d/{DROP_IN}.conf",
@@ -170,7 +176,7 @@ def files_of(
 
 
 def config(storage: Storage, cluster: Cluster, node: Node) -> str:
-    """ceph.conf of one host."""
+    """Render a host's ceph.conf."""
     host = storage.hosts.get(node.name)
     emulated = host is not None and host.emulated
     cache = cache_bytes(host.memory if host else 0, len(storage.disks_of(node.name)))
@@ -183,7 +189,7 @@ def config(storage: Storage, cluster: Cluster, node: Node) -> str:
         "auth_allow_insecure_global_id_reclaim": "false",
         "osd_pool_default_size": COPIES,
         "osd_pool_default_min_size": COPIES - 1,
-        # For the first CRUSH rule, which the managers' own pool takes.
+        # For the default CRUSH rule, which the managers' own pool uses.
         **({"osd_crush_chooseleaf_type": 0} if storage.copies < COPIES else {}),
         "osd_pool_default_pg_autoscale_mode": "off",
         "mon_max_pg_per_osd": 500,
@@ -191,7 +197,7 @@ def config(storage: Storage, cluster: Cluster, node: Node) -> str:
         "log_to_stderr": "true",
         "mon_cluster_log_to_file": "false",
         "debug_ms": "0/0",
-        # A peer that would rather not encrypt follows: one of the two is enough.
+        # A connection is encrypted if either end requires it.
         **(dict.fromkeys(ENCRYPTED, "secure") if host and host.aes else {}),
     }
     mon: dict[str, Any] = {
@@ -204,7 +210,7 @@ def config(storage: Storage, cluster: Cluster, node: Node) -> str:
     }
     osd: dict[str, Any] = {
         "crush_location": f"root=default {RACK}={rack(node.zone)} {HOST}={node.name}",
-        "bluestore_cache_autotune": "false",  # it needs the other allocator
+        "bluestore_cache_autotune": "false",  # requires a build with tcmalloc
         "bluestore_cache_size": LEAST_CACHE if emulated else cache,
     }
     if small:
@@ -219,23 +225,23 @@ def config(storage: Storage, cluster: Cluster, node: Node) -> str:
 
 
 def client_config(storage: Storage, key: str) -> str:
-    """ceph.conf of a service, with its key: the monitors tell it the rest."""
+    """Render a service's minimal ceph.conf, with its key. The monitors supply the rest."""
     return ini({"global": {"fsid": storage.fsid, "mon_host": storage.mon_host, "key": key}})
 
 
 def rack(zone: str) -> str:
-    """A zone as Ceph's map names it; no host can have that name."""
+    """Return a zone's CRUSH bucket name, which cannot collide with a host name."""
     return f"{zone}.zone"
 
 
 def cache_bytes(memory: int, disks: int) -> int:
-    """The cache of each OSD of a host with so much memory."""
+    """Return the cache size per OSD for a host with `memory` bytes and `disks` OSDs."""
     share = int(memory * PART_FOR_STORAGE / max(disks, 1)) - BESIDE_CACHE
     return min(max(share, LEAST_CACHE), MOST_CACHE)
 
 
 def ini(parts: Mapping[str, Mapping[str, Any]]) -> str:
-    """A file of settings as Ceph reads it."""
+    """Render settings in Ceph's INI format."""
 
     def word(value: Any) -> str:
         return str(value).lower() if isinstance(value, bool) else str(value)
@@ -247,12 +253,12 @@ def ini(parts: Mapping[str, Mapping[str, Any]]) -> str:
 
 
 def users(mgrs: Iterable[str]) -> tuple[str, ...]:
-    """Everybody who has a key of his own from the beginning."""
+    """Return the Ceph entities that get a key at bootstrap."""
     return (*CAPS, *(f"mgr.{name}" for name in mgrs))
 
 
 def keyring(keys: Mapping[str, str], rights: bool = False) -> str:
-    """Keys as Ceph's files hold them, for the monitors with everybody's `rights`."""
+    """Render a Ceph keyring. `rights` adds each entity's capabilities, for the monitors."""
     lines: list[str] = []
     for entity, key in keys.items():
         lines += [f"[{entity}]", f"key = {key}"]

@@ -1,4 +1,4 @@
-"""Commands that write to Ceph ask first whether it is full: they would wait for ever."""
+"""A precheck for commands that write to Ceph, which would block indefinitely if it is full."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ if TYPE_CHECKING:
 
 
 def check_storage(context: Context) -> bool:
-    """Whether the cluster has Ceph. Raises `Permanent` when that takes no writes."""
+    """Return whether the cluster has a ready Ceph. Raises `Permanent` if Ceph is full."""
     from bob.errors import Permanent
     from bob.storage.judging import full
     from bob.storage.report import latest

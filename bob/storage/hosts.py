@@ -1,4 +1,4 @@
-"""The storage when a host rests, or leaves: guards and steps of the operations on nodes."""
+"""Ceph's safety checks and steps for node maintenance and removal."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from bob.storage.record import Osd
 from bob.waiting import Deadline, wait_for
 
 STORAGE = "storage"
-"""The name of the guards."""
+"""The name of these safety checks, as given to `--accept`."""
 REST_SECONDS = 600.0
 COPY_SECONDS = 24 * 3600.0  # a large host over a slow network
 LOOK_SECONDS = 2.0
@@ -27,7 +27,7 @@ NOOUT = "noout"
 
 
 def rests(view: ClusterView, node: str) -> Iterator[SafetyCheck]:
-    """Whether the others can do without the disks of a host for a while."""
+    """Object if data would be unavailable while the host's OSDs are down."""
     vital = view.storage.get("report", {}).get("needed", ())
     if view.alive(node) and node in vital and len(view.specs) > 1:
         yield SafetyCheck(
@@ -39,7 +39,7 @@ def rests(view: ClusterView, node: str) -> Iterator[SafetyCheck]:
 
 
 def leaves(view: ClusterView, node: str) -> Iterator[SafetyCheck]:
-    """Whether the others can hold all copies."""
+    """Object if the remaining hosts could not hold all replicas."""
     known = record.of_view(view)
     if known is None or not known.disks_of(node):
         return
@@ -55,7 +55,7 @@ def leaves(view: ClusterView, node: str) -> Iterator[SafetyCheck]:
 
 
 def overfills(view: ClusterView, leaving: Iterable[Osd]) -> Iterator[SafetyCheck]:
-    """Whether the other disks have room for the data of these."""
+    """Object if the remaining OSDs have no room for the data of the `leaving` ones."""
     fill = report.fill_without(
         report.of_view(view), [osd.id for osd in leaving if osd.id is not None]
     )
@@ -68,7 +68,7 @@ def overfills(view: ClusterView, leaving: Iterable[Osd]) -> Iterator[SafetyCheck
 
 
 class Rest(Step[OperationContext]):
-    """Nothing is copied elsewhere while the host rests; a failure of another one counts as ever."""
+    """Set `noout` on this host only, so Ceph does not rebalance it but handles other failures."""
 
     name = "storage"
     title = "Set noout on its OSDs, if it has any"
@@ -101,7 +101,7 @@ class Rest(Step[OperationContext]):
 
 
 class Wake(Rest):
-    """The way back."""
+    """Unset `noout` on the host after maintenance."""
 
     title = "Unset noout on its OSDs, if it has any"
 
@@ -114,9 +114,10 @@ class Wake(Rest):
 
 
 class GiveBack(Step[OperationContext]):
-    """A host leaves for good, alive or dead. Its disks are erased once others have all their data.
+    """Remove a host, alive or dead, from Ceph. Its disks are erased once they are drained.
 
-    The OSDs of a dead host, or whose data no other can hold, are retired; the robot purges them.
+    If the host is dead, or no other OSD can take the data, its OSDs are only retired and the robot
+    purges them later.
     """
 
     name = "storage"
@@ -158,13 +159,13 @@ class GiveBack(Step[OperationContext]):
         record.change(context, lambda now: now.without(node))
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
-        """Its disks get data again."""
+        """Mark the host's OSDs `in` again."""
         if numbers := _numbers(context):
             record.ceph(context).ask(Ask("osd in", {"ids": numbers}))
 
 
 def _numbers(context: OperationContext) -> list[str]:
-    """Ceph's numbers of the disks of the target; none without storage."""
+    """Return the target's OSD ids, or an empty list if Ceph is not deployed."""
     known = record.find(context)
     own = known.disks_of(context.target).values() if known and known.founded else ()
     return osds.numbers_of(own)

@@ -1,4 +1,4 @@
-"""What a report of the storage means for people. Pure."""
+"""Interpret a storage report for the operator. Pure functions."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from bob.storage.record import Storage
 from bob.storage.report import FULL, NEAR_FULL, RESERVE, DiskFacts, Report, Trouble, by_class
 
 STALE_SECONDS = 150.0
-# What is told in other words, or follows from what is.
+# Ceph health checks that Bob reports in its own words, or that follow from those.
 TOLD = (
     "OSD_DOWN", "OSD_HOST_DOWN", "OSD_RACK_DOWN", "PG_DEGRADED", "PG_AVAILABILITY", "MON_DOWN",
     "OSD_NEARFULL", "OSD_FULL", "OSD_BACKFILLFULL", "POOL_NEARFULL", "POOL_FULL",
@@ -23,7 +23,7 @@ TOLD = (
 
 @dataclass(frozen=True)
 class Judged:
-    """The storage in words. `fails`: what may fail now. `repairs`: what is being mended."""
+    """A summary of Ceph's health. `fails` says what may fail now, `repairs` what is recovering."""
 
     troubles: tuple[Trouble, ...]
     fails: str
@@ -31,12 +31,12 @@ class Judged:
 
     @property
     def healthy(self) -> bool:
-        """Nothing needs attention."""
+        """True if nothing needs attention."""
         return not self.troubles
 
 
 def judge(report: Report, storage: Storage, now: float) -> Judged:
-    """What all of it means. HEALTH_OK alone is not believed."""
+    """Evaluate a report, without relying on HEALTH_OK alone."""
     if report.silent:
         up = "the monitors have no quorum: all I/O is blocked"
         cure = (
@@ -131,7 +131,7 @@ def _fullness(report: Report) -> Iterator[Trouble]:
 
 
 def full(report: Report) -> Trouble | None:
-    """Why nothing can be written for lack of room; None when something can."""
+    """Return the problem if writes are blocked for lack of space, otherwise None."""
     stopped = fullest(report) >= (RESERVE if report.reserve_open else FULL)
     return next(_fullness(report)) if stopped else None
 
@@ -148,7 +148,7 @@ def _no_room_for_a_loss(report: Report) -> Iterator[Trouble]:
 
 
 def _unused(report: Report, storage: Storage) -> Iterator[Trouble]:
-    """Disks that hold nothing, though somebody has put them there."""
+    """Report disks that were rejected as OSDs, and device classes that no pool uses."""
     for name, host in storage.hosts.items():
         for why in host.refused:
             cure = "See: bob disk ls; then: bob deploy ceph"
@@ -163,7 +163,7 @@ def _unused(report: Report, storage: Storage) -> Iterator[Trouble]:
 
 
 def fullest(report: Report) -> float:
-    """How full the fullest disk is, from 0 to 1."""
+    """Return the utilization of the fullest OSD, from 0 to 1."""
     return max(map(_full, report.disks), default=0.0)
 
 
@@ -181,7 +181,7 @@ def _may_fail(report: Report) -> str:
 
 
 def _repairs(report: Report) -> str:
-    """What is mended, and how long that takes."""
+    """Describe any recovery or rebalancing in progress, with a time estimate if possible."""
     if not report.missing_copies:
         moving = sum(count for state, count in report.states.items() if "remapped" in state)
         return f"{moving} placement groups are rebalancing" if moving else ""

@@ -14,7 +14,7 @@ from bob.storage.report import Report
 def rows_of(
     host: str, found: Sequence[Disk] | None, storage: Storage, works: Mapping[int, bool]
 ) -> Iterator[dict[str, Any]]:
-    """A host's OSDs, then its other disks. `found` is None when the host does not answer."""
+    """Yield rows for a host's OSDs, then its other disks. `found` is None if it is unreachable."""
     others = list(found or ())
     for key, osd in storage.disks_of(host).items():
         disk = locate(key, osd, others)
@@ -31,12 +31,12 @@ def rows_of(
 
 
 def names_of(row: Mapping[str, Any]) -> tuple[str, ...]:
-    """All that an operator may call a disk."""
+    """Return every name by which an operator may refer to a disk."""
     return row["name"], f"/dev/{row['name']}", row["disk"], row["osd"], *row["links"]
 
 
 def replacement(storage: Storage, row: Mapping[str, Any], by: str) -> dict[str, Any]:
-    """The parameters of `replace-disk`."""
+    """Build the parameters of a `replace-disk` request."""
     old = storage.osds[row["uuid"]].model_dump(exclude={"id", "drained"})
     return {**old, "osd": row["uuid"], "by": by, "reuse": by in names_of(row)}
 
@@ -56,9 +56,10 @@ def _row(host: str, disk: Disk, state: str) -> dict[str, Any]:
 
 
 def service_row(view: ClusterView | None, *, known: bool = True) -> dict[str, Any]:
-    """The storage as `bob service ls` has services: an instance is a host with disks.
+    """Return Ceph's row for `bob service ls`, counting each host with OSDs as an instance.
 
-    `view` is None without a cluster; `known` is False when there is one that does not answer.
+    `view` is None without a cluster. `known` is False if there is a cluster but it does not
+    respond.
     """
     storage = of_view(view) if view else None
     found = view.storage.get("report") if view else None

@@ -1,4 +1,4 @@
-"""Monitors and managers of the storage: steps that have them follow the servers of the cluster."""
+"""The steps that keep Ceph's monitors and managers on the cluster's servers."""
 
 from __future__ import annotations
 
@@ -12,17 +12,21 @@ from bob.storage import files, placement, record
 from bob.storage.placement import Add
 from bob.waiting import Deadline, wait_for
 
-CEPH = "ceph"  # task of agents
+CEPH = "ceph"  # agent task kind
 LOOK_SECONDS = 0.5
 
 
 def hosts(view: ClusterView) -> list[str]:
-    """The nodes that take part now: those that are there to stay."""
+    """Return the nodes that take part in Ceph now: those that are alive and not leaving."""
     return [name for name, spec in view.specs.items() if spec.state != LEAVING and view.alive(name)]
 
 
 class Monitors(Step[OperationContext]):
-    """The first ones are made together. Later each change waits until the others have taken it."""
+    """Run a monitor on every server.
+
+    The initial monitors are created together. Later changes go one at a time, each waiting for the
+    monitor map to update.
+    """
 
     name = "monitors"
     title = "Run a Ceph monitor on every server, and nowhere else"
@@ -45,7 +49,7 @@ class Monitors(Step[OperationContext]):
             change = placement.next_change(view.servers, known, quorum, hosts(view))
             if change is None:
                 break
-            # Before one goes: by this list the others are found, whoever asks next.
+            # Update the record before a removal: the next request finds the monitors through it.
             _note(context, [name for name in known if name != change.node])
             context.say(
                 f"{'adding' if isinstance(change, Add) else 'removing'} monitor: {change.node}"
@@ -57,7 +61,7 @@ class Monitors(Step[OperationContext]):
                 if change.node in hosts(view):
                     args = {"remove": ["mon", "mgr"]}
                     context.tasks.run(change.node, f"{self.name}-less", CEPH, deadline, args)
-        for name in _silent(view, known, quorum):  # its host may have been installed anew
+        for name in _silent(view, known, quorum):  # its host may have been reinstalled
             self._add(context, name, known, deadline)
         _note(context, monitors(context)[0])
         self.wait_until_done(context, deadline, interval=LOOK_SECONDS)
@@ -74,7 +78,7 @@ class Monitors(Step[OperationContext]):
         return needed(f"{', '.join(silent)} out of quorum") if silent else DONE
 
     def _found(self, context: OperationContext, deadline: Deadline) -> None:
-        """A majority that answers already is ours: nobody else knows the keys."""
+        """Bootstrap the first monitors. Any quorum that responds is ours: only we have the keys."""
         view, known = context.view(), record.read(context)
         mgrs = placement.managers(view.servers, zones(view))
         keys = record.keys_of(context, files.users(mgrs))
@@ -97,8 +101,8 @@ class Monitors(Step[OperationContext]):
     def _add(
         self, context: OperationContext, node: str, known: Sequence[str], deadline: Deadline
     ) -> None:
-        """It gets the map of those that are `known`, and enters it by itself."""
-        # What an earlier one has left there remembers that it was removed, and would end at once.
+        """Start a monitor on `node` with the current monitor map, and wait until it has joined."""
+        # A leftover store records that its monitor was removed, and the new one would exit at once.
         remove = [] if node in known else ["mon"]
         monmap = record.ceph(context).ask(Ask("mon getmap"))[0]
         keys = record.keys_of(context, ["mon."])
@@ -120,19 +124,22 @@ def _note(context: OperationContext, names: Sequence[str]) -> None:
 
 
 def monitors(context: OperationContext) -> tuple[list[str], list[str]]:
-    """Those that count for the majority, and those that agree now."""
+    """Return the monitors in the monitor map, and those currently in quorum."""
     found = record.ceph(context).get("quorum_status")
     return [mon["name"] for mon in found["monmap"]["mons"]], found["quorum_names"]
 
 
 def _silent(view: ClusterView, known: Sequence[str], quorum: Sequence[str]) -> list[str]:
-    """Monitors of living servers that do not take part."""
+    """Return the monitors that are out of quorum although their server is alive."""
     up = [name for name in hosts(view) if name in view.servers]
     return [name for name in known if name in up and name not in quorum]
 
 
 def forget_monitor(context: OperationContext, node: str, deadline: Deadline) -> None:
-    """In the middle of an election Ceph says yes, and does nothing (measured): look again."""
+    """Remove a monitor from the map, retrying until it is gone.
+
+    During an election, Ceph reports success but does nothing (measured).
+    """
 
     def gone() -> bool:
         if node not in monitors(context)[0]:
@@ -144,7 +151,7 @@ def forget_monitor(context: OperationContext, node: str, deadline: Deadline) -> 
 
 
 class Managers(Step[OperationContext]):
-    """Two are enough; without any the storage works on, and nobody can tell how it is."""
+    """Run two managers. Without any, Ceph still serves I/O but cannot report its state."""
 
     name = "managers"
     title = "Run two Ceph managers"
@@ -171,11 +178,11 @@ class Managers(Step[OperationContext]):
 
 
 def addresses(view: ClusterView, names: Sequence[str]) -> dict[str, str]:
-    """The addresses of monitors."""
+    """Map each of these nodes to its monitor address."""
     known = {node.name for node in view.cluster.nodes}
     return {name: files.address(view.cluster, name) for name in names if name in known}
 
 
 def zones(view: ClusterView) -> dict[str, str]:
-    """The zone of each node."""
+    """Map each node to its zone."""
     return {node.name: node.zone for node in view.cluster.nodes}

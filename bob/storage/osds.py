@@ -1,7 +1,7 @@
-"""The life of an OSD as the robot leads it: start, drain, retire, purge.
+"""The OSD lifecycle: start, drain, retire, purge.
 
-An OSD is purged only when Ceph calls that safe, or a person has accepted the loss. Until then it is
-retired: stopped and out, with its disk untouched.
+An OSD is purged only when Ceph reports that this is safe, or the operator has accepted the data
+loss. Until then it is retired: stopped and `out`, with its disk untouched.
 """
 
 from __future__ import annotations
@@ -21,16 +21,17 @@ from bob.storage.monitors import hosts
 from bob.storage.record import Osd, Storage
 from bob.waiting import Deadline, sleep, wait_for
 
-OSDS = "osds"  # task of agents
+OSDS = "osds"  # agent task kind
 TASK_SECONDS = 600.0
 POLL_SECONDS = 2.0
 SAFE_TO_DESTROY, OK_TO_STOP = "osd safe-to-destroy", "osd ok-to-stop"
 
 
 class StartOsds(Step[OperationContext]):
-    """New OSDs have to come up. One that has failed is tried once, and holds nothing up.
+    """Create and start the OSDs. New ones must come up; failed ones get one try and never block.
 
-    `stale_map`: a rebuilt monitor takes OSDs for up that were so when its map was written.
+    Set `stale_map` after a monitor rebuild, whose map shows OSDs as `up` if they were when it was
+    written.
     """
 
     name = "osds"
@@ -62,7 +63,7 @@ class StartOsds(Step[OperationContext]):
         self.wait_until_done(context, deadline, interval=0.5)
 
     def _start(self, context: OperationContext, deadline: Deadline) -> list[str]:
-        """On all hosts at once. Returns the OSDs whose disks are blank."""
+        """Start the OSDs on all hosts concurrently. Return those whose disks turned out blank."""
         known, states = _numbered(context), _states(context)
         names = [name for name in hosts(context.view()) if known.disks_of(name)]
         for name in names:
@@ -81,7 +82,7 @@ class StartOsds(Step[OperationContext]):
         return [key for result in told.values() for key in result["lost"]]
 
     def _replace(self, context: OperationContext, lost: Sequence[str]) -> None:
-        """Under its former number an empty disk would vouch for data that it has lost."""
+        """Recreate lost OSDs with new ids, so that Ceph expects no data on them."""
         osds = record.read(context).osds
         new = {str(uuid.uuid4()): osds[key].model_copy(update={"id": None}) for key in lost}
         _take_out(context, [osds[key] for key in lost])
@@ -94,12 +95,12 @@ class StartOsds(Step[OperationContext]):
 
 
 def _states(context: OperationContext) -> dict[str, Mapping[str, Any]]:
-    """Ceph's own list of OSDs, by UUID."""
+    """Return the entries of Ceph's OSD map by UUID."""
     return {each["uuid"]: each for each in record.ceph(context).get("osd dump")["osds"]}
 
 
 def _numbered(context: OperationContext) -> Storage:
-    """The record, with Ceph's number of each OSD. The same UUID always gets the same number."""
+    """Register new OSDs with Ceph and return the record with all ids. Idempotent per UUID."""
     states, osds = _states(context), record.read(context).osds
     numbers = {key: states[key]["osd"] for key in osds if key in states}
     if new := [key for key in osds if key not in states]:
@@ -115,17 +116,20 @@ def _numbered(context: OperationContext) -> Storage:
 
 
 def spec(key: str, osd: Osd) -> dict[str, Any]:
-    """An OSD as the agent's task takes it."""
+    """Convert an OSD to the argument format of the agent task."""
     return {"uuid": key, **osd.model_dump(include={"id", "disk", "size", "identity"})}
 
 
 def numbers_of(osds: Collection[Osd]) -> list[str]:
-    """Their ids, as Ceph's commands take them."""
+    """Return the OSD ids as strings, for Ceph commands."""
     return [str(osd.id) for osd in osds if osd.id is not None]
 
 
 def agrees(ceph: Ceph, question: str, numbers: Sequence[str]) -> bool:
-    """Asked in JSON, `safe-to-destroy` succeeds either way, and lists the OSDs that are safe."""
+    """Return whether Ceph confirms `SAFE_TO_DESTROY` or `OK_TO_STOP` for these OSDs.
+
+    With JSON output, `safe-to-destroy` succeeds either way and lists the OSDs that are safe.
+    """
     try:
         (answer,) = ceph.ask(Ask(question, {"ids": list(numbers)}, manager=True))
     except CephRefused:
@@ -138,7 +142,7 @@ def agrees(ceph: Ceph, question: str, numbers: Sequence[str]) -> bool:
 def await_consent(
     context: OperationContext, question: str, numbers: Sequence[str], deadline: Deadline
 ) -> None:
-    """Wait until Ceph answers `SAFE_TO_DESTROY` or `OK_TO_STOP` with yes."""
+    """Wait until Ceph confirms `SAFE_TO_DESTROY` or `OK_TO_STOP` for these OSDs."""
     ceph = record.ceph(context)
 
     def tell() -> None:
@@ -159,10 +163,10 @@ def await_consent(
 def retire(
     context: OperationContext, keys: Collection[str], deadline: Deadline, *, drained: bool = False
 ) -> None:
-    """Stop these OSDs and have their data copied elsewhere.
+    """Mark these OSDs `out`, stop them, and record them as retired.
 
-    `drained`: Ceph has just called them safe to destroy. Of a stopped OSD it says so only while all
-    placement groups are clean, so that answer is kept.
+    `drained` means that Ceph has just reported them safe to destroy. This is recorded because, for
+    a stopped OSD, Ceph confirms it only while all placement groups are clean.
     """
     osds = {key: osd for key, osd in record.read(context).osds.items() if key in keys}
     _take_out(context, osds.values())
@@ -173,12 +177,12 @@ def retire(
 def purge(
     context: OperationContext, keys: Collection[str], deadline: Deadline, *, erase: bool = False
 ) -> bool:
-    """Have Ceph forget retired OSDs; False, with nothing done, while that is not safe.
+    """Purge retired OSDs from Ceph. Return False and do nothing if that is not safe yet.
 
-    `erase` their disks only when a person has named them in this operation.
+    Set `erase` only if the operator has named their disks in this operation.
     """
     osds = {key: osd for key, osd in record.read(context).retired.items() if key in keys}
-    states = _states(context)  # Ceph may have given the number to another OSD already
+    states = _states(context)  # look up by UUID: Ceph may have reused the id
     numbers = [str(states[key]["osd"]) for key in osds if key in states]
     safe = DATA_LOSS in context.operation.accepted or all(osd.drained for osd in osds.values())
     if numbers and not safe and not agrees(record.ceph(context), SAFE_TO_DESTROY, numbers):
@@ -193,7 +197,7 @@ def purge(
 
 
 def _take_out(context: OperationContext, osds: Collection[Osd]) -> None:
-    """With a CRUSH weight of 0 the later purge moves no data."""
+    """Mark the OSDs `out` and zero their CRUSH weight, so that the later purge moves no data."""
     if numbers := numbers_of(osds):
         weights = (
             Ask("osd crush reweight", {"name": f"osd.{number}", "weight": 0.0}, may_fail=True)
@@ -224,9 +228,9 @@ def _warn(context: OperationContext, node: str, result: Mapping[str, Any]) -> No
 
 
 def _forget(context: OperationContext, number: str, deadline: Deadline) -> None:
-    """Ceph refuses as long as it takes the daemon for alive."""
+    """Purge one OSD, retrying while Ceph refuses because it considers the daemon up."""
     args = {"id": int(number), "yes_i_really_mean_it": True}
-    forget = Ask("osd purge-actual", args)  # without "actual" the manager would judge once more
+    forget = Ask("osd purge-actual", args)  # plain "purge" would repeat the manager's check
     while True:
         try:
             record.ceph(context).ask(Ask("osd down", {"ids": [number]}), forget)

@@ -1,7 +1,7 @@
-"""Which host gets which daemon, and where the pools lie. Pure.
+"""Placement of Ceph's daemons and pools. Pure functions.
 
-Monitors are where the cluster's servers are: both are majorities over the same failure domains, and
-a server that is lost gets a successor, so its monitor does, too.
+Monitors run on the cluster's servers. Both need a quorum across the same failure domains, and
+replacing a lost server then also replaces its monitor.
 """
 
 from __future__ import annotations
@@ -9,49 +9,50 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-MANAGERS = 2  # one works, the other one waits
+MANAGERS = 2  # one active, one standby
 COPIES = 3
 ON_FEW_HOSTS = 2  # replicas, on different disks, until there are three hosts
-RACK, HOST, OSD = "rack", "host", "osd"  # Ceph's words for what may fail as a whole
+RACK, HOST, OSD = "rack", "host", "osd"  # CRUSH failure domains
 RULE = "bob"
 HDD, SSD = "hdd", "ssd"
 POOLS = {"images": 1, "volumes": 3, "vms": 4}
-"""Pools, and their parts of the data."""
-GROUPS_PER_DISK = 64  # copies of placement groups, all pools together
+"""The pools, with their relative shares of the data."""
+GROUPS_PER_DISK = 64  # placement group replicas, summed over all pools
 FEWEST_GROUPS = 8
 
 
 def managers(servers: Sequence[str], zones: Mapping[str, str]) -> tuple[str, ...]:
-    """Two servers, in two zones if there are."""
+    """Choose two servers to run the managers, in different zones if possible."""
     first = servers[:1]
     elsewhere = [name for name in servers[1:] if zones.get(name) != zones.get(first[0])]
     return (*first, *(elsewhere or servers[1:])[: MANAGERS - 1])
 
 
 def failure_domain(zones: Iterable[str]) -> str:
-    """What two copies never share; `zones` has that of each host with disks."""
+    """Choose the CRUSH failure domain, given the zone of each host with OSDs."""
     return RACK if len(set(zones)) >= COPIES else HOST
 
 
 def rule_name(domain: str, device_class: str) -> str:
-    """The name of a CRUSH rule: bob-host, bob-rack-ssd."""
+    """Return the name of a CRUSH rule, such as bob-host or bob-rack-ssd."""
     return "-".join(filter(None, (RULE, domain, device_class)))
 
 
 def default_class(pool: str, hosts_by_class: Mapping[str, int]) -> str:
-    """The device class of a new pool; "" when no class is on enough hosts.
+    """Choose the device class of a new pool, or "" if no class is on enough hosts.
 
-    With both, volumes go to HDDs. Root disks are clones of images, so the two share the SSDs.
+    With both classes, volumes go to HDDs. Root disks are clones of images, so those two pools share
+    the SSDs.
     """
     order = (HDD, SSD) if pool == "volumes" else (SSD, HDD)
     return next((each for each in order if hosts_by_class.get(each, 0) >= COPIES), "")
 
 
 def groups(disks: int, *, small: bool = False) -> dict[str, int]:
-    """Placement groups of each pool: a power of two, near its part of what the disks bear.
+    """Return each pool's placement group count: a power of two near its share of the total.
 
-    Each group costs idle CPU for its read lease. So a small cluster has the minimum while every
-    disk holds all data, and there is nothing to balance.
+    Each group uses CPU even when idle, for its read lease. A small cluster therefore gets the
+    minimum while every disk holds all data and there is nothing to balance.
     """
     if small and disks <= COPIES:
         return dict.fromkeys(POOLS, FEWEST_GROUPS)
@@ -73,7 +74,7 @@ class Add:
 
 @dataclass(frozen=True)
 class Remove:
-    """Have the others forget this monitor."""
+    """Remove this monitor from the monitor map."""
 
     node: str
 
@@ -81,11 +82,11 @@ class Remove:
 def next_change(
     servers: Collection[str], known: Collection[str], quorum: Collection[str], up: Collection[str]
 ) -> Add | Remove | None:
-    """How the monitors follow the servers, one at a time; None: they do, as far as possible.
+    """Return the next change that moves the monitors onto the servers, or None if there is none.
 
-    `known` are those that count for the majority, `quorum` those that agree now, `up` the hosts
-    that can get one. What is dead leaves first, since each more raises the majority. What lives
-    leaves last, and only while no other one is down.
+    `known` are the monitors in the map, `quorum` those in quorum, and `up` the hosts that can run
+    one. Dead surplus monitors are removed first, because they raise the required majority. Live
+    ones are removed last, and only while no other monitor is down.
     """
     surplus = sorted(set(known) - set(servers))
     if dead := [name for name in surplus if name not in quorum]:

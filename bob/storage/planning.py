@@ -1,4 +1,4 @@
-"""The steps that choose the disks of new OSDs, and erase those that a person has named."""
+"""The steps that choose the disks for new OSDs, and erase those that the operator has named."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from bob.storage.monitors import addresses, hosts
 from bob.storage.record import Host, Osd, Storage
 from bob.waiting import Deadline
 
-DISKS, ERASE = "disks", "erase"  # tasks of agents
+DISKS, ERASE = "disks", "erase"  # agent task kinds
 WIPE = "wipe"
 
 
 class PlanDisks(Step[OperationContext]):
-    """Nothing is changed on any host before all of them have told what they have."""
+    """Scan the disks of all hosts and record the planned OSDs, before any host is changed."""
 
     name = "disks"
     title = "Scan the disks of every host and choose the empty ones"
@@ -51,7 +51,7 @@ class PlanDisks(Step[OperationContext]):
         osds, refused = plan(known, found, wanted, wipe)
         reasons = "; ".join(f"{name}: {why}" for name, each in refused.items() for why in each)
         if reasons and context.operation.requested_by == ROBOT:
-            context.say(reasons)  # it has come for something else
+            context.say(reasons)  # not fatal: the robot is deploying for another reason
         elif reasons:
             raise Permanent(
                 reasons,
@@ -59,7 +59,7 @@ class PlanDisks(Step[OperationContext]):
                 "not needed: bob deploy ceph --wipe HOST:DISK",
             )
         is_single = known.copies < placement.COPIES or (len(view.specs) == 1 and not known.founded)
-        if not known.ready:  # later on, a storage with few hosts needs its monitors moved, too
+        if not known.ready:  # a running Ceph with too few hosts must still move its monitors
             _refuse_few({osd.node for osd in osds.values()}, 1 if is_single else placement.COPIES)
         reports = {
             name: known.hosts.get(name, Host()).model_copy(
@@ -84,7 +84,7 @@ def plan(
     wanted: Mapping[str, Sequence[str]],
     wipe: Mapping[str, Sequence[str]],
 ) -> tuple[dict[str, Osd], dict[str, tuple[str, ...]]]:
-    """All OSDs by UUID, under their stable names, and what each host refuses. No I/O."""
+    """Return all OSDs by UUID, with stable disk names, and each host's rejected disks. No I/O."""
     found = disks.mark_shared(found)
     osds = {key: _renamed(key, osd, found.get(osd.node, ())) for key, osd in known.osds.items()}
     users = {
@@ -105,7 +105,7 @@ def plan(
 
 
 def osd_on(node: str, disk: Disk, inventory_name: str = "") -> Osd:
-    """A new OSD."""
+    """Build the record of a new OSD on `disk`."""
     return Osd(
         node=node,
         disk=disk.alias,
@@ -116,7 +116,7 @@ def osd_on(node: str, disk: Disk, inventory_name: str = "") -> Osd:
 
 
 def _renamed(key: str, osd: Osd, found: Sequence[Disk]) -> Osd:
-    """The OSD under the name of the disk that carries its label."""
+    """Return the OSD with the current name of the disk that carries its label."""
     disk = next((disk for disk in found if disk.osd == key), None)
     if disk is None:
         return osd
@@ -136,7 +136,7 @@ def _refuse_few(names: set[str], fewest: int) -> None:
 
 
 class WipeDisks(Step[OperationContext]):
-    """The permission ends with this operation, and holds for these very disks alone."""
+    """Erase the `--wipe` disks. The consent covers only these disks, and only this operation."""
 
     name = "wipe"
     title = "Erase the disks given with --wipe"
@@ -158,9 +158,10 @@ class WipeDisks(Step[OperationContext]):
 
 
 def _named(context: OperationContext, deadline: Deadline) -> dict[str, list[Disk]]:
-    """The disks of `--wipe`. Their task runs once, so a retry after a reboot means the same ones.
+    """Resolve the `--wipe` names to disks, by host.
 
-    Raises `Permanent` for a disk that must not be erased.
+    The scan task runs only once, so a retry after a reboot refers to the same disks. Raises
+    `Permanent` for a disk that must not be erased.
     """
     named: dict[str, list[Disk]] = {}
     retired = known.retired if (known := record.find(context)) else {}

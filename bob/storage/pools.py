@@ -16,13 +16,13 @@ from bob.storage.monitors import zones
 from bob.storage.placement import COPIES, HOST, ON_FEW_HOSTS, OSD, POOLS, RACK
 from bob.waiting import Deadline
 
-LEAST_KEPT = 0.5  # of the capacity, for a switch from hosts to zones
-MOST_FILLED = 0.7  # after that switch
+LEAST_KEPT = 0.5  # share of the capacity that must remain after switching from hosts to zones
+MOST_FILLED = 0.7  # maximum utilization after that switch
 
 
 @dataclass(frozen=True)
 class Device:
-    """An OSD, as far as rules depend on it."""
+    """The properties of an OSD that affect CRUSH rules."""
 
     node: str
     zone: str
@@ -32,7 +32,7 @@ class Device:
 
 @dataclass(frozen=True)
 class Layout:
-    """Where a pool lies. `device_class` is "" for all disks."""
+    """A pool's placement settings. An empty `device_class` means all disks."""
 
     domain: str
     device_class: str
@@ -46,12 +46,12 @@ class Layout:
 
 
 def hosts_by_class(devices: Iterable[Device]) -> Counter[str]:
-    """On how many hosts each device class is."""
+    """Count the hosts that have each device class."""
     return Counter(kind for kind, _ in {(each.device_class, each.node) for each in devices})
 
 
 def replicas(now: int, devices: Sequence[Device], stored: int) -> int:
-    """Decide how many replicas a Ceph that began on one host gets, if they fit. Pure."""
+    """Return the replica count for a Ceph that began on one host, raised if the data fits. Pure."""
     by_host = Counter[str]()
     for each in devices:
         by_host[each.node] += each.size
@@ -72,11 +72,11 @@ def layout(
     small: bool = False,
     copies: int = COPIES,
 ) -> Layout:
-    """Where a pool is to lie. Pure.
+    """Choose a pool's layout. Pure.
 
-    `wanted` is its device class, `domain` its failure domain now ("" for a new pool), and `stored`
-    the bytes in all pools. A small third zone would cap the storage at its own size, so an existing
-    pool switches to zones only when they are large enough.
+    `wanted` is its device class, `domain` its current failure domain ("" for a new pool), and
+    `stored` the bytes in all pools. A small third zone would cap the capacity at its own size, so
+    an existing pool switches to zones only when they are large enough.
     """
     if copies < COPIES:
         return Layout(OSD, "", placement.groups(len(devices), small=small)[pool], copies)
@@ -96,9 +96,10 @@ def layout(
 
 
 class Pools(Step[OperationContext]):
-    """They follow the cluster: more disks mean more groups, three zones that no two copies meet.
+    """Create the pools and adapt them to the cluster.
 
-    `leaving` is a host that does not count any more: without it there may be two zones only.
+    More disks mean more placement groups, and with three zones each replica goes to a different
+    one. `leaving` is a host to ignore; without it, only two zones may remain.
     """
 
     name = "pools"
@@ -154,7 +155,7 @@ class Pools(Step[OperationContext]):
     def _layouts(
         self, context: OperationContext, pools: Mapping[str, Mapping[str, Any]]
     ) -> tuple[dict[str, Layout], dict[str, str]]:
-        """The layout of each pool, and the device class that is wanted for it."""
+        """Return the layout and the desired device class of each pool."""
         view = context.view()
         known, zone, ceph = record.read(context), zones(view), record.ceph(context)
         crush, df = ceph.get("osd crush dump"), ceph.get("df")
@@ -186,7 +187,7 @@ class Pools(Step[OperationContext]):
 
 
 class RaiseMinSize(Step[OperationContext]):
-    """After growth to three hosts. Raised earlier, it would block I/O until the backfill ends."""
+    """Raise `min_size` after growth to three hosts. Doing so during backfill would block I/O."""
 
     name = "min-size"
     title = "Require two replicas for I/O, once all data has them"
@@ -205,7 +206,11 @@ class RaiseMinSize(Step[OperationContext]):
 
 
 def _resized(there: Mapping[str, Mapping[str, Any]], wanted: Layout) -> Iterator[Ask]:
-    """Ceph raises min_size with the size, so that is lowered again. Its own pools follow ours."""
+    """Yield the commands that raise the pools' replica count.
+
+    Ceph raises `min_size` along with `size`, so it is lowered again. At full replication, Ceph's
+    internal pools get the same CRUSH rule.
+    """
     for name in POOLS:
         if name in there and there[name]["size"] < wanted.copies:
             yield _set(name, "size", str(wanted.copies))
@@ -220,7 +225,7 @@ def _zones_in_use(context: OperationContext, layouts: Mapping[str, Layout]) -> d
 
 
 def _pools(context: OperationContext) -> dict[str, Mapping[str, Any]]:
-    """Ceph's pools by name, each with the name of its `rule`."""
+    """Return Ceph's pools by name, each with the name of its CRUSH rule added as `rule`."""
     ceph = record.ceph(context)
     rules = {one["rule_id"]: one["rule_name"] for one in ceph.get("osd crush rule dump")}
     return {
@@ -240,6 +245,6 @@ def _set(pool: str, name: str, value: str) -> Ask:
 
 
 def untuned(found: Iterable[Mapping[str, str]]) -> bool:
-    """Whether one of our settings is missing. One with another value is what people have chosen."""
+    """Return whether a `TUNED` setting is missing. A different value is the operator's choice."""
     known = {(one["section"], one["name"]) for one in found}
     return any((who, name) not in known for who, names in files.TUNED.items() for name in names)

@@ -1,8 +1,8 @@
-"""What the cluster knows of its storage, and how the leader asks it.
+"""The Ceph record in Consul KV, and the Ceph clients built from it.
 
-bob/storage/ceph           the record: monitors and disks. Only the robot writes it.
-bob/storage/osds/…         the disks of a large record: see `shards`
-bob/secret/ceph/<entity>   keys, one for each daemon and user
+bob/storage/ceph           the record: monitors and OSDs. Only the robot writes it.
+bob/storage/osds/…         the OSDs of a large record; see `shards`
+bob/secret/ceph/<entity>   one key per daemon and user
 """
 
 from __future__ import annotations
@@ -31,15 +31,18 @@ from bob.storage.placement import COPIES
 NAME = "ceph"
 RECORD = f"{STORAGE}{NAME}"
 SCOPE = f"service/{NAME}"
-"""Held by whatever changes monitors or disks."""
+"""The scope locked by every operation that changes monitors or OSDs."""
 KEY_BYTES = 16
 VERSION = 1
-"""Rises when the robot has to deploy an existing storage again. 1: OSDs are found by label."""
+"""Increment to make the robot redeploy an existing Ceph. Version 1 finds OSDs by label."""
 
 
 class Osd(BaseModel):
-    """A disk in use. `disk` is its stable name on the host, or file:10GB; `id` is Ceph's number,
-    None until Ceph knows it."""
+    """The record of one OSD.
+
+    `disk` is the disk's stable name on the host, or a file such as `file:10GB`. `id` is None until
+    Ceph has assigned one.
+    """
 
     model_config = ConfigDict(frozen=True, extra="ignore")
 
@@ -50,16 +53,16 @@ class Osd(BaseModel):
     identity: str = ""
     """The disk's WWID or serial, if it has one."""
     inventory_name: str = ""
-    """The entry of the inventory that it was taken by, whatever that name leads to today."""
+    """The inventory entry that selected the disk, even if it now resolves to another one."""
     drained: bool = False
-    """Of a retired one: Ceph called it safe to destroy just before it was stopped."""
+    """For a retired OSD: Ceph reported it safe to destroy just before it was stopped."""
 
 
 class Host(BaseModel):
-    """What settings depend on. `emulated`: a container, whose memory is that of its machine. `aes`:
-    its processor can encrypt.
+    """The facts about a host that its Ceph settings depend on.
 
-    `joined`: all that it had to do to become a part of the storage is done.
+    `emulated` means a container, which reports the memory of the underlying machine. `aes` means
+    that the CPU has AES instructions. `joined` means that the host's Ceph setup is complete.
     """
 
     model_config = ConfigDict(frozen=True, extra="ignore")
@@ -73,9 +76,10 @@ class Host(BaseModel):
 
 
 class Storage(BaseModel):
-    """The record. `founded`: its monitors have agreed once, so nobody may begin another cluster.
+    """The Ceph record.
 
-    `mons` has the address of each monitor, `osds` the disks by the UUID by which Ceph knows them.
+    `founded` is set once the monitors have formed a quorum, after which no new Ceph cluster may be
+    bootstrapped. `mons` holds each monitor's address, and `osds` the OSDs by UUID.
     """
 
     model_config = ConfigDict(frozen=True, extra="ignore")
@@ -83,14 +87,14 @@ class Storage(BaseModel):
     fsid: str = Field(default_factory=lambda: str(uuid.uuid4()))
     founded: bool = False
     ready: bool = False
-    """It has worked once: from now on somebody looks whether it still does."""
+    """Set once Ceph has first become usable; its health is monitored from then on."""
     planned: str = ""
-    """The operation that looked at the hosts last."""
+    """The id of the operation that last scanned the hosts' disks."""
     mons: Mapping[str, str] = Field(default_factory=dict)
     hosts: Mapping[str, Host] = Field(default_factory=dict)
     osds: Mapping[str, Osd] = Field(default_factory=dict)
     retired: Mapping[str, Osd] = Field(default_factory=dict)
-    """OSDs that are stopped for good. They are purged once Ceph says that this is safe."""
+    """Permanently stopped OSDs, which are purged once Ceph reports that this is safe."""
     classes: Mapping[str, str] = Field(default_factory=dict)
     """The device class of each pool; a pool without one uses all disks."""
     zones: Mapping[str, str] = Field(default_factory=dict)
@@ -100,22 +104,22 @@ class Storage(BaseModel):
     copies: int = COPIES
     """The pools' replicas: fewer only if Ceph began on a single host. It never falls."""
     min_copies: int = COPIES - 1
-    """The replicas that I/O needs. It rises once the new replicas are there."""
+    """The pools' `min_size`. Raised once the new replicas exist."""
     version: int = 0
     """The `VERSION` that the hosts were last deployed with."""
 
     @property
     def mon_host(self) -> str:
-        """The monitors as ceph.conf names them."""
+        """The value of `mon_host` in ceph.conf."""
         return ",".join(f"[v2:{a}:3300/0,v1:{a}:6789/0]" for a in self.mons.values())
 
     def joined_by(self, nodes: Iterable[str]) -> Storage:
-        """The record when all works, with these hosts."""
+        """Return a copy that is marked ready, with these hosts marked as joined."""
         hosts = {n: self.hosts.get(n, Host()).model_copy(update={"joined": True}) for n in nodes}
         return self.model_copy(update={"ready": True, "hosts": {**self.hosts, **hosts}})
 
     def retiring(self, keys: Collection[str], *, drained: bool = False) -> Storage:
-        """The record when these OSDs are retired."""
+        """Return a copy with these OSDs moved to `retired`."""
         osds = {key: osd for key, osd in self.osds.items() if key not in keys}
         gone = {
             key: osd.model_copy(update={"drained": drained})
@@ -125,12 +129,12 @@ class Storage(BaseModel):
         return self.model_copy(update={"osds": osds, "retired": {**self.retired, **gone}})
 
     def purged(self, keys: Collection[str]) -> Storage:
-        """The record when Ceph has forgotten these retired OSDs."""
+        """Return a copy without these retired OSDs."""
         left = {key: osd for key, osd in self.retired.items() if key not in keys}
         return self.model_copy(update={"retired": left})
 
     def without(self, node: str) -> Storage:
-        """The record when a host has left."""
+        """Return a copy without this host, its monitor and its OSDs."""
 
         def others(found: Mapping[str, Any]) -> dict[str, Any]:
             return {name: one for name, one in found.items() if name != node}
@@ -140,17 +144,17 @@ class Storage(BaseModel):
         return self.model_copy(update=changes)
 
     def disks_of(self, node: str) -> dict[str, Osd]:
-        """The disks of one host, by UUID."""
+        """Return a host's OSDs by UUID."""
         return {key: osd for key, osd in self.osds.items() if osd.node == node}
 
 
 def of_view(view: ClusterView) -> Storage | None:
-    """The storage of a cluster; None when it has none, or a newer Bob has written it."""
+    """Return a view's Ceph record, or None if it is missing or in a newer Bob's format."""
     return of_documents(view.storage)
 
 
 def of_documents(documents: shards.Documents) -> Storage | None:
-    """The same, from what is below `bob/storage/`."""
+    """Parse the Ceph record from the documents in `bob/storage/`; None if missing or invalid."""
     try:
         return parse(shards.joined(documents[NAME], documents)) if documents.get(NAME) else None
     except ValueError:
@@ -158,7 +162,7 @@ def of_documents(documents: shards.Documents) -> Storage | None:
 
 
 def stored(consul: Consul) -> Storage | None:
-    """The same, read from Consul."""
+    """Read the Ceph record from Consul, or return None if it is missing or invalid."""
     return of_documents(_documents(consul, consul.kv.get(RECORD)))
 
 
@@ -169,7 +173,7 @@ def _documents(consul: Consul, record: KvEntry | None) -> shards.Documents:
 
 
 def parse(found: Mapping[str, Any]) -> Storage | None:
-    """The record, as Consul has it."""
+    """Validate a Ceph record from its JSON document, or return None if it is invalid."""
     try:
         return Storage.model_validate(found)
     except ValidationError:
@@ -177,24 +181,24 @@ def parse(found: Mapping[str, Any]) -> Storage | None:
 
 
 class Holder(Protocol):
-    """Whoever can read and change what the cluster knows: a leader, or who brings one back."""
+    """A context that can read and write the cluster's records: a leader's, or a recovery's."""
 
     @property
     def consul(self) -> Consul:
-        """Consul of the mgmt network."""
+        """The Consul client for mgmt."""
 
     @property
     def records(self) -> ClusterRecords:
-        """The cluster's own description."""
+        """The cluster's records in Consul KV."""
 
 
 def find(context: Holder) -> Storage | None:
-    """The record now; None without storage."""
+    """Return the current Ceph record, or None if Ceph is not deployed."""
     return stored(context.consul)
 
 
 def read(context: Holder) -> Storage:
-    """The same. Raises `UsageError` without storage."""
+    """Return the current Ceph record. Raises `UsageError` if Ceph is not deployed."""
     found = find(context)
     if found is None:
         raise UsageError("this cluster has no Ceph", cure="Deploy it: bob deploy ceph")
@@ -202,7 +206,7 @@ def read(context: Holder) -> Storage:
 
 
 def change(context: Holder, changed: Callable[[Storage], Storage]) -> Storage:
-    """Make of the record what `changed` makes of it as it is now; the first one is empty."""
+    """Apply `changed` to the current record, or to an empty one, and return the stored result."""
 
     unused: set[str] = set()
 
@@ -219,7 +223,7 @@ def change(context: Holder, changed: Callable[[Storage], Storage]) -> Storage:
         return text
 
     context.records.change(RECORD, new)
-    for name in unused:  # only now is it certain that no record lists them
+    for name in unused:  # safe only now that no record refers to these shards
         context.records.put(STORAGE + name, None)
     return read(context)
 
@@ -230,7 +234,7 @@ def update(context: Holder, **fields: Any) -> Storage:
 
 
 def keys_of(context: LeaderContext, entities: Iterable[str]) -> dict[str, str]:
-    """The keys of these daemons and users; what has none gets one."""
+    """Return the keys of these Ceph entities, generating any that are missing."""
     found = {}
     for entity in entities:
         place = CEPH_KEYS + entity
@@ -241,13 +245,13 @@ def keys_of(context: LeaderContext, entities: Iterable[str]) -> dict[str, str]:
 
 
 def new_key() -> str:
-    """A fresh key as Ceph writes them: its kind, its time, its length, and random bytes."""
+    """Generate a key in CephX format: type, creation time, length and random bytes."""
     head = struct.pack("<HIIH", 1, int(time.time()), 0, KEY_BYTES)
     return base64.b64encode(head + random.token_bytes(KEY_BYTES)).decode()
 
 
 def working(consul: Consul) -> tuple[Storage, Ceph] | None:
-    """The storage and its client, for those who only look; None until it has worked once."""
+    """Return the record and a Ceph client for monitoring, or None until Ceph is first ready."""
     storage, key = stored(consul), consul.kv.get(CEPH_KEYS + ADMIN)
     if storage is None or key is None or not storage.ready:
         return None
@@ -255,6 +259,6 @@ def working(consul: Consul) -> tuple[Storage, Ceph] | None:
 
 
 def ceph(context: LeaderContext) -> Ceph:
-    """Ceph, asked with every right. Raises `LockLost` when another agent leads by now."""
+    """Return a Ceph admin client. Raises `LockLost` if this agent is no longer the leader."""
     context.leader.leadership()
     return Ceph(read(context).mon_host, keys_of(context, [ADMIN])[ADMIN])

@@ -1,6 +1,6 @@
-"""How the storage is, as the leader has written it down.
+"""The Ceph status report that the leader publishes.
 
-bob/storage/report    what Ceph said last. `sensing` makes it, `judging` reads it.
+The latest one is in `bob/storage/report`. `sensing` builds it and `judging` interprets it.
 """
 
 from __future__ import annotations
@@ -21,17 +21,18 @@ from bob.storage import capacity
 from bob.storage.placement import COPIES
 from bob.storage.record import Storage, of_documents
 
-NEAR_FULL, FULL = 0.85, 0.95  # Ceph's own limits: it warns, it lets nobody write
-RESERVE = 0.965  # the latter while the reserve is open; from 0.97 on a disk takes nothing at all
-ROOM = 0.9  # so full the fullest disk may be for the reserve to be closed again
+NEAR_FULL, FULL = 0.85, 0.95  # Ceph's default ratios for warning and for blocking writes
+RESERVE = 0.965  # the full ratio after `make-room`; at 0.97 an OSD rejects all writes
+ROOM = 0.9  # the full ratio is restored once the fullest OSD drops below this
 OK = "HEALTH_OK"
 
 
 @dataclass(frozen=True)
 class Trouble:
-    """Something that needs attention, and what to do about it. `host`: it may be the cause.
+    """A storage problem and its remedy.
 
-    `code` and `members` are those of its `Finding`. `critical`: I/O is blocked or data is at risk.
+    `host` is the host that may be the cause. `code` and `members` carry over to its `Finding`.
+    `critical` means that I/O is blocked or data is at risk.
     """
 
     what: str
@@ -43,7 +44,7 @@ class Trouble:
 
 
 class DiskFacts(BaseModel):
-    """A disk as Ceph sees it. `taken`: it gets data."""
+    """An OSD as Ceph reports it. `taken` means that it is marked `in`."""
 
     model_config = ConfigDict(frozen=True, extra="ignore")
 
@@ -56,11 +57,11 @@ class DiskFacts(BaseModel):
     used: int = 0
     device_class: str = ""
     zone: str = ""
-    """Only while the pools are spread over zones."""
+    """Set only while the pools are spread over zones."""
 
     @property
     def domain(self) -> str:
-        """What no two copies share."""
+        """The OSD's failure domain."""
         return self.zone or self.node
 
 
@@ -75,11 +76,12 @@ def _unpacked(text: str) -> tuple[DiskFacts, ...]:
 
 
 class Report(BaseModel):
-    """What Ceph said at a time (Unix). `silent`: why it says nothing; then the rest is empty.
+    """Ceph's status at the Unix time `at`.
 
-    `needed` are hosts without which some data could be neither read nor written. `states` counts
-    the placement groups by what they do, `pools` has the bytes of data in each. `troubles` is what
-    `judge` made of it, for `bob status` and `bob doctor`.
+    If Ceph did not respond, `silent` gives the reason and the status fields are empty. `needed` are
+    the hosts without which some data would be unavailable. `states` counts the placement groups by
+    state, and `pools` holds the bytes stored in each pool. `troubles` is the result of `judge`, for
+    `bob status` and `bob doctor`.
     """
 
     model_config = ConfigDict(frozen=True, extra="ignore")
@@ -115,7 +117,7 @@ class Report(BaseModel):
     troubles: tuple[Trouble, ...] = ()
 
     def dump(self) -> str:
-        """As Consul has it. In a large one, the disks are packed."""
+        """Serialize the report for Consul, packing the disks if it is large."""
         if len(text := self.model_dump_json(indent=2)) <= packing.LARGE:
             return text
         document = self.model_dump(mode="json")
@@ -123,17 +125,17 @@ class Report(BaseModel):
 
     @property
     def stopped(self) -> int:
-        """So many groups can be neither read nor written."""
+        """The number of inactive placement groups, which serve no I/O."""
         return sum(count for state, count in self.states.items() if "active" not in state)
 
 
 def of_view(view: ClusterView) -> Report:
-    """The latest report; an empty one when there is none."""
+    """Return the view's latest report, or an empty one if there is none."""
     return Report.model_validate(view.storage.get("report") or {"at": 0.0})
 
 
 def fill_without(report: Report, lost: Collection[int]) -> float | None:
-    """See `capacity.fill_without`. Data stays within its device class."""
+    """Return the worst `capacity.fill_without` of any device class, as data stays in its class."""
     fills = [
         capacity.fill_without(peers, lost)
         for peers in by_class(report, lost)
@@ -143,9 +145,9 @@ def fill_without(report: Report, lost: Collection[int]) -> float | None:
 
 
 def spare(report: Report) -> int | None:
-    """Bytes of data that still fit once the largest host's replicas are restored; None if unknown.
+    """Return the bytes still free after recovering from the largest host's loss; None if unknown.
 
-    With as many failure domains as replicas, nothing is restored, so the loss takes no room.
+    With as many failure domains as replicas, nothing can be recovered, so the loss takes no space.
     """
     sizes = Counter[str]()
     for disk in (disks := [each for each in report.disks if each.taken]):
@@ -159,7 +161,7 @@ def spare(report: Report) -> int | None:
 
 
 def by_class(report: Report, also: Collection[int] = ()) -> list[list[DiskFacts]]:
-    """The disks that hold data, in groups that take over for each other."""
+    """Group the OSDs that are `in` or in `also` into sets that can take over each other's data."""
     disks = [disk for disk in report.disks if disk.taken or disk.id in also]
     if not report.by_class:
         return [disks]
@@ -169,7 +171,7 @@ def by_class(report: Report, also: Collection[int] = ()) -> list[list[DiskFacts]
 
 
 def latest(consul: Consul) -> tuple[Storage | None, Report | None]:
-    """What the storage consists of, and what was said of it last, as far as there is either."""
+    """Return the Ceph record and the latest report. Either is None if it does not exist."""
     found = {entry.key.removeprefix(STORAGE): entry.json() for entry in consul.kv.list(STORAGE)}
     said = found.get("report")
     return of_documents(found), Report.model_validate(said) if said else None

@@ -1,4 +1,4 @@
-"""Has everybody know how the storage is: the leader asks Ceph and writes what it says."""
+"""Poll Ceph on the leader and publish its status in Consul KV."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ REST_SECONDS, LOOK_SECONDS = 4.0, 1.0
 
 
 class Reporting:
-    """`consul` needs the rights of the robot, `commit` writes only while this agent leads."""
+    """The publisher of the storage report.
+
+    `consul` needs the robot's permissions. `commit` writes only while this agent is the leader.
+    """
 
     def __init__(
         self, consul: Consul, leads: Callable[[], bool], commit: Callable[[Txn], TxnResult]
@@ -26,14 +29,14 @@ class Reporting:
         self._commit = commit
 
     def look(self) -> None:
-        """Once; without storage, or while another agent leads, nothing is to be done."""
+        """Publish one report. Does nothing unless Ceph is deployed and this agent is the leader."""
         if not self._leads() or (found := working(self._consul)) is None:
             return
         storage, ceph = found
         deadline = Deadline(REST_SECONDS)
         while True:
             report = look(ceph, storage, time.time())
-            # Groups that change their disks rest for a moment: that is no trouble yet.
+            # Placement groups are briefly inactive when they change OSDs, which is not a problem.
             rests = report.stopped and all(disk.up for disk in report.disks)
             if not rests or deadline.passed():
                 break

@@ -23,13 +23,13 @@ class UnitState:
 
     @property
     def keeps_crashing(self) -> bool:
-        """It stays down, so that Ceph marks it out and copies its data elsewhere."""
+        """Whether the OSD is crash-looping, and is left down so that Ceph recovers its data."""
         return self.state == "failed" and self.signal in CRASHES
 
 
 @dataclass(frozen=True)
 class Backoff:
-    """How often it was restarted lately, and since when it is `down`, or up."""
+    """An OSD's recent restart count, and since when it has been `down` or up."""
 
     restarts: int = 0
     down: bool = False
@@ -37,7 +37,7 @@ class Backoff:
 
 
 def decide(unit: UnitState, before: Backoff, now: float) -> tuple[bool, Backoff]:
-    """Whether to restart it now, and what to remember."""
+    """Return whether to restart the OSD now, and the new backoff state."""
     down = unit.state in ("inactive", "failed")
     if down != before.down:
         return False, Backoff(before.restarts, down, now)

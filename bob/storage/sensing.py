@@ -1,4 +1,4 @@
-"""Asks Ceph how it is."""
+"""Query Ceph's status and build a `Report`."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ IO = {
 
 
 def look(ceph: Ceph, storage: Storage, now: float) -> Report:
-    """Ask Ceph, and judge it; takes a third of a second. Never raises for what storage does."""
+    """Query Ceph and evaluate the result, in about 0.3 s. An outage is reported, never raised."""
     seen = _look(ceph, storage, now)
     return seen.model_copy(update={"troubles": judge(seen, storage, now).troubles})
 
@@ -34,7 +34,7 @@ def _look(ceph: Ceph, storage: Storage, now: float) -> Report:
         if osd.id is not None:
             hosts[osd.node].append(osd.id)
     asked = [Ask(prefix) for prefix in ("status", "quorum_status", "mgr dump", "osd dump", "df")]
-    # A manager that has just begun refuses: then there are no sizes for a moment.
+    # A manager that has just started refuses this command, so sizes may be missing briefly.
     asked.append(Ask("osd df", manager=True, may_fail=True))
     retired = [str(osd.id) for osd in storage.retired.values()]
     asked += [
@@ -80,14 +80,14 @@ def _look(ceph: Ceph, storage: Storage, now: float) -> Report:
 
 
 def is_reserve_open(osds: Mapping[str, Any]) -> bool:
-    """Whether disks may be fuller than ever, by what `osd dump` says."""
+    """Return whether `osd dump` shows a raised full ratio."""
     return bool(osds.get("full_ratio", FULL) > FULL + 0.001)  # Ceph writes 0.94999998
 
 
 def outdated(
     monmap: Mapping[str, Any], daemons: Iterable[Mapping[str, Any]], hosts: Mapping[str, list[int]]
 ) -> set[str]:
-    """The hosts whose OSDs, by `osd metadata`, run a release that the monitors no longer admit."""
+    """Return the hosts whose Ceph release, per `osd metadata`, is too old to run a monitor."""
     old = {
         each["id"]
         for each in daemons
@@ -98,7 +98,7 @@ def outdated(
 
 
 def _needed(quorum: Mapping[str, Any], stops: Mapping[str, Mapping[str, Any]]) -> set[str]:
-    """Hosts whose disks, or whose monitor, the others could not do without."""
+    """Return the hosts whose OSDs are not ok to stop, or whose monitor the quorum needs."""
     needed = {host for host, stop in stops.items() if not stop.get("ok_to_stop", True)}
     agree = quorum["quorum_names"]
     spare = len(agree) - 1 > len(quorum["monmap"]["mons"]) // 2

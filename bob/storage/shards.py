@@ -15,7 +15,7 @@ from bob.state import packing
 
 DIRECTORY = "osds/"  # below `bob/storage/`
 Documents = Mapping[str, Mapping[str, Any]]
-"""What is below `bob/storage/`, by the rest of each key."""
+"""The documents in `bob/storage/`, by key without that prefix."""
 
 
 def names(record: Mapping[str, Any]) -> list[str]:
@@ -25,7 +25,7 @@ def names(record: Mapping[str, Any]) -> list[str]:
 
 
 def joined(record: Mapping[str, Any], documents: Documents) -> Mapping[str, Any]:
-    """The record with all its OSDs. Raises `ValueError` if a shard is missing."""
+    """Return the record with its shards merged in. Raises `ValueError` if a shard is missing."""
     if not (listed := names(record)):
         return record
     if missing := [name for name in listed if name not in documents]:

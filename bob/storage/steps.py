@@ -1,4 +1,4 @@
-"""The steps that make the storage what it should be, from nothing or from whatever there is."""
+"""The steps that deploy Ceph, or converge an existing deployment to the desired state."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from bob.storage.trash import PurgeSchedule
 from bob.waiting import Deadline, sleep
 from computeha import ceph as compute_ha
 
-CONFIGURE, PACKAGES = "configure", "packages"  # tasks of agents
+CONFIGURE, PACKAGES = "configure", "packages"  # agent task kinds
 NAMES = (
     "ceph-mon",
     "ceph-mgr",
@@ -37,20 +37,21 @@ NAMES = (
     "qemu-block-extra",
     "qemu-utils",
 )
-# They come along: one fails at each boot, the other one calls a power cut a crash for two weeks.
+# Units that come with the packages. The first fails at every boot; the second reports a power cut
+# as a crash for two weeks.
 MASKED = ("nvmf-autoconnect.service", "ceph-crash.service")
 INSTALL_SECONDS = 3600.0
 
 
 class OnEveryHost(Step[OperationContext]):
-    """A task for each host that takes part; who has done it is known by these tasks."""
+    """Base class for a step that runs a task on each Ceph host and tracks progress by the tasks."""
 
     task: str
     timeout = 600.0
 
     @abstractmethod
     def work(self, context: OperationContext, node: str) -> tuple[dict[str, Any], bytes | None]:
-        """Arguments and payload of the task of one host."""
+        """Return the arguments and payload of one host's task."""
 
     def probe(self, context: OperationContext) -> Probe:
         done = context.tasks.done_by(self.name)
@@ -67,7 +68,7 @@ class OnEveryHost(Step[OperationContext]):
 
 
 class Install(OnEveryHost):
-    """Every host: its virtual machines need what reads the storage."""
+    """Install Ceph's packages on every host, as even hosts without OSDs need them for their VMs."""
 
     name = "packages"
     title = "Install Ceph on the hosts"
@@ -79,17 +80,20 @@ class Install(OnEveryHost):
 
 
 class Configure(OnEveryHost):
-    """What runs goes on with what it has read: new monitors tell it the rest."""
+    """Write Ceph's configuration without restarts. Running daemons get updates from monitors."""
 
     name = "configure"
     title = "Write Ceph's configuration"
     task = CONFIGURE
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
-        """See `Step.apply`. A node that an older Bob has made may not tell of these daemons yet."""
+        """Update the nodes' Consul policies, then write the files.
+
+        A policy from an older Bob may not yet allow the node to report these daemons.
+        """
         for name in hosts(context.view()):
             context.consul.acl.ensure_policy(node_policy(name))
-        view = context.view()  # first: a host may be promoted while the tasks run
+        view = context.view()  # read first: a host may be promoted while the tasks run
         super().apply(context, deadline)
         record.update(context, keyed=tuple(sorted({*view.servers} & {*hosts(view)})))
         if set(record.read(context).hosts) <= set(hosts(context.view())):
@@ -103,7 +107,7 @@ class Configure(OnEveryHost):
 
 
 class Ready(Step[OperationContext]):
-    """All data can be read and written. Backfill takes hours, so it is shown, not waited for."""
+    """Wait until all data is available. Backfill takes hours, so it is reported but not awaited."""
 
     name = "ready"
     title = "Wait until all placement groups are active"
@@ -120,7 +124,7 @@ class Ready(Step[OperationContext]):
         known, up = record.read(context), hosts(context.view())
         whole = all(osd.node in up for osd in known.osds.values())
         if not whole and context.operation.requested_by == ROBOT:
-            return ""  # it may take a person to mend that, who would have to wait for this
+            return ""  # waiting would block the operator, who may have to repair this
         try:
             status = record.ceph(context).get("status")
         except Silent as error:
@@ -167,7 +171,7 @@ class Capabilities(Step[OperationContext]):
 
 
 class Clients(Step[OperationContext]):
-    """They read it from a variable of their own in Nomad, which nobody else can read."""
+    """Give each service its Ceph configuration in a Nomad variable that only it can read."""
 
     name = "clients"
     title = "Configure Glance, Cinder and Nova for Ceph"
@@ -192,9 +196,9 @@ class Clients(Step[OperationContext]):
 
 
 def lacking(status: Mapping[str, Any], *, new: bool = False) -> str:
-    """What keeps the storage from being ready; "" when nothing does.
+    """Return why Ceph is not ready, or "" if it is.
 
-    A `new` one has nothing to copy, so its groups have to be clean, too.
+    A `new` cluster has nothing to backfill, so its placement groups must also be clean.
     """
     groups, wanted = status["pgmap"], {"active", "clean"} if new else {"active"}
     ready = sum(
@@ -208,7 +212,7 @@ def lacking(status: Mapping[str, Any], *, new: bool = False) -> str:
 
 
 def choosing(*, wipe: bool) -> tuple[Step[OperationContext], ...]:
-    """The steps before `DEPLOYING`. `wipe`: the request names disks to erase."""
+    """Return the steps that precede `DEPLOYING`. Set `wipe` if the request names disks to erase."""
     return (PlanDisks(), WipeDisks()) if wipe else (PlanDisks(),)
 
 

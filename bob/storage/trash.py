@@ -20,14 +20,14 @@ SCHEDULE = "rbd trash purge schedule"
 
 
 class PurgeSchedule(Step[OperationContext]):
-    """A schedule that the operator has set for a pool stays."""
+    """Schedule the purge of RBD's trash, keeping any schedule that the operator has set."""
 
     name = "trash"
     title = "Schedule the purge of deleted images and volumes"
 
     def probe(self, context: OperationContext) -> Probe:
         if context.operation.requested_by == ROBOT:
-            return DONE  # its repairs must not wait for a manager
+            return DONE  # the robot's repairs must not wait for a manager
         missing = _unscheduled(context)
         return needed(f"no schedule for {', '.join(missing)}") if missing else DONE
 

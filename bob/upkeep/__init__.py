@@ -1,1 +1,1 @@
-"""What keeps a running cluster in order: keys, backups, versions, settings, a lost quorum."""
+"""Upkeep of a running cluster: key rotation, backups, upgrades, settings and quorum recovery."""

@@ -22,9 +22,11 @@ WARN_BEFORE = timedelta(days=21)
 
 @dataclass(frozen=True)
 class Security:
-    """`plain_http` is served beside HTTPS. `own_until`: when the operator's certificate ends.
+    """The cluster's security settings.
 
-    `acme`: Bob renews that, and reports a failure itself.
+    `plain_http` means that HTTP is served alongside HTTPS. `own_until` is when the operator's
+    certificate expires. `acme` means that Bob renews that certificate and reports failures
+    separately.
     """
 
     policy: Policy | None
@@ -35,9 +37,9 @@ class Security:
 
 
 def sense(consul: Consul, catalogue: Catalogue) -> Security:
-    """Raises `BobError` when Consul does not answer."""
+    """Read the security settings. Raises `BobError` if Consul does not respond."""
     policy, offered = None, listeners(consul)
-    with suppress(ValueError):  # the robot replaces a damaged one
+    with suppress(ValueError):  # the robot replaces a damaged policy
         policy = Policy.parse(entry.value) if (entry := consul.kv.get(FIREWALL_KEY)) else None
     own = consul.kv.get(OWN_CERTIFICATE_KEY)
     return Security(
@@ -50,7 +52,7 @@ def sense(consul: Consul, catalogue: Catalogue) -> Security:
 
 
 def decide(found: Security, now: datetime) -> Iterator[Finding]:
-    """A setting that is merely less safe is a note: it does not change the exit code."""
+    """Yield the findings. A merely weaker setting is a note and does not affect the exit code."""
     if found.own_until and found.own_until - now < (timedelta() if found.acme else WARN_BEFORE):
         over = found.own_until < now
         yield Finding(

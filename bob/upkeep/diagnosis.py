@@ -18,12 +18,12 @@ from healthcheck.findings import Finding
 
 
 def diagnose(seen: Observation, consul: Consul) -> Diagnosis:
-    """The observation's findings, with crashed VMs and advice on the cluster's settings."""
+    """Return the observation's findings, plus crashed VMs and advice on the cluster's settings."""
     more: list[Finding] = []
     if seen.told:
         more = [*crashes.findings(crashes.parse(seen.told.crashes)), *_advice(consul)]
     found = decide(seen, advice=more)
-    # Services may be to blame for others.
+    # With several failures, use service dependencies to find the root cause.
     return decide(seen, _needs(), more) if len(found.bad) > 1 else found
 
 
@@ -38,6 +38,6 @@ def _advice(consul: Consul) -> list[Finding]:
 
 
 def _needs() -> dict[str, set[str]]:
-    """What each of Bob's own services depends on, directly or not."""
+    """Return the transitive dependencies of each of Bob's own services."""
     own = own_catalogue()
     return {name: {one.name for one in own.in_order(name)} - {name} for name in own.names()}

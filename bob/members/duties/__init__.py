@@ -1,1 +1,1 @@
-"""What the leader does for nodes of its own accord: each module offers its `DUTY`."""
+"""The robot's membership duties. Each module exports its `DUTY`."""

@@ -1,12 +1,13 @@
-"""What ran on a host that is gone starts elsewhere at once, not when Nomad misses its heartbeat.
+"""Reschedule a dead host's instances without waiting for Nomad's heartbeat timeout.
 
-Nomad gives a node several seconds, and after a change of its leader 12 s or more: it knows nothing
-but heartbeats. Gossip knows after 2 to 3 s that a host is silent, and one that is silent on every
-network has no power, or none that is of use to anybody. Nomad then forgets the node, which has the
-same effect as calling it down. When the host comes back, its agent registers by itself.
+Nomad relies on heartbeats alone and waits several seconds, or 12 s or more after a leader change.
+Gossip detects a failure in 2 to 3 s, and a host that has failed on every network is either powered
+off or unusable. This duty purges such a node from Nomad, which has the same effect as marking it
+down. When the host returns, its agent re-registers by itself.
 
-Left to Nomad: a node that is silent on some networks only, one that said goodbye, clusters with one
-network (there is no second opinion), and a day on which much is silent at once: then it may be us.
+These cases are left to Nomad: a node that has failed on only some networks, a node that left
+gracefully, clusters with a single network (no second opinion), and many simultaneous failures,
+where the fault may be on the leader's side.
 """
 
 from __future__ import annotations
@@ -26,7 +27,11 @@ LARGEST_SHARE = 1 / 3  # of the nodes
 
 
 class LostNodes:
-    """See the module. A node in maintenance runs nothing, and what is noted of it would be lost."""
+    """Purge nodes that have failed on every network from Nomad.
+
+    Nodes in maintenance are skipped: they run nothing, and a purge would discard their state in
+    Nomad.
+    """
 
     name = "lost-nodes"
     interval = INTERVAL
@@ -57,11 +62,12 @@ class LostNodes:
 
 
 def _forget(node: Node, context: LeaderContext) -> None:
-    """Unless it is back: a look at a cluster that has just lost leaders may take many seconds.
+    """Purge the node from Nomad, unless it has come back.
 
-    Nomad would take away what has started there by then. And a node that registers anew before the
-    schedulers have heard of its loss stays `initializing` until something changes on it
-    (`UpdateStatus` in nomad/node_endpoint.go).
+    The view may be many seconds old if the cluster has just lost leaders, and a purge would stop
+    whatever has started on the node since. Also, a node that re-registers before the schedulers
+    have processed its loss stays `initializing` until something changes on it (`UpdateStatus` in
+    nomad/node_endpoint.go).
     """
     for consul in context.networks.values():
         members = {member.name: member.status for member in consul.agent.members()}

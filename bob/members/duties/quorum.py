@@ -1,14 +1,14 @@
-"""The keeper of the server quorum: the right number, on nodes that live, spread over the zones.
+"""Keep the desired number of servers, on live nodes and spread across the zones.
 
-One change at a time, and none while a raft has no leader, has just changed, or cannot be seen.
+Requests one change at a time, and none while a Raft cluster is leaderless, has just changed, or is
+unreachable.
 
-    what is seen                                       what is requested
-    fewer servers than wanted                          promote the best client
-    a server runs as a client                          promote it: what it should be, it becomes
-    a server was lost for longer than its grace        the best client replaces it
-    a client runs as a server (its host came back)     demote it, unless its vote is still needed
-    more servers than wanted                           demote the one that is needed least
-    a zone has two servers more than another           a client there replaces one of them
+- Too few servers: promote the best client.
+- A recorded server runs as a client: promote it.
+- A server has been down for longer than its grace period: replace it with the best client.
+- A recorded client runs as a server (its host came back): demote it, unless its vote is needed.
+- Too many servers: demote the least needed one.
+- A zone has two servers more than another: replace one with a client from the other zone.
 """
 
 from __future__ import annotations
@@ -23,13 +23,13 @@ from bob.state.view import MAINTENANCE, ClusterView
 
 SCOPES = ("servers", "cluster")
 INTERVAL = 2.0
-UNABLE_SECONDS = 3600.0  # what kept a client from becoming a server may be mended by then
+UNABLE_SECONDS = 3600.0  # how long to avoid a client whose promotion failed; it may get fixed
 BOOT_SECONDS = 1200
 TIMES = ("lost", "strayed", "quiet")
 
 
 class QuorumKeeper:
-    """See the module. `memory` holds since when things are as they are, in seconds of `now`."""
+    """The quorum duty. `memory` records when each condition began, on the clock of `now`."""
 
     name = "quorum"
     interval = INTERVAL
@@ -54,7 +54,7 @@ class QuorumKeeper:
 
 
 def blind(view: ClusterView) -> str:
-    """Why nothing can be judged now; "" when it can."""
+    """Return why the servers cannot be assessed right now, or "" if they can."""
     if missing := [n.value for n in view.cluster.network_names() if n not in view.members]:
         return f"{missing[0]} is not responding"
     if not view.nomad_known:
@@ -69,7 +69,7 @@ def blind(view: ClusterView) -> str:
 
 
 def trouble(view: ClusterView, node: str) -> str:
-    """What is wrong with a server; "" when it does its work."""
+    """Describe what is wrong with a server, or return "" if it is healthy."""
     for network in view.cluster.network_names():
         if not view.alive(node, network):
             return f"down on {network.value}"
@@ -80,10 +80,10 @@ def trouble(view: ClusterView, node: str) -> str:
 
 
 def least_needed(view: ClusterView) -> str:
-    """The server that can best be spared: in the fullest zone, a server for long, leading little.
+    """Choose the server to demote: by fullest zone, then longest tenure, then fewest leaderships.
 
-    So a server that an operator has just promoted stays one. Autopilot's `StableSince` would not
-    tell: it begins anew whenever a busy server answers late.
+    Tenure protects a server that an operator has just promoted. Autopilot's `StableSince` is no
+    substitute, because it resets whenever a busy server responds late.
     """
     zones = view.zones()
     leads = [quorum.leader for quorum in view.quorums.values()]
@@ -98,7 +98,7 @@ def least_needed(view: ClusterView) -> str:
 def _spec(
     view: ClusterView, lost: dict[str, float], strayed: dict[str, float], last: Collection[str]
 ) -> Submit | None:
-    """`last` are the clients that are chosen when there is nobody else."""
+    """Choose the next server change, if any. Clients in `last` are a last resort."""
     wanted, count = judge.wanted_servers(view), len(view.servers)
     new = judge.best(view, last=last)
     if count < wanted and new:
@@ -114,7 +114,7 @@ def _spec(
             return Submit(
                 Request("demote", name), f"{name} should be a client but runs as a server"
             )
-    if lost:  # the rest is a matter of order, for a cluster that is well
+    if lost:  # the remaining changes only rebalance, and need a healthy cluster
         return None
     if count > wanted and _can_leave(view, worst := least_needed(view)):
         return Submit(Request("demote", worst), f"{count} servers; {wanted} are desired")
@@ -126,13 +126,13 @@ def _spec(
 
 
 def _grace(view: ClusterView, node: str) -> int:
-    """Longer for a server that is booting after an update or a shutdown."""
+    """Return a server's grace period, extended while it boots after an update or shutdown."""
     updated = "hosts" in view.held and view.specs[node].state == MAINTENANCE
     return max(view.cluster.server_grace, BOOT_SECONDS if updated or "power" in view.held else 0)
 
 
 def _replacement(view: ClusterView, lost: str, last: Collection[str], reason: str) -> Submit | None:
-    """What a lost server is replaced by: nobody, when there are enough without it."""
+    """Request a lost server's replacement, or just its demotion if enough servers remain."""
     if len(view.servers) > judge.wanted_servers(view):
         return Submit(Request("demote", lost), reason) if _can_leave(view, lost) else None
     new = judge.best(view, lost, last)
@@ -144,13 +144,13 @@ def _replaced(old: str, new: str, reason: str) -> Submit:
 
 
 def _can_leave(view: ClusterView, node: str) -> bool:
-    """Nothing is at risk without it that is not accepted."""
+    """Return whether the node can leave the quorum without a risk that has to be accepted."""
     enough = 0 if judge.wanted_servers(view) == 1 else 1
     return not judge.votes_somewhere(view, node) or judge.spare(view, node) >= enough
 
 
 def _strays(view: ClusterView, node: str) -> bool:
-    """A server in good health that runs as a client: not one that is lost."""
+    """Return whether a recorded server is healthy but runs as a client."""
     return not judge.unfit(view, node) and bool(judge.runs_as_server(view, node))
 
 
@@ -168,7 +168,7 @@ def _tell(view: ClusterView, lost: dict[str, float]) -> Iterator[Say]:
 
 
 def _picture(view: ClusterView) -> str:
-    """What makes waiting begin anew when it changes: who votes, and who leads."""
+    """Summarize the leaders and voters. Any change restarts the stabilization period."""
     return "; ".join(
         f"{name}: {quorum.leader} of {', '.join(sorted(quorum.voters))}"
         for name, quorum in view.quorums.items()
@@ -179,10 +179,10 @@ DUTY = QuorumKeeper()
 
 
 def lasting(memory: Memory, key: str, current: Mapping[str, str], now: float) -> dict[str, float]:
-    """For how many seconds each of `current` is so.
+    """Return how many seconds each condition in `current` has lasted.
 
-    What ends is forgotten only when it has been so for as long as autopilot calls stable: a server
-    that comes and goes is lost.
+    A cleared condition is kept for autopilot's stabilization time, so that a flapping server counts
+    as lost.
     """
     known: dict[str, tuple[float, float]] = memory.get(key, {})
     seen = {name: (known.get(name, (now, now))[0], now) for name in current}
@@ -197,13 +197,13 @@ def lasting(memory: Memory, key: str, current: Mapping[str, str], now: float) ->
 
 
 def forget_times(memory: Memory) -> None:
-    """All that is judged by how long it is so begins anew."""
+    """Reset all timers kept by `lasting`."""
     for key in TIMES:
         memory.pop(key, None)
 
 
 def note(memory: Memory, spec: Submit | None) -> None:
-    """Remember which client is to become a server."""
+    """Remember which client is being promoted."""
     new = ""
     if spec and spec.request.kind != "demote":
         new = str(spec.request.params.get("by", spec.request.target))
@@ -211,9 +211,10 @@ def note(memory: Memory, spec: Submit | None) -> None:
 
 
 def unable(memory: Memory, servers: Collection[str], busy: bool, now: float) -> frozenset[str]:
-    """The clients that were to become servers within the last hour, and did not.
+    """Return the clients whose promotion failed within the last hour.
 
-    `busy`: an operation changes the servers; who is no server after it was not able to be one.
+    `busy` means that an operation is changing the servers. A candidate that is not a server
+    afterwards has failed.
     """
     failed: dict[str, float] = memory.get("unable", {})
     candidate, begun = memory.get("candidate", ("", False))

@@ -1,9 +1,9 @@
-"""The lists of nodes and servers in Nomad and Consul are as they should be.
+"""Reconcile the node and server registrations in Nomad and Consul.
 
-A node that was installed anew is known to Nomad by two ids: the old one is forgotten once the new
-one is ready. A node in maintenance gets no instances, also when it has registered anew. A node that
-is no server any more stays in Consul's catalog as an instance of the service `consul`, which no
-agent takes away (measured): clients that look servers up by DNS would go on trying it.
+- A reinstalled node has two ids in Nomad. The old one is purged once the new one is ready.
+- A node in maintenance is kept ineligible, even after it re-registers.
+- A former server is deregistered from the `consul` service in Consul's catalog. No agent does this
+  (measured), so clients that find servers by DNS would keep trying it.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ from bob.state.view import MAINTENANCE, ClusterView
 from inventory import NetworkName
 
 INTERVAL = 10.0
-QUIET_SECONDS = 30.0  # since servers changed: by then the change is over, with its own clean-up
-CONSUL, NOMAD = "consul", "nomad"  # the services as which servers register
+QUIET_SECONDS = 30.0  # delay after a server change, so that its own cleanup has finished
+CONSUL, NOMAD = "consul", "nomad"  # the service names that servers register under
 
 
 class Registrar:
-    """See the module. Nodes that an operation works on are left alone."""
+    """The registration duty. Skips nodes that an operation has locked."""
 
     name = "registrations"
     interval = INTERVAL
@@ -57,7 +57,7 @@ class Registrar:
 
 
 def _servers_changed(view: ClusterView, now: float, memory: Memory) -> bool:
-    """Once after each change of the servers, and once for a new leader, who saw none of them."""
+    """Return True once after each server change, and once on a new leader, which saw none."""
     picture = tuple(
         (network.value, name)
         for network, members in sorted(view.members.items())
@@ -73,9 +73,9 @@ def _servers_changed(view: ClusterView, now: float, memory: Memory) -> bool:
 
 
 def _strike(clients: frozenset[str], memory: Memory, context: LeaderContext) -> None:
-    """Take nodes that are clients, and that Consul's gossip knows as such, off the lists.
+    """Deregister the server services of `clients`, unless gossip still lists them as servers.
 
-    When a network gives no answer, it is done again at the next look.
+    If a network does not respond, the next pass retries.
     """
     memory["struck"] = False
     for network, consul in context.networks.items():

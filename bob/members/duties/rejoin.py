@@ -1,7 +1,6 @@
-"""Nomad's agent starts anew on a host that is there, while Nomad stays without it.
+"""Restart the Nomad agent on a host that is alive but stays down in Nomad.
 
-See `bob.members.operations.rejoin` for how that comes about. A host in maintenance is in
-somebody's hands.
+See `bob.members.operations.rejoin` for the cause. Hosts in maintenance are left to the operator.
 """
 
 from __future__ import annotations
@@ -13,12 +12,12 @@ from bob.operations.record import Request
 from bob.state.view import MEMBER, ClusterView
 
 INTERVAL = 60.0
-PATIENCE = 600.0  # one that starts, or comes back from a cut, is heard within a minute
+PATIENCE = 600.0  # after a start or a partition, heartbeats normally arrive within a minute
 SINCE = "since"
 
 
 class Rejoin:
-    """See the module. `memory` has since when each is missed, or when its last turn was."""
+    """The rejoin duty. `memory` records when each node went missing or was last restarted."""
 
     name = "rejoin"
     interval = INTERVAL
@@ -40,7 +39,7 @@ class Rejoin:
 
 
 def _missed(view: ClusterView, name: str) -> bool:
-    """Gossip hears the node, Nomad does not, and nobody works on it."""
+    """Return whether a member is alive in gossip, not ready in Nomad, and not locked."""
     heard = name in view.nodes and view.nodes[name].ready
     idle = view.specs[name].state == MEMBER and f"node/{name}" not in view.held
     return idle and not heard and view.alive(name)

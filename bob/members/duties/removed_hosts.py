@@ -1,20 +1,21 @@
-"""Hosts that were taken out while they were dead, and are powered on again.
+"""Keep out hosts that were removed while down and have been powered on again.
 
-The host firewall refuses such a host, unless it is in a trusted network or the firewall is off.
-Then its gossip keys and certificates let its Consul agents rejoin the pools, and a former server
-offers itself to every quorum. The tokens of its agents are gone: they register nothing, it gets no
-task, and its bob-agent reads nothing. This duty removes it from every Raft, makes it ineligible and
-warns the operator. When it is off again, it is forgotten again.
+The host firewall blocks such a host, unless it is in a trusted network or the firewall is off. In
+those cases its gossip keys and certificates let its Consul agents rejoin the pools, and a former
+server tries to join every quorum. Its agent tokens are revoked, so its agents register nothing, it
+gets no tasks, and its bob-agent reads nothing. This duty removes it from every Raft cluster, makes
+it ineligible and warns the operator. Once it is off again, it is purged again.
 
-What Consul gave to the instances that ran there stays valid: such tokens have no end, only the
-Nomad client that asked for one gives it back, and none tells whose it is. So does the management
-token in the configuration of a former server.
+The Consul tokens of the instances that ran there stay valid: they never expire, only the Nomad
+client that requested one revokes it, and they do not identify their node. The management token in a
+former server's configuration also stays valid.
 
-Autopilot gives a server its vote after ten seconds, which is too late for this one; but a raft that
-has just elected its leader does not wait (`ServerStabilizationTime` in types.go of
-raft-autopilot). A vote given then lasts until the next look.
+Autopilot makes a server a voter after ten seconds, by which time this duty has removed it. Right
+after a leader election it does not wait, however (`ServerStabilizationTime` in types.go of
+raft-autopilot), and the host then votes until the duty's next pass.
 
-Only a wipe or new keys end this, and whose host it is is for people to know.
+Only wiping the host or rotating the keys fixes this permanently, and only the operator knows who
+owns the host now.
 """
 
 from __future__ import annotations
@@ -28,12 +29,12 @@ from bob.operations.step import LeaderContext
 from bob.state.view import ClusterView
 
 INTERVAL = 2.0
-LOOKS = 2  # a node that is just being taken out or in may look like one for a moment
+LOOKS = 2  # consecutive passes; a node being added or removed may briefly appear unknown
 SEEN = "seen"
 
 
 class RemovedHosts:
-    """See the module. `memory` counts the looks in a row at which a name was strange."""
+    """The duty for removed hosts. `memory` counts consecutive sightings of each unknown name."""
 
     name = "strangers"
     interval = INTERVAL
@@ -62,22 +63,23 @@ class RemovedHosts:
 
 
 def _strange(view: ClusterView) -> Iterator[str]:
-    """Names that are seen somewhere, and are no nodes of this cluster."""
+    """Yield the names in gossip, Raft or Nomad that are not nodes of this cluster."""
     known = {*view.specs, *(node.name for node in view.cluster.nodes)}
     known |= {scope.removeprefix("node/") for scope in view.held if scope.startswith("node/")}
     known |= set(_nameless(view))
     seen = [*view.nodes, *(name for members in view.members.values() for name in members)]
     rafts = (quorum.raft for quorum in view.quorums.values() if quorum.raft)
     seen += [peer.name for raft in rafts for peer in raft.peers]
-    seen += view.nomad_gossip  # Consul may have forgotten it before Nomad notices that it is off
+    seen += view.nomad_gossip  # Consul may drop a host before Nomad notices that it is off
     return (name for name in seen if name not in known)
 
 
 def _nameless(view: ClusterView) -> Iterator[str]:
-    """What a raft calls servers that were off when the others started: their addresses.
+    """Yield the addresses of servers and locked nodes, which Raft may report instead of names.
 
-    A lost server keeps its vote until it is replaced: else the next loss would end the quorum, also
-    when this one is back.
+    This happens for a server that was off when the others started. A lost server must keep its vote
+    until it is replaced; otherwise the next failure would break the quorum even after this server
+    is back.
     """
     for node in view.cluster.nodes:
         if node.name in view.servers or f"node/{node.name}" in view.held:

@@ -1,1 +1,1 @@
-"""Taking a node out of service: what would be at risk, and the steps."""
+"""Safety checks and steps for taking a node out of service."""

@@ -1,4 +1,4 @@
-"""What would be at risk while a node is out of service. Pure."""
+"""Safety checks and warnings for taking a node out of service. Pure functions."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ LAST_INSTANCE = "last-instance"
 
 
 def quorum_loss(view: ClusterView, node: str) -> Iterator[SafetyCheck]:
-    """The other servers must be a majority without this one: it may be switched off."""
+    """Object if the other healthy servers are not a majority, as the node may be powered off."""
     servers = view.servers
     if node not in servers:
         return
@@ -36,7 +36,7 @@ def quorum_loss(view: ClusterView, node: str) -> Iterator[SafetyCheck]:
 
 
 def last_instance(view: ClusterView, node: str, catalogue: Catalogue) -> Iterator[SafetyCheck]:
-    """Services that would stop: nobody else runs them, and nobody else could."""
+    """Object for each service that runs only on this node and cannot move to another."""
     for name in instances_on(view, node):
         others = _others(view, node, name, catalogue)
         if not others and not instances_elsewhere(view, view.jobs[name], node):
@@ -48,7 +48,7 @@ def last_instance(view: ClusterView, node: str, catalogue: Catalogue) -> Iterato
 
 
 def thinner(view: ClusterView, node: str, catalogue: Catalogue) -> Iterator[str]:
-    """Services that will run with fewer instances than desired."""
+    """Yield a warning for each service that will run with fewer instances than desired."""
     for name, here in instances_on(view, node).items():
         desired = view.jobs[name].desired
         left = min(desired, len(_others(view, node, name, catalogue)))
@@ -70,7 +70,7 @@ def _rests(view: ClusterView, server: str) -> bool:
 
 
 def _unfit(view: ClusterView, server: str) -> str:
-    """Why a server cannot be counted on, or ""."""
+    """Return why a server cannot be counted toward the quorum, or "" if it can."""
     if _rests(view, server):
         return f"{server} is in maintenance"
     bad = [raft for raft, quorum in view.quorums.items() if not quorum.healthy(server)]

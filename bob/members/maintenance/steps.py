@@ -1,4 +1,4 @@
-"""The steps of `maintain`: mark, drain; and admit, unmark."""
+"""The steps of `maintain`: mark and drain a node, then admit and unmark it with `--off`."""
 
 from __future__ import annotations
 
@@ -14,16 +14,16 @@ from bob.services.places import short
 from bob.state.view import MAINTENANCE, MEMBER
 from bob.waiting import Deadline, wait_for
 
-# Beyond the drain's own deadline: what is stopped then may take its `kill_timeout`.
+# Added to the drain deadline: instances stopped at the deadline may take their `kill_timeout`.
 STOPPING_SECONDS = 60.0
-REPLACED_SECONDS = 60.0  # until replacements run; a pinned instance gets none
+REPLACED_SECONDS = 60.0  # wait for replacements to start; a pinned instance gets none
 HEALTHY_SECONDS = 300.0  # Nomad's default `healthy_deadline` for a migrated instance
 LOOK_SECONDS = 0.5
 VIEW_SECONDS = 2.0  # between reads of the whole cluster's state
 
 
 class Mark(Step[OperationContext]):
-    """A node in maintenance is chosen for nothing new: no instance, no promotion."""
+    """Mark the node as in maintenance, which excludes it from placement and promotion."""
 
     name = "mark"
     title = "Mark the node as in maintenance"
@@ -39,10 +39,10 @@ class Mark(Step[OperationContext]):
 
 
 class Drain(Step[OperationContext]):
-    """Nomad moves the instances, a few of each service at a time; system jobs stay.
+    """Drain the node. Nomad migrates a few instances per service at a time; system jobs stay.
 
-    A node that dies meanwhile is no longer drained: the replacements of its instances would wait
-    for it (measured). Nomad starts them elsewhere once it is down.
+    If the node dies, the drain is cancelled, because the replacement instances would wait for it
+    (measured). Nomad reschedules them once the node is down.
     """
 
     name = "drain"
@@ -73,7 +73,7 @@ class Drain(Step[OperationContext]):
             nonlocal left
             node = node_of(context)
             left = _left(context, node)
-            # Nomad may miss that the last instance has ended, and drain until its own deadline.
+            # Nomad may miss the last instance's exit and keep draining until its own deadline.
             if node.draining and not (node.ready and left):
                 context.nomad.nodes.end_drain(node.id, eligible=False)
             context.say(
@@ -123,7 +123,7 @@ class Drain(Step[OperationContext]):
 
 
 class Admit(Step[OperationContext]):
-    """Instances are not moved back by force: they come with the next change."""
+    """Make the node eligible again. Instances return only with the next change."""
 
     name = "admit"
     title = "Make the node eligible again"
@@ -137,7 +137,7 @@ class Admit(Step[OperationContext]):
 
 
 class Unmark(Step[OperationContext]):
-    """The node is a member like any other."""
+    """Change the node's state from maintenance back to member."""
 
     name = "unmark"
     title = "Clear the maintenance mark"
@@ -150,7 +150,7 @@ class Unmark(Step[OperationContext]):
 
 
 def node_of(context: OperationContext) -> Node:
-    """The node in Nomad; of several with its name the one that is ready."""
+    """Return the target's Nomad node, preferring a ready one if several share its name."""
     named = [node for node in context.nomad.state.nodes() if node.name == context.target]
     if not named:
         raise Permanent(
@@ -160,7 +160,7 @@ def node_of(context: OperationContext) -> Node:
 
 
 def _left(context: OperationContext, node: Node) -> tuple[Allocation, ...]:
-    """What a drain moves or stops and which is not over yet."""
+    """Return the unfinished allocations that the drain still has to migrate or stop."""
     return tuple(
         allocation
         for allocation in context.nomad.nodes.allocations(node.id)

@@ -1,7 +1,8 @@
-"""The virtual machines of a compute node move to other hosts, alive.
+"""Live-migrate a compute node's VMs to other hosts.
 
-They go before the node is marked: until then compute HA looks after them. Bob speaks to Nova with
-the login of compute HA; a node whose VMs it cannot move is not emptied of anything else either.
+The VMs move before the node is marked, so compute HA still protects them during the migration. Bob
+calls Nova with compute HA's credentials. If the VMs cannot be moved, the node is not drained
+either.
 """
 
 from __future__ import annotations
@@ -22,18 +23,18 @@ from computeha.evacuation.plan import ALIVE
 from computeha.model import ending
 from inventory.names import COMPUTE
 
-MOVING_SECONDS = 6 * 3600.0  # Nova moves one at a time, and gives up a slow one itself
+MOVING_SECONDS = 6 * 3600.0  # Nova migrates one VM at a time and aborts slow migrations itself
 LOOK_SECONDS = 1.0
-ANSWER_SECONDS = 60.0  # nobody waits for a VM that runs: a busy Nova may take its time
+ANSWER_SECONDS = 60.0  # the VMs keep running, so a busy Nova may take its time
 TRIES = 3
-REASON = "maintenance by bob"  # begins unlike those of compute HA, which opens hosts that are back
+# The prefix must differ from that of compute HA, which re-enables the hosts it has disabled.
+REASON = "maintenance by bob"
 STAY = "Or leave them on the host: bob op abort, then bob maintain --leave-vms"
 CURE = f"Migrate or stop them, then: bob op retry. {STAY}"
 
 
 class MoveVms(Step[OperationContext]):
-    """Nova places nothing new on the node, and chooses where each VM goes. One that is off stays:
-    nobody misses it."""
+    """Disable the host in Nova and live-migrate its VMs. Nova picks targets; stopped VMs stay."""
 
     name = "vms"
     title = "Live-migrate its VMs to other hosts"
@@ -72,7 +73,7 @@ class MoveVms(Step[OperationContext]):
             if deadline.passed():
                 names = ", ".join(vm.name for vm in left)
                 raise DeadlinePassed(f"{names} still running on {context.target}", cure=CURE)
-            if not any(vm.task for vm in left):  # else Nova is at work on one
+            if not any(vm.task for vm in left):  # otherwise Nova is still busy with a VM
                 vm = choose(left, tries, refusals)
                 tries[vm.id] += 1
                 _move(nova, vm, refusals)
@@ -83,7 +84,7 @@ class MoveVms(Step[OperationContext]):
 
 
 class Reopen(Step[OperationContext]):
-    """VMs are not moved back: new ones come."""
+    """Re-enable the host in Nova for new VMs. Migrated VMs are not moved back."""
 
     name = "reopen"
     title = "Enable the host in Nova again"
@@ -98,13 +99,13 @@ class Reopen(Step[OperationContext]):
 
 
 def nova_of(context: OperationContext) -> NovaApi | None:
-    """Nova, when the target is a compute node and there is a login."""
+    """Return a Nova client, or None unless the target is a compute node and credentials exist."""
     login = login_of(context)
     return NovaApi(login, timeout=ANSWER_SECONDS) if login else None
 
 
 def login_of(context: OperationContext) -> Mapping[str, str] | None:
-    """The fields of `Login`, for a compute node: compute HA's, or else that of Bob's own cloud."""
+    """Return the `Login` fields for a compute node: compute HA's, else those of Bob's own cloud."""
     nodes = context.records.cluster().nodes
     if context.target not in {node.name for node in nodes if COMPUTE in node.roles}:
         return None
@@ -114,9 +115,10 @@ def login_of(context: OperationContext) -> Mapping[str, str] | None:
 
 
 def choose(left: Sequence[Vm], tries: Mapping[str, int], refusals: Mapping[str, str]) -> Vm:
-    """The VM that moves next: the one that was tried least. Pure; keys are the ids of VMs.
+    """Choose the next VM to migrate: the one with the fewest attempts.
 
-    Raises `Permanent` when each was tried often enough or cannot move alive.
+    Pure; the mappings are keyed by VM id. Raises `Permanent` if every VM has used up its attempts
+    or cannot be live-migrated.
     """
     movable = [vm for vm in left if vm.state in ALIVE and tries.get(vm.id, 0) < TRIES]
     if movable:
@@ -130,7 +132,7 @@ def choose(left: Sequence[Vm], tries: Mapping[str, int], refusals: Mapping[str, 
 
 
 def _move(nova: NovaApi, vm: Vm, refusals: dict[str, str]) -> None:
-    """After a lost answer the next look tells whether Nova is at work on it."""
+    """Request a live migration. If the response is lost, the next poll shows whether it started."""
     logs.get().info("querying Nova", verb=Verb.MIGRATE, subject=vm.name)
     try:
         nova.do(Call(Verb.MIGRATE, vm.id, vm.name))
@@ -139,24 +141,24 @@ def _move(nova: NovaApi, vm: Vm, refusals: dict[str, str]) -> None:
 
 
 def _reopen(context: OperationContext) -> None:
-    """Nova may use the host again, unless somebody else has closed it."""
+    """Re-enable the host in Nova, unless it was disabled for another reason."""
     nova = nova_of(context)
     if nova and (service := _closed(nova.look(context.target))):
         nova.do(Call(Verb.ENABLE, service.id))
 
 
 def _closed(facts: HostFacts) -> Service | None:
-    """The host's service, if it is closed for maintenance."""
+    """Return the host's compute service if Bob disabled it for maintenance."""
     service = facts.service
     return service if service and not service.enabled and service.reason == REASON else None
 
 
 def _left(facts: HostFacts, running: Collection[str]) -> list[Vm]:
-    """VMs that can move alive, and those that run though Nova has them in another state."""
+    """Return the VMs that can be live-migrated, and those running despite their state in Nova."""
     return [vm for vm in facts.vms if vm.state in ALIVE or ending(vm.id) in running]
 
 
 def _running(context: OperationContext) -> Collection[str]:
-    """What the host itself tells of the VMs that run there, as `computeha.model.Lease.vms`."""
+    """Return the running VMs that the host itself reports in `computeha.model.Lease.vms`."""
     entry = context.consul.kv.get(HA_LEASES + context.target)
     return tuple(entry.json().get("vms", ())) if entry else ()

@@ -1,1 +1,1 @@
-"""Operations on nodes: each module offers its `bob.operations.kind.Kind` as `KIND`."""
+"""Node operations. Each module exports its `bob.operations.kind.Kind` as `KIND`."""

@@ -1,10 +1,10 @@
-"""`add-node`: a bare host becomes a ready member, or one that was installed anew comes back.
+"""`add-node`: turn a bare host into a ready member, or bring back a reinstalled one.
 
-The steps stand here in order: register the node, install what it needs, start its agents.
+The steps appear in order: register the node, install its software, start its agents.
 
-Until the node is a member it can be taken back: whatever Nomad has placed there meanwhile is placed
-elsewhere. `Member` is the point of no return, and nothing in it can fail on the host's side, so no
-operation is ever stuck half way with a host that died. From there on `remove-node` is the way out.
+The operation can be rolled back until the node is a member; Nomad reschedules anything that it has
+placed there. `Member` is the point of no return. That step does not touch the host, so a dead host
+never leaves the operation stuck halfway. After it, use `remove-node`.
 """
 
 from __future__ import annotations
@@ -37,20 +37,20 @@ from bob.state.view import CLIENT, JOINING, MEMBER, SERVER, ClusterView, NodeSpe
 from bob.waiting import Deadline, wait_for
 from inventory import Cluster, NetworkName
 
-_writing = threading.Lock()  # nodes that join side by side change the same two records
+_writing = threading.Lock()  # concurrent joins update the same two records
 WIPE_SECONDS = 120.0
-GOSSIP_SECONDS = 30.0  # until everybody has forgotten an agent that left
+GOSSIP_SECONDS = 30.0  # time for all members to drop an agent that left
 BOB_SERVICE = "bob"  # the service that every bob-agent registers for its node
 LOOK_SECONDS = 0.2
 
 
 class AddNode(Kind):
-    """The target is the node's name; the parameters are those of `Wanted`."""
+    """Add the node named by the target. See `Wanted` for the parameters."""
 
     name = "add-node"
 
     def scopes(self, request: Request, view: ClusterView) -> tuple[str, ...]:
-        """See `Kind.scopes`. Several nodes may join side by side."""
+        """Lock only this node, so that several nodes can join concurrently."""
         return (f"node/{request.target}",)
 
     def check(self, request: Request, view: ClusterView) -> None:
@@ -81,14 +81,14 @@ KIND = AddNode()
 
 
 class HostStep(Step[OperationContext]):
-    """A step over the host of the operation."""
+    """Base class of the steps, with access to the host being added."""
 
     def __init__(self, site: Site) -> None:
         self.site = site
 
 
 class Look(HostStep):
-    """The operator's machine has looked, too; from here on it is the leader's connection."""
+    """Repeat the workstation's preflight checks, this time over the leader's connection."""
 
     name = "look"
     title = "Check the host: root, system, clock, ports, disks, networks"
@@ -102,7 +102,7 @@ class Look(HostStep):
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         node, view = self.site.wanted.node, context.view()
-        # What the host lacks was installed before: nobody does it from here on.
+        # The workstation has installed the missing packages; no later step installs any.
         report = replace(self.site.look(context), lacks=())
         opened = agents.listeners(view.cluster, node, server=False)
         findings = [
@@ -115,11 +115,11 @@ class Look(HostStep):
         own = ports.endpoints(view.cluster, node, server=False)
         refuse_unfit(ports.try_from_here(self.site.host(context), view.cluster, own, "the leader"))
         if report.claim and node.name not in view.specs:
-            # It was off when it was removed: the keys, votes and disks that it remembers are void.
+            # The host was off when it was removed, so its keys, votes and disks are stale.
             context.say("wiping the host: it was a member before")
             leave_rafts(context, node.name)
             host = self.site.host(context)
-            # At once: a few seconds later it would have a vote again, and the others would miss it.
+            # Stop it now: within seconds it would be a voter again and count toward the quorum.
             host.run(f"systemctl stop {NOMAD_UNIT} 'consul-*'", timeout=deadline.left())
             host.run(wipe_script(report.claim), timeout=deadline.left())
             self.site.look(context)
@@ -127,12 +127,12 @@ class Look(HostStep):
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
         try:
             setup.forbid_login(self.site.host(context), context.records.cluster().name)
-        except BobError as error:  # it is gone already, or the host is
+        except BobError as error:  # the key is already gone, or the host is unreachable
             logs.get().warning("key not removed", node=self.site.name, error=str(error))
 
 
 class Register(HostStep):
-    """From here on the cluster knows the node: its inventory, its secrets, its desired state."""
+    """Add the node to the inventory, generate its secrets and record its desired state."""
 
     name = "enlist"
     title = "Record the node as joining, and generate its secrets"
@@ -157,7 +157,7 @@ class Register(HostStep):
         records, node = context.records, self.site.wanted.node
 
         def with_it(cluster: Cluster) -> Cluster:
-            joining.refuse_invalid(cluster, node)  # another one may have joined meanwhile
+            joining.refuse_invalid(cluster, node)  # another node may have joined meanwhile
             return with_node(cluster, node)
 
         report = self.site.report(context)
@@ -169,7 +169,7 @@ class Register(HostStep):
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
         name = self.site.name
-        if self.site.wanted.again:  # what it was before: a member that is down
+        if self.site.wanted.again:  # restore its previous state: a member that is down
             context.records.change_node(name, state=MEMBER)
             return
         wait_for(
@@ -181,7 +181,7 @@ class Register(HostStep):
 
 
 class Claim(HostStep):
-    """Whatever happens from here on, no other cluster takes the host."""
+    """Claim the host, so that no other cluster can take it."""
 
     name = "claim"
     title = "Mark the host as a member of this cluster"
@@ -196,7 +196,7 @@ class Claim(HostStep):
         setup.take_claim(self.site.host(context), self.site.wanted.claim, deadline.left())
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
-        """Everything that the later steps put on the host, and what runs there."""
+        """Wipe the host: stop and remove everything that the later steps installed."""
         script = wipe_script(self.site.wanted.claim, leave=True)
         said = self.site.try_to(context, script, WIPE_SECONDS)
         logs.get().info("wiped", node=self.site.name, said=said)
@@ -212,7 +212,7 @@ def _forgotten(context: OperationContext, name: str) -> bool:
 
 
 class Programs(HostStep):
-    """What the leader runs itself, each program only if the host does not have it."""
+    """Copy the leader's own programs to the host, skipping those it already has."""
 
     name = "programs"
     title = "Copy consul, nomad, consul-template and Bob to the host"
@@ -234,7 +234,7 @@ class Programs(HostStep):
 
 
 class Rights(HostStep):
-    """Policies and tokens are there before the agents start: they try only once a minute."""
+    """Create policies and tokens before the agents start, as they retry only once a minute."""
 
     name = "rights"
     title = "Create the node's policies and tokens on every network"
@@ -259,7 +259,7 @@ class Rights(HostStep):
 
 
 class Configuration(HostStep):
-    """Agents that run already, since this was tried before, take it up."""
+    """Write the node's files, and restart affected agents left running by an earlier attempt."""
 
     name = "configuration"
     title = "Write configuration, certificates and units to the host"
@@ -280,7 +280,7 @@ class Configuration(HostStep):
 
 
 class Names(HostStep):
-    """What counts is libc's answer, as every program on the host gets it."""
+    """Set up DNS for `*.consul`, and verify it through libc, as the host's programs resolve it."""
 
     name = "names"
     title = "Set up DNS for *.consul on the host"
@@ -299,7 +299,7 @@ class Names(HostStep):
 
 
 def _servers(context: OperationContext) -> tuple[str, ...]:
-    """Names of the servers, in the order of the inventory: the files depend on it."""
+    """Return the server names in inventory order, on which the generated files depend."""
     specs = context.records.nodes()
     return tuple(
         node.name
@@ -309,7 +309,7 @@ def _servers(context: OperationContext) -> tuple[str, ...]:
 
 
 class Consul(HostStep):
-    """Alive on every network."""
+    """Start the node's Consul agents and wait until it is alive on every network."""
 
     name = "consul"
     title = "Start the node's Consul agents"
@@ -320,11 +320,11 @@ class Consul(HostStep):
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         for consul in context.networks.values():
-            # Services that ran before the host was installed anew would come back to life with it.
+            # Deregister the node, or services from before a reinstall would reappear with it.
             if not self._alive(consul):
                 consul.catalog.deregister(self.site.name)
         units = [agents.consul_agent(network).unit for network in context.networks]
-        publish(context)  # the firewalls of the others let it in
+        publish(context)  # open the other nodes' firewalls to it
         if not self.site.left(context):
             self.site.host(context).run(install.start_script(units))
         cure = f"See journalctl -u 'consul-*' on {self.site.name}."
@@ -338,7 +338,7 @@ class Consul(HostStep):
 
 
 class Nomad(HostStep):
-    """Ready to run jobs, and the only node of its name."""
+    """Start Nomad, and wait until the node is ready and has no stale registration."""
 
     name = "nomad"
     title = "Start Nomad on the node"
@@ -356,7 +356,7 @@ class Nomad(HostStep):
         if not self.site.left(context):
             self.site.host(context).run(script)
         for node in self._known(context):
-            if not node.ready:  # of the installation before, or about to register once more
+            if not node.ready:  # from the previous installation, or about to re-register
                 context.nomad.nodes.purge(node.id)
         cure = f"See journalctl -u nomad on {self.site.name}."
         self.wait_until_done(context, deadline, cure=cure, interval=LOOK_SECONDS)
@@ -366,7 +366,7 @@ class Nomad(HostStep):
 
 
 class Agent(HostStep):
-    """From here on the node does what the robot wants of it by itself."""
+    """Start Bob's daemons, after which the node runs the robot's tasks by itself."""
 
     name = "agent"
     title = "Start bob-agent and healthcheck on the node"
@@ -388,7 +388,10 @@ class Agent(HostStep):
 
 
 class Farewell(HostStep):
-    """The robot has no standing login anywhere. Done means: the host refuses our key."""
+    """Remove the robot's SSH key and verify that the host rejects it.
+
+    The robot keeps no permanent login on any host.
+    """
 
     name = FAREWELL
     title = "Remove the cluster's SSH key from the host"
@@ -407,7 +410,7 @@ class Farewell(HostStep):
 
 
 class Member(HostStep):
-    """The node counts from now on."""
+    """Change the node's state from joining to member."""
 
     name = "member"
     title = "Record the node as a member"

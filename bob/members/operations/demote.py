@@ -1,4 +1,4 @@
-"""`demote NODE`: a server becomes a client, and nobody takes its place."""
+"""`demote NODE`: turn a server into a client without replacing it."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from bob.state.view import ClusterView
 
 
 class Demote(Kind):
-    """See the module. It is also how a client that still runs as a server is put right."""
+    """Demote a server. Also repairs a recorded client that still runs as a server."""
 
     name = "demote"
 

@@ -1,4 +1,4 @@
-"""`bob maintain`: take a node out of service for work on it, and back with `--off`."""
+"""`bob maintain`: take a node out of service, or return it to service with `--off`."""
 
 from __future__ import annotations
 
@@ -19,10 +19,12 @@ DEADLINE_SECONDS = 600.0
 
 
 class Maintain(Kind):
-    """Parameters: `off` (back to service), `deadline` (seconds until what is left is stopped),
-    `leave_vms` (virtual machines stay, and stop with the host).
+    """Start or end a node's maintenance.
 
-    A server stays a server: it is only told apart, so that it is not chosen for anything new.
+    Parameters: `off` (return to service), `deadline` (seconds until the remaining instances are
+    stopped) and `leave_vms` (VMs stay and go down with the host).
+
+    A server keeps its role; the mark only excludes it from new work.
     """
 
     name = "maintain"
@@ -53,7 +55,7 @@ class Maintain(Kind):
                 f"{name} is down, so there is nothing to drain: its instances are rescheduled",
                 cure=f"Bring it up and try again, or remove it for good: bob remove-node {name}",
             )
-        if (host := view.compute.get(name)) and host.waits:  # nobody would go on with them
+        if (host := view.compute.get(name)) and host.waits:  # maintenance would halt the evacuation
             raise NotYet(
                 f"the VMs of {name} are being evacuated: it is {host.stage}",
                 cure="Wait until they are running: bob ha status",

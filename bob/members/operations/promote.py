@@ -1,4 +1,4 @@
-"""`promote NODE`: a client becomes a server as well."""
+"""`promote NODE`: make a client an additional server."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from bob.state.view import ClusterView
 
 
 class Promote(Kind):
-    """See the module. It is also how a server that runs as a client is put right."""
+    """Promote a client. Also repairs a recorded server that runs as a client."""
 
     name = "promote"
 

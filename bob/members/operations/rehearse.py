@@ -1,4 +1,4 @@
-"""`bob rehearse`: a host fails on purpose, and comes back."""
+"""`bob rehearse`: fail a host on purpose, then bring it back."""
 
 from __future__ import annotations
 
@@ -23,7 +23,11 @@ SECONDS = 30.0
 
 
 def only_copy(view: ClusterView, node: str, catalogue: Catalogue) -> Iterator[SafetyCheck]:
-    """Data that nobody else has: it is away while the host is, and gone if that never returns."""
+    """Object if the node holds the only copy of some data, or a copy needed for a quorum.
+
+    The data is unavailable while the host is down, and an only copy is lost if the host never
+    returns.
+    """
     known, here = catalogue.extended(view.catalogue), instances_on(view, node)
     for name in sorted(here):
         document = view.services.get(name)
@@ -56,12 +60,19 @@ def only_copy(view: ClusterView, node: str, catalogue: Catalogue) -> Iterator[Sa
 
 
 class Unsound(GuardRefused, NotYet):
-    """Another loss would stop the cluster. Nobody may pass that, since nobody would be left to
-    bring the host back; but it may be over within seconds."""
+    """The cluster would not survive another failure.
+
+    This risk cannot be accepted, because no robot would be left to bring the host back. The
+    condition may clear within seconds, though.
+    """
 
 
 class Rehearse(Kind):
-    """Parameters: `seconds` that the host is out, and `by` what: its BMC, or its own agent."""
+    """Rehearse a host failure.
+
+    Parameters: `seconds` (length of the outage) and `by` (what causes it: the host's BMC or its own
+    agent).
+    """
 
     name = "rehearse"
 
@@ -69,7 +80,7 @@ class Rehearse(Kind):
         self.catalogue = catalogue
 
     def scopes(self, request: Request, view: ClusterView) -> tuple[str, ...]:
-        """With "servers" the robot replaces no server meanwhile."""
+        """Lock the node and "servers", so that the robot replaces no server during the outage."""
         return (f"node/{request.target}", "servers")
 
     def check(self, request: Request, view: ClusterView) -> None:

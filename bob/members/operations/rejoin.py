@@ -1,8 +1,8 @@
-"""`rejoin`: Nomad's agent on a node starts anew. The robot asks for it when Nomad lacks one.
+"""`rejoin`: restart a node's Nomad agent. The robot requests this when Nomad has lost the node.
 
-An agent that was cut off for a day goes on with an identity that has run out: each of its
-heartbeats is refused, and only when it starts does it register anew (`UpdateStatus` and `Register`
-in nomad/node_endpoint.go). What runs on the node goes on.
+An agent that was partitioned for a day keeps using an expired identity. All its heartbeats are
+rejected, and it re-registers only at startup (`UpdateStatus` and `Register` in
+nomad/node_endpoint.go). The node's workloads keep running.
 """
 
 from __future__ import annotations
@@ -19,9 +19,10 @@ from bob.waiting import Deadline
 
 
 class Rejoin(Kind):
-    """The target is a node. It holds nothing that others need: the node can still be removed.
+    """Restart the Nomad agent on the target node.
 
-    One node at a time: Nomad's servers must not all start at once.
+    Does not lock the node, which can therefore still be removed. Runs on one node at a time,
+    because the Nomad servers must not all restart together.
     """
 
     name = "rejoin"
@@ -48,7 +49,7 @@ class Rejoin(Kind):
 
 
 class StartAnew(Step[OperationContext]):
-    """Restarts the agent, and waits until Nomad hears it."""
+    """Restart the Nomad agent and wait until the node is ready."""
 
     name = "start"
     title = "Restart the Nomad agent on the node"
@@ -60,7 +61,7 @@ class StartAnew(Step[OperationContext]):
         return DONE if heard else needed(f"Nomad gets no heartbeat from {context.target}")
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
-        # With the count of failures another try is another task: it restarts the agent once more.
+        # The failure count makes each retry a distinct task, so the agent is restarted again.
         args = {"anew": [NOMAD_UNIT], "failures": context.operation.failures}
         context.tasks.run(context.target, self.name, TASK, deadline, args)
         cure = f"On {context.target}, see: journalctl -u {NOMAD_UNIT}"

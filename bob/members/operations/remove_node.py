@@ -1,4 +1,4 @@
-"""`remove-node NODE`: a node leaves for good, alive or dead, and is forgotten."""
+"""`remove-node NODE`: permanently remove a node, alive or dead, and purge its records."""
 
 from __future__ import annotations
 
@@ -20,9 +20,10 @@ DRAIN_SECONDS = 600.0
 
 
 class RemoveNode(Kind):
-    """Parameter: `deadline`, seconds until instances that have not moved are stopped.
+    """Remove the target node from the cluster.
 
-    A server is replaced by the best client first. What is alive is wiped by its own agent.
+    A server is first replaced by the best client. A live host is wiped by its own agent. Parameter:
+    `deadline`, the seconds until instances that have not moved are stopped.
     """
 
     name = "remove-node"

@@ -1,4 +1,4 @@
-"""A client becomes a server, then the server it replaces, living or lost, becomes a client.
+"""`replace-server`: promote a client, then demote the server that it replaces, alive or lost.
 
 The target is the old server; `params["by"]` names the new one.
 """
@@ -23,7 +23,7 @@ from bob.state.view import MEMBER, ClusterView
 
 
 class ReplaceServer(Kind):
-    """One operation, so that nothing else changes the quorum between its halves."""
+    """Promote and demote in one operation, so that nothing else changes the quorum in between."""
 
     name = "replace-server"
 
@@ -34,7 +34,7 @@ class ReplaceServer(Kind):
         new = new_server(request)
         judge.require(view, request.target, view.specs)
         PROMOTE.check(Request(PROMOTE.name, new), view)
-        if judge.should_serve(view, new):  # then there would be one server less, and no guard
+        if judge.should_serve(view, new):  # this would drop a server without a safety check
             raise UsageError(
                 f"{new} is already a server, so it cannot replace {request.target}",
                 cure="Choose a client, or leave out --by.",
@@ -75,7 +75,7 @@ class ReplaceServer(Kind):
 
 
 def new_server(request: Request) -> str:
-    """The node that becomes a server."""
+    """Return the name of the node to promote."""
     return str(request.params["by"])
 
 

@@ -1,1 +1,1 @@
-"""Trying a failure on purpose: what would be at risk, and the steps."""
+"""Rehearsal of a host failure: the steps, power control and the wait for evacuation."""

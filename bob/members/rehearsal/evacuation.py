@@ -1,6 +1,7 @@
-"""Waits for the VMs of a rehearsed host.
+"""Wait for the evacuation of a rehearsed host's VMs.
 
-This is no step of the operation, which would keep the robot from replacing servers meanwhile.
+This is not a step of the operation, whose lock would keep the robot from replacing servers
+meanwhile.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ from bob.errors import DeadlinePassed, Temporary
 from bob.state.cluster_records import compute_hosts
 from bob.waiting import Deadline, wait_for
 
-SECONDS = 600.0  # compute HA repeats an evacuation that Nova has lost after five minutes
+SECONDS = 600.0  # compute HA takes five minutes to retry an evacuation that Nova has lost
 POLL_SECONDS = 2.0
 
 

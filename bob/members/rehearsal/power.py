@@ -1,4 +1,4 @@
-"""Switches the host of a rehearsal at its BMC, with the login that the command left for it."""
+"""Control a rehearsed host's power through its BMC, with credentials that the command stored."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from computeha.bmc.power import owners
 from computeha.bmc.session import Account, Session, program
 
 ON, OFF = "on", "off"
-SWITCH_SECONDS = 30.0  # a host that hangs takes several to go off
-AGAIN_SECONDS = 3.0  # a BMC that has not yet noticed that its host is off does not switch it on
+SWITCH_SECONDS = 30.0  # a hung host takes several seconds to power off
+AGAIN_SECONDS = 3.0  # retry interval; a BMC ignores power-on until it sees that the host is off
 LOOK_SECONDS = 0.3
 TASK_SECONDS = 30.0
 NO_DEVICE = (
@@ -24,22 +24,22 @@ NO_DEVICE = (
 
 
 def login_key(context: OperationContext) -> str:
-    """Where the login is; "" when the host comes back by itself."""
+    """Return the KV key of the BMC credentials, or "" if the host comes back by itself."""
     name = str(context.operation.params.get("login", ""))
     return f"{REHEARSALS}{name}" if name else ""
 
 
 def power(context: OperationContext) -> str:
-    """What the BMC of the target says: `ON` or `OFF`. Raises `Temporary` or `Permanent`."""
+    """Return the target's power state, `ON` or `OFF`. Raises `Temporary` or `Permanent`."""
     with _login(context) as session:
         return session.ask("status")
 
 
 def switch_off(context: OperationContext) -> None:
-    """At one blow, if the BMC is that of the target.
+    """Cut the target's power, after verifying that the BMC belongs to it.
 
-    Once it has been told, nothing is raised any more: whatever it says, the host may be off, and
-    the steps that switch it on have to follow.
+    Raises nothing once the command is sent: whatever the BMC responds, the host may be off, so the
+    steps that power it on must still run.
     """
     target = context.target
     told = context.tasks.run(
@@ -59,14 +59,14 @@ def switch_off(context: OperationContext) -> None:
 
 
 def switch_on(context: OperationContext) -> None:
-    """Raises `Temporary` when it does not come on."""
+    """Power the target on. Raises `Temporary` if it stays off."""
     with _login(context) as session:
         if not _order(context, session, ON):
             raise Temporary(f"the BMC of {context.target} did not power it on", delay=5.0)
 
 
 def _order(context: OperationContext, session: Session, wanted: str) -> bool:
-    """Tell the BMC until it says that it is so; whether it did in time."""
+    """Repeat the power command until the BMC reports `wanted`. Return whether it did in time."""
     limit, again = Deadline(SWITCH_SECONDS, context.clock), Deadline(0.0, context.clock)
     while not limit.passed():
         try:

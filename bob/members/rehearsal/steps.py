@@ -1,6 +1,6 @@
-"""The steps of `rehearse`: out, without it, back.
+"""The steps of `rehearse`: take the host down, observe the cluster, bring the host back.
 
-Any leader can go on with them: the host that is out may be the one whose agent led.
+Any leader can resume them, because the host that goes down may be the leader.
 """
 
 from __future__ import annotations
@@ -27,7 +27,10 @@ LATE_SECONDS = 180.0
 
 
 class TakeOut(Step[OperationContext]):
-    """Like a power loss: nobody says goodbye. Once told, the host counts as out in any case."""
+    """Take the host down abruptly, as in a power loss.
+
+    Once the command is sent, the host counts as down whatever the outcome.
+    """
 
     name = OUT
 
@@ -36,7 +39,7 @@ class TakeOut(Step[OperationContext]):
 
     def probe(self, context: OperationContext) -> Probe:
         if self._told or context.operation.step(OUT).state is StepState.DONE:
-            return DONE  # it may be back already
+            return DONE  # the host may already be back
         return DONE if self.is_out(context) else needed("it is running")
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
@@ -46,18 +49,18 @@ class TakeOut(Step[OperationContext]):
 
     @abstractmethod
     def is_out(self, context: OperationContext) -> bool:
-        """A leader before us has done it."""
+        """Return whether a previous leader has already taken the host down."""
 
     @abstractmethod
     def take_out(self, context: OperationContext) -> None:
-        """Do it."""
+        """Take the host down."""
 
 
 class SwitchOff(TakeOut):
-    """With what the host runs, everything goes at once."""
+    """Cut the host's power through its BMC, which stops everything on it at once."""
 
     title = "Power the host off through its BMC"
-    request_left_traces = True  # the login to it
+    request_left_traces = True  # the stored BMC credentials
 
     def is_out(self, context: OperationContext) -> bool:
         return power.power(context) == power.OFF
@@ -66,13 +69,13 @@ class SwitchOff(TakeOut):
         power.switch_off(context)
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
-        """As soon as it is on, the host does the rest."""
+        """Power the host on, after which it rejoins by itself, and delete the credentials."""
         _switch_on(context)
         _forget_login(context)
 
 
 class KillAgents(TakeOut):
-    """For a host without a BMC that we could use. It comes back by itself."""
+    """Kill the agents and services of a host with no usable BMC. They restart automatically."""
 
     title = "Kill its agents and services for the length of the outage"
 
@@ -92,7 +95,7 @@ class KillAgents(TakeOut):
 
 
 class Without(Step[OperationContext]):
-    """The cluster has time to do what it does after a loss, and those who look on to measure it."""
+    """Keep the host down, so that the cluster can recover and observers can measure it."""
 
     name = WITHOUT
     title = "Observe the cluster without the host"
@@ -108,7 +111,7 @@ class Without(Step[OperationContext]):
         return needed(f"it stays down for {self._seconds:.0f} s")
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
-        """A leader that follows another one counts from when the host went out."""
+        """Wait out the outage, counted from when the host went down even if the leader changed."""
         began = context.operation.step(OUT).started
         passed = (datetime.datetime.now(datetime.UTC) - began).total_seconds() if began else 0.0
         limit = Deadline(min(max(self._seconds - passed, 0.0), self._seconds), context.clock)
@@ -119,7 +122,7 @@ class Without(Step[OperationContext]):
 
 
 class Return(Step[OperationContext]):
-    """It is tried for long: nobody else brings the host back."""
+    """Bring the host back. Retries for a long time, because nothing else will power it on."""
 
     name = BACK
     title = "Bring the host back, and wait until it is healthy"
@@ -146,7 +149,7 @@ class Return(Step[OperationContext]):
 
 
 def _refuse_late(context: OperationContext) -> None:
-    """Nobody expects a failure any more that was asked for long ago, when no agent led."""
+    """Refuse to start a rehearsal that has waited too long for a leader and may be unattended."""
     operation = context.operation
     asked = ULID.from_str(operation.id).datetime
     late = (datetime.datetime.now(datetime.UTC) - asked).total_seconds() > LATE_SECONDS
@@ -159,7 +162,7 @@ def _refuse_late(context: OperationContext) -> None:
 
 
 def missing(view: ClusterView, node: str) -> str:
-    """What a host lacks to do its work as before; "" when it does. Pure."""
+    """Return why a host is not fully in service, or "" if it is. Pure."""
     for network in view.cluster.network_names():
         if not view.alive(node, network):
             return f"{node} is not alive on {network.value}"
@@ -173,7 +176,10 @@ def missing(view: ClusterView, node: str) -> str:
 
 
 def _switch_on(context: OperationContext) -> None:
-    """Unless the host comes back by itself, or was on when the login was forgotten."""
+    """Power the host on if BMC credentials are stored.
+
+    Without them, the host either comes back by itself or was already on when they were deleted.
+    """
     if _has_login(context):
         power.switch_on(context)
 

@@ -1,1 +1,1 @@
-"""Taking a node out for good: what would be at risk, what is left of it anywhere, and the steps."""
+"""Permanent removal of a node: safety checks, steps, and cleanup of its traces."""

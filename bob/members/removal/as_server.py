@@ -1,7 +1,7 @@
-"""The steps about quorums as a part of the removal of a node, which may be no server at all.
+"""The quorum steps of `remove-node`, which do nothing if the node is not a server.
 
-Another node becomes a server first, when one is needed and fit, so that no quorum shrinks on the
-way. Which one is settled when the operation is recorded: it is among the operation's scopes.
+If a replacement is needed and available, it is promoted first, so that no quorum shrinks. The
+replacement is chosen when the operation is recorded, and is stored in the operation's scopes.
 """
 
 from __future__ import annotations
@@ -21,20 +21,20 @@ NODE = "node/"
 
 
 def scopes_of(node: str, *, server: bool, stand_in: str) -> tuple[str, ...]:
-    """What the removal of `node` holds. `stand_in` becomes a server first; "" for nobody."""
+    """Return the scopes that removing `node` locks. `stand_in` is its replacement, or ""."""
     quorum = (SERVERS,) if server else ()
     return (f"{NODE}{node}", *quorum, *((f"{NODE}{stand_in}",) if stand_in else ()))
 
 
 def stand_in_of(operation: Operation) -> str:
-    """The node that becomes a server first; "" for nobody."""
+    """Return the node to promote as the target's replacement, or "" if there is none."""
     own = f"{NODE}{operation.target}"
     nodes = [s.removeprefix(NODE) for s in operation.scopes if s.startswith(NODE) and s != own]
     return nodes[0] if nodes else ""
 
 
 class _OfStandIn(ServerStep):
-    """A step for the node that stands in; there may be none."""
+    """A mixin that runs a step on the replacement node, or skips it if there is none."""
 
     def __init__(self) -> None:
         super().__init__("")
@@ -50,25 +50,25 @@ class _OfStandIn(ServerStep):
 
 
 class RecordStandIn(_OfStandIn, RecordServer):
-    """Another node takes its place: note that."""
+    """Record the replacement as a server."""
 
     title = "Record the node that replaces it as a server"
 
 
 class JoinStandIn(_OfStandIn, Join):
-    """It becomes a server."""
+    """Promote the replacement."""
 
     title = "Promote the replacement in Consul and Nomad"
 
 
 class VoteStandIn(_OfStandIn, Vote):
-    """It gets a vote."""
+    """Wait until the replacement is a voter."""
 
     title = "Wait until the replacement is a stable voter in every quorum"
 
 
 class _OfServer(Step[OperationContext]):
-    """A step that only the removal of a server needs."""
+    """A mixin that skips a step unless the node being removed is a server."""
 
     def probe(self, context: OperationContext) -> Probe:
         return super().probe(context) if SERVERS in context.operation.scopes else DONE  # type: ignore[safe-super]
@@ -79,30 +79,30 @@ class _OfServer(Step[OperationContext]):
 
 
 class SnapshotFirst(_OfServer, Snapshot):
-    """Before a quorum changes, its state is kept."""
+    """Snapshot the Raft state before the quorums change."""
 
 
 class RecordNone(_OfServer, RecordClient):
-    """Note that the node is a server no more."""
+    """Record that the node is no longer a server."""
 
 
 class RetireServer(_OfServer, Retire):
-    """Take its votes away."""
+    """Remove the node from every quorum."""
 
 
 class SettleRest(_OfServer, Settle):
-    """Have autopilot keep the servers that are left."""
+    """Set autopilot's minimum quorum to the number of remaining servers."""
 
 
 class RefreshRest(_OfServer, Refresh):
-    """Bring the new list of servers to every node."""
+    """Write the new server list to every node."""
 
 
 def before() -> tuple[Step[OperationContext], ...]:
-    """Make another node a server."""
+    """Return the steps that promote the replacement."""
     return (SnapshotFirst(), RecordStandIn(), JoinStandIn(), VoteStandIn())
 
 
 def after(node: str) -> tuple[Step[OperationContext], ...]:
-    """Make the node none, and have the others know."""
+    """Return the steps that demote `node` and update the other nodes."""
     return (RecordNone(node), RetireServer(node), SettleRest(node), RefreshRest(node))

@@ -1,4 +1,4 @@
-"""May this node be taken out, and what would be at risk? Pure: a view in, reasons out."""
+"""Preconditions and safety checks for removing a node. Pure functions of a cluster view."""
 
 from __future__ import annotations
 
@@ -17,16 +17,16 @@ from inventory import NetworkName
 
 NOT_WIPED, ZONE_SPREAD, DATA = "not-wiped", "zone-spread", "data"
 VIRTUAL_MACHINES = "virtual-machines"
-ZONES = 3  # with fewer, one of them holds a majority whatever one does
+ZONES = 3  # with fewer zones, one always holds a majority
 
 
 def is_server(view: ClusterView, node: str) -> bool:
-    """The node is a server, should be one, or still acts as one."""
+    """Return whether the node is recorded as a server or still runs as one."""
     return judge.should_serve(view, node) or judge.acts(view, node)
 
 
 def refuse(view: ClusterView, node: str) -> None:
-    """Raise for what no acceptance makes right. Nothing was changed then."""
+    """Raise, before anything is changed, for problems that `--accept` cannot override."""
     known = list(dict.fromkeys((*view.specs, *(n.name for n in view.cluster.nodes))))
     judge.require(view, node, known)
     if known == [node] or view.servers == (node,):
@@ -48,7 +48,7 @@ def refuse(view: ClusterView, node: str) -> None:
 
 
 def guards(view: ClusterView, node: str, catalogue: Catalogue) -> Iterator[SafetyCheck]:
-    """What would be at risk."""
+    """Yield the risks of removing the node, as safety checks."""
     if is_server(view, node):
         yield from _quorum_loss(view, node)
         yield from _zone_spread(view, node)
@@ -77,7 +77,7 @@ def guards(view: ClusterView, node: str, catalogue: Catalogue) -> Iterator[Safet
 
 
 def _virtual_machines(view: ClusterView, node: str, host: ComputeHost) -> SafetyCheck:
-    """They end with a node that lives, and nobody looks after those of one that died."""
+    """Return the check for VMs: removal kills those on a live node and abandons a dead node's."""
     if view.alive(node) and not host.waits:
         return SafetyCheck(
             VIRTUAL_MACHINES,
@@ -116,7 +116,7 @@ def _quorum_loss(view: ClusterView, node: str) -> Iterator[SafetyCheck]:
 
 
 def _zone_spread(view: ClusterView, node: str) -> Iterator[SafetyCheck]:
-    """One zone would hold a majority of the servers, and does not now."""
+    """Object if the removal would newly give one zone a majority of the servers."""
     coming = judge.substitute(view, node)
     after = [name for name in (*view.servers, coming) if name and name != node]
     crowded = _majority_zone(view, after)

@@ -1,4 +1,4 @@
-"""What the operator's machine keeps of a node that was taken out."""
+"""Delete a removed node from the workstation's state directory."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ KNOWN_HOSTS = "known_hosts"
 
 
 def forget_here(context: Context, node: str) -> None:
-    """Forget addresses, tokens, certificates and the SSH key of `node`. Safe to repeat."""
+    """Delete the addresses, tokens, certificates and SSH host key of `node`. Idempotent."""
     gone = [str(known.addresses[NetworkName.MGMT]) for known in context.nodes if known.name == node]
     refresh(context)
     shutil.rmtree(context.folder / "pki" / node, ignore_errors=True)
@@ -31,5 +31,5 @@ def forget_here(context: Context, node: str) -> None:
 
 
 def _is_of(line: str, address: str) -> bool:
-    """Whether a line of known_hosts pins the key of a host; `[address]:port` with a port."""
+    """Return whether a known_hosts line is for `address`, plain or as `[address]:port`."""
     return line.split(" ", 1)[0].removeprefix("[").split("]", 1)[0] == address

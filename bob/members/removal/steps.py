@@ -1,4 +1,4 @@
-"""The steps of `remove-node` that are not about servers: tell, empty, wipe, forget."""
+"""The steps of `remove-node` that apply to any node: mark, drain, wipe and purge."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ LOOK_SECONDS = 0.5
 
 
 class MarkLeaving(Step[OperationContext]):
-    """From here on it is chosen for nothing new."""
+    """Mark the node as leaving, which excludes it from new work."""
 
     name = "leaving"
     title = "Record the node as leaving"
@@ -46,10 +46,10 @@ class MarkLeaving(Step[OperationContext]):
 
 
 class Vacate(Drain):
-    """A host that is down is never drained: the replacements would wait for it (measured).
+    """Drain the node, unless it is down: the replacement instances would wait for it (measured).
 
-    Nomad has them started elsewhere once it misses the node, and the purge that follows later ends
-    whatever still waits.
+    Nomad reschedules a dead node's instances once it misses the heartbeats, and the later purge
+    releases any that are still waiting.
     """
 
     title = "Drain the node, if it is alive"
@@ -67,7 +67,7 @@ class Vacate(Drain):
 
 
 class SeeNoVms(Step[OperationContext]):
-    """The host itself is asked: without compute HA nobody else knows of them."""
+    """Check on the host itself that it runs no VMs; without compute HA, Bob has no other source."""
 
     name = "vms"
     title = "Check that it runs no VMs"
@@ -83,10 +83,10 @@ class SeeNoVms(Step[OperationContext]):
 
 
 class Wipe(Step[OperationContext]):
-    """Its own agent does it: Consul's agents say goodbye, everything stops and is deleted.
+    """Have the node's agent leave Consul gracefully, then stop and delete everything.
 
-    The agent reports before it begins, since nothing that could report is left in the end. A host
-    that is dead is left as it is.
+    The agent reports completion before it starts, because nothing is left to report afterwards. A
+    dead host is left as it is.
     """
 
     name = "wipe"
@@ -99,8 +99,8 @@ class Wipe(Step[OperationContext]):
         return needed(f"it is alive on {', '.join(networks)}") if networks else DONE
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
-        users = [context.records.cluster().ssh.user]  # who may hold the key of the robot
-        # After a failure it is another task: the agent says "done" before it begins.
+        users = [context.records.cluster().ssh.user]  # accounts that may hold the robot's key
+        # The failure count makes a retry a new task, since the agent reports "done" in advance.
         args = {
             "users": users,
             "end_vms": may_end(context),
@@ -119,11 +119,13 @@ class Wipe(Step[OperationContext]):
 
 
 class LeaveCloud(Step[OperationContext]):
-    """Nova and Neutron would list the host for ever, with the routers that it had, and a new one of
-    its name would be closed as this one was.
+    """Remove the host from Nova and Neutron.
 
-    A cloud that does not answer holds no removal up, nor do virtual machines that went with the
-    host: Nova keeps their place until somebody removes them.
+    Otherwise they would list it and its routers indefinitely, and a new host of the same name would
+    inherit its disabled state.
+
+    An unreachable cloud does not block the removal. Neither do VMs lost with the host: Nova keeps
+    the compute service until they are deleted.
     """
 
     name = "cloud"
@@ -144,7 +146,7 @@ class LeaveCloud(Step[OperationContext]):
 
 
 def _in_cloud(context: OperationContext) -> dict[str, Callable[[], object]]:
-    """What Nova and Neutron list of the node, and how each is removed."""
+    """Map each Nova service and Neutron agent of the node to a function that deletes it."""
     login = login_of(context)
     if login is None:
         return {}
@@ -164,11 +166,11 @@ def _in_cloud(context: OperationContext) -> dict[str, Callable[[], object]]:
 
 
 class Forget(Step[OperationContext]):
-    """Nothing that knows the cluster knows the node afterwards; only the history names it.
+    """Purge the node from all cluster state except the operation history.
 
-    A host that was dead has kept its keys. When it is powered on, its Consul agents are let into
-    the gossip again, without the right to register anything: the duty `strangers` of the leader
-    takes them off the lists again and keeps them out of every quorum, and says so.
+    A dead host keeps its keys. If it is powered on, its Consul agents can rejoin gossip but cannot
+    register anything. The leader's `strangers` duty purges them again, keeps them out of every
+    quorum and warns the operator.
     """
 
     name = "forget"
@@ -185,7 +187,7 @@ class Forget(Step[OperationContext]):
             try:
                 forget(context, context.target)
                 return not traces(context, context.target)
-            except Temporary as error:  # a leader moves when one of the servers goes
+            except Temporary as error:  # removing a server may trigger a leader change
                 context.say(str(error))
                 return False
 
@@ -198,16 +200,16 @@ class Forget(Step[OperationContext]):
 
 
 def _before(context: OperationContext) -> str:
-    """The state that the node had before it was marked as leaving; "" when it is not."""
+    """Return the node's state before it was marked as leaving, or "" if it is not leaving."""
     spec = context.records.nodes().get(context.target)
     return spec.before or MEMBER if spec and spec.state == LEAVING else ""
 
 
 def may_end(context: OperationContext) -> bool:
-    """An operator has accepted that virtual machines end with the node."""
+    """Return whether the operator has accepted that the node's VMs are killed."""
     return VIRTUAL_MACHINES in context.operation.accepted
 
 
 def alive_on(view: ClusterView, node: str) -> list[str]:
-    """The networks on which the gossip knows the node as alive."""
+    """Return the networks on which gossip reports the node as alive."""
     return [net.value for net in view.cluster.network_names() if view.alive(node, net)]

@@ -1,9 +1,9 @@
-"""What the cluster remembers of a node, and forgetting it.
+"""Find and purge a node's traces in the cluster.
 
-A node is known to the gossip and the catalog of each network, to Nomad (as a node, under one id for
-each installation, and as a server), to every raft it was in, to the rules of access, and to the
-cluster's own records. `traces` finds all of it, `forget` removes all of it, both as often as one
-likes. Finished operations keep its name.
+A node appears in each network's gossip and catalog, in Nomad (as a server, and as a client with one
+id per installation), in every Raft cluster it joined, in the ACLs, and in Bob's own records.
+`traces` lists all of these and `forget` removes them; both are idempotent. Finished operations keep
+the node's name.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from inventory.values import FrozenMapping
 
 
 def traces(context: LeaderContext, node: str) -> tuple[str, ...]:
-    """Where the node is still known, in words; empty when it is forgotten."""
+    """Describe each place where the node is still known. The result is empty once it is purged."""
     return (
         *(where for network in context.networks for where in _in_consul(context, network, node)),
         *_in_nomad(context, node),
@@ -34,15 +34,15 @@ def traces(context: LeaderContext, node: str) -> tuple[str, ...]:
 
 
 def forget(context: LeaderContext, node: str) -> None:
-    """Remove every trace. The node must neither run nor vote; the records go last.
+    """Remove every trace of a node that no longer runs or votes, Bob's own records last.
 
-    Gossip takes a moment to forget: ask `traces` again until there are none.
+    Gossip takes a moment to converge, so poll `traces` until it is empty.
     """
     cluster = context.records.cluster()
     generation = context.records.secrets().generation
     leave_rafts(context, node)
     for network, consul in context.networks.items():
-        # Not a member any more before it leaves the catalog: the leader puts members back there.
+        # Leave gossip before the catalog, or Consul's leader would register the member again.
         if any(member.name == node for member in consul.agent.members()):
             consul.agent.force_leave(node)
         if any(known.name == node for known in consul.catalog.nodes()):
@@ -58,16 +58,16 @@ def forget(context: LeaderContext, node: str) -> None:
 
 
 def leave_rafts(context: LeaderContext, node: str) -> None:
-    """Take the node out of every quorum; one that still runs as a server comes back.
+    """Remove the node from every Raft cluster. A node still running as a server will rejoin.
 
-    Raises `Temporary` when the others would be no majority without it.
+    Raises `Temporary` if the remaining servers would have no quorum.
     """
     for name, operator in context.operators.items():
         leave(operator, node, name)
 
 
 def without_node(secrets: Secrets, node: str) -> Secrets:
-    """The secrets of a cluster that no longer has this node."""
+    """Return a copy of the secrets without the node's tokens."""
     return secrets.model_copy(
         update={
             field: FrozenMapping(
@@ -153,5 +153,5 @@ def _keys(node: str) -> tuple[str, ...]:
 
 
 def _of_compute_host(node: str) -> tuple[str, ...]:
-    """What computeha keeps of a compute node on every network."""
+    """Return the keys that computeha stores for a compute node on every network."""
     return (f"{HA_LEASES}{node}", f"{HA_ORDERS}{node}")

@@ -1,6 +1,6 @@
-"""Changes of the quorum: who should be a server, and the steps that make a node one or none.
+"""Quorum changes: choosing the servers, and the steps that promote and demote a node.
 
-`judge` is pure and answers questions about a `ClusterView`. The steps work on one node each and
-are put together by the kinds `promote`, `demote` and `replace-server`; whoever removes a server for
-good uses `RecordClient`, `Retire`, `Settle` and `Refresh` too.
+`judge` holds pure queries on a `ClusterView`. Each step works on one node; the operations
+`promote`, `demote` and `replace-server` combine them. `remove-node` also uses `RecordClient`,
+`Retire`, `Settle` and `Refresh`.
 """

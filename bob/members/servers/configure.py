@@ -1,4 +1,4 @@
-"""Has a node's agent make the node a server or a client."""
+"""Reconfigure a node as a server or a client through its agent."""
 
 from __future__ import annotations
 
@@ -34,10 +34,11 @@ def configure(
     *,
     forget_raft: bool = False,
 ) -> None:
-    """Give `node` the files it has in a cluster of these servers, and restart what reads them.
+    """Send `node` its configuration for this set of servers, and restart the affected units.
 
-    `forget_raft`: it was a server. Nomad is out of its raft by then, so it is the first. When the
-    operation has failed before, Nomad may be what is broken there: it is not waited for again.
+    Set `forget_raft` when demoting a server. Nomad has left its Raft cluster by then, so it
+    restarts first. If the operation has failed before, Nomad may be the cause, and the task does
+    not wait for it again.
     """
     grant(context, node, servers)
     files = wanted_files(context.consul, context.records, node, servers)
@@ -56,9 +57,9 @@ def configure(
 
 
 def unheard(view: ClusterView, node: str) -> list[str]:
-    """The Consul units of `node` that cannot join, since their network does not hear them.
+    """Return the node's Consul units that cannot join because it is down on their network.
 
-    One dead NIC must not keep the rest of the node, and everybody after it, from what they need.
+    One dead NIC must not block the rest of this node's update, or the nodes after it.
     """
     return [consul_agent(net).unit for net in view.members if not view.alive(node, net)]
 
@@ -66,10 +67,10 @@ def unheard(view: ClusterView, node: str) -> list[str]:
 def daemons(
     cluster: Cluster, node: str, servers: Sequence[str], agents: Sequence[str] = ()
 ) -> dict[str, Any]:
-    """What the agent of a node does with new files: restart `agents`, then Bob's own daemons.
+    """Build the task arguments that restart `agents` and then Bob's own daemons.
 
-    computeha ends where it has nothing to do, or nothing any more, and what it left there goes: a
-    state from before would have it kill VMs that were started without it.
+    Where computeha is not needed, it is stopped and its state is deleted: stale state would later
+    make it kill VMs that were started in its absence.
     """
     own = own_units(cluster, cluster.node(node), server=node in servers)
     useless = [unit for unit in OWN_UNITS if unit not in own]
@@ -81,7 +82,7 @@ def daemons(
 
 
 def grant(context: OperationContext, node: str, servers: Sequence[str]) -> None:
-    """Give the tokens of `node` the rights they have in a cluster of these servers."""
+    """Reconcile the node's Consul policies and tokens with its role, given these servers."""
     records = context.records
     cluster, secrets = records.cluster(), records.secrets()
     for network, consul in context.networks.items():
@@ -91,6 +92,6 @@ def grant(context: OperationContext, node: str, servers: Sequence[str]) -> None:
 
 
 def servers_of(view: ClusterView, *, adding: str = "", without: str = "") -> tuple[str, ...]:
-    """The servers in the order of the inventory, with one more or one less."""
+    """Return the servers in inventory order, optionally with one added or removed."""
     wanted = {*view.servers, adding} - {without}
     return tuple(node.name for node in view.cluster.nodes if node.name in wanted)

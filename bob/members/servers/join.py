@@ -1,4 +1,4 @@
-"""A client becomes a server: of Consul on every network, and of Nomad."""
+"""The steps that promote a client to a server of Nomad and of Consul on every network."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from bob.waiting import Deadline
 
 
 class Join(ServerStep):
-    """It runs as a server everywhere. Its data and its tasks stay as they are."""
+    """Restart the node's agents as servers, keeping its data and running tasks."""
 
     name = "join"
     title = "Promote the node in Consul and Nomad"
@@ -30,7 +30,7 @@ class Join(ServerStep):
 
 
 class Vote(ServerStep):
-    """Autopilot gives it a vote after ten seconds without a fault, and we see it stay healthy."""
+    """Wait until the node is a stable voter. Autopilot promotes it after ten healthy seconds."""
 
     name = "vote"
     title = "Wait until the node is a stable voter in every quorum"
@@ -44,8 +44,9 @@ class Vote(ServerStep):
 
 
 def _is_past(context: OperationContext) -> bool:
-    """Another server is already on its way out, which began when this one had its vote.
+    """Return whether the old server's retirement, which follows this node's vote, has begun.
 
-    Should this one be lost meanwhile, the rest is done all the same, and the keeper replaces it.
+    If the new server is lost after that, the operation still completes and the quorum duty replaces
+    it.
     """
     return not context.operation.abortable

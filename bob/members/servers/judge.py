@@ -1,4 +1,4 @@
-"""Who is a server, who could be one, and what the loss of one would mean. Nothing is asked."""
+"""Pure queries about the current servers, candidates for promotion and failure tolerance."""
 
 from __future__ import annotations
 
@@ -9,18 +9,18 @@ from bob.clients.api import AutopilotServer, Quorum, RaftConfiguration, majority
 from bob.errors import NotYet, UsageError
 from bob.state.view import MEMBER, SERVER, ClusterView
 
-# Autopilot's own ServerStabilizationTime: a server gets its vote after so long without a fault.
+# Autopilot's ServerStabilizationTime: how long a server must be healthy to become a voter.
 STABLE_SECONDS = 10.0
 
 
 def wanted_servers(view: ClusterView) -> int:
-    """How many servers the cluster should have; there may be fewer nodes."""
+    """Return the desired number of servers, which may exceed the number of nodes."""
     zones = [spec.zone for spec in view.specs.values()]
     return view.cluster.server_count(zones)
 
 
 def acts(view: ClusterView, node: str) -> bool:
-    """The node is in a raft, or it is alive and runs as a server on some network."""
+    """Return whether the node is a Raft peer, or is alive as a server on any network."""
     if any(peer.name == node for raft in _rafts(view) for peer in raft.peers):
         return True
     return any(
@@ -30,9 +30,10 @@ def acts(view: ClusterView, node: str) -> bool:
 
 
 def stranded(view: ClusterView, node: str) -> bool:
-    """The node is cut off from mgmt, so its agent gets no task, and counts only where it is heard.
+    """Return whether the node is cut off from mgmt and votes only where it is still alive.
 
-    There it stays a server until it is back: one that runs is added to its raft again.
+    Its agent cannot receive tasks, so it stays a server on those networks until mgmt is back: a
+    running server that is removed from Raft gets added again.
     """
     heard = {network for network in view.members if view.alive(node, network)}
     others = (quorum for network, quorum in view.consul.items() if network not in heard)
@@ -41,7 +42,7 @@ def stranded(view: ClusterView, node: str) -> bool:
 
 
 def runs_as_server(view: ClusterView, node: str) -> str:
-    """What the node lacks to run as a server everywhere, votes apart; "" when it does."""
+    """Return why the node is not running as a server everywhere, or "". Ignores voter status."""
     for network in view.cluster.network_names():
         member = view.members.get(network, {}).get(node)
         if not view.alive(node, network) or member is None:
@@ -55,7 +56,7 @@ def runs_as_server(view: ClusterView, node: str) -> str:
 
 
 def lacks(view: ClusterView, node: str) -> str:
-    """What the node lacks to be a full server: a vote, health, stability. "" when it is one."""
+    """Return why the node is not a healthy, stable voter in every quorum, or "" if it is."""
     for name, quorum in view.quorums.items():
         if quorum.health is None:
             return f"the servers of {name} are unknown"
@@ -68,7 +69,7 @@ def lacks(view: ClusterView, node: str) -> str:
 
 
 def require(view: ClusterView, node: str, names: Collection[str]) -> None:
-    """Raise `UsageError` when the node is none of these names."""
+    """Raise `UsageError` unless `node` is in `names`."""
     if node not in names:
         raise UsageError(
             f"{view.cluster.name} has no node {node!r}", cure=f"Available: {', '.join(names)}."
@@ -76,7 +77,7 @@ def require(view: ClusterView, node: str, names: Collection[str]) -> None:
 
 
 def unsound(view: ClusterView) -> str:
-    """Why no server may be restarted now, or ""."""
+    """Return why it is unsafe to restart a server now, or "" if it is safe."""
     for name in view.servers:
         if lack := lacks(view, name):
             return lack
@@ -86,26 +87,26 @@ def unsound(view: ClusterView) -> str:
 
 
 def refuse_sick(view: ClusterView) -> None:
-    """Raise `NotYet` when work on all servers should not even begin.
+    """Raise `NotYet` if a server is known to be unhealthy, before work on all servers starts.
 
-    Only what is seen counts: an answer that was late, or a server that is not yet stable, is
-    waited for before each restart.
+    A late response or a server that is not yet stable does not count; each restart waits for those.
     """
     if reason := _sick(view):
         raise NotYet(reason, cure="Every server must be healthy first: bob status.")
 
 
 def stable(server: AutopilotServer, now: float) -> bool:
-    """Autopilot has found the server the same for long enough.
+    """Return whether the server's autopilot health has been unchanged for `STABLE_SECONDS`.
 
-    A clock of the leader that is far ahead of ours proves nothing; its vote does then.
+    If the Raft leader's clock is far ahead of ours, the timestamp is meaningless and the server's
+    vote is taken as proof instead.
     """
     age = now - datetime.fromisoformat(server.stable_since).timestamp()
     return not -1.0 <= age < STABLE_SECONDS
 
 
 def unfit(view: ClusterView, node: str) -> str:
-    """Why the node should not become a server; "" when it may."""
+    """Return why the node cannot be promoted, or "" if it can."""
     if not view.nomad_known:
         return "Nomad is not responding"
     if (spec := view.specs.get(node)) is None:
@@ -122,10 +123,10 @@ def unfit(view: ClusterView, node: str) -> str:
 
 
 def best(view: ClusterView, leaving: str = "", last: Collection[str] = ()) -> str:
-    """The client that should become a server when `leaving` is one no more; "" when none is fit.
+    """Choose the client to promote once `leaving` is demoted, or return "" if none is eligible.
 
-    Those of `last` come last, with those that cannot run a Ceph monitor. Then the zone with the
-    fewest servers is first, then one that runs as a server already, then the inventory's order.
+    Nodes in `last` and nodes that cannot run a Ceph monitor rank last. Otherwise prefer the zone
+    with the fewest servers, then a node that already runs as a server, then inventory order.
     """
     zones = view.zones()
     if leaving in view.servers:
@@ -143,31 +144,32 @@ def best(view: ClusterView, leaving: str = "", last: Collection[str] = ()) -> st
 
 
 def lacks_monitor(view: ClusterView, node: str) -> bool:
-    """The node's Ceph is older than the monitors admit: it could be a server, but no monitor."""
+    """Return whether the node's Ceph is too old to join the monitors. It can still be a server."""
     return node in view.storage.get("report", {}).get("outdated", ())
 
 
 def substitute(view: ClusterView, leaving: str) -> str:
-    """Who has to become a server before `leaving` is one no more; "" when nobody has to or can."""
+    """Return the node to promote before `leaving` is demoted; "" if none is needed or eligible."""
     needed = should_serve(view, leaving) and len(view.servers) <= wanted_servers(view)
     return best(view, leaving) if needed else ""
 
 
 def spare(view: ClusterView, leaving: str, coming: str = "") -> int:
-    """Servers that could fail after the change, in the weakest raft; negative: no majority.
+    """Return how many server failures the weakest Raft cluster would tolerate after a change.
 
-    `leaving` gives up its vote after `coming` has got one. A raft that is not known has nothing.
+    `coming` becomes a voter, then `leaving` is removed. The result is negative if there would be no
+    quorum, or if a Raft cluster's health is unknown.
     """
     return min(_spare(view, quorum, leaving, coming) for quorum in view.quorums.values())
 
 
 def votes_somewhere(view: ClusterView, node: str) -> bool:
-    """The node is a voter in some raft."""
+    """Return whether the node is a voter in any Raft cluster."""
     return any(node in quorum.voters for quorum in view.quorums.values())
 
 
 def leaderless(view: ClusterView) -> str:
-    """The raft that cannot be changed since it has no leader, by its name; "" when all have."""
+    """Return the name of a Raft cluster that has no leader and so cannot be changed, or ""."""
     for name, quorum in view.quorums.items():
         if not quorum.leader or quorum.health is None:
             return name
@@ -175,9 +177,9 @@ def leaderless(view: ClusterView) -> str:
 
 
 def crowded(view: ClusterView, node: str) -> str:
-    """The fit client that had better be a server than `node`, for the zones' sake; or "".
+    """Return an eligible client that would balance the zones better than `node`, or "".
 
-    With it the zones would differ by less: no zone should take a majority with it.
+    The loss of one zone should not take out a majority of the servers.
     """
     zones = view.zones()
     here = zones[view.specs[node].zone] + (node not in view.servers)
@@ -190,7 +192,7 @@ def crowded(view: ClusterView, node: str) -> str:
 
 
 def should_serve(view: ClusterView, node: str) -> bool:
-    """The node should be a server."""
+    """Return whether the node's desired role is server."""
     return node in view.specs and view.specs[node].role == SERVER
 
 

@@ -1,4 +1,4 @@
-"""A server becomes a client, or, when its host is gone, is no longer counted as a server."""
+"""Demote a server to a client or, if its host is down, just remove it from the quorums."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from bob.provision.certificates import NOMAD_REGION
 from bob.state.view import ClusterView
 from bob.waiting import Deadline, wait_for
 
-GONE = ("left", "leaving")  # how Nomad's gossip calls servers that went on purpose
+GONE = ("left", "leaving")  # gossip states of Nomad servers that leave gracefully
 
 
 class Retire(ServerStep):
-    """Out of every raft while it still runs, so that no majority counts a server that is gone."""
+    """Remove the node from Raft while it still runs, so that no quorum counts a stopped server."""
 
     name = "retire"
     title = "Remove the node from every quorum and demote it"
@@ -33,9 +33,10 @@ class Retire(ServerStep):
 
 
 def lack(context: OperationContext, view: ClusterView, node: str) -> str:
-    """What still makes a server of the node; "" when nothing does, or nothing that can be changed.
+    """Return why the demotion is incomplete, or "" if nothing more can be done.
 
-    Nomad has to find it ready, but not for ever: no lost server would be replaced meanwhile.
+    The node must also be ready in Nomad, but only until the operation has failed once: an endless
+    wait would block the replacement of lost servers.
     """
     if judge.acts(view, node) and not judge.stranded(view, node):
         return f"{node} is still a server"
@@ -48,11 +49,12 @@ def lack(context: OperationContext, view: ClusterView, node: str) -> str:
 
 
 def retire(context: OperationContext, node: str, deadline: Deadline, step: str) -> None:
-    """Do what `lack` asks for. `step` names the task of the node's agent.
+    """Remove the node from every quorum and reconfigure it as a client, in a task named `step`.
 
-    Consul's servers leave by themselves, with their pool: one that was taken out of its raft before
-    would know no leader for up to a minute, nor would whoever asks it (`ReconcileInterval` in
-    agent/consul/config.go), and the node's agent could not read its task. Nomad's are taken out.
+    The Nomad server is removed explicitly. Consul servers leave Raft by themselves, along with
+    their gossip pool. If removed earlier, such a server and its callers would see no leader for up
+    to a minute (`ReconcileInterval` in agent/consul/config.go), and the node's agent could not read
+    its task.
     """
     view = context.view()
     for name, operator in context.operators.items():
@@ -62,7 +64,7 @@ def retire(context: OperationContext, node: str, deadline: Deadline, step: str) 
         leave(context.nomad.operator, node, "Nomad")
         servers = servers_of(view, without=node)
         configure(context, node, servers, step, deadline, forget_raft=True)
-    for name, operator in context.operators.items():  # of a dead node, or one that was added again
+    for name, operator in context.operators.items():  # in case the node is dead or was re-added
         leave(operator, node, name)
     wait_for(
         lambda: _forgotten(context, node),
@@ -73,9 +75,9 @@ def retire(context: OperationContext, node: str, deadline: Deadline, step: str) 
 
 
 def hand_over(operator: Operator, node: str, deadline: Deadline) -> None:
-    """Have another healthy voter lead when `node` does, if that can be asked for.
+    """Transfer Raft leadership from `node` to another healthy voter, if `node` is the leader.
 
-    Else the node leaves the raft as its leader, which costs an election.
+    If the transfer is not available, the node leaves as leader, which costs an election.
     """
     if (raft := operator.raft()).leader != _peer(raft, node) or raft.leader is None:
         return
@@ -85,7 +87,7 @@ def hand_over(operator: Operator, node: str, deadline: Deadline) -> None:
         raise Temporary(f"no healthy server can take over the leadership from {node}")
     try:
         operator.transfer_leadership(heirs[0].id)
-    except (Unreachable, Refused) as error:  # Consul 1.14 does not have the call
+    except (Unreachable, Refused) as error:  # Consul 1.14 lacks this endpoint
         logs.get().warning("leadership not transferred", node=node, error=str(error))
         return
 
@@ -100,13 +102,13 @@ def hand_over(operator: Operator, node: str, deadline: Deadline) -> None:
 
 
 def leave(operator: Operator, node: str, name: str) -> None:
-    """Remove the raft peer of `node`, unless the others were no majority without it."""
+    """Remove the node's Raft peer. Raises `Temporary` if that would break the quorum."""
     if peer := removable(operator, node, name):
         operator.remove_peer(peer.id)
 
 
 def removable(operator: Operator, node: str, name: str) -> RaftPeer | None:
-    """The raft peer of `node`, if any. Raises `Temporary` if the others were no majority."""
+    """Return the node's Raft peer, if any. Raises `Temporary` if the quorum depends on it."""
     raft = operator.raft()
     if (peer := _peer(raft, node)) is None:
         return None
@@ -122,7 +124,7 @@ def _forgotten(context: OperationContext, node: str) -> bool:
         if not _in_gossip(context, node):
             return True
         context.nomad.operator.force_leave(f"{node}.{NOMAD_REGION}")
-    except Temporary:  # the answer waits for gossip, sometimes for longer than we do
+    except Temporary:  # the response waits for gossip and may exceed our timeout
         return False
     return False
 

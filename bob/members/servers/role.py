@@ -1,4 +1,4 @@
-"""What a node should be, written down before it is made so."""
+"""The steps that record a node's desired role before the node is reconfigured."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from bob.waiting import Deadline
 
 
 class RecordServer(ServerStep):
-    """The node should be a server."""
+    """Set the node's desired role to server."""
 
     name = "wish-server"
     title = "Record the node as a server"
@@ -22,12 +22,12 @@ class RecordServer(ServerStep):
         context.records.change_node(self.node, role=SERVER, server_since=since)
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
-        if _begun(context, self.name, "join"):  # who has left as a server is one no more
+        if _begun(context, self.name, "join"):  # rolling back `join` also demotes the node
             context.records.change_node(self.node, role=CLIENT)
 
 
 class RecordClient(ServerStep):
-    """The node should be no server."""
+    """Set the node's desired role to client."""
 
     name = "wish-client"
     title = "Record the node as a client"
@@ -44,7 +44,10 @@ class RecordClient(ServerStep):
 
 
 def _begun(context: OperationContext, *names: str) -> bool:
-    """Else the node was to be this before: the robot makes a node what it should be already."""
+    """Return whether any of the named steps was attempted.
+
+    If not, the node already had the desired role and the robot was only reconciling it.
+    """
     return any(step.attempts for step in context.operation.steps if step.name in names)
 
 

@@ -1,7 +1,7 @@
-"""Work that restarts agents on every node: servers one at a time, then clients in small groups.
+"""Rolling restarts of the agents: servers one at a time, then clients in small batches.
 
-A server is touched only when all are sound, and the one that leads comes last, so that leadership
-moves once. Services run on while their agents restart.
+A server is restarted only while all are healthy. The leader goes last, so that leadership moves
+only once. Services keep running while the agents restart.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ GROUP = 5  # clients whose agents restart at the same time
 
 
 class Rolling(ServerStep):
-    """A step over many nodes; which ones it has served is known by their tasks."""
+    """Base class for a step that updates many nodes and tracks its progress by their tasks."""
 
     timeout = 3600.0
     undone: ClassVar[str] = "not yet"
-    """What is said of nodes that are still to be served."""
+    """The status text for nodes that have not been updated yet."""
     cure: ClassVar[str] = "Look at bob status; then: bob op retry."
 
     def __init__(self) -> None:
@@ -37,23 +37,23 @@ class Rolling(ServerStep):
     def bring(
         self, context: OperationContext, view: ClusterView, names: Sequence[str], deadline: Deadline
     ) -> None:
-        """Serve these nodes at the same time: one server, or a group of clients."""
+        """Update these nodes concurrently: one server, or a batch of clients."""
 
     @property
     def task(self) -> str:
-        """The task whose end means that a node is served."""
+        """The name of the task whose completion marks a node as updated."""
         return self.name
 
     def nodes(self, context: OperationContext, view: ClusterView) -> list[str]:
-        """The nodes to serve: those that are alive."""
+        """Return the nodes to update; by default, all live ones."""
         return [name for name in view.specs if view.alive(name)]
 
     def leader(self, view: ClusterView) -> str:
-        """The server that comes last."""
+        """Return the server to update last."""
         return view.nomad.leader
 
     def unsound(self, view: ClusterView) -> str:
-        """Why no server may be restarted now, or ""."""
+        """Return why it is unsafe to restart a server now, or "" if it is safe."""
         return judge.unsound(view)
 
     def lack(self, context: OperationContext, view: ClusterView) -> str:
@@ -74,7 +74,7 @@ class Rolling(ServerStep):
             self.bring(context, view, clients[first : first + GROUP], deadline)
 
     def waiting(self, context: OperationContext, names: Sequence[str]) -> list[str]:
-        """Those of `names` that were not served yet."""
+        """Return the nodes in `names` that have not been updated yet."""
         tasks = context.tasks.of_step(self.task)
         served = {node for node, task in tasks.items() if task.state is TaskState.DONE}
         return [name for name in names if name not in served]

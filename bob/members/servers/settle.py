@@ -1,4 +1,4 @@
-"""After a change of the quorum: everybody learns the new number and the new addresses."""
+"""The steps that distribute the new server count and addresses after a quorum change."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from bob.state.view import ClusterView
 from bob.waiting import Deadline
 
 REFRESH = "refresh"
-NODE_SECONDS = 20.0  # for a node to write a dozen files; one that cannot is told of, not waited for
+NODE_SECONDS = 20.0  # to write a dozen files; a slower node is reported and skipped
 
 
 class Settle(ServerStep):
-    """`min_quorum` keeps autopilot from dropping a server that reboots.
+    """Set `min_quorum` to the server count, so that autopilot does not drop a rebooting server.
 
-    The file counts only when a cluster is made, so it is changed by the API. Without it a second
-    loss would end the quorum (measured).
+    The configuration file applies only at bootstrap, so this uses the API. Without the setting, a
+    second failure would break the quorum (measured).
     """
 
     name = "settle"
@@ -39,7 +39,7 @@ class Settle(ServerStep):
 
 
 class Refresh(ServerStep):
-    """The files name the servers; agents that run know them anyway and are left alone."""
+    """Write the new server list to every node. Running agents know it and are not restarted."""
 
     name = REFRESH
     title = "Write the new server list to every node"

@@ -1,6 +1,7 @@
-"""Copies of all rafts on the leader's own disk, before any change of the quorum.
+"""Snapshot every Raft cluster to the leader's disk before a quorum change.
 
-/var/lib/bob/agent/snapshots/<operation>.<raft>.snap     0600: a snapshot holds every secret
+The files are /var/lib/bob/agent/snapshots/<operation>.<raft>.snap, with mode 0600 because a
+snapshot contains every secret.
 """
 
 from __future__ import annotations
@@ -18,11 +19,11 @@ from bob.waiting import Deadline
 
 FOLDER = Path(BOB_SNAPSHOTS)
 ENDING = ".snap"
-KEPT = 5  # operations; a snapshot is of the size of the state, a few megabytes
+KEPT = 5  # operations; each snapshot is as large as the state, a few megabytes
 
 
 class Snapshot(Step[OperationContext]):
-    """Once taken it is not taken again by another leader: the time is what makes it worth."""
+    """Take the snapshots. A new leader does not repeat this, as they must predate the change."""
 
     name = "snapshot"
     title = "Take a snapshot of Consul and Nomad"
@@ -48,8 +49,8 @@ class Snapshot(Step[OperationContext]):
 
 
 def write_whole(path: Path, write: Callable[[BinaryIO], None]) -> None:
-    """Make a private file by `write`; it has its name only when it is complete and on disk."""
-    part = path.with_name(f"{path.name}.{os.getpid()}.part")  # another process may do the same
+    """Create a private file atomically: fill a temporary one with `write`, fsync and rename it."""
+    part = path.with_name(f"{path.name}.{os.getpid()}.part")  # unique to this process
     descriptor = os.open(part, os.O_RDWR | os.O_CREAT | os.O_TRUNC, 0o600)
     try:
         with os.fdopen(descriptor, "w+b") as sink:
@@ -62,7 +63,7 @@ def write_whole(path: Path, write: Callable[[BinaryIO], None]) -> None:
 
 
 def outdated(paths: Iterable[Path], kept: int) -> list[Path]:
-    """The files of all but the last `kept` operations; their ids sort by time."""
+    """Return the files of all but the last `kept` operations, whose ids sort by time."""
     found = list(paths)
     operations = sorted({path.name.partition(".")[0] for path in found})
     old = set(operations[:-kept])

@@ -1,4 +1,4 @@
-"""What every step about servers shares: it judges a view, and bears a leader that moves."""
+"""The base class of server steps, which probe a cluster view and tolerate leader changes."""
 
 from __future__ import annotations
 
@@ -9,21 +9,21 @@ from bob.operations.step import DONE, Need, OperationContext, Probe, Step, neede
 from bob.state.view import ClusterView
 from bob.waiting import Deadline, sleep
 
-LOOK_SECONDS = 0.5  # between two views, each of which is a dozen requests
+LOOK_SECONDS = 0.5  # polling interval; each view costs a dozen requests
 
 
 class ServerStep(Step[OperationContext]):
-    """A step for one node; its probe asks what is lacking."""
+    """A step for one node, which is done when `lack` returns an empty string."""
 
     timeout = 180.0
-    attempts = 6  # each change of a leader may cost one, and the robot's own node may be the target
+    attempts = 6  # each leader change may cost one, and the target may be the robot's own node
 
     def __init__(self, node: str) -> None:
         self.node = node
 
     @abstractmethod
     def lack(self, context: OperationContext, view: ClusterView) -> str:
-        """What is still to be done; "" when nothing is."""
+        """Describe what remains to be done, or return "" if the step is complete."""
 
     def probe(self, context: OperationContext) -> Probe:
         try:
@@ -33,7 +33,7 @@ class ServerStep(Step[OperationContext]):
         return needed(lack) if lack else DONE
 
     def wait(self, context: OperationContext, deadline: Deadline, cure: str) -> None:
-        """Wait until nothing is lacking, and tell what is."""
+        """Poll until the step is complete, reporting what it is waiting for."""
         said = ""
         while (found := self.probe(context)).need is not Need.DONE:
             if deadline.passed():

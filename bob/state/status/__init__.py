@@ -1,1 +1,1 @@
-"""The state of a cluster: `sense` gathers it, the pure `decide` judges it."""
+"""Cluster status: `sense` gathers a snapshot, and the pure function `decide` evaluates it."""

@@ -1,8 +1,8 @@
-"""From what the servers say to the state of the cluster. Pure: no I/O, no clock.
+"""Derive the cluster's status from a snapshot of its servers. Pure: no I/O and no clock.
 
-It also tells whether another host may fail now, and what would stop if not. A host is needed when a
-raft would lose its majority without it, or a service that has its data on certain nodes would. What
-can start elsewhere is away for moments only, and needs nobody.
+Also works out whether the cluster tolerates another host failure, and what would stop if not. A
+host is needed if a Raft cluster, or a service whose data is pinned to certain nodes, would lose its
+quorum without it. Services that can be rescheduled are down only briefly and do not count.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ from bob.state.status.view import (
 )
 from inventory import NetworkName
 
-JOB = "service"  # the type of Nomad's jobs that run all the time
+JOB = "service"  # Nomad's job type for long-running jobs
 AGENT_STATES = {
     MemberStatus.ALIVE: AgentState.ALIVE,
     MemberStatus.LEAVING: AgentState.LEFT,
@@ -51,16 +51,16 @@ AGENT_STATES = {
     MemberStatus.NONE: AgentState.FAILED,
 }
 Least = Callable[[str, int], int]
-"""How many of so many instances of a service have to run where their data is; 0: it has none."""
+"""Maps a service and its instance count to the minimum that must run; 0 if it is stateless."""
 
 
 def one(service: str, count: int) -> int:
-    """Of a service of which nothing is known."""
+    """Require one instance, the default for an unknown service."""
     return 1
 
 
 def decide(context: Context, snapshot: Snapshot, least: Least = one) -> ClusterStatus:
-    """The state of the cluster, with a reason for everything that needs attention."""
+    """Return the cluster's status, with a reason for everything that needs attention."""
     parts = parts_of(snapshot)
     nodes = tuple(_nodes(context, parts))
     mgmt = parts.consul[NetworkName.MGMT].view
@@ -84,7 +84,7 @@ def decide(context: Context, snapshot: Snapshot, least: Least = one) -> ClusterS
 
 
 def control_plane_reasons(context: Context, snapshot: Snapshot) -> tuple[str, ...]:
-    """The reasons of `decide`, without those of services and storage."""
+    """Return the reasons that `decide` would report, except those about services and storage."""
     parts = parts_of(snapshot)
     nodes, mgmt = tuple(_nodes(context, parts)), parts.consul[NetworkName.MGMT].view
     return (*_reasons(parts, nodes, ()), *_robot_reasons(snapshot.robot, mgmt, nodes))
@@ -104,7 +104,7 @@ def _robot(snapshot: Snapshot, mgmt: ConsulView | None) -> RobotStatus:
 
 
 def _nodes(context: Context, parts: Parts) -> Iterator[NodeStatus]:
-    """The nodes of the context, then those that joined later."""
+    """Yield the status of the nodes in the context, then of those that joined later."""
     mgmt = parts.consul[NetworkName.MGMT].view
     members = {member.name: member for member in mgmt.members} if mgmt else {}
     known = {node.name: node for node in context.nodes}
@@ -130,7 +130,7 @@ def _agent_state(name: str, view: ConsulView | None) -> AgentState:
 
 
 def _nomad_state(name: str, view: NomadView | None) -> NomadState:
-    """A reinstalled node is known by two ids for a day: the one that is ready counts."""
+    """Return a node's Nomad state. A reinstalled node has two ids for a day; the ready one wins."""
     if view is None:
         return NomadState.UNKNOWN
     nodes = [node for node in view.nodes if node.name == name]
@@ -143,7 +143,7 @@ def _nomad_state(name: str, view: NomadView | None) -> NomadState:
 
 
 def _services_of(nomad: NomadView | None, mgmt: ConsulView | None) -> tuple[ServiceStatus, ...]:
-    """All running jobs of type service, ordered by name; see `healthy_instances`."""
+    """Return the status of all running service jobs, sorted by name. See `healthy_instances`."""
     if nomad is None:
         return ()
     checks = mgmt.checks if mgmt else ()
@@ -161,7 +161,7 @@ def _services_of(nomad: NomadView | None, mgmt: ConsulView | None) -> tuple[Serv
 def _reasons(
     parts: Parts, nodes: Sequence[NodeStatus], services: Sequence[ServiceStatus]
 ) -> tuple[str, ...]:
-    """All reasons, the widest first; none for a healthy cluster."""
+    """List the problems of quorums, nodes and services, broadest first."""
     return (
         *_parts(parts),
         *(reason for node in nodes for reason in _node(node)),
@@ -175,9 +175,9 @@ def _reasons(
 def _robot_reasons(
     robot: RobotView | Unknown, mgmt: ConsulView | None, nodes: Sequence[NodeStatus]
 ) -> Iterator[str]:
-    """Nobody leads, or the agent of a living node is not in order.
+    """Report a robot without a leader, and unhealthy bob-agents on live nodes.
 
-    Where Consul of mgmt is out of order, its own reason says so.
+    Yields nothing while Consul on mgmt is down or leaderless, which is reported separately.
     """
     if mgmt is None or mgmt.raft.leader is None:
         return
@@ -192,7 +192,7 @@ def _robot_reasons(
 
 
 def _storage_of(robot: RobotView | Unknown) -> Iterator[ServiceStatus]:
-    """It is no job, and a service for people all the same: its instances are hosts with disks."""
+    """Present Ceph, which is not a Nomad job, as a service with one instance per OSD host."""
     if not isinstance(robot, Unknown) and (found := robot.storage) and found.hosts:
         yield ServiceStatus(name="ceph", desired=len(found.hosts), healthy=len(found.good))
 
@@ -203,7 +203,7 @@ def _storage_troubles(robot: RobotView | Unknown) -> Iterator[str]:
 
 
 def _out_of_service(robot: RobotView | Unknown, nodes: Sequence[NodeStatus]) -> Iterator[str]:
-    """Hosts that are up, but take no VMs. One that is down has a reason of its own."""
+    """Report hosts that are up but accept no VMs. Hosts that are down are reported separately."""
     stages = {} if isinstance(robot, Unknown) else robot.out_of_service
     for node in nodes:
         if node.name in stages and node.networks[NetworkName.MGMT] is AgentState.ALIVE:
@@ -211,7 +211,7 @@ def _out_of_service(robot: RobotView | Unknown, nodes: Sequence[NodeStatus]) -> 
 
 
 def _failures(robot: RobotView | Unknown) -> Iterator[str]:
-    """Operations that wait for a person."""
+    """Report failed operations, which wait for the operator."""
     for operation in () if isinstance(robot, Unknown) else robot.operations:
         if operation.state == FAILED:
             why = f": {operation.error}" if operation.error else ""
@@ -244,7 +244,7 @@ def _not_voting(node: NodeStatus, parts: Parts) -> Iterator[str]:
 
 
 def _silent_servers(parts: Parts, nodes: Sequence[NodeStatus]) -> Iterator[str]:
-    """Servers that live in gossip, but whose API does not answer."""
+    """Report servers that are alive in gossip but whose API does not respond."""
     alive = {n.name for n in nodes if n.networks[NetworkName.MGMT] is AgentState.ALIVE}
     for part in parts.all:
         for server, view in part.views.items():
@@ -253,7 +253,7 @@ def _silent_servers(parts: Parts, nodes: Sequence[NodeStatus]) -> Iterator[str]:
 
 
 def _unfit_servers(parts: Parts, nodes: Sequence[NodeStatus]) -> Iterator[str]:
-    """Servers that live, but that a leader finds unfit, like one whose log lags behind."""
+    """Report live servers that autopilot considers unhealthy, e.g. because their log lags."""
     whole = [n.name for n in nodes if set(n.networks.values()) == {AgentState.ALIVE}]
     for part in parts.all:
         for name in whole:
@@ -262,7 +262,7 @@ def _unfit_servers(parts: Parts, nodes: Sequence[NodeStatus]) -> Iterator[str]:
 
 
 def _lacks(part: Part[ConsulView] | Part[NomadView], server: str) -> str:
-    """See `Quorum.lacks`; "" when nobody could be asked."""
+    """Return `Quorum.lacks` for the server, or "" if no server responded."""
     return part.view.quorum.lacks(server) if part.view else ""
 
 
@@ -278,7 +278,7 @@ def spare_of(
     snapshot: Snapshot,
     least: Least = one,
 ) -> Spare | None:
-    """None when too little is known."""
+    """Work out which hosts may fail now. Return None if any Raft cluster's state is unknown."""
     if any(part.view is None for part in parts.all):
         return None
     robot = snapshot.robot
@@ -309,7 +309,7 @@ def spare_of(
 def _sound_voters(
     part: Part[ConsulView] | Part[NomadView], nodes: Sequence[NodeStatus]
 ) -> frozenset[str]:
-    """See `Quorum.sound`."""
+    """Return the part's healthy voters, as defined by `Quorum.sound`."""
     if part.view is None:
         return frozenset()
     network = next((n for n in NetworkName if part.name.endswith(f" {n.value}")), NetworkName.MGMT)
@@ -319,7 +319,7 @@ def _sound_voters(
 
 
 def _raft_needs(parts: Parts, voters: Mapping[str, frozenset[str]]) -> Iterator[Need]:
-    """One need for all parts in which the same servers are left."""
+    """Yield a `Need` for quorums with no spare server, merging those with the same servers."""
     found: dict[tuple[frozenset[str], int], list[str]] = {}
     for part in parts.all:
         size = len(part.view.raft.voters) if part.view else 0
@@ -337,21 +337,21 @@ def _raft_needs(parts: Parts, voters: Mapping[str, frozenset[str]]) -> Iterator[
 def _data_needs(
     nomad: NomadView, checks: Sequence[Check], bound: Collection[str], least: Least
 ) -> Iterator[Need]:
-    """Services that are bound to certain nodes, and would stop with one instance less."""
+    """Yield a `Need` for each pinned service that would stop if it lost one more instance."""
     names = {node.id: node.name for node in nomad.nodes}
     for job in sorted(nomad.jobs, key=lambda job: job.name):
         if job.stopped or job.id not in bound or not job.desired:
             continue
         good = healthy_allocations(job, nomad.nodes, checks)
         hosts = frozenset(names[a.node_id] for a in good)
-        # Nobody needs more than most: only for the others the catalogue has to be read.
+        # No service needs more than a majority, so test that before `least` reads the catalogue.
         if (
             not hosts
             or len(hosts) > majority(job.desired)
             or len(hosts) > least(job.id, job.desired)
         ):
             continue
-        if len(hosts) == 1 and job.name != "monitoring":  # whose data is on the servers
+        if len(hosts) == 1 and job.name != "monitoring":  # its data is on the servers
             yield Need(hosts, f"{job.name} has its data only on {', '.join(hosts)}")
         else:
             count = f"{len(hosts)} of {job.desired} nodes"
@@ -361,7 +361,7 @@ def _data_needs(
 def _whole_zones(
     parts: Parts, nodes: Sequence[NodeStatus], voters: Mapping[str, frozenset[str]]
 ) -> Iterator[str]:
-    """Zones of several hosts whose loss would take a majority along."""
+    """Yield the zones with several hosts whose loss would break a quorum."""
     zones = {node.name: node.zone for node in nodes}
     sizes = Counter(zones.values())
     for zone in sorted(z for z, hosts in sizes.items() if z and hosts > 1):
@@ -374,8 +374,10 @@ def _whole_zones(
 
 
 def _until(lost: Sequence[str], operations: Sequence[OperationLine], *, replaced: bool) -> str:
-    """What ends the needs; "" when nothing does by itself. `replaced`: another node becomes a
-    server when a lost one stays away."""
+    """Describe the event that will restore failure tolerance, or return "" if none is expected.
+
+    `replaced` means that another node will be promoted if a lost server stays down.
+    """
     if going := at_work(operations):
         names = [f"{one.kind} {one.target}" for one in going]
         return f"{' and '.join(names)} {'is' if len(names) == 1 else 'are'} done"

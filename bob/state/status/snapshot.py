@@ -1,10 +1,10 @@
-"""What is seen of a cluster at one moment, server by server, before anyone judges it.
+"""Gather a raw snapshot of the cluster from each of its servers.
 
-Every server is asked for its own view, all at once: one that is cut off on a network sees all
-others as failed there, so no single view can be believed unread. A dead server costs its time
-limit, once, and becomes `Unknown`. `parts_of` chooses the view that counts, and `healthy_instances`
-which instances of a job are healthy, by Nomad and by Consul. What the robot shows of itself is in
-Consul's KV, the same for all.
+All servers are queried concurrently for their own view. A server that is partitioned on a network
+sees all others as failed there, so no single view can be trusted blindly. A dead server costs one
+timeout and becomes `Unknown`. `parts_of` selects the view to trust, and `healthy_instances` counts
+a job's instances that are healthy in both Nomad and Consul. The robot's state comes from Consul KV
+and is the same on all servers.
 """
 
 from __future__ import annotations
@@ -31,21 +31,22 @@ if TYPE_CHECKING:
     from bob.state.operator_context import Context, KnownNode, Tokens
     from bob.state.pause import Pause
 
-# A service with this tag is a role, like the master's: one instance passes, the others are well.
+# Marks a service that represents a role, such as the master. Only one instance passes its check,
+# and the others are still healthy.
 ROLE_TAG = "role"
 # Nomad names a Consul service after the allocation it belongs to.
 ALLOCATION_OF = re.compile(r"_nomad-task-([0-9a-f-]{36})-")
-SERVICE = "bob"  # each agent registers it with a check whose output is a sentence
+SERVICE = "bob"  # registered by each bob-agent, with its status message as the check output
 FAILED, PAUSED = "failed", "paused"
 IN_SERVICE = "in service"  # the stage of a host that compute HA leaves alone
-CALL_SECONDS = 2.5  # stale reads are answered from a server's memory within milliseconds
+CALL_SECONDS = 2.5  # request timeout; servers answer stale reads from memory in milliseconds
 
 T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
 class OperationLine:
-    """What a status tells of an operation that is not finished; `error` of the failed step."""
+    """A summary of an unfinished operation. `error` comes from its failed step."""
 
     id: str
     kind: str
@@ -56,8 +57,11 @@ class OperationLine:
 
 @dataclass(frozen=True, slots=True)
 class StorageLine:
-    """What a status tells of the storage. `needed` are the hosts that must not fail, `hosts` those
-    with disks, `good` those whose disks all work."""
+    """A summary of Ceph's state.
+
+    `needed` are the hosts that must not fail, `hosts` all hosts with OSDs, and `good` those whose
+    OSDs are all up.
+    """
 
     troubles: tuple[str, ...]
     needed: frozenset[str]
@@ -67,10 +71,10 @@ class StorageLine:
 
 @dataclass(frozen=True, slots=True)
 class RobotView:
-    """What Consul's KV holds of the robot. `leader` is a node's name, "" when nobody leads.
+    """The robot's state in Consul KV.
 
-    `pause` is what was asked for, whether it is still in force or not. `places` has the nodes of
-    each service that may run on certain ones only.
+    `leader` is a node name, or "" without a leader. `pause` is the stored pause, which may have
+    expired. `places` maps each pinned service to its nodes.
     """
 
     leader: str = ""
@@ -86,26 +90,26 @@ class RobotView:
 
 
 def at_work(operations: Iterable[OperationLine]) -> tuple[OperationLine, ...]:
-    """Those that go on by themselves."""
+    """Return the operations that are neither failed nor paused."""
     return tuple(one for one in operations if one.state not in (FAILED, PAUSED))
 
 
 def sentence_of(leader: str, checks: Iterable[Check]) -> str:
-    """The last sentence of the leader, or ""."""
+    """Return the leader's latest status message, or ""."""
     own = (c.output for c in checks if c.node == leader and c.service_name == SERVICE)
     return next(own, "").strip()
 
 
 @dataclass(frozen=True, slots=True)
 class Unknown:
-    """What could not be asked, and why."""
+    """A placeholder for the result of a failed query, with the reason."""
 
     reason: str
 
 
 @dataclass(frozen=True, slots=True)
 class ConsulView:
-    """One server's view of a network. `autopilot` is told by the leader only, `checks` on mgmt."""
+    """One server's view of a network. Only the leader has `autopilot`; only mgmt has `checks`."""
 
     members: tuple[Member, ...]
     raft: RaftConfiguration
@@ -114,13 +118,13 @@ class ConsulView:
 
     @property
     def quorum(self) -> Quorum:
-        """Its servers, for the rules that all who judge them share."""
+        """The Raft configuration and autopilot health as a `Quorum`."""
         return Quorum(self.raft, self.autopilot)
 
 
 @dataclass(frozen=True, slots=True)
 class NomadView:
-    """One server's view of Nomad. `autopilot` is told by the leader only."""
+    """One server's view of Nomad. Only the leader has `autopilot`."""
 
     raft: RaftConfiguration
     nodes: tuple[Node, ...]
@@ -129,13 +133,13 @@ class NomadView:
 
     @property
     def quorum(self) -> Quorum:
-        """As for Consul."""
+        """The Raft configuration and autopilot health as a `Quorum`."""
         return Quorum(self.raft, self.autopilot)
 
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """All views, by network and name of the server. `now` is when, as Unix time in seconds."""
+    """All views, by network and server name, taken at `now` (Unix time in seconds)."""
 
     consul: Mapping[NetworkName, Mapping[str, ConsulView | Unknown]]
     nomad: Mapping[str, NomadView | Unknown]
@@ -149,7 +153,10 @@ AnyV = TypeVar("AnyV", bound=ConsulView | NomadView)
 
 @dataclass(frozen=True, slots=True)
 class Part(Generic[AnyV]):
-    """Consul on one network, or Nomad. `view` is the believed one, None when no server answered."""
+    """One Raft cluster: Consul on one network, or Nomad.
+
+    `view` is the most trustworthy of `views`, or None if no server responded.
+    """
 
     name: str
     views: Mapping[str, AnyV | Unknown]
@@ -162,13 +169,13 @@ class Part(Generic[AnyV]):
         return peer.name if peer else None
 
     def votes(self, node: str) -> bool | None:
-        """Whether the node is a voter; None when nobody could be asked."""
+        """Return whether the node is a voter, or None if no server responded."""
         return None if self.view is None else node in self.view.raft.voters
 
 
 @dataclass(frozen=True, slots=True)
 class Parts:
-    """All parts of a cluster."""
+    """All Raft clusters: Consul on each network, and Nomad."""
 
     consul: Mapping[NetworkName, Part[ConsulView]]
     nomad: Part[NomadView]
@@ -180,7 +187,7 @@ class Parts:
 
 
 def parts_of(snapshot: Snapshot) -> Parts:
-    """The parts with the view to believe of each."""
+    """Group a snapshot's views by Raft cluster, and select the view to trust for each."""
     return Parts(
         consul={
             network: Part(f"Consul {network.value}", views, believed(views))
@@ -191,9 +198,9 @@ def parts_of(snapshot: Snapshot) -> Parts:
 
 
 def believed(views: Mapping[str, V | Unknown]) -> V | None:
-    """The view to believe: the leader's own, else one that sees a leader, else the widest one.
+    """Select the leader's view, else one that sees a leader, else the one with most live nodes.
 
-    A server that is cut off loses its leader and sees the others as failed, so it comes last.
+    A partitioned server loses its leader and sees the others as failed, so it ranks last.
     """
     known = [(server, view) for server, view in views.items() if not isinstance(view, Unknown)]
 
@@ -206,26 +213,26 @@ def believed(views: Mapping[str, V | Unknown]) -> V | None:
 
 
 def _width(view: ConsulView | NomadView) -> int:
-    """How many live nodes the view knows."""
+    """Count the live nodes in the view."""
     if isinstance(view, ConsulView):
         return sum(member.status is MemberStatus.ALIVE for member in view.members)
     return sum(node.ready for node in view.nodes)
 
 
 def healthy_instances(job: JobState, nodes: Iterable[Node], checks: Iterable[Check]) -> int:
-    """How many allocations of the job are healthy."""
+    """Count the job's healthy allocations."""
     return len(healthy_allocations(job, nodes, checks))
 
 
 def healthy_allocations(
     job: JobState, nodes: Iterable[Node], checks: Iterable[Check]
 ) -> tuple[Allocation, ...]:
-    """The allocations of the job that are healthy.
+    """Return the job's healthy allocations.
 
-    One is when Nomad runs it on a ready node, gossip sees its node, and no check of its Consul
-    services fails but of a role (`ROLE_TAG`). The verdict of its deployment stands where no check
-    says more: Nomad never takes it back from an instance that was late, like one that had to wait
-    for a database.
+    An allocation is healthy if Nomad runs it on a ready node, the node is alive in gossip, and all
+    its Consul checks pass, apart from role checks (`ROLE_TAG`). Deployment health counts only if it
+    has no such checks, because Nomad never revises that verdict for an instance that started late,
+    such as one that had to wait for a database.
     """
     checks = tuple(checks)
     own = [check for check in checks if ROLE_TAG not in check.service_tags]
@@ -244,18 +251,18 @@ def healthy_allocations(
 
 
 def lost_nodes(checks: Iterable[Check]) -> set[str]:
-    """Nodes that gossip has lost: what they said last of their services stands there still."""
+    """Return the nodes that have failed in gossip. Their service checks keep a stale status."""
     return {check.node for check in checks if check.id == SERF_HEALTH and not check.passing}
 
 
 def allocation_of(check: Check) -> str:
-    """Id of the allocation that a check belongs to, or ""."""
+    """Return the id of the allocation that a check belongs to, or ""."""
     match = ALLOCATION_OF.match(check.service_id)
     return match[1] if match else ""
 
 
 def sense(context: Context) -> Snapshot:
-    """The views of all servers. Never raises for what the cluster does."""
+    """Query all servers concurrently. Cluster errors become `Unknown` and are never raised."""
     tokens = context.tokens()
     questions = len(context.servers) * (len(context.networks) + 1) + 1
     with ThreadPoolExecutor(max_workers=max(1, questions)) as pool:
@@ -312,14 +319,14 @@ def _nomad(context: Context, tokens: Tokens, node: KnownNode) -> NomadView:
 
 
 def _robot(context: Context, tokens: Tokens) -> RobotView:
-    """What the KV of mgmt tells; whichever server answers asks its leader."""
+    """Read the robot's state from the KV store on mgmt; any server forwards to the leader."""
     urls = [context.consul_url(node) for node in context.servers]
     token = tokens.operator
     return look_at_robot(Consul.any(urls, token, context.consul_ca_file, CALL_SECONDS))
 
 
 def look_at_robot(consul: Consul) -> RobotView:
-    """Seven reads. Raises what the client raises."""
+    """Read the robot's state with seven KV requests. Client errors propagate."""
     lock, stop = consul.kv.get(LEADER_KEY), consul.kv.get(PAUSE_KEY)
     audit = consul.kv.get(CLOUD_AUDIT_KEY)
     return RobotView(
@@ -343,7 +350,7 @@ def look_at_robot(consul: Consul) -> RobotView:
 
 
 def _stage(entry: KvEntry) -> str:
-    """The stage in a `computeha.model.Record`. Compute HA fences a host with an unreadable one."""
+    """Return the stage in a `computeha.model.Record`. Compute HA fences if it is unreadable."""
     try:
         return str(entry.json()["stage"])
     except (BobError, ValueError, TypeError, KeyError):
@@ -351,7 +358,7 @@ def _stage(entry: KvEntry) -> str:
 
 
 def _storage(entry: KvEntry | None) -> StorageLine | None:
-    """`bob.storage.report` knows the full form."""
+    """Summarize the storage report. `bob.storage.report` has the full model."""
     if entry is None:
         return None
     found = entry.json()
@@ -366,13 +373,13 @@ def _storage(entry: KvEntry | None) -> StorageLine | None:
 
 
 def _pause(value: bytes) -> Pause:
-    from bob.state.pause import parse_pause  # it takes long, and there seldom is one
+    from bob.state.pause import parse_pause  # slow to import, and rarely needed
 
     return parse_pause(value)
 
 
 def _operation(entry: KvEntry) -> OperationLine:
-    """One record; `bob.operations` knows its full form, and a newer Bob may have added to it."""
+    """Summarize an operation record (see `bob.operations`), ignoring a newer Bob's extra fields."""
     record = entry.json()
     errors = (step.get("error", "") for step in record.get("steps", ()))
     return OperationLine(
@@ -387,7 +394,7 @@ def _operation(entry: KvEntry) -> OperationLine:
 def _if_leader(
     raft: RaftConfiguration, server: str, ask: Callable[[], AutopilotHealth]
 ) -> AutopilotHealth | None:
-    """Ask the leader itself only: other servers forward the question and hang without a leader."""
+    """Call `ask` only on the leader: followers forward the request, and hang without a leader."""
     leader = raft.leader
     return ask() if leader is not None and leader.name == server else None
 

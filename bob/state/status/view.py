@@ -1,4 +1,4 @@
-"""The judged state of a cluster, in the shape of `bob status -o json`."""
+"""The evaluated status of a cluster, in the shape of `bob status -o json`."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ SCHEMA = "bob/status/1"
 
 
 class AgentState(enum.StrEnum):
-    """A node's Consul agent on one network."""
+    """The state of a node's Consul agent on one network."""
 
     ALIVE = "alive"
     FAILED = "failed"
@@ -26,7 +26,7 @@ class AgentState(enum.StrEnum):
 
 
 class NomadState(enum.StrEnum):
-    """A node's Nomad client. In maintenance it is ready, and nothing new is placed there."""
+    """The state of a node's Nomad client. `MAINTENANCE` means ready but ineligible."""
 
     READY = "ready"
     MAINTENANCE = "maintenance"
@@ -37,7 +37,10 @@ class NomadState(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class NodeStatus:
-    """One node. A voter of Consul votes on every network; None: nobody could be asked."""
+    """The status of one node.
+
+    `consul_voter` means a voter on every network. The voter fields are None if no server responded.
+    """
 
     name: str
     zone: str
@@ -50,7 +53,7 @@ class NodeStatus:
 
 @dataclass(frozen=True, slots=True)
 class ServiceStatus:
-    """A Nomad job of type service: instances wanted, and instances that run and pass."""
+    """The desired and healthy instance counts of a Nomad service job."""
 
     name: str
     desired: int
@@ -59,10 +62,10 @@ class ServiceStatus:
 
 @dataclass(frozen=True, slots=True)
 class RobotStatus:
-    """Bob itself. `leader` is a node's name; all is None while it could not be asked.
+    """The status of the robot. All fields are empty if it could not be read.
 
-    `sentence` is what the leader said last. `pause` is the pause in force. `at_work` are kind and
-    target of the operations that go on.
+    `leader` is a node name and `sentence` the leader's latest status message. `pause` is set only
+    while it is in effect. `at_work` lists the kind and target of each operation in progress.
     """
 
     leader: str | None = None
@@ -74,7 +77,7 @@ class RobotStatus:
 
 @dataclass(frozen=True, slots=True)
 class Need:
-    """These hosts must not fail now, and why."""
+    """A set of hosts that must not fail now, and the reason."""
 
     hosts: frozenset[str]
     why: str
@@ -82,10 +85,10 @@ class Need:
 
 @dataclass(frozen=True, slots=True)
 class Spare:
-    """Whether another host may fail. `up` are the hosts that run, `lost` those that do not.
+    """The cluster's tolerance of another host failure.
 
-    `until`: what ends the needs. `zones` would take too many servers along, though each host alone
-    may fail.
+    `up` are the live hosts and `lost` the failed ones. `until` describes what will resolve the
+    `needs`. `zones` are those whose loss would break a quorum, although any single host may fail.
     """
 
     up: tuple[str, ...]
@@ -101,7 +104,7 @@ class Spare:
 
     @property
     def sentence(self) -> str:
-        """All of it for people."""
+        """A one-line summary for the operator."""
         needed = self.needed
         if not needed:
             return "any one may fail" + "".join(
@@ -117,7 +120,7 @@ class Spare:
         return f"{head}: {why}" + (f" (until {self.until})" if self.until else "")
 
     def as_json(self) -> dict[str, Any]:
-        """The view in JSON types."""
+        """Return a JSON-serializable dict."""
         return {
             "any_one": not self.needed,
             "sentence": self.sentence,
@@ -129,11 +132,11 @@ class Spare:
 
 @dataclass(frozen=True, slots=True)
 class ClusterStatus:
-    """The cluster; healthy when there is no reason to say otherwise. A leader is a node's name.
+    """The status of the whole cluster. Leaders are given as node names.
 
-    `failures` are operations that wait for a person: the cluster itself may be in order. `spare` is
-    None when too little is known. `out_of_service` describes the hosts that are up, but that
-    compute HA keeps from taking VMs.
+    `failures` describes failed operations that wait for the operator; the cluster itself may be
+    fine. `spare` is None if too little is known. `out_of_service` describes the hosts that are up,
+    but that compute HA keeps from taking VMs.
     """
 
     cluster: str
@@ -149,7 +152,7 @@ class ClusterStatus:
 
     @property
     def healthy(self) -> bool:
-        """Nothing needs attention."""
+        """True if nothing needs attention."""
         return not self.complaints
 
     @property
@@ -158,7 +161,7 @@ class ClusterStatus:
         return (*self.reasons, *self.out_of_service, *self.failures)
 
     def as_json(self) -> dict[str, Any]:
-        """The view in JSON types."""
+        """Return a JSON-serializable dict."""
         return {
             "schema": SCHEMA,
             "cluster": self.cluster,

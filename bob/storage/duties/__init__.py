@@ -1,1 +1,1 @@
-"""What the leader does for the storage of its own accord: each module offers its `DUTY`."""
+"""The robot's storage duties. Each module exports its `DUTY`."""

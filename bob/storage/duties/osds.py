@@ -1,4 +1,4 @@
-"""Retired OSDs are purged once that is safe, and an upgrade of all OSDs is finalised."""
+"""Purge retired OSDs once that is safe, and finalise an upgrade once all OSDs have it."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ UPGRADED = re.compile(r"all OSDs are running (\w+) or later")
 
 
 class OsdKeeper:
-    """See the module."""
+    """The duty that requests OSD purges and raises `require-osd-release`."""
 
     name = "storage-osds"
     interval = 30.0
@@ -31,7 +31,7 @@ def _actions(view: ClusterView) -> Iterator[Action]:
     if known and known.retired and seen.purgeable:
         yield Submit(Request(PurgeOsds.name, record.NAME), "their data is fully replicated")
     upgraded = UPGRADED.match(seen.checks.get("OSD_UPGRADE_FINISHED", ""))
-    # Ceph judges by the OSDs that are up. One that is down may still have the old release.
+    # Ceph considers only OSDs that are up. One that is down may still run the old release.
     if upgraded and all(disk.up for disk in seen.disks):
         release = upgraded[1]
 

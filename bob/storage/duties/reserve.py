@@ -1,4 +1,4 @@
-"""The reserve of the storage is closed again as soon as there is room."""
+"""Restore Ceph's normal full ratio as soon as there is enough free space."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ INTERVAL = 30.0
 
 
 class ReserveKeeper:
-    """See the module. `bob storage make-room` opens it."""
+    """The duty that lowers the full ratio after `bob storage make-room` has raised it."""
 
     name = "storage-reserve"
     interval = INTERVAL

@@ -1,5 +1,6 @@
-"""The storage follows the cluster: it is made when the inventory asks for it, monitors go where the
-servers go, and a new node becomes part of it.
+"""Reconcile Ceph with the cluster.
+
+Deploys Ceph when the inventory asks for it, keeps the monitors on the servers, and adds new nodes.
 """
 
 from __future__ import annotations
@@ -14,11 +15,11 @@ from bob.storage.operations.deploy_storage import DeployStorage
 from bob.storage.record import Host, Storage
 
 INTERVAL = 10.0
-AGAIN_SECONDS = 600.0  # after an attempt that came to nothing
+AGAIN_SECONDS = 600.0  # retry delay after an attempt that had no effect
 
 
 class StorageKeeper:
-    """See the module. A server that is lost is replaced by the keeper of the quorum first."""
+    """The duty that requests Ceph deployments. The quorum duty replaces a lost server first."""
 
     name = "storage"
     interval = INTERVAL
@@ -36,7 +37,7 @@ class StorageKeeper:
 
 
 def lacking(view: ClusterView, known: Storage | None) -> str:
-    """What the storage has to follow; "" when nothing, or when it cannot now."""
+    """Return the reason to deploy Ceph now, or "" if that is unnecessary or not yet possible."""
     members = [name for name, spec in view.specs.items() if spec.state == MEMBER]
     up = [name for name in members if view.alive(name)]
     if known is None:
@@ -44,7 +45,7 @@ def lacking(view: ClusterView, known: Storage | None) -> str:
         wanted = view.cluster.storage is not None and (len(up) >= placement.COPIES or is_new_single)
         return "the inventory asks for Ceph" if wanted and up == members else ""
     if not known.founded:
-        return ""  # who has begun it goes on, or is told why not
+        return ""  # the initial deployment either continues or reports its failure
     quorum = [name for name in known.mons if view.alive(name)]
     if change := placement.next_change(view.servers, list(known.mons), quorum, up):
         more = isinstance(change, placement.Add)

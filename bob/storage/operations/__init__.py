@@ -1,1 +1,1 @@
-"""Operations on the storage: each module offers its `bob.operations.kind.Kind` as `KIND`."""
+"""Storage operations. Each module exports its `bob.operations.kind.Kind` as `KIND`."""

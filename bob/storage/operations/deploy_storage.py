@@ -1,4 +1,4 @@
-"""`bob deploy ceph`: the disks of the nodes become one storage, or what is new joins it."""
+"""`bob deploy ceph`: build a Ceph cluster from the nodes' disks, or add new hosts and disks."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ from inventory import NetworkName
 
 
 class DeployStorage(Kind):
-    """The target is `ceph`. Parameter `wipe`: by host, disks that are erased and taken.
+    """Deploy or extend Ceph. Idempotent: a rerun adds new disks and moves monitors to servers.
 
-    It may be done again at any time: it takes new disks, and has monitors follow the servers.
+    The target is `ceph`. The parameter `wipe` lists, by host, the disks to erase and use.
     """
 
     name = "deploy-storage"

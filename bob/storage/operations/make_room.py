@@ -1,4 +1,4 @@
-"""`bob storage make-room`: a full storage lets nobody write, and who deletes has to write, too."""
+"""`bob storage make-room`: unblock a full Ceph, where even deleting data requires writes."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from bob.waiting import Deadline
 
 
 class OpenReserve(Step[OperationContext]):
-    """The robot closes it as soon as there is room again."""
+    """Raise the full ratio. The robot restores it as soon as there is enough free space."""
 
     name = "reserve"
     title = "Raise Ceph's full ratio"
@@ -32,12 +32,12 @@ class OpenReserve(Step[OperationContext]):
 
 
 class MakeRoom(Kind):
-    """The target is `ceph`."""
+    """Raise Ceph's full ratio temporarily. The target is `ceph`."""
 
     name = "make-room"
 
     def scopes(self, request: Request, view: ClusterView) -> tuple[str, ...]:
-        return ("storage-reserve",)  # disks that are being replaced may be waiting for this
+        return ("storage-reserve",)  # a separate scope: a disk replacement may be waiting for this
 
     def check(self, request: Request, view: ClusterView) -> None:
         known = record.of_view(view)

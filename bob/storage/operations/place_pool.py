@@ -1,4 +1,4 @@
-"""`bob storage place`: a pool moves to the disks of one device class, or to all."""
+"""`bob storage place`: move a pool to one device class, or spread it over all disks."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ CLASS, ANY = "class", "any"
 
 
 class NoteClass(Step[OperationContext]):
-    """The next step follows the record."""
+    """Record the pool's device class, which the next step applies."""
 
     name = "class"
     title = "Record the device class of the pool"
@@ -43,7 +43,7 @@ def _disks(request: Request, view: ClusterView) -> list[report.DiskFacts]:
 
 
 class PlacePool(Kind):
-    """The target is the pool. Parameter `class`: ssd, hdd or any."""
+    """Move the target pool to the device class in the parameter `class`: ssd, hdd or any."""
 
     name = "place-pool"
 

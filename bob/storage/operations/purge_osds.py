@@ -1,4 +1,4 @@
-"""`bob storage purge`, which the robot also asks for: Ceph forgets retired OSDs."""
+"""`bob storage purge`: remove retired OSDs from Ceph. The robot also requests this."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from bob.waiting import Deadline
 
 
 class Purge(Step[OperationContext]):
-    """No disk is erased."""
+    """Purge the retired OSDs without erasing their disks."""
 
     name = "purge"
     title = "Purge the retired OSDs"
@@ -29,7 +29,7 @@ class Purge(Step[OperationContext]):
 
 
 class PurgeOsds(Kind):
-    """The target is `ceph`."""
+    """Purge all retired OSDs. The target is `ceph`."""
 
     name = "purge-osds"
 

@@ -1,4 +1,4 @@
-"""`bob storage recover`: all monitors are gone, and are rebuilt from the maps on the OSDs."""
+"""`bob storage recover`: rebuild the monitors from the maps on the OSDs after losing them all."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ from bob.storage.pools import Pools
 from bob.storage.steps import Clients, Configure, Install, Ready
 from bob.waiting import Deadline
 
-REBUILD = "rebuild-monitor"  # task of agents
-MONITORS = "monitors"  # the guard
+REBUILD = "rebuild-monitor"  # agent task kind
+MONITORS = "monitors"  # the name of the safety check
 
 
 class Rebuild(Step[OperationContext]):
-    """Each OSD keeps the recent OSD maps, and Bob has all keys: the newest maps make a monitor."""
+    """Rebuild one monitor from Bob's keys and the newest of the OSD maps that each OSD keeps."""
 
     name = "rebuild"
     title = "Rebuild one monitor from the OSDs"
@@ -95,7 +95,7 @@ class Rebuild(Step[OperationContext]):
 
 
 class RecoverStorage(Kind):
-    """The target is `ceph`."""
+    """Recover Ceph from the loss of all monitors. The target is `ceph`."""
 
     name = "recover-storage"
 

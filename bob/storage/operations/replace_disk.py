@@ -1,4 +1,4 @@
-"""`bob disk replace`: another disk takes the place of one that failed, or soon will."""
+"""`bob disk replace`: replace a failed or failing disk."""
 
 from __future__ import annotations
 
@@ -28,9 +28,10 @@ OSD, BY, REUSE = "osd", "by", "reuse"
 
 
 class Retire(Step[OperationContext]):
-    """A working disk is drained and erased, if other disks can hold its data.
+    """Take the old OSD out of service.
 
-    Otherwise it is stopped and left as it is, and the robot purges it when the new disk is filled.
+    A working OSD is drained if the others can hold its data, and the next step erases it. Otherwise
+    it is stopped with its data intact, and the robot purges it once the new disk is backfilled.
     """
 
     name = "retire"
@@ -53,7 +54,7 @@ class Retire(Step[OperationContext]):
         osds.retire(context, [key], deadline, drained=question == osds.SAFE_TO_DESTROY)
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
-        """It gets data again, unless it is gone already."""
+        """Mark the OSD `in` again, if it still exists."""
         osd = record.read(context).osds.get(str(context.request.params[OSD]))
         if osd and osd.id is not None:
             record.ceph(context).ask(Ask("osd in", {"ids": [str(osd.id)]}))
@@ -64,13 +65,13 @@ def _works(seen: report.Report, number: int) -> bool:
 
 
 def _drains(seen: report.Report, number: int) -> bool:
-    """Whether all its data can be copied to other disks before it leaves."""
+    """Return whether the OSD is up and the others have room for all its data."""
     fill = report.fill_without(seen, [number])
     return _works(seen, number) and fill is not None and fill < BACKFILL_FULL
 
 
 class AwaitNew(Step[OperationContext]):
-    """The new one is noted in the inventory in the place of the old one."""
+    """Erase the old disk if safe, wait for the new one, and swap them in the inventory."""
 
     name = "new"
     title = "Erase the old disk if that is safe, and wait for the new one"
@@ -88,7 +89,7 @@ class AwaitNew(Step[OperationContext]):
 
         def find() -> Disk | None:
             if deadline.passed():
-                return None  # the host would be blamed for not answering at once
+                return None  # a task would time out at once and blame the host
             args = {"look": next(looks), "light": old.disk, "on": True}
             told = context.tasks.run(node, self.name, DISKS, deadline, args)
             found = [Disk.parse(disk) for disk in told["disks"]]
@@ -117,17 +118,17 @@ class AwaitNew(Step[OperationContext]):
 
 
 def _next(request: Request) -> str:
-    """The UUID of the new disk: the same whoever leads, and for a request that is made again."""
+    """Derive the new OSD's UUID from the old one, so it survives leader changes and retries."""
     return str(uuid.uuid5(uuid.UUID(str(request.params[OSD])), "next"))
 
 
 def _old(request: Request) -> Osd:
-    """The old disk, which the record forgets on the way."""
+    """Return the old OSD from the request, as the operation removes it from the record."""
     return Osd.model_validate({"size": 0, **request.params})
 
 
 def _with_disk(cluster: Cluster, old: Osd, new: str) -> Cluster:
-    """The inventory with the new disk where it named the old one."""
+    """Return the inventory with the old disk's entry replaced by `new`."""
     names = (old.disk, old.inventory_name)
     nodes = tuple(
         each.model_copy(update={"disks": tuple(new if d in names else d for d in each.disks)})
@@ -139,8 +140,11 @@ def _with_disk(cluster: Cluster, old: Osd, new: str) -> Cluster:
 
 
 class ReplaceDisk(Kind):
-    """The target is for people ("n2:sdb"). Parameters: `osd`, the UUID of the disk, with the fields
-    of its record; `by`, which disk is to be the next one; `reuse`, when that is the old one."""
+    """Replace the disk of one OSD. The target, such as "n2:sdb", is for display only.
+
+    Parameters: `osd` (the old OSD's UUID) plus the fields of its record, `by` (the replacement
+    disk) and `reuse` (true if that is the old disk itself).
+    """
 
     name = "replace-disk"
 

@@ -1,1 +1,1 @@
-"""Copies of everything a cluster cannot make again, in one encrypted file, and the way back."""
+"""Back up a cluster's irreplaceable state to one encrypted file, and restore it."""

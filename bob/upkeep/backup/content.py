@@ -1,9 +1,9 @@
-"""What is in a backup: a tar archive of these members.
+"""The content of a backup: a tar archive with these members.
 
-consul-<network>.snap   the raft of each network: KV, tokens, registrations
+consul-<network>.snap   each network's Raft snapshot: KV, tokens, registrations
 nomad.snap              jobs, nodes, variables
-operations.json         what was under way: it would go on
-operator/<file>         what the operator's machine keeps: secrets, authorities, inventory
+operations.json         unfinished operations, which a restore would resume
+operator/<file>         the workstation's files: secrets, CAs, inventory
 """
 
 from __future__ import annotations
@@ -45,13 +45,13 @@ OWN_FILES = (CLUSTER_ID_FILE, SECRETS_FILE, INVENTORY_FILE, CONTEXT_FILE, *AUTHO
 
 
 def rafts(context: Context) -> Mapping[str, Operator]:
-    """Everything that keeps state, by the name of its member; with the right to do everything."""
+    """Return a management client for each Raft cluster, by archive member name."""
     consul = {_member_of(net): context.management(net).operator for net in context.networks}
     return {**consul, f"nomad{SNAPSHOT_ENDING}": context.nomad().operator}
 
 
 def network_of(member: str) -> NetworkName | None:
-    """The network whose Consul has its state in that member; None for Nomad's."""
+    """Return the network of a Consul snapshot in the archive, or None for Nomad's snapshot."""
     return next((network for network in NetworkName if _member_of(network) == member), None)
 
 
@@ -63,7 +63,7 @@ def pack(context: Context, sink: BinaryIO) -> None:
 
 
 def pack_as_robot(context: OperationContext, cluster_id: str, sink: BinaryIO) -> None:
-    """The same on the leader, which makes the workstation's files from Consul's records."""
+    """Write the archive on the leader, generating the workstation's files from Consul's records."""
     view, authorities = context.view(), context.records.authorities()
     pairs = authorities.consul, authorities.nomad
     files = {
@@ -86,21 +86,21 @@ def _pack(
     files: Mapping[str, bytes],
     sink: BinaryIO,
 ) -> None:
-    """Consul's main network comes first: the robot's records are in it."""
+    """Write the tar archive. Consul on mgmt comes first, because it holds the robot's records."""
     under_way = unfinished()
     with tarfile.open(fileobj=sink, mode="w") as archive:
         for name, operator in operators.items():
             with private_temporary() as snapshot:
                 operator.save_snapshot(snapshot)
                 _add(archive, name, snapshot)
-        under_way |= unfinished()  # one that began between the two may be in the snapshot
+        under_way |= unfinished()  # an operation that started meanwhile may be in the snapshot
         _add(archive, OPERATIONS, io.BytesIO(json.dumps(under_way).encode()))
         for name, content in files.items():
             _add(archive, f"{OPERATOR}/{name}", io.BytesIO(content))
 
 
 def snapshots(archive: BinaryIO, name: str) -> dict[str, BinaryIO]:
-    """The snapshots in the archive. Raises `UsageError` when one is torn, or Nomad's lacks."""
+    """Return the snapshots. Raises `UsageError` if one is incomplete or Nomad's is missing."""
     found = {
         member: part for member, part in _members(archive, name) if member.endswith(SNAPSHOT_ENDING)
     }
@@ -116,27 +116,27 @@ def snapshots(archive: BinaryIO, name: str) -> dict[str, BinaryIO]:
 
 
 def last_index(parts: Mapping[str, BinaryIO], name: str) -> int:
-    """Consul's index on mgmt when its snapshot was made: no key in it has a higher one."""
+    """Return the Raft index of the mgmt snapshot. No key in it has a higher one."""
     snapshot = dict(_members(parts[_member_of(NetworkName.MGMT)], name))
     return int(json.load(snapshot["meta.json"])["Index"])
 
 
 def operations(archive: BinaryIO, name: str) -> dict[str, str]:
-    """What was under way, by id: "remove-node n4". Empty for a backup that does not tell."""
+    """Return the unfinished operations by id, like "remove-node n4"; empty if not recorded."""
     part = _member(archive, name, OPERATIONS)
     told: dict[str, str] = json.load(part) if part else {}
     return told
 
 
 def inventory(archive: BinaryIO, name: str) -> Cluster:
-    """The cluster as it was when the backup was made. Raises `UsageError` when that lacks."""
+    """Return the inventory in the backup. Raises `UsageError` if it is missing."""
     if part := _member(archive, name, f"{OPERATOR}/{INVENTORY_FILE}"):
         return Cluster.model_validate_json(part.read())
     raise UsageError(f"{name} contains no inventory", cure="Use another copy of it.")
 
 
 def unpack_operator(archive: BinaryIO, name: str, folder: Path) -> None:
-    """Put the operator's files back into `folder`, which has none of them."""
+    """Extract the workstation's files into `folder`, which must not contain them yet."""
     private_folder(folder)
     for member, part in _members(archive, name):
         place = PurePosixPath(member)
@@ -152,7 +152,7 @@ def unpack_operator(archive: BinaryIO, name: str, folder: Path) -> None:
 
 @contextmanager
 def private_temporary() -> Iterator[BinaryIO]:
-    """An empty file without a name, for its owner alone; gone at the end."""
+    """Yield an anonymous temporary file that only its owner can read, deleted on exit."""
     with tempfile.TemporaryFile() as handle:
         yield handle
 

@@ -15,12 +15,12 @@ NEXT_STEPS = {
 
 
 def recorded(consul: Consul) -> set[str]:
-    """Return those that the cluster should have."""
+    """Return the data services that the cluster should have."""
     found = {CEPH: consul.kv.get(RECORD), DATABASE: read_spec(consul, DATABASE)}
     return {name for name, record in found.items() if record}
 
 
 def running(consul: Consul) -> set[str]:
-    """Return those that it has. Ask before a restore, which brings back old health checks."""
+    """Return the running data services. Call before a restore, which brings back stale checks."""
     serves = any(each.passing for each in consul.catalog.service(DATABASE))
     return recorded(consul) - (set() if serves else {DATABASE})

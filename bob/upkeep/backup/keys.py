@@ -1,13 +1,14 @@
-"""Tokens and gossip keys after a restore: those that every node has now, not those of the backup.
+"""Preserve the nodes' current tokens and gossip keys across a restore.
 
-They may have been rotated since it was made. The agents know only their own, so a Consul that was
-put back has to learn them, and must not let former ones in again. It learns them before the next
-network is put back: a compute node that can renew its lease on none of them kills its VMs.
+They may have been rotated since the backup. The agents have only the current ones, so a restored
+Consul must accept those and reject the old ones. This is done for each network before the next is
+restored, because a compute node that cannot renew its lease on any network kills its VMs.
 
-A restore does not roll back disks, so the records of Ceph and of database backups stay, too.
-Neither does it bring back CAs that were rotated out.
+A restore does not roll back disks, so the records of Ceph and of database backups are preserved
+too. Neither does it bring back CAs that were rotated out.
 
-before-restore.json    in the cluster's folder while a restore is not through: what the agents have
+Until the restore completes, this state is kept in `before-restore.json` in the cluster's state
+directory.
 """
 
 from __future__ import annotations
@@ -46,16 +47,17 @@ from bob.upkeep.recover.context import inventory_of
 from bob.waiting import wait_for
 from inventory import Cluster, NetworkName
 
-SECONDS = 60.0  # a raft that was put back elects its leader anew
+SECONDS = 60.0  # a restored Raft cluster holds a new election
 BEFORE = "before-restore.json"
 
 
 def before(context: Context, last_index: int) -> tuple[Cluster, Secrets, bytes]:
-    """Inventory and secrets from before anything was put back, and both as `BEFORE` keeps them.
+    """Return the pre-restore inventory and secrets, and the content for the `BEFORE` file.
 
-    After a run that broke off, this machine may have fetched the backup's. What was written to
-    Consul since then counts all the same: only that has a higher index than what was kept, and
-    than `last_index`, the highest one in the backup. Raises `UsageError` when `BEFORE` is damaged.
+    After an interrupted run, the workstation may have fetched the backup's versions, so those in
+    `BEFORE` take precedence. Later writes to Consul still win: only they have an index above both
+    the saved one and `last_index`, the highest in the backup. Raises `UsageError` if `BEFORE` is
+    damaged.
     """
     path, present = context.folder / BEFORE, context.secrets()
     found = {
@@ -71,7 +73,7 @@ def before(context: Context, last_index: int) -> tuple[Cluster, Secrets, bytes]:
         kept = json.loads(read_private(path) or b"{}")
         if kept:
             former = parse(kept[SECRETS_KEY]["content"].encode(), str(path))
-            if former.generation < present.generation:  # given up, and tokens were rotated since
+            if former.generation < present.generation:  # abandoned restore; tokens rotated since
                 kept = {}
         for key, entry in entries.items():
             index = entry.modify_index if entry else 0
@@ -80,7 +82,7 @@ def before(context: Context, last_index: int) -> tuple[Cluster, Secrets, bytes]:
             kept[key]["index"] = max(kept[key]["index"], last_index)
         inventory = Cluster.model_validate_json(kept[CLUSTER_KEY]["content"])
         secrets = parse(kept[SECRETS_KEY]["content"].encode(), str(path))
-    except (ValueError, TypeError, KeyError):  # their text is not shown: it may hold secrets
+    except (ValueError, TypeError, KeyError):  # hide the message, which may contain secrets
         raise UsageError(
             f"{path} is damaged: it holds the agents' keys from before an interrupted restore",
             cure="Put back copies of secrets.json and inventory.json from before that restore if "
@@ -90,7 +92,7 @@ def before(context: Context, last_index: int) -> tuple[Cluster, Secrets, bytes]:
 
 
 def _records_of_disks(consul: Consul) -> list[KvEntry]:
-    """What describes Ceph and the database's backups. A reinstalled cluster has none of it."""
+    """List the records of Ceph and of database backups. A reinstalled cluster has none."""
     found = [e for e in consul.kv.list(BACKUPS) if Backups.model_validate(e.json()).backups]
     if (known := storage.stored(consul)) and known.founded:
         records = [each for each in consul.kv.list(STORAGE) if each.key != STORAGE_REPORT_KEY]
@@ -107,7 +109,7 @@ def _records_of_cas(consul: Consul) -> list[KvEntry]:
 
 
 def keep_records(context: Context, document: bytes) -> None:
-    """Write back the records of disks and CAs that `before` has kept. Safe to repeat."""
+    """Write back the disk and CA records that `before` saved. Idempotent."""
     records = {
         key: kept["content"]
         for key, kept in json.loads(document).items()
@@ -129,9 +131,10 @@ def keep_records(context: Context, document: bytes) -> None:
 
 
 def some_are_old(context: Context, present: Cluster, secrets: Secrets) -> bool:
-    """Agents may use tokens of an earlier generation, since Consul still accepts some.
+    """Return whether Consul still accepts old agent tokens, which agents may then be using.
 
-    After a restore that broke off, those of the backup are there: that says nothing.
+    Returns False after an interrupted restore, where old tokens come from the backup and prove
+    nothing.
     """
     if (context.folder / BEFORE).exists():
         return False
@@ -143,10 +146,10 @@ def some_are_old(context: Context, present: Cluster, secrets: Secrets) -> bool:
 def keep_present(
     context: Context, network: NetworkName, present: Cluster, secrets: Secrets
 ) -> None:
-    """Have a network accept these secrets, and nothing older. Safe to repeat.
+    """Make a network accept these secrets and no older ones. Idempotent.
 
-    `present` is the inventory, as they are, from before anything was put back. mgmt has to be the
-    first: it holds what the cluster knows of itself.
+    `present` and `secrets` date from before the restore. Call this for mgmt first, because it holds
+    the cluster's records.
     """
 
     def kept() -> bool:
@@ -157,7 +160,7 @@ def keep_present(
         except Refused as refusal:
             if refusal.status != HTTPStatus.FORBIDDEN:
                 raise
-            return False  # a new leader has not made the management token yet
+            return False  # a new leader has not created the management token yet
         return True
 
     wait_for(kept, what=f"the current tokens on {network.value}", deadline=SECONDS)
@@ -169,7 +172,7 @@ def _keep(context: Context, network: NetworkName, present: Cluster, known: Secre
     cluster = records.change_cluster(lambda kept: _with_present(kept, present))
     servers = tuple(name for name, spec in records.nodes().items() if spec.role == SERVER)
     access = consul_access(cluster, network, servers, secrets)
-    # Before any is made: of a node that was taken out since, the new one has the secret of the old.
+    # Delete first: for a node removed since the backup, the new token reuses the old one's secret.
     for accessor in _former(cluster, network, servers, secrets) & consul.acl.accessors():
         consul.acl.delete_token(accessor)
     for policy in access.policies:
@@ -179,7 +182,7 @@ def _keep(context: Context, network: NetworkName, present: Cluster, known: Secre
 
 
 def _with_present(kept: Cluster, present: Cluster) -> Cluster:
-    """The nodes run these versions with these disks, and computeha as it was desired last."""
+    """Return the restored inventory with the current versions, disks and compute HA setting."""
     disks = {node.name: node.disks for node in present.nodes}
     nodes = tuple(
         node.model_copy(update={"disks": disks.get(node.name) or node.disks}) for node in kept.nodes
@@ -191,7 +194,7 @@ def _with_present(kept: Cluster, present: Cluster) -> Cluster:
 def _former(
     cluster: Cluster, network: NetworkName, servers: tuple[str, ...], secrets: Secrets
 ) -> frozenset[str]:
-    """Accessor ids of the tokens of all earlier generations: the backup may be of any of them."""
+    """Return the token accessor ids of all earlier generations, as the backup may be from any."""
     agents, people = (
         outdated_accessors(
             cluster, network, servers, secrets, people=people, remembered=secrets.generation
@@ -202,7 +205,7 @@ def _former(
 
 
 def _ensure(acl: Acl, token: Token) -> None:
-    """A node that was taken out and added again since has another secret than in the backup."""
+    """Create a token, replacing one with another secret if its node has since been re-added."""
     try:
         acl.ensure_token(token)
     except Refused:

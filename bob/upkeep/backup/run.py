@@ -1,4 +1,4 @@
-"""Making a backup, and putting one back: what that puts at risk, and how it is done."""
+"""Create and restore a cluster backup, including the safety checks of a restore."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from inventory import Cluster, NetworkName
 from inventory.names import COMPUTE
 
 HEALTHY_SECONDS = 180.0
-RAFT_SECONDS = 60.0  # a new leader is elected within ten
+RAFT_SECONDS = 60.0  # a leader election takes at most 10 s
 OLD_OPERATIONS = "old-operations"
 OLD_TOKENS = "old-tokens"
 UNKNOWN = b"Unknown allocation"
@@ -38,7 +38,7 @@ Say = Callable[[str], None]
 
 
 def back_up(context: Context, file: Path, passphrase: bytes, say: Say) -> int:
-    """Write a backup of the cluster into `file`, for its owner alone; its size in bytes."""
+    """Write a cluster backup to `file`, readable only by its owner. Return its size in bytes."""
     say("taking a snapshot of every Raft")
     with content.private_temporary() as archive:
         content.pack(context, archive)
@@ -51,11 +51,11 @@ def back_up(context: Context, file: Path, passphrase: bytes, say: Say) -> int:
 
 
 def know_again(file: Path, passphrase: bytes) -> str:
-    """Put back what the operator's machine kept of the cluster; the cluster's name.
+    """Restore the workstation's state directory from a backup, and return the cluster's name.
 
-    For a machine that does not know the cluster. Raises `UsageError`; nothing is left half done:
-    the folder takes its place when it is complete. What a refused `bob init` left there is moved
-    aside: without a context it has marked no host.
+    For a workstation that does not know the cluster. Raises `UsageError`. The directory is renamed
+    into place only when complete. Leftovers of a refused `bob init` are moved aside: without a
+    context, that run cannot have claimed any host.
     """
     with file.open("rb") as sealed, content.private_temporary() as archive:
         label = sealing.unseal(sealed, archive, str(file), passphrase)
@@ -76,12 +76,13 @@ def restore(
     say: Say,
     adapt: Callable[[], None] = lambda: None,
 ) -> sealing.Label:
-    """Put a backup back into the cluster that it was made of.
+    """Restore a backup into the cluster that it was taken from.
 
-    Raises `UsageError` (another passphrase, another cluster), `GuardRefused`, `ScopeHeld` when an
-    operation is under way, or another process puts a backup back; then nothing is changed. May be
-    run again after any failure. It ends when the nodes are healthy; see `await_services`.
-    `adapt` is called as soon as the KV is back.
+    Returns once the nodes are healthy; see `await_services` for the services. Calls `adapt` as soon
+    as the KV store is restored. Safe to rerun after any failure.
+
+    Before changing anything, it may raise `UsageError` (wrong passphrase or cluster),
+    `GuardRefused`, or `ScopeHeld` (an operation or another restore is running).
     """
     with (
         alone(context.folder, context.cluster),
@@ -91,7 +92,8 @@ def restore(
         label = sealing.unseal(sealed, archive, str(file), passphrase)
         _same_cluster(context, label, file)
         parts = content.snapshots(archive, str(file))
-        # Read once: when mgmt is back, a command beside this one replaces them by the backup's.
+        # Read the local state only once: after mgmt is restored, a concurrent command may overwrite
+        # it with the backup's.
         last_index = content.last_index(parts, str(file))
         present, secrets, document = keys.before(context, last_index)
         former = content.inventory(archive, str(file))
@@ -99,7 +101,7 @@ def restore(
         old_tokens = keys.some_are_old(context, present, secrets)
         found = guards(present, former, label.made, under_way, old_tokens=old_tokens)
         refuse_guarded(found, accepted)
-        # After a run that broke off, Consul may know only this token of those that we have.
+        # After an interrupted run, the management token may be our only valid one.
         if unfinished := ConsulStore(context.management()).unfinished():
             raise ScopeHeld(
                 f"operation {unfinished[0].id} ({unfinished[0].kind}) is running",
@@ -132,8 +134,10 @@ def await_services(context: Context, say: Say) -> None:
 
 
 def put_back(operator: Operator, part: BinaryIO, deadline: Deadline) -> None:
-    """Replace what a raft holds. Repeated while it fails: its leader may change meanwhile, and the
-    second time does no harm. Raises `Unreachable` when it goes on to fail."""
+    """Restore a Raft snapshot, retrying in case the leader changes. A repeat is harmless.
+
+    Raises `Unreachable` if it still fails at the deadline.
+    """
     faults: list[Unreachable] = []
 
     def done() -> bool:
@@ -195,11 +199,11 @@ def guards(
     *,
     old_tokens: bool = False,
 ) -> Iterator[SafetyCheck]:
-    """What a restore puts at risk. Pure.
+    """Yield the risks of a restore, as safety checks. Pure.
 
-    `former` is the cluster as the backup knows it, `made` when that was.
-    `under_way` is what the robot worked on then, by id. `old_tokens`: some agents may still have
-    those from before the last rotation.
+    `former` is the backup's inventory, `made` its time, and `under_way` the operations that were
+    unfinished then, by id. `old_tokens` means that some agents may still use tokens from before the
+    last rotation.
     """
     yield SafetyCheck(DATA_LOSS, f"every change to {present.name} since {made} would be lost")
     if under_way:
@@ -233,12 +237,12 @@ def _compute_hosts(cluster: Cluster) -> list[str]:
 
 
 def replace_missing(nomad: Nomad) -> int:
-    """Have Nomad start instances in which it believes, and which no client runs any more; how many.
+    """Reschedule allocations that Nomad lists as running but no client runs. Return the count.
 
-    Clients ask for what has changed since the last index they know. A restored Nomad tells of
-    nothing new then, so what was stopped after the backup would count as running for ever
-    (measured). A client that is asked knows better; what it does not know is stopped, and Nomad
-    starts another one. Safe to repeat.
+    Clients poll for changes since the last index they saw. A restored Nomad reports none, so
+    allocations stopped after the backup would appear to run indefinitely (measured). This asks each
+    client directly and stops the allocations that it does not know, so that Nomad replaces them.
+    Idempotent.
     """
     found = nomad.http.request("GET", "/v1/allocations", params={"namespace": "*"}).json()
     missing = [
@@ -255,7 +259,7 @@ def replace_missing(nomad: Nomad) -> int:
 
 
 def _unknown(nomad: Nomad, identity: str, namespace: str) -> bool:
-    """The client says so itself; one that cannot be asked is left to Nomad's own judgement."""
+    """Return whether the client reports the allocation as unknown. Nomad handles dead clients."""
     answer = nomad.http.request(
         "GET",
         f"/v1/client/allocation/{identity}/stats",

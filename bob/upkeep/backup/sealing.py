@@ -1,11 +1,12 @@
-"""An encrypted file: nobody reads or changes it without the passphrase, and no part of it is lost.
+"""The encrypted backup file format, which also detects tampering and truncation.
 
-    line 1      bob-backup/1
-    line 2      JSON, readable by anyone: cluster, when it was made, salt and costs of the key
-    then        pieces of up to 1 MiB, each sealed with AES-256-GCM: 4 bytes length, then the piece
+line 1    bob-backup/1
+line 2    plaintext JSON: cluster, creation time, scrypt salt and cost parameters
+rest      chunks of up to 1 MiB, each encrypted with AES-256-GCM, with a 4-byte length prefix
 
-The key is made from the passphrase by scrypt (RFC 7914). Each piece is bound to both lines, to its
-number, and to whether it is the last one, so pieces cannot be changed, left out, moved or cut off.
+The key is derived from the passphrase with scrypt (RFC 7914). Each chunk is authenticated with both
+header lines, its sequence number and a last-chunk flag, so chunks cannot be modified, dropped,
+reordered or cut off.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ HEADER_LIMIT = 64 * 1024
 
 @dataclass(frozen=True)
 class Label:
-    """What anybody can read of a backup: whose it is, and when it was made (UTC, ISO 8601)."""
+    """A backup's plaintext metadata: its cluster and creation time (UTC, ISO 8601)."""
 
     cluster: str
     cluster_id: str
@@ -57,15 +58,15 @@ def seal(source: BinaryIO, sink: BinaryIO, label: Label, passphrase: bytes) -> N
 
 
 def read_label(source: BinaryIO, name: str) -> Label:
-    """What the file says of itself; nothing proves it before it is opened. Raises `UsageError`."""
+    """Read a backup's label, which only `unseal` authenticates. Raises `UsageError`."""
     return _header(source, name)[0]
 
 
 def unseal(source: BinaryIO, sink: BinaryIO, name: str, passphrase: bytes) -> Label:
-    """Decrypt `source` into `sink`; `name` is for messages.
+    """Decrypt `source` into `sink`. `name` is used in error messages.
 
-    Raises `UsageError` when it is no backup, damaged, or of another passphrase. What was written
-    into `sink` by then counts only when this returns.
+    Raises `UsageError` if the file is not a backup, is damaged, or has another passphrase. The
+    content of `sink` is valid only if this function returns.
     """
     label, header, lines = _header(source, name)
     cipher = AESGCM(
@@ -111,7 +112,7 @@ def _header(source: BinaryIO, name: str) -> tuple[Label, dict[str, Any], bytes]:
 
 
 def _pieces(source: BinaryIO, name: str) -> Iterator[tuple[bytes, bool]]:
-    """The sealed pieces, each with whether it is the last one."""
+    """Yield each encrypted chunk, and whether it is the last one."""
     length = source.read(4)
     while True:
         size = int.from_bytes(length, "big")

@@ -1,1 +1,1 @@
-"""What operations do for compute HA: the section of the inventory, and logins to BMCs."""
+"""Operation steps that apply the inventory's `compute_ha` section."""

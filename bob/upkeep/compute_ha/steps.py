@@ -1,4 +1,4 @@
-"""Steps that follow another section `compute_ha`, also the first one, and none any more."""
+"""The steps that enable, reconfigure or disable compute HA when `compute_ha` changes."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from bob.waiting import Deadline
 
 
 class Equip(Step[OperationContext]):
-    """Before any daemon starts: without a right to renew its lease a host would kill its VMs."""
+    """Create the ACLs before any daemon starts: a host that cannot renew its lease kills VMs."""
 
     name = "equip"
     title = "Create the secrets and ACLs of computeha on every network"
@@ -43,7 +43,10 @@ class Equip(Step[OperationContext]):
         return DONE
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
-        """See `Step.apply`. Where it ends it rests first: who goes early is not lost."""
+        """Create the secrets and ACLs, or pause compute HA if it is being disabled.
+
+        The pause keeps the hosts whose daemons stop first from being treated as failed.
+        """
         cluster = context.records.cluster()
         if cluster.compute_ha is None:
             pause = {"who": "bob", "why": "compute HA is being disabled"}
@@ -60,12 +63,12 @@ class Equip(Step[OperationContext]):
 
 
 class BringDaemons(ToEverybody):
-    """Only computeha restarts, and healthcheck, which looks after it."""
+    """Roll out the settings, restarting only computeha and the healthcheck that monitors it."""
 
     title = "Roll it out to every node, one server at a time"
 
     def ends_leases(self, view: ClusterView) -> bool:
-        """See `ToEverybody.ends_leases`. `Withdraw` takes the tokens away."""
+        """Return whether compute HA is being disabled, so that `Withdraw` revokes the tokens."""
         return view.cluster.compute_ha is None
 
     def bring(
@@ -82,7 +85,7 @@ class BringDaemons(ToEverybody):
 
 
 class Withdraw(Step[OperationContext]):
-    """After all daemons have ended."""
+    """Delete the ACLs, records and secrets of a disabled compute HA, once its daemons stopped."""
 
     name = "withdraw"
     title = "Remove unused ACLs, records and secrets"

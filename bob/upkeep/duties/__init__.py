@@ -1,1 +1,1 @@
-"""What the leader does for the whole cluster of its own accord: each module offers its `DUTY`."""
+"""The robot's cluster-wide duties. Each module exports its `DUTY`."""

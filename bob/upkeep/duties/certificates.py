@@ -1,7 +1,7 @@
-"""Certificates are replaced before they end, without anybody thinking of it.
+"""Renew certificates automatically before they expire.
 
-A node that was away then gets new ones as soon as it is back. Until they end it can be reached with
-those it has; later only `bob init` can bring it new ones.
+A node that was down during a renewal gets new certificates as soon as it returns. That works only
+until its old ones expire; after that, only `bob init` can renew them.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ DAY = 86400.0
 
 
 class Certificates:
-    """Rotates all when the first one is within `RENEW_BEFORE` (30 days) of its end."""
+    """Rotate all certificates when the first is within `RENEW_BEFORE` (30 days) of expiry."""
 
     name = "certificates"
     interval = INTERVAL
@@ -45,13 +45,13 @@ class Certificates:
 
 
 def _late(view: ClusterView) -> dict[str, float]:
-    """Nodes with certificates from before the last rotation, and when these may end."""
+    """Map each node that missed the last rotation to the time its certificates may expire."""
     ends = {name: spec.certificates_until for name, spec in view.specs.items()}
     return {name: end for name, end in ends.items() if end is not None}
 
 
 def _there(view: ClusterView, name: str) -> bool:
-    """Gossip needs no certificate: that Nomad hears the node shows that it can be reached."""
+    """Return whether the node is reachable. Gossip needs no certificate, so check Nomad too."""
     return view.alive(name) and name in view.nodes and view.nodes[name].ready
 
 

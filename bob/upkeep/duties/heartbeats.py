@@ -1,7 +1,7 @@
-"""Heartbeats and gossip follow the number of nodes.
+"""Adapt the heartbeat and gossip settings to the number of nodes.
 
-Thresholds are in `bob.provision`: beyond one of them the servers must give nodes more time after a
-change of leader, or they take healthy ones for lost.
+The size thresholds are in `bob.provision`. Above each one, the servers must give nodes more time
+after a leader change, or they mark healthy nodes as down.
 """
 
 from __future__ import annotations
@@ -17,11 +17,14 @@ from bob.state.view import ClusterView
 from bob.upkeep.tuning.steps import settings_for
 
 INTERVAL = 30.0
-SCOPES = ("servers", "cluster")  # nothing is begun beside a change of these
+SCOPES = ("servers", "cluster")  # the duty waits while either is locked
 
 
 class Heartbeats:
-    """See the module. A cluster without a note is young: its files were made for its size."""
+    """The duty that requests `tune` when the cluster crosses a size threshold.
+
+    A cluster without recorded settings is new, so its files already match its size.
+    """
 
     name = "heartbeats"
     interval = INTERVAL

@@ -1,1 +1,1 @@
-"""Operations on the whole cluster: each module offers its `bob.operations.kind.Kind` as `KIND`."""
+"""Cluster-wide operations. Each module exports its `bob.operations.kind.Kind` as `KIND`."""

@@ -1,4 +1,4 @@
-"""`rotate`: new gossip keys, certificates or tokens, while everything runs."""
+"""`rotate`: replace the gossip keys, certificates or tokens of a running cluster."""
 
 from __future__ import annotations
 
@@ -22,15 +22,15 @@ WHAT: Mapping[str, tuple[Step[OperationContext], ...]] = {
 
 
 class Rotate(Kind):
-    """The target says what is rotated; the whole cluster is worked on.
+    """Rotate the credentials named by the target across the whole cluster.
 
-    For certificates the parameter `nodes` may name those that were away when the others got theirs.
+    For certificates, the parameter `nodes` limits this to nodes that missed the last rotation.
     """
 
     name = "rotate"
 
     def scopes(self, request: Request, view: ClusterView) -> tuple[str, ...]:
-        """See `Kind.scopes`: nobody may change servers meanwhile."""
+        """Always lock "servers", which must not change during a rotation."""
         return ("servers",) if certificates.NODES in request.params else ("cluster", "servers")
 
     def check(self, request: Request, view: ClusterView) -> None:
@@ -51,7 +51,7 @@ class Rotate(Kind):
             )
 
     def warnings(self, request: Request, view: ClusterView) -> Iterable[str]:
-        """See `Kind.warnings`. Old certificates stay good: one lost host must not stop the rest."""
+        """Warn of nodes that miss new certificates. Their old ones stay valid, so proceed."""
         away = [name for name in view.specs if not view.alive(name)]
         if request.target == CERTIFICATES and away:
             yield f"{', '.join(away)} down: it gets new certificates when it returns"

@@ -1,7 +1,7 @@
-"""`settings`: the cluster takes over settings of its operator's inventory, like how many servers.
+"""`settings`: apply settings from the operator's inventory, such as the number of servers.
 
-What follows from them the robot does by itself: it promotes, demotes and replaces servers. Only
-`compute_ha` is for daemons on the nodes, which get it here.
+The robot reconciles the cluster afterwards, for example by promoting, demoting and replacing
+servers. Only `compute_ha` configures daemons on the nodes, so this operation also rolls it out.
 """
 
 from __future__ import annotations
@@ -44,24 +44,24 @@ FIELDS = (
     "size",
 )
 HARDWARE = "hardware"
-"""Of nodes by name: their disks, VM NIC and BMC."""
+"""The parameter that holds each node's disks, VM NIC and BMC, by node name."""
 
 
 def settings_of(cluster: Cluster) -> dict[str, Any]:
-    """The settings of an inventory as JSON values."""
+    """Return an inventory's settings as JSON values."""
     found = cluster.model_dump(mode="json", include=set(FIELDS))
     return {name: found.get(name) for name in FIELDS}
 
 
 def hardware_of(node: Node) -> dict[str, Any]:
-    """The part of a node that may change while it is a member, as JSON values."""
+    """Return the node fields that may change while it is a member, as JSON values."""
     return {"disks": list(node.disks), "vm_nic": node.vm_nic}
 
 
 def hardware_change(before: Node, after: Node) -> dict[str, Any]:
-    """A node's entry in `HARDWARE`; empty if nothing differs.
+    """Return a node's `HARDWARE` entry, which is empty if nothing has changed.
 
-    BMC credentials are no difference: each workstation may keep them elsewhere.
+    BMC credentials are not compared, because each workstation may store them in a different place.
     """
     more: dict[str, Any] = {}
     if before.vm_nic_vlan != after.vm_nic_vlan:
@@ -72,7 +72,7 @@ def hardware_change(before: Node, after: Node) -> dict[str, Any]:
 
 
 def with_settings(cluster: Cluster, settings: Mapping[str, Any]) -> Cluster:
-    """The inventory with other settings. Raises `UsageError`."""
+    """Return the inventory with these settings applied. Raises `UsageError` if they are invalid."""
     known = (*FIELDS, HARDWARE)
     if unknown := sorted(set(settings) - set(known)):
         raise UsageError(
@@ -110,7 +110,7 @@ def with_settings(cluster: Cluster, settings: Mapping[str, Any]) -> Cluster:
 
 
 def refuse_taken(cluster: Cluster) -> None:
-    """Raise `UsageError` when `free_addresses` are not free, or of no use."""
+    """Raise `UsageError` if `free_addresses` is an unusable range or contains a used address."""
     if not (free := cluster.free_addresses):
         return
     for reason in range_faults(free, cluster.networks[NetworkName.MGMT].cidr):
@@ -134,7 +134,7 @@ def _with_hardware(cluster: Cluster, hardware: Mapping[str, Any]) -> tuple[Node,
 
 
 class TakeOver(Step[OperationContext]):
-    """Only what was asked for is changed: nodes may come and go meanwhile."""
+    """Record only the requested settings, as nodes may be added or removed concurrently."""
 
     name = "take-over"
     title = "Record the settings in the cluster's inventory"
@@ -156,14 +156,17 @@ class TakeOver(Step[OperationContext]):
 
 
 class TakeOverForGood(TakeOver):
-    """What the daemons do has to be what the inventory says: there is no way but on."""
+    """A `TakeOver` that cannot be rolled back, because the daemons must match the inventory."""
 
     final = True
 
 
 class Settings(Kind):
-    """The target is the name of the cluster, the parameters are those of `FIELDS` that change,
-    and `HARDWARE` of the nodes where it does."""
+    """Change the settings of the cluster named by the target.
+
+    The parameters are the changed `FIELDS`, and `HARDWARE` for the nodes whose hardware has
+    changed.
+    """
 
     name = NAME
 

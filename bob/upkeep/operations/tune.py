@@ -1,4 +1,4 @@
-"""`tune`: settings follow the size of the cluster. The robot asks for it when that changes."""
+"""`tune`: adapt settings to the cluster's size. The robot requests it when the size changes."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from bob.upkeep.tuning.steps import NoteSettings, RestartServers, WriteSettings
 
 
 class Tune(Kind):
-    """The target is the cluster; the parameter `settings` is what shall be in force.
+    """Apply the parameter `settings` to the cluster named by the target.
 
-    It holds nothing that anybody else needs: when it fails, lost servers are replaced all the same.
+    Locks only its own scope, so lost servers are still replaced if it fails.
     """
 
     name = "tune"

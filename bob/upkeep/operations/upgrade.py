@@ -1,4 +1,4 @@
-"""`upgrade`: other versions of Consul, Nomad and Bob itself, while everything runs."""
+"""`upgrade`: a rolling upgrade of Consul, Nomad and Bob itself."""
 
 from __future__ import annotations
 
@@ -17,21 +17,22 @@ from inventory.model import Versions
 
 VERSION_SKEW = "version-skew"
 
-# Minor versions after which the makers went on with the next major version.
+# The last minor version of each upstream major version.
 LAST_MINORS = {("consul", 1): 22, ("nomad", 1): 11}
 
 
 class Upgrade(Kind):
-    """The parameters: `versions` by field of the inventory; where they lie: `programs` by name.
+    """Activate the staged programs on every node.
 
-    `others` has by node what lies elsewhere: Bob is made for the Python of each host. `nodes` are
-    those that have them.
+    Parameters: `versions` (by inventory field), `programs` (staged paths by program name), `others`
+    (per-node paths that differ, as Bob is built for each host's Python) and `nodes` (where the
+    programs were staged).
     """
 
     name = "upgrade"
 
     def scopes(self, request: Request, view: ClusterView) -> tuple[str, ...]:
-        """See `Kind.scopes`: nobody may change servers meanwhile."""
+        """Lock the cluster and "servers", which must not change during an upgrade."""
         return ("cluster", "servers")
 
     def check(self, request: Request, view: ClusterView) -> None:
@@ -64,7 +65,7 @@ KIND = Upgrade()
 
 
 def refuse_older(wanted: Mapping[str, str], running: Versions) -> None:
-    """Raise `UsageError` for a version below the one that runs; `wanted` by field of `running`."""
+    """Raise `UsageError` for a downgrade. `wanted` is keyed by the field names of `running`."""
     for field, version in wanted.items():
         now = getattr(running, field)
         if _numbers(version) < _numbers(now):
@@ -76,7 +77,7 @@ def refuse_older(wanted: Mapping[str, str], running: Versions) -> None:
 
 
 def skews(wanted: Mapping[str, str], running: Versions) -> Iterator[SafetyCheck]:
-    """What leaves out versions that the makers of the programs would have us go through."""
+    """Object to each upgrade that skips a minor version, against upstream's advice."""
     for field, version in wanted.items():
         now = getattr(running, field)
         (major, minor, *_), (old_major, old_minor, *_) = _numbers(version), _numbers(now)

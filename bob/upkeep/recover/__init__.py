@@ -1,5 +1,5 @@
-"""A new quorum out of what is left, when a majority of the servers is gone for good.
+"""Form a new quorum from the survivors after permanently losing a majority of the servers.
 
-Nobody leads then, so the operator's machine does it: by SSH, on all survivors together, with the
-operation's record in a file. Its last step writes it into the history that Consul has again.
+Without a leader, the workstation runs the operation: over SSH, on all survivors together, with its
+record in a local file. The last step copies that record to the history in the recovered Consul.
 """

@@ -1,4 +1,4 @@
-"""What the steps of `bob recover-quorum` share."""
+"""State shared by the steps of `bob recover-quorum`."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ ANSWER_SECONDS = 5.0
 
 
 def inventory_of(folder: Path) -> Cluster:
-    """The inventory as this machine knows it. Raises `UsageError`."""
+    """Return the workstation's copy of the inventory. Raises `UsageError` if it is missing."""
     cluster = kept_inventory(folder)
     if cluster is None:
         raise UsageError(
@@ -35,7 +35,7 @@ def inventory_of(folder: Path) -> Cluster:
 
 @dataclass
 class RecoverContext:
-    """One run. Until an operation is there, all nodes are asked; later only its survivors."""
+    """The state of one run. Queries all nodes until `operation` is set, then only survivors."""
 
     known: Context
     cluster: Cluster
@@ -45,22 +45,22 @@ class RecoverContext:
 
     @property
     def survivors(self) -> tuple[str, ...]:
-        """The servers that count from now on."""
+        """The servers that form the new quorum."""
         return tuple(self._params["survivors"])
 
     @property
     def lost(self) -> tuple[str, ...]:
-        """The servers that count no more."""
+        """The servers that are dropped from the quorum."""
         return tuple(self._params["lost"])
 
     @property
     def units(self) -> tuple[str, ...]:
-        """The units whose raft is to be made anew."""
+        """The systemd units whose Raft cluster is to be recovered."""
         return tuple(self._params["units"])
 
     @cached_property
     def networks(self) -> dict[NetworkName, Consul]:
-        """The Consul API of each network, with the right to do everything."""
+        """A Consul client for each network, with the management token."""
         secrets = self.known.secrets()
         return {
             network: Consul.any(
@@ -74,23 +74,23 @@ class RecoverContext:
 
     @cached_property
     def nomad(self) -> Nomad:
-        """The Nomad API, with the right to do everything."""
+        """A Nomad client with the management token."""
         token = self.known.secrets().nomad_management.get_secret_value()
         urls = [self.known.nomad_url(node) for node in self._asked()]
         return Nomad.any(urls, token, self.known.nomad_ca_file, ANSWER_SECONDS)
 
     @property
     def consul(self) -> Consul:
-        """Consul of the mgmt network."""
+        """The Consul client for mgmt."""
         return self.networks[NetworkName.MGMT]
 
     @property
     def records(self) -> ClusterRecords:
-        """The cluster's own description; nobody leads, so nobody is asked to agree."""
+        """The cluster's records. Writes do not check the leader lock, as there is no leader."""
         return ClusterRecords(self.consul)
 
     def client(self, unit: str) -> Consul | Nomad:
-        """The API behind a unit."""
+        """Return the API client for a systemd unit."""
         if unit == NOMAD_UNIT:
             return self.nomad
         return next(c for net, c in self.networks.items() if consul_agent(net).unit == unit)
@@ -102,6 +102,6 @@ class RecoverContext:
         return self.operation.params
 
     def _asked(self) -> list[KnownNode]:
-        """Former servers first: the time does not suffice to ask hundreds of clients before."""
+        """Return the nodes to query, servers first: hundreds of clients would take too long."""
         nodes = sorted(self.known.nodes, key=lambda node: not node.server)
         return [node for node in nodes if not self.operation or node.name in self.survivors]

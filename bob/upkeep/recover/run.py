@@ -1,4 +1,4 @@
-"""One run of `bob recover-quorum`: look, judge, record, and carry it out, or go on with it."""
+"""Run `bob recover-quorum`: survey the servers, then record and run the operation, or resume it."""
 
 from __future__ import annotations
 
@@ -28,12 +28,13 @@ Ask = Callable[[Survey], None]
 def recover(
     known: Context, observer: Observer, accepted: Collection[str], ask: Ask
 ) -> Operation | None:
-    """Bring back a quorum; None when every raft has a leader.
+    """Restore the quorum and return the operation, or None if every Raft cluster has a leader.
 
-    `ask` is given what was found before anything is changed, and raises to stop it. An operation
-    that was begun is taken up with its survivors, unless what it found can be judged anew.
-    Raises `ScopeHeld` when another process does the same now: a list of peers that it leaves behind
-    would split the cluster when its server restarts, weeks later.
+    `ask` receives the survey before anything is changed, and may raise to cancel. An unfinished
+    operation resumes with its recorded survivors, unless its survey is outdated.
+
+    Raises `ScopeHeld` if another process is running the same command. A `peers.json` left behind by
+    a concurrent run would split the cluster when its server restarts, possibly weeks later.
     """
     cluster = inventory_of(known.folder)
     with alone(known.folder, cluster.name):
@@ -61,7 +62,7 @@ def _recover(
 
 
 def _taken_up(context: RecoverContext, observer: Observer) -> Operation | None:
-    """The operation that was begun, if any; one that is outdated is taken back."""
+    """Return the unfinished operation, if any. An outdated one is rolled back instead."""
     store = context.store
     if (active := store.active(SCOPE)) is None:
         return None
@@ -75,10 +76,11 @@ def _taken_up(context: RecoverContext, observer: Observer) -> Operation | None:
 
 
 def _outdated(context: RecoverContext, begun: RecoverContext) -> bool:
-    """A raft answers that counts others than the survivors: it was not made anew, or has healed.
+    """Return whether the unfinished operation's list of survivors no longer applies.
 
-    Or one of the survivors is lost by now: then they never lead together. Once they do, it does not
-    matter what the lost ones say when they come back.
+    This is so if a Raft cluster reports other voters (it was never reset, or has healed), or if a
+    survivor has since been lost, so that they cannot form the quorum together. Once the survivors
+    have a leader, whatever returning servers report is ignored.
     """
     if Survivors().probe(begun).need is Need.DONE:
         return False
@@ -87,7 +89,7 @@ def _outdated(context: RecoverContext, begun: RecoverContext) -> bool:
     if any(voters - set(begun.survivors) for voters in known):
         return True
     there, silent = context.fleet.attempt(lambda host: host.run(":"), begun.survivors)
-    return bool(there and silent)  # without any answer nothing could be taken back there
+    return bool(there and silent)  # if no survivor responds, a rollback is impossible
 
 
 def _recorded(

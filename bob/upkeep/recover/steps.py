@@ -1,4 +1,4 @@
-"""What `bob recover-quorum` does, in order."""
+"""The steps of `bob recover-quorum`, in order."""
 
 from __future__ import annotations
 
@@ -31,16 +31,16 @@ from bob.upkeep.recover.survey import MARK, leader_of, raft_folder, voters_of
 from bob.waiting import Deadline
 from inventory import NetworkName
 
-# An agent without a leader may wait for answers that never come, up to systemd's 90 s. Raft is made
-# for a process that is killed, so it is, when it takes longer than this.
+# A leaderless agent may hang during shutdown, up to systemd's 90 s timeout. Raft is crash-safe, so
+# the agent is killed after this long.
 STOP_SECONDS = 10
-PEERS = "peers.json"  # in the folder of a raft; read and deleted at the start
+PEERS = "peers.json"  # in the Raft directory; read and deleted at startup
 
 
 class Survivors(Step[RecoverContext]):
-    """All of them stop before any of them starts: one with the old list could join the lost ones.
+    """Restart the survivors with a new peer list. The one with the longest log becomes leader.
 
-    The survivor with the longest log leads.
+    All of them stop before any starts, because one with the old list could rejoin the lost servers.
     """
 
     name = "survivors"
@@ -70,14 +70,14 @@ class Survivors(Step[RecoverContext]):
         self.wait_until_done(context, deadline, cure=cure, interval=0.5)
 
     def undo(self, context: RecoverContext, deadline: Deadline) -> None:
-        """Start those that were left stopped, with the list that they had; one may be lost now."""
+        """Start the stopped survivors with their old peer list, skipping unreachable ones."""
         files = " ".join(quote(f"{raft_folder(unit)}/{PEERS}") for unit in context.units)
         script = f"rm -f {files}\n{install.start_script(context.units)}"
         context.fleet.attempt(lambda h: h.run(script), context.survivors)
 
 
 class Roles(Step[RecoverContext]):
-    """So that the robot, which works again now, makes servers of other nodes."""
+    """Record the lost servers as clients, so that the recovered robot promotes other nodes."""
 
     name = "roles"
     title = "Record the lost servers as clients"
@@ -106,8 +106,10 @@ class Roles(Step[RecoverContext]):
 
 
 class Monitors(Step[RecoverContext]):
-    """The storage's monitors need a majority, too. Where most of them are lost, those of the
-    survivors count alone from now on; the robot adds others. Disks and their users need not stop.
+    """Restore the Ceph monitor quorum by removing the lost monitors from the survivors' maps.
+
+    Needed only if the survivors' monitors are not a majority. The robot adds new monitors later.
+    OSDs and their clients keep running.
     """
 
     name = "monitors"
@@ -132,7 +134,7 @@ class Monitors(Step[RecoverContext]):
 
 
 def monitor_script(name: str, lost: Sequence[str]) -> str:
-    """Shell script that has a monitor forget others: it must not run meanwhile."""
+    """Return a script that stops a monitor, removes `lost` from its map, and starts it again."""
     return (
         "set -e\n"
         f"unit=ceph-mon@{quote(name)} lost={quote(' '.join(lost))}\n"
@@ -151,7 +153,7 @@ def monitor_script(name: str, lost: Sequence[str]) -> str:
 
 
 class Record(Step[RecoverContext]):
-    """Who did it and what was accepted is to be seen where all operations are."""
+    """Copy the operation, with its requester and accepted risks, to the history in Consul."""
 
     name = "record"
     title = "Record this operation in Consul"
@@ -174,12 +176,12 @@ STEPS: tuple[Step[RecoverContext], ...] = (Survivors(), Roles(), Monitors(), Rec
 
 
 def raft_of(client: Consul | Nomad) -> RaftConfiguration | None:
-    """The raft as its leader knows it; None while there is none that knows our token."""
+    """Return the leader's Raft configuration, or None until a leader accepts our token."""
     return ask_early(client.operator.raft) if leader_of(client) else None
 
 
 def stop_script(units: Sequence[str]) -> str:
-    """Shell script that stops units, those that do not want to as well; their tasks run on."""
+    """Return a script that stops `units`, killing any that hang. Their tasks keep running."""
     names = " ".join(units)
     return (
         f"timeout {STOP_SECONDS} systemctl stop {names} && exit 0\n"
@@ -189,7 +191,7 @@ def stop_script(units: Sequence[str]) -> str:
 
 
 def identities(context: RecoverContext, host: Host) -> dict[str, str]:
-    """The raft id of a host in each raft. Raises `Permanent` when it holds none."""
+    """Return the host's Raft id for each unit. Raises `Permanent` if its Raft data is missing."""
     found = {}
     for unit in context.units:
         place = quote(f"{raft_folder(unit)}/{MARK.rpartition('/')[2]}")
@@ -203,7 +205,7 @@ def identities(context: RecoverContext, host: Host) -> dict[str, str]:
 
 
 def peers_file(context: RecoverContext, unit: str, ids: dict[str, dict[str, str]]) -> NodeFile:
-    """The same for all survivors: who they are (raft protocol 3)."""
+    """Build the `peers.json` (Raft protocol 3) that lists the survivors; the same for all."""
     nomad = unit == NOMAD_UNIT
     port = NOMAD_RPC_PORT if nomad else CONSUL_RPC_PORT
     network = NetworkName.MGMT if nomad else _network(unit)

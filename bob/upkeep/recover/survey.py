@@ -1,4 +1,4 @@
-"""What is left: which hosts answer and hold which raft, and who is missing."""
+"""Survey a cluster that has lost its quorum: which hosts respond, and what Raft data they hold."""
 
 from __future__ import annotations
 
@@ -18,17 +18,18 @@ from bob.waiting import Deadline, sleep
 from inventory import Cluster, NetworkName
 
 QUORUM_LOSS = "quorum-loss"
-# A raft that has lost `peers.info` would delete our file unread: it takes itself for a new one.
+# Without `peers.info`, a server considers itself new and deletes `peers.json` unread.
 MARK = "raft/peers.info"
 LOOK_SECONDS = 20.0
-ELECTION_SECONDS = 10.0  # a raft that elects a leader in time is not broken; 4 s are usual
+ELECTION_SECONDS = 10.0  # time allowed for an election before recovering; 4 s is typical
 
 
 @dataclass(frozen=True)
 class Raft:
-    """One raft by the unit of its servers. `voters` are names of nodes, as a survivor knows them.
+    """The state of one Raft cluster, identified by its servers' systemd unit.
 
-    `led`: somebody leads it, so it needs no recovery.
+    `voters` are node names, as a survivor reports them. `led` means that it has a leader and needs
+    no recovery.
     """
 
     unit: str
@@ -38,19 +39,19 @@ class Raft:
 
 @dataclass(frozen=True)
 class Survey:
-    """`holders` are the units whose raft a host holds, by host; hosts without an answer are not."""
+    """The survey result. `holders` maps reachable hosts to the units with Raft data there."""
 
     rafts: tuple[Raft, ...]
     holders: Mapping[str, frozenset[str]]
 
     @property
     def broken(self) -> tuple[Raft, ...]:
-        """The rafts that nobody leads."""
+        """The Raft clusters without a leader."""
         return tuple(raft for raft in self.rafts if not raft.led)
 
     @property
     def survivors(self) -> tuple[str, ...]:
-        """The hosts that hold every broken raft and were voters of it."""
+        """The hosts that were voters in every broken Raft cluster and still have its data."""
         return tuple(
             host
             for host, units in self.holders.items()
@@ -59,13 +60,13 @@ class Survey:
 
     @property
     def lost(self) -> tuple[str, ...]:
-        """The voters that hold nothing any more, or do not answer."""
+        """The voters that have lost their data or do not respond."""
         voters = dict.fromkeys(name for raft in self.broken for name in raft.voters)
         return tuple(name for name in voters if name not in self.survivors)
 
 
 def judge(survey: Survey, accepted: Iterable[str]) -> None:
-    """Raise unless there is something to recover from, and nothing heals by itself."""
+    """Raise if no server survives, the quorum can heal by itself, or the risk is not accepted."""
     if not survey.survivors:
         raise PreflightRefused(
             f"none of the servers ({', '.join(survey.lost)}) is reachable with its data",
@@ -92,7 +93,7 @@ def judge(survey: Survey, accepted: Iterable[str]) -> None:
 def look(
     cluster: Cluster, fleet: Fleet, consul: Mapping[NetworkName, Consul], nomad: Nomad
 ) -> Survey:
-    """Ask every host, and the APIs of those that serve."""
+    """Check every host for Raft data over SSH, and query the servers for voters and leaders."""
     script = "".join(
         f"[ -e {quote(f'{place}/{MARK}')} ] && echo {unit}\n" for unit, place in _places(cluster)
     )
@@ -109,19 +110,19 @@ def look(
 
 
 def raft_folder(unit: str) -> str:
-    """Where a unit keeps its raft."""
+    """Return a unit's Raft directory."""
     inner = "server/raft" if unit == NOMAD_UNIT else "raft"
     return f"{DATA_ROOT}/{unit}/{inner}"
 
 
 def voters_of(raft: RaftConfiguration, cluster: Cluster) -> frozenset[str]:
-    """Names of the voters, also of those that the survivors know only by an address."""
+    """Return the voters' node names, resolving those that Raft reports only by address."""
     names = {str(address): n.name for n in cluster.nodes for address in n.addresses.values()}
     return frozenset(names.get(voter, voter) for voter in raft.voters)
 
 
 def leader_of(client: Consul | Nomad) -> str:
-    """Address of the leader, or "" without one or without an answer."""
+    """Return the leader's address, or "" if there is no leader or no response."""
     try:
         return client.leader()
     except Temporary:

@@ -1,1 +1,1 @@
-"""Taking a whole cluster down: every host bare again, and its secrets put aside."""
+"""Tear down a whole cluster: wipe every host and archive the secrets."""

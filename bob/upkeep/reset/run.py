@@ -1,11 +1,10 @@
-"""One run of `bob reset`: the hosts of a cluster become bare, and its files here are put aside.
+"""Run `bob reset`: wipe a cluster's hosts and archive its state directory.
 
-The hosts are reached by SSH, all at once: that works without any of their agents.
+The hosts are wiped concurrently over SSH, which needs none of their agents.
 
-~/.local/state/bob/reset/<name>-<time>/     all that was in clusters/<name>/; for its owner alone
-
-The secrets are still good for something: backups of the cluster can be read with them only, and a
-host that was not reachable holds them until it is wiped.
+The state directory moves to ~/.local/state/bob/reset/<name>-<time>/, readable only by its owner.
+Its secrets still matter: the cluster's backups restore only into a cluster with the same identity,
+and an unreachable host keeps the secrets until it is wiped.
 """
 
 from __future__ import annotations
@@ -40,7 +39,7 @@ SECONDS = 300.0  # a unit that does not stop is killed after 90 s
 
 
 class Outcome(enum.StrEnum):
-    """What became of a host."""
+    """The outcome of wiping a host."""
 
     WIPED = "wiped"
     BARE = "bare before"
@@ -51,27 +50,27 @@ class Outcome(enum.StrEnum):
 
 @dataclass(frozen=True)
 class HostResult:
-    """`reason` says why a host could not be reached or wiped, or whose it is."""
+    """A host's outcome. `reason` is the error, or names the cluster that owns the host."""
 
     outcome: Outcome
     reason: str = ""
 
     @property
     def left(self) -> bool:
-        """Something of the cluster may still be there."""
+        """Whether the host may still hold some of the cluster's state."""
         return self.outcome in (Outcome.UNREACHABLE, Outcome.FAILED)
 
 
 def wipe_all(
     fleet: Fleet, claim: str, told: Callable[[str, HostResult], None]
 ) -> Mapping[str, HostResult]:
-    """Wipe every host that holds `claim` ("<cluster> <id>"); `told` hears of each when it is done.
+    """Wipe every host with this `claim` ("<cluster> <id>"), calling `told` as each finishes.
 
-    Never raises for what a host does. Hosts of other clusters are left as they are.
+    Host failures are returned, never raised. Hosts of other clusters are left untouched.
     """
     script, cluster = wipe_script(claim, erase_osds=True), claim.split()[0]
     let_go = let_go_script(claim)
-    fleet.attempt(lambda host: host.run(let_go))  # whoever does not answer is told of below
+    fleet.attempt(lambda host: host.run(let_go))  # unreachable hosts are reported below
 
     def wipe(host: Host) -> HostResult:
         result = _wipe(host, script, cluster)
@@ -101,16 +100,16 @@ def _wipe(host: Host, script: str, cluster: str) -> HostResult:
 
 @dataclass(frozen=True)
 class Reset:
-    """What became of each host, and where the secrets were put."""
+    """The result for each host, and the directory where the secrets were archived."""
 
     hosts: Mapping[str, HostResult]
     kept: Path
 
 
 def inventory_of(cluster: str) -> Cluster | None:
-    """The hosts of a cluster as this machine knows them; None when its folder does not tell.
+    """Return the workstation's inventory of a cluster, or None if its state directory has none.
 
-    Raises `UsageError` when the cluster is not known here at all.
+    Raises `UsageError` if the cluster is not known on this workstation.
     """
     folder = paths.cluster_dir(cluster)
     if not folder.is_dir():
@@ -124,17 +123,17 @@ def inventory_of(cluster: str) -> Cluster | None:
 def reset(
     cluster: Cluster, accepted: Collection[str], told: Callable[[str, HostResult], None]
 ) -> Reset:
-    """Make every host of `cluster` bare and put what is kept of it here aside.
+    """Wipe every host of `cluster` and archive its state directory.
 
-    Hosts that could not be wiped are left for another run: then everything stays known here, and
-    `Unfinished` names them, unless the guard `not-wiped` is among `accepted`. So does `UsageError`
-    when the id is lost by which hosts are known to belong to the cluster.
+    Raises `Unfinished`, naming the hosts that could not be wiped, or `UsageError` if the cluster id
+    that identifies its hosts is missing. In both cases the state directory stays for another run.
+    Accepting `not-wiped` overrides both.
     """
     folder = paths.cluster_dir(cluster.name)
     with alone(folder, cluster.name):
         hosts: Mapping[str, HostResult] = {}
         held = read_private(folder / CLUSTER_ID_FILE)
-        # Without a context no host was ever marked.
+        # Without a context, no host was ever claimed.
         if not held and (folder / CONTEXT_FILE).exists() and NOT_WIPED not in accepted:
             raise UsageError(
                 f"{folder / CLUSTER_ID_FILE} does not exist, so no host can be wiped",
@@ -158,7 +157,7 @@ def reset(
 
 
 def put_aside(cluster: str, now: datetime) -> Path:
-    """Move the folder of `cluster` away, so that it is not known any more. Returns its new place.
+    """Archive the cluster's state directory, so that it is no longer known. Return the new path.
 
     `now` is in UTC.
     """
@@ -169,10 +168,10 @@ def put_aside(cluster: str, now: datetime) -> Path:
 
 
 def forget(cluster: str, hosts: Mapping[str, str]) -> bool:
-    """Remove all that is kept of a cluster whose hosts exist no longer; True when that was done.
+    """Delete the state directory of a cluster whose hosts are gone. Return True if deleted.
 
-    `hosts` maps names to mgmt addresses. What is kept of a cluster with any other node stays: its
-    secrets are the only way into it.
+    `hosts` maps the destroyed hosts' names to mgmt addresses. If the cluster has any other node,
+    the directory stays, because its secrets are the only access to that cluster.
     """
     try:
         known = Context.read(cluster)

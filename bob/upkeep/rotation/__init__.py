@@ -1,1 +1,1 @@
-"""Gossip keys, certificates and tokens, replaced while everything runs."""
+"""Rotation of gossip keys, certificates and tokens in a running cluster."""

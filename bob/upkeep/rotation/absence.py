@@ -1,7 +1,7 @@
-"""Nobody is locked out: a node that is away while keys are replaced is waited for.
+"""Wait for nodes that are down during a rotation, so that they are not locked out.
 
-It comes back with what it had. When that is of no use any more, it reaches nobody that could give
-it the new ones. Whoever was away when the operation was recorded had to be accepted by name.
+A node returns with its old credentials. Once those are revoked, it cannot reach any server to get
+the new ones. Requesting a rotation while a node is down requires `--accept absent-nodes`.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ CURE = (
 
 
 def absent(view: ClusterView) -> list[str]:
-    """The nodes that are not alive on every network."""
+    """Return the nodes that are down on at least one network."""
     networks = view.cluster.network_names()
     return [
         name for name in view.specs if not all(view.alive(name, network) for network in networks)
@@ -29,9 +29,10 @@ def absent(view: ClusterView) -> list[str]:
 
 
 def keeping_vms(view: ClusterView) -> dict[str, str]:
-    """Compute hosts that are cut off from mgmt alone, and the networks where they are alive.
+    """Map each unfenced compute host that is cut off from mgmt to the networks where it is alive.
 
-    Their VMs run on, thanks to a lease that they renew there. No new token can be brought to them.
+    Its VMs keep running because it renews its lease on those networks, but it cannot receive a new
+    token.
     """
     found = {}
     for node in view.cluster.nodes:
@@ -45,7 +46,7 @@ def keeping_vms(view: ClusterView) -> dict[str, str]:
 
 
 def refuse_to_kill(view: ClusterView) -> None:
-    """Raise `PreflightRefused` when VMs would die with the old tokens, whatever was accepted."""
+    """Raise `PreflightRefused` if revoking the old tokens would kill VMs. Cannot be overridden."""
     for name, networks in keeping_vms(view).items():
         raise PreflightRefused(
             f"{name} is unreachable on mgmt but alive on {networks}, and its VMs are running: "
@@ -56,18 +57,18 @@ def refuse_to_kill(view: ClusterView) -> None:
 
 
 def accepted(context: OperationContext) -> bool:
-    """Whoever is away is left behind."""
+    """Return whether the operator has accepted that nodes that are down get locked out."""
     return ABSENT_NODES in context.operation.accepted
 
 
 def lacking(context: OperationContext) -> str:
-    """Who would be locked out now; "" when nobody."""
+    """Describe the nodes that would be locked out now, or return "" if there are none."""
     away = [] if accepted(context) else absent(context.view())
     return f"{', '.join(away)} down: it would be locked out" if away else ""
 
 
 def await_everybody(context: OperationContext, deadline: Deadline) -> None:
-    """Wait until nobody would be locked out. Raises `DeadlinePassed`."""
+    """Wait until no node would be locked out. Raises `DeadlinePassed`."""
 
     def complete() -> bool:
         reason = lacking(context)

@@ -1,10 +1,10 @@
-"""New certificates for every agent, signed by the authorities that the cluster has.
+"""Issue new certificates for every agent, signed by the cluster's existing CAs.
 
-A node that is away keeps what it had. That is noted, and the robot brings it new ones when it is
-back: with certificates that have ended its agents reach no server, and its VMs would be killed.
+A node that is down keeps its old ones. This is recorded, and the robot renews them when the node
+returns: with expired certificates its agents could reach no server, and its VMs would be killed.
 
-bob/secret/rotation/certificates    the operation that let the old ones be forgotten
-bob/certificates                    {"until": Unix time at which the first one ends}
+bob/secret/rotation/certificates    id of the operation that deleted the old certificates
+bob/certificates                    {"until": Unix time of the earliest expiry}
 """
 
 from __future__ import annotations
@@ -28,17 +28,17 @@ from bob.waiting import Deadline
 
 MARK = f"{ROTATIONS}certificates"
 HTTPS_MARK = f"{ROTATIONS}https"
-NODES = "nodes"  # the parameter that names nodes which were away and are back
+NODES = "nodes"  # the parameter that lists nodes that missed a rotation and are back
 
 
 def _is_marked(context: OperationContext, key: str) -> bool:
-    """Whether this operation has written its id there."""
+    """Return whether `key` holds this operation's id."""
     entry = context.consul.kv.get(key)
     return entry is not None and entry.value.decode() == context.operation.id
 
 
 class Forget(Step[OperationContext]):
-    """What is not kept is issued anew; the agents go on with what they have until then."""
+    """Delete the stored certificates to force a reissue. Agents keep theirs until the rollout."""
 
     name = "forget"
     title = "Issue a new certificate for every agent"
@@ -52,9 +52,10 @@ class Forget(Step[OperationContext]):
 
 
 class Bring(RollOut):
-    """A client that cannot take them counts as away: it keeps nobody else from new ones.
+    """Roll out the certificates, treating a client that fails to install them as down.
 
-    Else the robot would begin anew every hour, and restart the agents of all the others.
+    Otherwise one client would block the rest, and the robot would retry every hour, restarting the
+    agents on all other nodes.
     """
 
     def nodes(self, context: OperationContext, view: ClusterView) -> list[str]:
@@ -72,7 +73,7 @@ class Bring(RollOut):
 
 
 class BringLater(RollOut):
-    """The others have new ones and are left alone."""
+    """Roll out certificates only to the nodes that missed the last rotation."""
 
     title = "Install them on the nodes that were down"
 
@@ -82,7 +83,7 @@ class BringLater(RollOut):
 
 
 class NoteAbsent(Step[OperationContext]):
-    """Whoever was not served is served later."""
+    """Record which nodes missed the rollout, so that they get their certificates later."""
 
     name = "absent"
     title = "Record which nodes were down and have old certificates"
@@ -97,7 +98,7 @@ class NoteAbsent(Step[OperationContext]):
 
 
 class NoteEnd(Step[OperationContext]):
-    """So that the next rotation is requested in time, without reading every certificate."""
+    """Record the earliest expiry, so the robot can renew in time without parsing certificates."""
 
     name = "note"
     title = "Record when the certificates expire"
@@ -116,7 +117,7 @@ class NoteEnd(Step[OperationContext]):
 
 
 class RenewHttps(Step[OperationContext]):
-    """The load balancer reloads with it; an operator's own certificate stays in use."""
+    """Reissue the HTTPS certificate and reload the load balancer. An operator's own one stays."""
 
     name = "https"
     title = "Issue a new HTTPS certificate"
@@ -135,17 +136,17 @@ LATER = (BringLater(), NoteAbsent(), NoteEnd())
 
 
 def note_end(context: LeaderContext) -> None:
-    """Write down when the first certificate ends."""
+    """Record the earliest certificate expiry, from the leader."""
     remember_end(context.records, context.consul)
 
 
 def remember_end(records: ClusterRecords, consul: Consul) -> None:
-    """See `note_end`."""
+    """Record the earliest certificate expiry in Consul KV."""
     records.put(CERTIFICATES_KEY, json.dumps({"until": earliest_end(consul)}))
 
 
 def earliest_end(consul: Consul) -> float:
-    """When the first of all certificates ends, in Unix time; 0 when none is kept."""
+    """Return the earliest expiry of the stored certificates (Unix time), or 0 if none exist."""
     ends = [
         end_of(pair["certificate"].encode()).timestamp()
         for entry in consul.kv.list(CERTIFICATES)
@@ -155,11 +156,11 @@ def earliest_end(consul: Consul) -> float:
 
 
 def _to_note(context: OperationContext) -> dict[str, float | None]:
-    """`NodeSpec.certificates_until` of the nodes of which something else is noted."""
+    """Return the new `NodeSpec.certificates_until` of each node whose record needs updating."""
     view = context.view()
     names = [name for name in context.request.params.get(NODES, view.specs) if name in view.specs]
     late = RollOut().waiting(context, names)
-    old_end = view.certificates_until or view.now  # `NoteEnd` comes later
+    old_end = view.certificates_until or view.now  # `NoteEnd` has not updated it yet
     return {
         name: old_end if name in late else None
         for name in names

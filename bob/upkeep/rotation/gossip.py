@@ -1,6 +1,7 @@
-"""New gossip keys: install everywhere, use, write down, remove the old ones.
+"""Rotate the gossip keys: install new ones, make them primary, record them, remove the old ones.
 
-bob/secret/rotation/gossip    the operation and its keys, so that any leader goes on with the same
+`bob/secret/rotation/gossip` holds the operation id and its keys, so that a new leader continues
+with the same keys.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ NOMAD = "nomad"
 
 @dataclass(frozen=True)
 class Pool:
-    """One gossip pool with the key that it shall use."""
+    """A gossip pool and its new key."""
 
     name: str
     keyring: Keyring
@@ -37,7 +38,7 @@ class Pool:
 
 
 class MakeKeys(Step[OperationContext]):
-    """Made once for each operation, before any node has one."""
+    """Generate and store the new keys, once per operation and before any node gets them."""
 
     name = "make"
     title = "Generate a new gossip key for every network and for Nomad"
@@ -53,14 +54,14 @@ class MakeKeys(Step[OperationContext]):
 
 
 class Install(Step[OperationContext]):
-    """A node that lacks the key would be deaf as soon as it is used."""
+    """Install the new keys everywhere. A node without one is cut off once it becomes primary."""
 
     name = "install"
     title = "Install the new keys on every agent"
     timeout = RETURN_SECONDS
 
     def probe(self, context: OperationContext) -> Probe:
-        """See `Step.probe`. A ring counts only who answers: those who are away are looked for."""
+        """Check for down nodes first, because a keyring lists only the agents that respond."""
         if reason := lacking(context):
             return needed(reason)
         without = [pool.name for pool in _without(context)]
@@ -73,13 +74,13 @@ class Install(Step[OperationContext]):
 
 
 class Use(Step[OperationContext]):
-    """From here on the old keys decrypt only what is under way."""
+    """Make the new keys primary. The old ones then only decrypt messages in flight."""
 
     name = "use"
     title = "Make the new keys primary"
 
     def probe(self, context: OperationContext) -> Probe:
-        """Nomad does not tell which key it uses: there, what is written down counts."""
+        """Check the primary keys. Nomad does not report its own, so trust the stored secret."""
         told = context.records.secrets().nomad_gossip.get_secret_value()
         for pool in _pools(context):
             uses = pool.keyring.ring().uses(pool.wanted)
@@ -88,7 +89,7 @@ class Use(Step[OperationContext]):
         return DONE
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
-        """The secrets are written last: they say that everybody uses the new keys."""
+        """Switch every pool, then update the secrets, which marks the switch as complete."""
         pools = _pools(context)
         for pool in pools:
             if not pool.keyring.ring().has(pool.wanted):
@@ -98,7 +99,7 @@ class Use(Step[OperationContext]):
         context.records.change_secrets(lambda known: _with_keys(known, keys))
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
-        """A new node gets the keys that are written down: with others in use it would be deaf."""
+        """Switch back to the stored keys. New nodes get those, and could not join otherwise."""
         secrets = context.records.secrets()
         told = {network.value: key for network, key in secrets.consul_gossip.items()}
         told[NOMAD] = secrets.nomad_gossip
@@ -109,16 +110,16 @@ class Use(Step[OperationContext]):
 
 
 class WriteKeys(Refresh):
-    """The files count for agents that lose their data; those that run have the keys already."""
+    """Write the keys to the configuration, for agents that lose their data and its keyring."""
 
     title = "Write the new keys to every node's configuration"
 
 
 class RemoveOld(Step[OperationContext]):
-    """Whoever knows an old key can no longer listen or speak.
+    """Remove the old keys, so that they can no longer be used to read or send gossip.
 
-    A node that was away while the new ones came into use has them, but still speaks with an old
-    one: it is told again, as soon as it is in its pool, which is later than its host is there.
+    A node that was down during the switch has the new keys but still encrypts with an old one. The
+    switch is repeated once it has rejoined its pool, which happens some time after its host is up.
     """
 
     name = "remove"
@@ -151,7 +152,7 @@ STEPS = (MakeKeys(), Install(), Use(), WriteKeys(""), RemoveOld())
 
 
 def _kept(context: OperationContext) -> dict[str, str]:
-    """The keys of this operation; none before they are made."""
+    """Return this operation's new keys by pool, or an empty dict before they are generated."""
     entry = context.consul.kv.get(KEY)
     document = entry.json() if entry else {}
     keys: dict[str, str] = document.get("keys", {})
@@ -166,7 +167,7 @@ def _pools(context: OperationContext) -> list[Pool]:
 
 
 def _without(context: OperationContext) -> list[Pool]:
-    """The pools in which not every member that there should be has the key."""
+    """Return the pools in which an expected member is missing or lacks the new key."""
     members = _members(context)
 
     def has(pool: Pool) -> bool:
@@ -177,9 +178,9 @@ def _without(context: OperationContext) -> list[Pool]:
 
 
 def _members(context: OperationContext) -> dict[str, int]:
-    """How many agents have to be in each pool: whoever was given up by name may be missing.
+    """Return how many agents must be in each pool: none if absent nodes were accepted.
 
-    An agent that has just started is not in its pool yet, although its host is there.
+    An agent that has just started is not in its pool yet, although its host is up.
     """
     if accepted(context):
         return dict.fromkeys(_kept(context), 0)

@@ -1,4 +1,4 @@
-"""New files on every node, and its agents restarted with them."""
+"""Roll out new files to every node and restart its agents."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ STEP = "roll-out"
 
 
 class RollOut(Rolling):
-    """A node that is not alive is left out: the kind's guard has told of it."""
+    """Reconfigure and restart the agents of every live node.
+
+    Nodes that are down are skipped; the operation has already warned about them.
+    """
 
     name = STEP
     title = "Roll them out to every node, one server at a time"
@@ -39,5 +42,5 @@ class RollOut(Rolling):
             self.await_client(context, name, Deadline(NODE_SECONDS, deadline.clock))
 
     def await_client(self, context: OperationContext, name: str, deadline: Deadline) -> None:
-        """Wait until a client has them. Raises like `Tasks.wait`."""
+        """Wait until a client has applied its files. Raises like `Tasks.wait`."""
         context.tasks.wait(name, self.task, deadline)

@@ -1,9 +1,9 @@
-"""New tokens: made, given their rights, brought to every node, and the old ones taken away.
+"""Rotate the tokens: generate new ones, attach policies, roll them out, revoke the old ones.
 
-bob/secret/rotation/tokens    the operation and the generation it makes
+`bob/secret/rotation/tokens` holds the operation id and the generation that it creates.
 
-Tokens of people (`operator`, `requests`) are made along, but the old ones stay: the machine that
-rotates fetches the new ones and then takes the old ones away (`bob rotate tokens`).
+The operators' tokens (`operator`, `requests`) are regenerated too, but the robot leaves the old
+ones valid. The workstation that runs `bob rotate tokens` revokes them after fetching the new ones.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ MARK = f"{ROTATIONS}tokens"
 
 
 class MakeTokens(Step[OperationContext]):
-    """The generation is noted before they are made, so that another leader makes no further one."""
+    """Generate new tokens. Records their generation first, so a new leader does not add another."""
 
     name = "make"
     title = "Generate new tokens"
@@ -50,12 +50,12 @@ class MakeTokens(Step[OperationContext]):
         context.records.change_secrets(change)
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
-        """Nodes and people get what is written down, the new ones: so these have to be good."""
+        """Make the new tokens valid, as they stay recorded and nodes and operators get them."""
         Grant().apply(context, deadline)
 
 
 class Grant(Step[OperationContext]):
-    """Old and new ones are good side by side."""
+    """Create the new tokens in Consul with their policies. The old ones stay valid for now."""
 
     name = "grant"
     title = "Attach the policies to the new tokens"
@@ -74,17 +74,20 @@ class Grant(Step[OperationContext]):
 
 
 class ToEverybody(RollOut):
-    """A node that is away would come back with tokens that are taken away next."""
+    """A rollout that waits for down nodes, which would otherwise return with revoked tokens."""
 
     def nodes(self, context: OperationContext, view: ClusterView) -> list[str]:
-        """See `Rolling.nodes`. A host that would kill its VMs is not given up with the others."""
+        """Return all nodes, unless the operator has accepted skipping those that are down.
+
+        A host that would kill its VMs is never skipped.
+        """
         if not accepted(context):
             return list(view.specs)
         spared = keeping_vms(view) if self.ends_leases(view) else ()
         return [*super().nodes(context, view), *spared]
 
     def ends_leases(self, view: ClusterView) -> bool:
-        """Whoever is left out can renew no lease afterwards."""
+        """Return whether a skipped node would be unable to renew its lease afterwards."""
         return view.cluster.compute_ha is not None
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
@@ -93,7 +96,7 @@ class ToEverybody(RollOut):
 
 
 class TakeAway(Step[OperationContext]):
-    """A node that was left out is locked out with this; the kind's guard has told of it."""
+    """Revoke the old agent tokens. This locks out skipped nodes, as the safety check warned."""
 
     name = "take-away"
     title = "Revoke the old tokens"
@@ -113,7 +116,7 @@ STEPS = (MakeTokens(), Grant(), ToEverybody(), TakeAway())
 
 
 def _noted(context: OperationContext) -> int | None:
-    """The generation that this operation makes, once it is noted."""
+    """Return the token generation that this operation creates, or None if not yet recorded."""
     entry = context.consul.kv.get(MARK)
     document = entry.json() if entry else {}
     if document.get("operation") != context.operation.id:
@@ -131,7 +134,7 @@ def _tokens(context: OperationContext) -> dict[str, tuple[Token, ...]]:
 
 
 def _outdated(context: OperationContext) -> dict[str, frozenset[str]]:
-    """Old tokens of agents that still exist, by network."""
+    """Return the accessor ids of the old agent tokens that are not yet revoked, by network."""
     cluster, secrets = context.records.cluster(), context.records.secrets()
     servers = context.view().servers
     return {
@@ -142,10 +145,10 @@ def _outdated(context: OperationContext) -> dict[str, frozenset[str]]:
 
 
 def take_old_away(context: Context) -> None:
-    """Delete the former tokens of operators, with the management tokens of this machine.
+    """Revoke the old operator tokens, using this workstation's management tokens.
 
-    `context` holds the new ones already. Other machines with a copy of the old ones fetch the new
-    ones by themselves as long as their management token is good.
+    `context` must already hold the new ones. Other workstations fetch them automatically, as long
+    as their management token is valid.
     """
     secrets = context.secrets()
     servers = tuple(node.name for node in context.servers)

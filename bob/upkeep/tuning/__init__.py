@@ -1,1 +1,1 @@
-"""Settings that follow the size of the cluster, brought to nodes that run."""
+"""Apply settings that depend on the cluster's size to running nodes."""

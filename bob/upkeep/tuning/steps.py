@@ -1,10 +1,10 @@
-"""Write the settings everywhere, restart Nomad on the servers one at a time, note what was done.
+"""The steps of `tune`: write the settings, restart the Nomad servers in turn, record the result.
 
-Only Nomad's servers are restarted: a time to live that is too short for the number of nodes makes
-a new leader take healthy nodes for lost. Consul's gossip works with settings that differ from agent
-to agent; it gets the new ones at its next start.
+Only the Nomad servers are restarted, because a heartbeat TTL that is too short for the number of
+nodes makes a new leader mark healthy nodes as down. Consul's gossip tolerates different settings on
+different agents, which pick up the new ones at their next start.
 
-bob/tuning    the settings as the files of the nodes have them
+`bob/tuning` holds the settings that are in the nodes' files.
 """
 
 from __future__ import annotations
@@ -30,18 +30,18 @@ Settings = dict[str, Any]
 
 
 def settings_for(nodes: int) -> Settings:
-    """The settings of a cluster of so many nodes; equal for sizes that are treated alike."""
+    """Return the settings for a cluster of this many nodes, which change only at thresholds."""
     return {"failover_heartbeat_ttl": failover_ttl(nodes), "gossip": gossip(nodes)}
 
 
 class WriteSettings(Refresh):
-    """A node that does not answer gets them with its next change."""
+    """Write the settings to every node. An unresponsive node gets them with its next change."""
 
     title = "Write the settings to every node's configuration"
 
 
 class RestartServers(Rolling):
-    """All servers, also one that does not answer: it must not lead with the old settings."""
+    """Restart Nomad on all servers, even unresponsive ones: none may lead with old settings."""
 
     name = "restart"
     title = "Restart Nomad on the servers, one at a time"
@@ -66,7 +66,7 @@ class RestartServers(Rolling):
 
 
 class NoteSettings(ServerStep):
-    """The last step, so that a change that was begun is ended."""
+    """Record the active settings. Runs last, so that an interrupted change is retried."""
 
     name = "note"
     title = "Record the active settings"

@@ -1,1 +1,1 @@
-"""Other versions of the programs: staged on nodes that run, then put to work one by one."""
+"""Upgrades: stage new program versions on the running nodes, then activate them one at a time."""

@@ -1,4 +1,4 @@
-"""Bring other versions to every node, beside those that run. The operator's own SSH does it."""
+"""Stage new versions next to the running ones on every node, over the operator's SSH login."""
 
 from __future__ import annotations
 
@@ -10,16 +10,16 @@ from bob.provision import host_report, install
 from bob.provision.host import setup
 from bob.provision.install import Binary, Program
 
-PROGRAM_SECONDS = 3600.0  # many hosts share a slow link; a dead one is noticed long before
+PROGRAM_SECONDS = 3600.0  # many hosts may share a slow link; a dead one is detected much sooner
 
 
 def stage(
     fleet: Fleet, binaries: Sequence[Binary], say: Callable[[str], None]
 ) -> tuple[dict[str, dict[str, str]], Mapping[str, Exception]]:
-    """Put the programs, and Bob as it is here, into the store of every host.
+    """Copy the programs, and this workstation's version of Bob, to every host's program store.
 
-    Returns where each program lies, by host and by its name, and the hosts that did not answer.
-    Nothing that runs is touched. Bob is made for the Python of each host.
+    Returns the staged paths by host and program name, and the errors of unreachable hosts. Running
+    programs are not touched. Bob is built for each host's Python version.
     """
     reports, silent = fleet.attempt(host_report.gather)
 
@@ -41,9 +41,9 @@ def stage(
 def most_common(
     places: Mapping[str, Mapping[str, str]],
 ) -> tuple[dict[str, str], dict[str, dict[str, str]]]:
-    """The place of each program on most hosts, and by host what is different there.
+    """Split the paths into each program's most common one and the exceptions by host.
 
-    An operation is kept in one record, also with hundreds of hosts.
+    This keeps the operation small enough for one record, even with hundreds of hosts.
     """
     names = dict.fromkeys(name for found in places.values() for name in found)
     common = {

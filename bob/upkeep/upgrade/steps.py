@@ -1,4 +1,4 @@
-"""Put a staged program to work on every node: servers one at a time, then clients in groups."""
+"""Activate a staged program on every node: servers one at a time, then clients in batches."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ CONSUL, NOMAD, CONSUL_TEMPLATE = "consul", "nomad", "consul-template"
 
 
 class Activate(Rolling):
-    """One program. It stops at the first node that does not come back sound.
+    """Activate one program, stopping at the first node that does not come back healthy.
 
-    `proof` names a second task of each node, that only the new program can do.
+    `proof` names a second task per node, which only the new version can complete.
     """
 
     attempts = 3
@@ -35,7 +35,7 @@ class Activate(Rolling):
         return self.proof or self.name
 
     def nodes(self, context: OperationContext, view: ClusterView) -> list[str]:
-        """See `Rolling.nodes`. One that came too late for the programs has nothing to run."""
+        """Return the live nodes on which the programs were staged."""
         params = context.operation.params
         return [name for name in super().nodes(context, view) if has_programs(params, name)]
 
@@ -58,7 +58,7 @@ class Activate(Rolling):
         view = context.view()
         for name in names:
             programs = {self.program: places_of(params, name)[self.program]}
-            # After a failure all is done once more, also what the node has taken back.
+            # The failure count makes a retry a new task, which redoes what the node rolled back.
             document = {"programs": programs, "failures": failures, **args}
             document["unheard"] = unheard(view, name)
             context.tasks.start(name, task, TASK, document)
@@ -67,28 +67,28 @@ class Activate(Rolling):
 
 
 class ActivateConsul(Activate):
-    """First: the others ask it."""
+    """Upgrade Consul. Runs first, because the other programs depend on it."""
 
     name, program = "upgrade-consul", CONSUL
     title = "Upgrade Consul on every node"
 
 
 class ActivateNomad(Activate):
-    """Tasks run on while their agent restarts."""
+    """Upgrade Nomad. Its tasks keep running while the agent restarts."""
 
     name, program = "upgrade-nomad", NOMAD
     title = "Upgrade Nomad on every node"
 
 
 class ActivateConsulTemplate(Activate):
-    """Nothing runs it all the time."""
+    """Upgrade consul-template, which has no daemon to restart."""
 
     name, program = "upgrade-consul-template", CONSUL_TEMPLATE
     title = "Upgrade consul-template on every node"
 
 
 class ActivateBob(Activate):
-    """Last. The leader replaces itself too: whoever leads then goes on from the record."""
+    """Upgrade Bob last. The leader restarts too, and the next leader resumes from the record."""
 
     name, program, proof = "upgrade-bob", BOB_UNIT, "see-bob"
     title = "Upgrade bob-agent and healthcheck on every node"
@@ -98,15 +98,15 @@ ACTIVATE = (ActivateConsul(), ActivateNomad(), ActivateConsulTemplate(), Activat
 
 
 class WriteFiles(Refresh):
-    """By now a Bob of the new version leads, and makes the files as this one wants them.
+    """Regenerate every node's files, now that the leader runs the new version of Bob.
 
-    Agents that run read them at their next start, or when bob-agent needs it.
+    Running agents read them at their next start, or when bob-agent requires it.
     """
 
     title = "Write the new version's configuration to every node"
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
-        """The new programs may want to read more than those before them."""
+        """Update the scheduler and ACLs first, as the new versions may need more permissions."""
         context.nomad.operator.prepare_scheduler()
         view = context.view()
         for name in view.specs:
@@ -115,7 +115,7 @@ class WriteFiles(Refresh):
 
 
 class NoteVersions(Step[OperationContext]):
-    """The cluster's own inventory says what runs."""
+    """Record the new versions in the cluster's inventory."""
 
     name = "note"
     title = "Record the running versions"
@@ -133,18 +133,18 @@ class NoteVersions(Step[OperationContext]):
 
 
 def has_programs(params: Mapping[str, Any], node: str) -> bool:
-    """Whether they were brought to a node. An older Bob does not say it: then all have them."""
+    """Return whether the programs were staged on a node. Assumed for an older Bob's request."""
     return node in params.get("nodes", (node,))
 
 
 def places_of(params: Mapping[str, Any], node: str) -> Mapping[str, str]:
-    """Where each program lies on a node."""
+    """Return the staged path of each program on a node."""
     places: Mapping[str, str] = params["programs"] | params.get("others", {}).get(node, {})
     return places
 
 
 def units_of(cluster: Cluster, program: str) -> list[str]:
-    """The units that run a program; none for one that is started when it is needed."""
+    """Return the units that run a program, or an empty list if it only runs on demand."""
     return {
         CONSUL: [agent.unit for agent in consul_agents(cluster)],
         NOMAD: [NOMAD_UNIT],
