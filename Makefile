@@ -4,15 +4,15 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 
 BIN := .venv/bin
-# Debian's own, as on the hosts. One that was compiled locally usually lacks its optimizations.
+# Debian's Python, as on the hosts. A locally compiled one usually lacks its optimizations.
 PYTHON ?= /usr/bin/python3
 APT_RUN := ca-certificates curl gcc libc6-dev qemu-utils util-linux
 APT_TEST := busybox-static bzip2 chromium chromium-driver fonts-inter gdisk haproxy influxdb iputils-ping keepalived libvirt-clients mtools \
   openssh-server openvswitch-switch pebble python3-libnbd qemu-system-x86 rclone redis-tools restic sshfs systemd-boot-efi xorriso xz-utils zstd
 
-# Minutes that all tests may take on two busy cores.
+# Time budget for all tests on two busy cores, in minutes.
 BUDGET := $(if $(BOB_TESTS),480,35)
-# A capability: `make test-full ONLY=nodes`.
+# Restricts the tests to one capability: `make test-full ONLY=nodes`.
 ONLY ?=
 LEDGER := dist/test-full/ledger.jsonl
 PYTEST := $(if $(BOB_TESTS),BOB_TEST_LEDGER=$(LEDGER)) $(BIN)/python -m pytest $(ONLY:%=--only=%)
@@ -24,7 +24,7 @@ SEEDS ?= 1000000
 FIRST ?= 0
 N ?= 200
 
-# Lab tests run thousands of commands: none should have to compile Bob again.
+# Lab tests run thousands of commands, so let Python cache Bob's bytecode.
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help demo cloud demo-ha test test-full report suites check docs contract sim lab bench tempest campaign deb clean apt apt-test setup
@@ -74,12 +74,12 @@ docs: $(BIN)/.ready ## Regenerate docs/reference and the inventory's schema
 contract: apt-test
 	@$(PYTEST) --durations=15 --numprocesses=4 --dist=loadfile tests/contract
 
-# They only compute, so they take what others leave.
+# Simulations are CPU-bound, so they run at the lowest priority.
 sim: $(BIN)/.ready
 	@nice -n 19 $(PYTEST) --durations=5 --numprocesses=auto --dist=worksteal tests/sim
 
-# What starts a dozen services at once would take the processor from the tests beside it; and VMs of
-# hosts that no server answers in time have to end, also when only the machine is crowded.
+# Tests marked `alone` run serially. Some start a dozen services and would starve other tests. In
+# others, an overloaded machine would make hosts lose their lease and kill their VMs.
 lab: setup apt-test
 	@failed=0; \
 	  $(PYTEST) --durations=25 --numprocesses=2 -m 'not alone' tests/lab $(GO_ON); \
@@ -124,7 +124,7 @@ tempest: setup ## Tempest on a new cloud, or on that of BOB_TESTS_CLOUD (ONLY=re
 deb: $(BIN)/.ready ## Build dist/bob_VERSION_ARCH.deb, the command for Debian and Ubuntu
 	@$(BIN)/python scripts/deb.py
 
-# Building takes minutes, of the time that others leave.
+# The build takes minutes and runs at the lowest priority.
 setup: apt
 	@nice -n 19 $(BIN)/bob toolchain ensure --sandbox
 
@@ -136,9 +136,9 @@ apt-test: apt
 	@command -v influxd >/dev/null || systemctl --quiet mask influxdb.service # it would listen without a login
 	@scripts/apt-install.sh $(APT_TEST)
 
-# The lock file holds every package with its hashes, so nothing is resolved: older releases of pip
-# would look for a newer version of what another package asks for with an extra. The project itself
-# is installed without dependencies, too, so nothing outside of the lock gets in.
+# The lock file pins every package with hashes, and --no-deps skips resolution: older versions of
+# pip would look for a newer release of any dependency requested with an extra. Bob itself is
+# installed with --no-deps too, so that nothing outside the lock file gets in.
 $(BIN)/.ready: requirements.lock pyproject.toml
 	@$(PYTHON) -c 'import ensurepip' 2>/dev/null || scripts/apt-install.sh python3-venv
 	@$(PYTHON) -m venv --clear .venv

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Install the named Debian packages unless all of them are there already.
+# Install those of the named Debian packages that are missing.
 set -euo pipefail
 
 missing=()

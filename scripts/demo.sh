@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
-# The README's commands on three emulated hosts, up to the answer of a VM. CPUS=1 limits the hosts
-# to one core. `demo.sh token` deploys only Keystone and the demo service, and ends with a token.
+# Runs the README's commands on three emulated hosts, ending with an SSH login to a VM. CPUS=1
+# limits the hosts to one core. `demo.sh token` deploys only Keystone and the demo service, and ends
+# by fetching a token.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 PATH="$PWD/.venv/bin:$PATH"
 name=demo
 
-# A host would build them. This machine caches them, and its sandbox hosts start with their layers.
+# Build the images here rather than on a host: they are cached, and preloaded into sandbox hosts.
 images=(keystone mariadb)
 [ "${1:-}" = token ] || images+=(cinder compute glance neutron nova placement rabbitmq)
 bob images build "${images[@]}" >/dev/null
@@ -34,7 +35,7 @@ bob deploy cloud --without horizon --no-test-vm --yes
 launch=(bob launch --memory 512MB --disk 4 --key "$folder/ssh/id_ed25519")
 echo "\$ ${launch[*]}"
 login=$("${launch[@]}" | tee >(cat >&2) | sed -n 's/^  ssh //p')
-# shellcheck disable=SC2086,SC2016 # several words; the machine fills in what it says
+# shellcheck disable=SC2086,SC2016 # $login is several words; the VM expands the command
 ssh -q -o BatchMode=yes -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null $login \
   'echo "$(hostname) says: $(uname -sr), $(uptime -p)"'
 cat <<END

@@ -9,7 +9,7 @@ ports: {api: dynamic}
 access: {}
 https: [api]
 certificates: {server: {}}
-# One process answers one request after another, and to make a key takes some seconds.
+# A long timeout: a worker serves one request at a time, and generating a key takes seconds.
 check: {port: api, path: /healthcheck, interval: 5, timeout: 10, restart_after: 300}
 update: {healthy_after: 2, deadline: 180}
 upgrade:

@@ -1,11 +1,11 @@
-# Runs a program in an image, like systemd's RootDirectory=, but what it mounts in /run is there for all:
-# the namespaces of routers outlive the program that makes them, and the next one finds them.
-#   sh enter.sh ROOT CONFIG PROGRAM ...    in a mount namespace of its own, with the mounts still shared
+# Runs a program in an unpacked image, like systemd's RootDirectory=, except that mounts under /run
+# propagate to the host. Router namespaces thus survive a restart of the program that created them.
+# Usage, in a new mount namespace whose mounts are still shared: sh enter.sh ROOT CONFIG PROGRAM ...
 set -eu
 root=$1 config=$2
 shift 2
 
-# Everything else is seen in here alone.
+# Keep all other mounts private to this namespace.
 mount --make-private "$(findmnt --noheadings --output TARGET --target "$root")"
 mount --rbind "$root" "$root"
 mount --make-private "$root"

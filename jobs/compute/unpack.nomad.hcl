@@ -1,4 +1,4 @@
-# The first deployment of a cloud runs this on every host, ahead of the service.
+# Unpacks the compute image on every host ahead of the service, during a cloud's first deployment.
 variable "id" {
   type = string
 }

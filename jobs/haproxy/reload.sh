@@ -1,16 +1,15 @@
-# Runs in the task's folder after haproxy.cfg was written. Which instance is in which slot is no
-# reason to reload: hapsync has told the worker already. loaded.cfg is what haproxy reads.
+# Reloads HAProxy after haproxy.cfg is rendered; HAProxy itself reads the copy loaded.cfg. Changes
+# to server slots need no reload, because hapsync has already applied them to the worker.
 cd "$NOMAD_TASK_DIR" || exit
 layout() { sed 's/^\(  server [st][0-9]*\) .*/\1/' "$1"; }
 workers() { cat "/proc/$master/task/$master/children"; }
-# haproxy loses a signal that comes while it reloads: one at a time.
+# Serialize reloads: HAProxy drops a signal that arrives during one.
 exec 9>reload.lock && flock 9 || exit
-# haproxy.cfg may change at any moment, also back to what it was: only the copy is looked at.
-# Not cp: it refuses a file that is replaced while it opens it.
-# The checksum makes a new certificate a change, too.
+# Work on a copy, since haproxy.cfg may change, or change back, at any time. cp would fail on a file
+# that is replaced while being opened. The checksum makes a new certificate count as a change.
 { cat haproxy.cfg && echo "# $(cat "$NOMAD_SECRETS_DIR"/*.pem | cksum)"; } >next.cfg || exit
 [ "$(layout next.cfg)" != "$(layout loaded.cfg)" ] || exit 0
-# The first change may come before haproxy has its first worker. The file is empty for a moment.
+# The first change may precede HAProxy's first worker, and the PID file is briefly empty.
 for _ in $(seq 50); do
     master=$(cat haproxy.pid 2>/dev/null)
     before=${master:+$(workers)}
@@ -18,7 +17,7 @@ for _ in $(seq 50); do
     sleep 0.1
 done
 [ -n "$before" ] && haproxy -c -q -f next.cfg || exit
-# With this line it differs from every haproxy.cfg: until a new worker has it, it is loaded again.
+# The marker line makes the comparison above fail, so the reload is retried until a new worker runs.
 { cat next.cfg && echo "# not loaded yet"; } >written.cfg && mv written.cfg loaded.cfg || exit
 for look in $(seq 100); do
     [ $((look % 20)) != 1 ] || kill -USR2 "$master" || exit

@@ -1,12 +1,12 @@
-# Become haproxy, with the master that loads a new configuration beside the old one.
+# Execs HAProxy in master-worker mode, which starts a new worker next to the old one on reload.
 cd "$NOMAD_TASK_DIR" || exit
 mkdir -p -m 700 "$(dirname "$ADMIN_SOCKET")" || exit
-# A copy is read: what was loaded can then be told, whenever the file changes.
+# Load a copy, so that later changes can be compared with what is running.
 { cat haproxy.cfg && echo "# $(cat "$NOMAD_SECRETS_DIR"/*.pem | cksum)"; } >loaded.cfg || exit
-# After a reboot its number may be that of another process, which reload.sh would send a signal.
+# After a reboot the old PID may belong to another process, which reload.sh would signal.
 rm -f haproxy.pid
-# Nomad runs no script for a change while the task starts, and none again for one that took too long
-# on a busy host: so the file is looked at until haproxy ends.
+# Poll for changes until HAProxy exits. Nomad skips the change script while the task is starting,
+# and does not retry one that timed out on a busy host.
 rm -f checked
 ( (while sleep 3 && kill -0 $$; do
     [ checked -nt haproxy.cfg ] && [ checked -nt "$NOMAD_SECRETS_DIR/public.pem" ] ||

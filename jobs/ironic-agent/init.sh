@@ -1,5 +1,5 @@
 #!/bin/sh
-# The first process of a bare machine: finds disks and network, and keeps Ironic's agent running.
+# PID 1 of the deploy ramdisk: sets up disks and networking, and keeps Ironic's agent running.
 export PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin LC_ALL=C.UTF-8 HOME=/root
 mount -t proc proc /proc
 mount -t sysfs sys /sys
@@ -14,7 +14,7 @@ udevadm trigger --action=add --type=subsystems
 udevadm trigger --action=add --type=devices
 udevadm settle --timeout=120
 ip link set lo up
-# One without a cable must not keep the others waiting.
+# Run DHCP in parallel, so that an unplugged NIC does not delay the others.
 for nic in /sys/class/net/*; do
     [ ! -e "$nic/device" ] || udhcpc -i "${nic##*/}" -b -t 20 -T 3 &
 done

@@ -1,11 +1,10 @@
-# Packs this container into what a machine can start from the network, a kernel and a file system in
-# its memory, and hands both out.
+# Packs this container into a kernel and a ramdisk for network boot, and serves both over HTTP.
 set -eu
 files=/srv/netboot top=/srv/top
 mkdir -p "$files" "$top/etc"
 (cd "$top" && mkdir -p dev proc sys run tmp)
 install -m 755 /local/init.sh "$top/init"
-# Here they are those of the host.
+# Replace these files: the container's copies come from the host.
 echo agent > "$top/etc/hostname"
 echo '127.0.0.1 localhost agent' > "$top/etc/hosts"
 : > "$top/etc/resolv.conf"

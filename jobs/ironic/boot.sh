@@ -1,5 +1,5 @@
-# Tells bare machines where they begin, each with the address that Neutron keeps for it. It has no
-# answer for anybody else on this network, who may have another DHCP server.
+# Serves DHCP and TFTP to boot bare-metal nodes, each with the address that Neutron reserved for it.
+# Other clients are ignored, since the network may have another DHCP server.
 set -eu
 home=$1
 mkdir -p "$home/dhcp/hosts" "$home/dhcp/options" "$home/tftp"
@@ -9,7 +9,7 @@ state() {
     cat "$home"/dhcp/hosts/* "$home"/dhcp/options/* 2>/dev/null | cksum
 }
 
-# As Ironic's user, whose files these are, with no more rights than it takes.
+# Run as Ironic's user, which owns these files, with minimal capabilities.
 chown -R 42422:42422 "$home/dhcp" "$home/tftp"
 rights=+net_admin,+net_bind_service,+net_raw
 seen=$(state)

@@ -1,5 +1,5 @@
-# keepalived wants to know the interface of the host's address, which Nomad cannot tell.
-# No braces around variables here: Nomad would take them for its own.
+# Fills in the interface that has the host's address, which Nomad does not provide.
+# Do not put braces around variables here: Nomad would interpolate them.
 cd "$NOMAD_TASK_DIR" || exit
 interface=$(ip -4 -oneline address show | awk -v own="$HOST_ADDRESS" \
     '{ split($4, part, "/"); split(own, host, ":") } part[1] == host[1] { print $2; exit }')

@@ -9,6 +9,6 @@ if grep -q vrrp_instance ready.conf; then
     rm -f rejected
     kill -HUP "$(cat keepalived.pid)"
 else
-    # It gives the address away, and is started again to wait for another one.
+    # keepalived releases the VIP, and the restarted task waits for a new one to be configured.
     kill "$(cat keepalived.pid)"
 fi

@@ -10,7 +10,7 @@ ports: {api: dynamic}
 access: {}
 https: [api]
 certificates: {server: {}}
-# Who is busy is not lost: without it the others would have its work too, and be the next to go.
+# A long timeout: marking a busy instance as down would overload the others in turn.
 check: {port: api, path: /v3, interval: 5, timeout: 10, restart_after: 300}
 update: {healthy_after: 2, deadline: 180}
 upgrade:

@@ -9,7 +9,7 @@ majority: true
 maximum: 5
 packages:
   - {program: haproxy, name: haproxy, disable: haproxy.service}
-# Clients use `mysql`: it leads to the server that takes writes, on whichever node that is.
+# Clients use the `mysql` port, which is proxied to the current writer.
 ports: {mysql: 3306, server: 3307, health: 3308, group: 4567, changes: 4568, copy: 4444}
 access: {mysql: clients, server: clients}
 port_ranges:

@@ -1,5 +1,5 @@
-# Work on the files of the database, each part on a node of its own. It begins once: whoever asked
-# for it decides what to do when a node fails.
+# Backup and restore work on database files, each part on its own node. Nothing is retried: the
+# caller decides what to do if a node fails.
 variable "id" {
   type = string
 }
@@ -51,7 +51,7 @@ job "work" {
 
       task "work" {
         driver = "docker"
-        user   = "root" # it starts the programs of the database as their own user
+        user   = "root" # runs the database tools as the database user
 
         config {
           image        = var.image

@@ -2,7 +2,7 @@ title: Metrics and metering, in InfluxDB on the servers
 driver: raw_exec
 logs: journal
 count: {by_size: {"1": 1, "2": 2}}
-# A relay that returns delivers what its buffer holds.
+# Pinned, so that a relay delivers its buffered data when it returns.
 stays: true
 depends: [haproxy]
 routed_by: haproxy

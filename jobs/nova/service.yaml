@@ -11,7 +11,8 @@ https: [api, metadata, console]
 certificates:
   server: {names: [nova-metadata.service.consul, nova-console.service.consul]}
   vnc: {ca: qemu}
-# Above the pipeline that asks for a token. One process answers one request after another, and to start a VM takes some seconds.
+# `/` needs no token. Timeouts are long because a worker serves one request at a time, and starting
+# a VM takes seconds.
 checks:
   - {port: api, path: /, interval: 5, timeout: 10, restart_after: 300}
   - {port: workers, path: /, interval: 5, timeout: 15, restart_after: 300}

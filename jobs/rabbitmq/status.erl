@@ -1,7 +1,7 @@
-% Runs in the server before it boots. A connection to the socket sends one line, and gets JSON back:
-% "status", "metrics", "elect" (in queues without a leader), "vhosts" (start those that are down
-% here) or "import FILE" (of definitions).
-% Names of functions differ between versions.
+% A control socket, started inside the server before it boots. A client sends one line and gets JSON
+% back: "status", "metrics", "elect" (trigger elections in leaderless queues), "vhosts" (start those
+% that are down on this node) or "import FILE" (load definitions).
+% Function names differ between RabbitMQ versions, hence the fallbacks.
 os:unsetenv("ERL_AFLAGS"),
 Try = fun(F, G) -> try F() catch _:_ -> G() end end,
 Texts = fun(L) -> [atom_to_binary(N) || N <- L] end,

@@ -11,7 +11,7 @@ checks:
   - {port: state, path: /serves}
   - {port: state, path: /alive, restart_after: 120}
   - {port: sentinel}
-# Time to get the data and to know the other sentinels, before the next one is replaced.
+# Time to sync the data and discover the other sentinels before the next instance is replaced.
 update: {healthy_after: 10, deadline: 180}
 parameters:
   memory: {type: integer, default: 64, minimum: 16, maximum: 65536, unit: MiB, title: Maximum data size}

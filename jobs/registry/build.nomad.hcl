@@ -1,4 +1,4 @@
-# Builds images from Debian packages on one host. When that host is lost, another one does it.
+# Builds images from Debian packages on one host. If that host is lost, another takes over.
 variable "id" {
   type = string
 }
@@ -14,7 +14,7 @@ job "build" {
   datacenters = ["*"]
 
   group "build" {
-    # A host that cannot build it says why; nobody has to wait for attempts that end alike.
+    # Report a failed build at once: retries would fail the same way.
     restart {
       attempts = 0
       mode     = "fail"
@@ -33,15 +33,15 @@ job "build" {
         args    = concat(["--part", "bob.images"], var.images)
       }
 
-      # In docker's own folder, where overlays work and images have room. Layers are kept: the next
-      # image may stand on them.
+      # Docker's data directory supports overlays and has room for images. Layers stay cached as
+      # bases for later images.
       env {
         BOB_CACHE = "/var/lib/docker/bob-build"
       }
 
       kill_timeout = "10s"
 
-      # Two layers at a time. With 256 MB the kernel ended one that unpacked a large package.
+      # Two layers are built at a time. With 256 MB, unpacking a large package was OOM-killed.
       resources {
         cpu    = 200
         memory = 1024

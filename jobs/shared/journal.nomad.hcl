@@ -1,4 +1,4 @@
-# Prints the end of some logs from the journals of some nodes; see bob/services/journal.py.
+# Prints the tail of task logs from the given nodes' journals; see bob/services/journal.py.
 variable "id" {
   type = string
 }
@@ -7,7 +7,7 @@ variable "nodes" {
   type = string
 }
 
-# What follows each log, the priority, the bytes of each, and their identifiers.
+# Script arguments: the separator after each log, the priority, bytes per log, then the identifiers.
 variable "words" {
   type = list(string)
 }

@@ -3,7 +3,7 @@ driver: raw_exec
 logs: journal
 count: {by_size: {"1": 1, "2": 2}}
 depends: [haproxy]
-# It leads to haproxy of its own node.
+# The tunnel forwards to the HAProxy on its own node.
 colocation: [haproxy]
 packages:
   - {program: ssh, name: openssh-client}

@@ -1,11 +1,11 @@
-# The guest of a virtual machine for which nobody named a disk: a boot sector that says BOB-UP on
-# its serial line, and again for each line that it is sent. guest.b64 is this file, assembled:
-#   as guest.s -o guest.o && ld -Ttext 0x7c00 --oformat binary guest.o -o guest && base64 guest
+# The default guest for a VM without a disk image: a boot sector that prints BOB-UP on the serial
+# port at boot and for each line it receives. guest.b64 is assembled from this file with:
+# as guest.s -o guest.o && ld -Ttext 0x7c00 --oformat binary guest.o -o guest && base64 guest
         .code16
         .globl _start
-        .set    data, 0x3f8             # of the first serial port
+        .set    data, 0x3f8             # first serial port
         .set    status, 0x3fd
-        .set    received, 0x01          # a byte is there
+        .set    received, 0x01          # a byte has arrived
         .set    empty, 0x20             # a byte may be sent
 _start: cli
         cld
@@ -13,8 +13,8 @@ _start: cli
         movw    %ax, %ds
         movw    %ax, %ss
         movw    $_start, %sp
-        # The BIOS of a machine without a screen looks for keys on the serial line whenever the
-        # clock ticks, and would take what is for us.
+        # Replace the timer handler: on a headless VM the BIOS polls the serial port for keystrokes
+        # on every tick, and would consume our input.
         movw    $tick, 4 * 8
         movw    %ax, 4 * 8 + 2
         sti
@@ -31,7 +31,7 @@ full:   movw    $status, %dx
         movb    %bl, %al
         outb    %al, %dx
         jmp     next
-rest:   hlt                             # until the clock ticks, 18 times a second
+rest:   hlt                             # until the next timer tick (18 Hz)
 listen: movw    $status, %dx
         inb     %dx, %al
         testb   $received, %al
@@ -42,10 +42,10 @@ listen: movw    $status, %dx
         jne     listen
         jmp     speak
 tick:   pushw   %ax
-        movb    $0x20, %al              # heard
+        movb    $0x20, %al              # acknowledge the interrupt
         outb    %al, $0x20
         popw    %ax
         iret
 message: .asciz "BOB-UP\r\n"
         .org    510
-        .word   0xaa55                  # what a BIOS knows a boot sector by
+        .word   0xaa55                  # boot sector signature

@@ -1,5 +1,5 @@
 [% import "shared/openstack.j2" as openstack with context %]
-# The place of the page is settled in the image: /horizon/.
+# The web root, /horizon/, is set in the image.
 import pymysql
 
 pymysql.install_as_MySQLdb()
@@ -11,8 +11,8 @@ SECRET_KEY = "[[ secret("secret_key") ]]"
 OPENSTACK_KEYSTONE_URL = "[[ openstack.internal() ]]/keystone/v3"
 OPENSTACK_ENDPOINT_TYPE = "internalURL"
 
-# Who is logged in is known to every instance. Not from a cache on the network: Horizon would run
-# what somebody has put there.
+# Instances share sessions through the database. A network cache is unsafe, because Horizon would
+# execute code planted in it.
 SESSION_ENGINE = "django.contrib.sessions.backends.db"
 SESSION_COOKIE_PATH = CSRF_COOKIE_PATH = "/horizon/"
 DATABASES = {
