@@ -1,6 +1,6 @@
-"""The `bob` command: finds the verbs, turns errors into exit codes and one clear message.
+"""The `bob` entry point: dispatches commands and turns errors into messages and exit codes.
 
-Libraries are imported where they are needed: they take longer than `bob --version` may.
+Libraries are imported lazily to keep `bob --version` fast.
 """
 
 from __future__ import annotations
@@ -23,8 +23,10 @@ if TYPE_CHECKING:
     import typer
 
 QUICK = {("status",): "_status", ("ha", "status"): "_ha_status", ("vm", "ls"): "_vm_list"}
-"""What is asked most often, by the module whose `show` answers it. typer takes longer than that, so
-these are understood without it when nothing is unusual."""
+"""The most frequent commands, mapped to the module whose `show` implements each.
+
+Loading typer takes longer than running them, so their common forms are parsed without it.
+"""
 
 UNWRITABLE = (
     errno.EACCES,
@@ -44,10 +46,11 @@ EXIT_CODES = (
 
 
 def build_app(arguments: Sequence[str] = ()) -> typer.Typer:
-    """The command line, made of every module of `bob.commands`.
+    """Build the Typer app from the modules of `bob.commands`.
 
-    A module is a verb by the function of its name, or adds what it has by `register(app)`.
-    Only the one that `arguments` begin with is read, if there is one: typer is slow with many.
+    Each module defines either a command function named after itself or `register(app)`. If
+    `arguments` starts with a known command, only that module is loaded, because typer is slow with
+    many commands.
     """
     import importlib
     import pkgutil
@@ -82,7 +85,7 @@ def build_app(arguments: Sequence[str] = ()) -> typer.Typer:
             help="Show the version and exit.",
         ),
     ) -> None:
-        """The parent of all verbs; the work of its one option is done by its callback."""
+        """Declare `--version`, which is handled by its own callback."""
 
     modules = sorted(m.name for m in pkgutil.iter_modules(bob.commands.__path__))
     verbs = {name.replace("_", "-"): name for name in modules if not name.startswith("_")}
@@ -99,14 +102,14 @@ def build_app(arguments: Sequence[str] = ()) -> typer.Typer:
 def main(arguments: list[str] | None = None) -> None:
     """Run one command and exit with its code."""
     given = sys.argv[1:] if arguments is None else arguments
-    if given[:1] == ["--version"]:  # without the libraries that read a command line
+    if given[:1] == ["--version"]:  # fast path that skips the CLI libraries
         sys.stdout.write(f"{__version__}\n")
         sys.exit()
-    os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")  # looks through every package
-    gc.set_threshold(50_000)  # imports make many objects that stay: a tenth of a quick command
+    os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")  # discovery scans every package
+    gc.set_threshold(50_000)  # GC during imports costs 10% of a quick command's run time
     from bob import logs
 
-    for stream in (sys.stdout, sys.stderr):  # a terminal may not know every letter
+    for stream in (sys.stdout, sys.stderr):  # the terminal may not support every character
         if isinstance(stream, io.TextIOWrapper):
             stream.reconfigure(errors="replace")
     _terminate_like_interrupt()
@@ -114,7 +117,7 @@ def main(arguments: list[str] | None = None) -> None:
     code = run(given)
     try:
         sys.stdout.flush()
-    except (OSError, ValueError):  # nobody reads on, or a full disk: what is left goes nowhere
+    except (OSError, ValueError):  # broken pipe or full disk: discard the remaining output
         os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
         code = code or 1
     sys.exit(code)
@@ -125,7 +128,7 @@ def run(arguments: list[str]) -> int:
     from bob import console, logs
 
     log = logs.get()
-    secret = arguments[:1] in (["alert"], ["monitoring"])  # any part of their URLs may be a token
+    secret = arguments[:1] in (["alert"], ["monitoring"])  # their URLs may contain a token anywhere
     own = arguments[: [*arguments, "--"].index("--")]  # the rest is the user's own command
     log.info("started", version=__version__, arguments=own[:2] if secret else own)
     try:
@@ -147,12 +150,12 @@ def run(arguments: list[str]) -> int:
         log.error("failed", exc_info=True)
         _say(*_unwritable(error))
         return 1
-    except Exception as error:  # the last guard: anything here is a defect of Bob
+    except Exception as error:  # last resort: anything caught here is a bug in Bob
         return _bug(error)
 
 
 def quick(arguments: Sequence[str]) -> Callable[[], None] | None:
-    """What answers one of `QUICK`; None when typer has to read the arguments."""
+    """Return the handler for a command in `QUICK`, or None if typer must parse the arguments."""
     command = next((words for words in QUICK if tuple(arguments[: len(words)]) == words), None)
     if command is None:
         return None
@@ -178,7 +181,7 @@ def quick(arguments: Sequence[str]) -> Callable[[], None] | None:
 def _read_by_typer(arguments: list[str]) -> int:
     import typer
 
-    # typer has no name for the parent of its errors of usage, and may carry a click of its own
+    # typer does not export the base class of its usage errors, and may vendor its own click.
     usage_error: type[Any] = typer.BadParameter.__base__ or typer.BadParameter
     try:
         code = build_app(arguments)(args=arguments, prog_name="bob", standalone_mode=False)
@@ -201,7 +204,7 @@ def _bug(error: Exception) -> int:
 
 
 def _unwritable(error: OSError) -> tuple[str, str]:
-    """What this machine does not let us write, and what to do about it."""
+    """Return the message and hint for a path that cannot be written."""
     from bob import paths
 
     place = error.filename2 or error.filename
@@ -229,7 +232,7 @@ def _say(message: str, cure: str) -> None:
 
 
 def _terminate_like_interrupt() -> None:
-    """SIGTERM and SIGHUP unwind like Ctrl-C, so that clean-up code runs."""
+    """Make SIGTERM and SIGHUP raise `KeyboardInterrupt`, so that cleanup code runs."""
     import signal
 
     def interrupt(_: int, __: FrameType | None) -> None:

@@ -1,8 +1,8 @@
-"""What a command prints: data on stdout, progress and questions on stderr.
+"""Command output: data on stdout, progress and prompts on stderr.
 
-A view is printed by `emit`: as one JSON document with a `schema` field when the operator asked for
-`-o json`, else by the function that draws it for people. What draws is loaded by the first use of
-`out` or `err`, since programs ask for JSON, and typer by the commands that use its options.
+`emit` prints a view either as one JSON document with a `schema` field (`-o json`) or through its
+human-readable renderer. rich is imported on first use of `out` or `err`, since JSON output does not
+need it, and typer only by commands that use the options defined here.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 
 
 def __getattr__(name: str) -> Any:
-    """`out`, `err` and the options, each made once."""
+    """Create `out`, `err` and the shared options on first access, and cache them."""
     if name in ("out", "err"):
         made: Any = _console(stderr=name == "err")
     elif name in ("OutputOption", "YesOption"):
@@ -73,7 +73,7 @@ def _console(*, stderr: bool) -> Console:
 
 
 def _spinner(console: Console, status: Any, **options: Any) -> Status:
-    """One that also tells for whom it takes so long."""
+    """Return a spinner that also names the hosts or other parties still being waited for."""
     from rich.markup import escape
     from rich.status import Status
     from rich.text import Text
@@ -106,7 +106,7 @@ def emit(view: Mapping[str, Any], output: Format, draw: Callable[[], None]) -> N
 
 
 def table(*titles: str, **column: Any) -> Table:
-    """An empty table of our looks. `column`: what rich is told of each column."""
+    """Return an empty table in Bob's style. `column` has rich's options for every column."""
     from rich.table import Table
 
     made = Table(box=None, pad_edge=False, header_style="bold")
@@ -116,14 +116,14 @@ def table(*titles: str, **column: Any) -> Table:
 
 
 def size(number: float) -> str:
-    """Bytes as makers of disks count them, to two digits at least: 1.9 TB, 41 GB, 305 MB."""
+    """Format bytes in decimal units, to at least two digits: 1.9 TB, 41 GB, 305 MB."""
     unit, one = next((each for each in UNITS if number >= each[1]), UNITS[-1])
     scaled = number / one
     return f"{scaled:.{int(scaled < 10)}f}".removesuffix(".0") + f" {unit}"
 
 
 def progress(what: str, done: int, total: int) -> str:
-    """A line for a spinner, with a bar unless `total` is 0. Both are bytes."""
+    """Format progress in bytes as a spinner line, with a bar unless `total` is 0."""
     if not total:
         return f"{what}: {size(done)}"
     bar = "━" * (BAR * min(done, total) // total)
@@ -131,18 +131,18 @@ def progress(what: str, done: int, total: int) -> str:
 
 
 def first_of(complaints: Sequence[str]) -> str:
-    """The first, and how many more there are: an error is one sentence."""
+    """Return the first complaint and a count of the rest, to keep an error to one sentence."""
     first, *others = complaints
     return f"{first} (and {len(others)} more)" if others else first
 
 
 def print_json(view: Mapping[str, Any]) -> None:
-    """One JSON document on stdout, keys in the order given."""
+    """Print one JSON document on stdout, preserving key order."""
     sys.stdout.write(json.dumps(view, indent=2, default=str) + "\n")
 
 
 def confirm(question: str, *, yes: bool) -> None:
-    """Ask; without a terminal demand `--yes`. Raises `UsageError` when the answer is no."""
+    """Ask for confirmation unless `yes`. Raises `UsageError` on "no" or without a terminal."""
     if yes:
         return
     if not sys.stdin.isatty():

@@ -1,4 +1,4 @@
-"""Durations as operators write and read them."""
+"""Parses and formats durations and timestamps for operators."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ UNITS = {"s": 1, "m": 60, "h": 3600, "d": 86400}
 
 
 def parse_seconds(text: str, option: str = "--deadline", longest: str = "24h") -> int:
-    """Seconds of a duration like "90s" or "10m". Raises `UsageError`."""
+    """Parse a duration like "90s" or "10m" into seconds. Raises `UsageError`."""
     if not 0 < (seconds := _seconds(text)) <= _seconds(longest):
         raise UsageError(
             f"{option} {text!r} is not a duration of up to {longest}",
@@ -26,7 +26,7 @@ def _seconds(text: str) -> int:
 
 
 def rounded(seconds: float) -> str:
-    """Like "45 s", "12 min" or "3 days"."""
+    """Format a duration in a single unit, like "45 s", "12 min" or "3 days"."""
     for unit, size in (("days", 86400), ("h", 3600), ("min", 60)):
         if seconds >= 2 * size:
             return f"{seconds / size:.0f} {unit}"
@@ -34,5 +34,5 @@ def rounded(seconds: float) -> str:
 
 
 def timestamp(unix: float) -> str:
-    """A Unix time for people."""
+    """Format a Unix timestamp as a UTC date and time."""
     return time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(unix))

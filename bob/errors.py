@@ -1,19 +1,19 @@
-"""Errors that decide: each class carries its exit code and a line that says what to do now.
+"""Bob's exceptions. Each carries an exit code and an optional hint for the operator.
 
 BobError                 1  failure
-├── UsageError           2  wrong command line or invalid inventory
-├── PreflightRefused     3  hosts are not fit; nothing was changed
-│   └── NotYet           3  they may be within seconds
+├── UsageError           2  invalid command line or inventory
+├── PreflightRefused     3  preflight checks failed; nothing was changed
+│   └── NotYet           3  the checks may pass within seconds
 ├── ScopeHeld            5  another operation holds the scope
-│   └── Stalled          5  and goes on only when a person says so
+│   └── Stalled          5  that operation is waiting for an operator
 ├── GuardRefused         6  quorum, spread or data would be at risk
-├── DeadlinePassed       7  a wait took longer than allowed
+├── DeadlinePassed       7  a wait timed out
 ├── Unfinished           8  recorded, but not finished
-├── Degraded             9  `status` and `doctor` found something wrong
-├── Temporary            1  worth another attempt after `delay` seconds
-├── Permanent            1  another attempt cannot help
-├── Conflict             1  somebody else changed the record; read it again
-└── LockLost             1  someone else leads now; stop and re-read
+├── Degraded             9  `status` or `doctor` found a problem
+├── Temporary            1  retry after `delay` seconds
+├── Permanent            1  retrying cannot help
+├── Conflict             1  the record was changed concurrently; read it again
+└── LockLost             1  leadership was lost; stop and re-read
 """
 
 from __future__ import annotations
@@ -45,13 +45,13 @@ class UsageError(BobError):
 
 
 class PreflightRefused(BobError):
-    """The hosts are not fit for the operation. Nothing was changed."""
+    """The hosts failed the operation's preflight checks. Nothing was changed."""
 
     exit_code = 3
 
 
 class NotYet(PreflightRefused):
-    """What speaks against it may be over by itself within seconds: worth another look."""
+    """A preflight failure that may clear within seconds, so the check is worth retrying."""
 
 
 class ScopeHeld(BobError):
@@ -61,11 +61,11 @@ class ScopeHeld(BobError):
 
 
 class Stalled(ScopeHeld):
-    """That operation is paused or has failed: it waits for a person, so nobody should for it."""
+    """The scope is held by a paused or failed operation. Only an operator can unblock it."""
 
 
 class GuardRefused(BobError):
-    """A guard (quorum, spread, data) refuses. It is passed only by naming it."""
+    """A safety check (quorum, spread, data) refused. Override it by name with `--accept`."""
 
     exit_code = 6
 
@@ -89,7 +89,7 @@ class Degraded(BobError):
 
 
 class Temporary(BobError):
-    """A failure that may pass. `delay` is the number of seconds to wait before trying again."""
+    """A transient failure. `delay` is the number of seconds to wait before retrying."""
 
     def __init__(self, message: str, *, cure: str = "", delay: float = 1.0) -> None:
         super().__init__(message, cure=cure)
@@ -97,12 +97,12 @@ class Temporary(BobError):
 
 
 class Permanent(BobError):
-    """A failure that another attempt cannot cure."""
+    """A failure that retrying cannot fix."""
 
 
 class Conflict(BobError):
-    """The record was changed by somebody else since it was read."""
+    """Another writer has changed the record since it was read."""
 
 
 class LockLost(BobError):
-    """The leader key is no longer ours: stop everything and read again."""
+    """The leader lock was lost: stop all work and re-read the state."""

@@ -1,8 +1,7 @@
-"""The debug log: one file per run of a command, JSON lines, named by every error message.
+"""The debug log: one JSON-lines file per command run. Every error message gives its path.
 
-Nothing is logged to the terminal; a daemon writes the same lines to its journal. Values that look
-like secrets are replaced before they are written; the names of such fields are listed in
-`SECRET_WORDS`.
+Nothing is logged to the terminal; daemons write the same format to the journal. Fields whose names
+match `SECRET_WORDS` are redacted before they are written.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ from bob import __version__, paths
 from bob.errors import BobError, UsageError
 
 SECRET_WORDS = re.compile(r"(token|secret|password|passphrase|private|encrypt|gossip)", re.I)
-# In a URL, and in an invitation of `bob tunnel`.
+# Credentials in a URL or in a `bob tunnel` invitation.
 LOGIN = re.compile(r"(?<=://)[^/@\s]+(?=@)|(?<=bob-tunnel-1:)[\w-]+")
 KEPT_LOGS = 50
 
@@ -32,7 +31,7 @@ _stream: TextIO | None = None  # nothing is written until `start` or `start_daem
 
 
 class _LogFile(io.TextIOBase):
-    """On a full disk lines are lost, and no command is stopped by that."""
+    """A log file that drops lines on write errors, so that a full disk fails no command."""
 
     def __init__(self, path: Path) -> None:
         self._descriptor = os.open(path, os.O_CREAT | os.O_WRONLY | os.O_APPEND, 0o600)
@@ -46,7 +45,8 @@ class _LogFile(io.TextIOBase):
 def start(command: str, folder: Path | None = None) -> Path | None:
     """Open the log file of this run (mode 0600) and return its path.
 
-    None where nothing can be written: whoever needs the folder for more than that will say so.
+    Return None if it cannot be created. Commands that need the directory for more than logging
+    report that error themselves.
     """
     global _file, _stream
     stamp = datetime.datetime.now(datetime.UTC).strftime("%Y%m%dT%H%M%S")
@@ -64,9 +64,9 @@ def start(command: str, folder: Path | None = None) -> Path | None:
 
 
 def start_daemon() -> None:
-    """Write to standard output, which is the journal; each start is told there.
+    """Send the log to stdout, which goes to the journal, and log the start.
 
-    A daemon with nothing to report says nothing else: its journal would be empty.
+    Without that line, a daemon with nothing to report would have an empty journal.
     """
     global _stream
     _stream = sys.stdout
@@ -74,41 +74,41 @@ def start_daemon() -> None:
 
 
 def file() -> Path | None:
-    """The log file of this run, if one was opened."""
+    """Return the log file of this run, if one was opened."""
     return _file
 
 
 class Log:
-    """Writes events as JSON lines, each with the fields that were bound.
+    """A structured logger that writes events, with their bound fields, as JSON lines.
 
-    The logging libraries take longer to import than most commands run.
+    Used instead of a logging library, which takes longer to import than most commands take to run.
     """
 
     def __init__(self, bound: Mapping[str, Any]) -> None:
         self._bound = bound
 
     def bind(self, **fields: Any) -> Log:
-        """A logger that adds these fields to each line."""
+        """Return a logger that adds these fields to each line."""
         return Log({**self._bound, **fields})
 
     def debug(self, event: str, **fields: Any) -> None:
-        """What only helps to find a fault."""
+        """Log a detail that is only useful for troubleshooting."""
         self._write("debug", event, fields)
 
     def info(self, event: str, **fields: Any) -> None:
-        """What happened, as intended."""
+        """Log a normal event."""
         self._write("info", event, fields)
 
     def warning(self, event: str, **fields: Any) -> None:
-        """What went wrong, and the program goes on."""
+        """Log a problem that does not stop the program."""
         self._write("warning", event, fields)
 
     def error(self, event: str, *, exc_info: bool = False, **fields: Any) -> None:
-        """What failed; `exc_info` adds the traceback of the exception being handled."""
+        """Log a failure; `exc_info` adds the traceback of the exception being handled."""
         self._write("error", event, fields | (_traceback() if exc_info else {}))
 
     def exception(self, event: str, **fields: Any) -> None:
-        """What failed, with the traceback of the exception being handled."""
+        """Log a failure with the traceback of the exception being handled."""
         self.error(event, exc_info=True, **fields)
 
     def _write(self, level: str, event: str, fields: Mapping[str, Any]) -> None:
@@ -121,13 +121,13 @@ class Log:
 
 
 def get() -> Log:
-    """A logger. Call it with an event name and fields: `get().info("step done", step=name)`."""
+    """Return a logger. Pass it an event name and fields: `get().info("step done", step=name)`."""
     return Log({})
 
 
 @contextmanager
 def timed(event: str, **fields: Any) -> Iterator[None]:
-    """Log how long the block took: what is slow on somebody else's machine is read from his log."""
+    """Log how long the block took, so that slowness can be diagnosed from a user's log."""
     began = time.monotonic()
     try:
         yield
@@ -142,28 +142,28 @@ def _traceback() -> dict[str, str]:
 
 
 class Fault:
-    """Logs a failure that lasts only once: again when it has passed, or is another one."""
+    """Logs a persistent failure once, and again only when it changes or clears."""
 
     def __init__(self, event: str) -> None:
         self._event = event
         self._error = ""
 
     def failed(self, error: Exception) -> None:
-        """Something went wrong."""
+        """Log the error unless it is the same as the previous one."""
         if str(error) != self._error:
             self._error = str(error)
             cure = error.cure if isinstance(error, BobError) else ""
             get().warning(self._event, error=self._error, **({"cure": cure} if cure else {}))
 
     def passed(self) -> None:
-        """It went well."""
+        """Log the recovery, if the previous attempt failed."""
         if self._error:
             self._error = ""
             get().info(self._event, error="passed")
 
 
 def redact(event: Mapping[str, Any]) -> dict[str, Any]:
-    """Replace the values of fields whose names speak of secrets, and logins inside texts."""
+    """Mask fields with secret-looking names, and credentials embedded in strings."""
     return {key: _redacted(key, value) for key, value in event.items()}
 
 

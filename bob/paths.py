@@ -1,10 +1,10 @@
-"""Where Bob keeps its files on a machine, and how: locked, written whole, for their owner alone.
+"""Bob's local directories, and helpers for file locks and atomic, owner-only files.
 
-Each place on the operator's machine can be moved by a variable.
+Each directory on the workstation can be moved with an environment variable:
 
-BOB_CACHE    binaries, archives, host images: may be deleted at any time   ~/.cache/bob
-BOB_STATE    one folder per cluster: secrets, records, logs: never delete  ~/.local/state/bob
-BOB_SANDBOX  disks and runtime files of emulated hosts                      /var/lib/bob-sandbox
+BOB_CACHE    binaries, archives, host images: safe to delete    ~/.cache/bob
+BOB_STATE    per-cluster secrets, records, logs: never delete   ~/.local/state/bob
+BOB_SANDBOX  disks and runtime files of emulated hosts          /var/lib/bob-sandbox
 """
 
 from __future__ import annotations
@@ -21,16 +21,16 @@ from bob.errors import BobError, DeadlinePassed, ScopeHeld, UsageError
 from bob.waiting import wait_for
 
 FOLDER_MODE = 0o700
-LOCK_SECONDS = 60.0  # making all keys of a large cluster takes a few seconds
+LOCK_SECONDS = 60.0  # generating all keys of a large cluster takes a few seconds
 
 
 def cache_dir() -> Path:
-    """Folder for what can be fetched or built again."""
+    """Return the directory for files that can be downloaded or built again."""
     return _place("BOB_CACHE", "XDG_CACHE_HOME", ".cache")
 
 
 def bundles_dir() -> Path:
-    """Directory with one directory for each unpacked offline bundle."""
+    """Return the directory that holds the unpacked offline bundles."""
     return cache_dir() / "bundles"
 
 
@@ -40,12 +40,12 @@ def bundles() -> list[Path]:
 
 
 def state_dir() -> Path:
-    """Folder for what cannot be made again: secrets, operation records, logs."""
+    """Return the directory for irreplaceable state: secrets, operation records and logs."""
     return _place("BOB_STATE", "XDG_STATE_HOME", ".local/state")
 
 
 def own_folders() -> tuple[Path, ...]:
-    """The folders that exist on this machine for whoever runs this."""
+    """Return the current user's state and cache directories, if they exist."""
     try:
         return tuple(folder for folder in (state_dir(), cache_dir()) if folder.exists())
     except UsageError:
@@ -53,12 +53,12 @@ def own_folders() -> tuple[Path, ...]:
 
 
 def cluster_dir(cluster: str) -> Path:
-    """The state of one cluster."""
+    """Return a cluster's state directory."""
     return state_dir() / "clusters" / cluster
 
 
 def sandbox_dir() -> Path:
-    """Folder that holds one folder per sandbox."""
+    """Return the directory that holds one subdirectory per sandbox."""
     return Path(os.environ.get("BOB_SANDBOX", "/var/lib/bob-sandbox"))
 
 
@@ -69,7 +69,7 @@ def _place(variable: str, xdg: str, default: str) -> Path:
         return Path(base) / "bob"
     try:
         return Path.home() / default / "bob"
-    except RuntimeError:  # a container, mostly: neither HOME nor a name for the user
+    except RuntimeError:  # no HOME and no passwd entry, typically in a container
         raise UsageError(
             f"user {os.getuid()} has no home directory",
             cure=f"Choose a writable directory: export {variable}=/path",
@@ -87,12 +87,15 @@ def exclusive(
     on_wait: Callable[[], None] | None = None,
     on_try: Callable[[], None] | None = None,
 ) -> Iterator[IO[str]]:
-    """Hold the lock file `path` (made if missing); yields it for children that must hold it too.
+    """Hold an exclusive lock on `path`, creating the file if needed.
 
-    The lock ends with the last process that has the file open, however it ends. Its holder may
-    remove the file, or its folder. `on_wait` is called if we must wait, `on_try` before each
-    further try: it may raise. Raises `error` with `holder` and `cure` when the lock is not free
-    within `seconds`.
+    Yields the open file, so that child processes can inherit the lock. The lock is released when
+    the last process with the file open exits, for whatever reason. The holder may delete the file
+    or its directory.
+
+    `on_wait` is called if the lock is taken, and `on_try`, which may raise, before each retry.
+    Raises `error` with the message `holder` and with `cure` if the lock is not free within
+    `seconds`.
     """
 
     def retry() -> bool:
@@ -113,7 +116,7 @@ def exclusive(
             if _is_still(path, lock):
                 yield lock
                 return
-            # Its last holder removed the file: ours is not the one that others see now.
+            # The previous holder deleted the file, so we locked a stale inode. Retry.
 
 
 def _try(lock: IO[str]) -> bool:
@@ -134,7 +137,7 @@ class Exposed(BobError):
 
 
 def private_folder(path: Path) -> Path:
-    """Make the folder for its owner alone (parents that are missing as usual), and return it."""
+    """Create an owner-only directory and return it. Missing parents get the default mode."""
     path.mkdir(mode=FOLDER_MODE, parents=True, exist_ok=True)
     path.chmod(FOLDER_MODE)
     return path
@@ -142,7 +145,7 @@ def private_folder(path: Path) -> Path:
 
 @contextlib.contextmanager
 def locked(folder: Path) -> Iterator[None]:
-    """Hold the lock of a private folder. Raises `DeadlinePassed` when another holder keeps it."""
+    """Hold the lock of a private directory. Raises `DeadlinePassed` on timeout."""
     with exclusive(
         private_folder(folder) / ".lock",
         seconds=LOCK_SECONDS,
@@ -154,7 +157,7 @@ def locked(folder: Path) -> Iterator[None]:
 
 
 def read_private(path: Path) -> bytes | None:
-    """Content of the file, None when there is none. Raises `Exposed` when others may read it."""
+    """Return the file's content, or None if missing. Raises `Exposed` if others have access."""
     try:
         with path.open("rb") as handle:
             mode = stat.S_IMODE(os.fstat(handle.fileno()).st_mode)
@@ -169,11 +172,12 @@ def read_private(path: Path) -> bytes | None:
 
 
 def write_private(path: Path, content: bytes, *, durable: bool = True) -> None:
-    """Replace the file at once: a reader, or a run after a crash, finds the old or the new content.
+    """Atomically replace an owner-only file: readers see either the old or the new content.
 
-    `durable` also waits for the disk; without it a power loss may leave an empty file.
+    This also holds after a crash. `durable` adds an fsync; without it a power loss may leave an
+    empty file.
     """
-    import tempfile  # commands that only look read private files, and write none
+    import tempfile  # lazy: read-only commands do not need it
 
     private_folder(path.parent)
     descriptor, name = tempfile.mkstemp(dir=path.parent, prefix=f".{path.name}.")  # mode 0600

@@ -12,7 +12,7 @@ from pydantic import BaseModel, ConfigDict
 
 from bob.errors import UsageError
 
-UNRECORDED = "zed"  # of everything that was deployed before releases were recorded
+UNRECORDED = "zed"  # assumed for deployments with no recorded release
 SUFFIX = ".yaml"
 
 
@@ -40,13 +40,13 @@ class Release(BaseModel):
 
     @property
     def title(self) -> str:
-        """Like "Epoxy (2025.1)"."""
+        """The display name, like "Epoxy (2025.1)"."""
         return f"{self.name.capitalize()} ({self.version})"
 
 
 @cache
 def known() -> Mapping[str, Release]:
-    """All releases by name, the oldest first."""
+    """Return all releases by name, oldest first."""
     import yaml
 
     files = (each for each in resources.files("releases").iterdir() if each.name.endswith(SUFFIX))
@@ -58,17 +58,17 @@ def known() -> Mapping[str, Release]:
 
 
 def migration_recipe(version: str) -> str:
-    """The image that runs the migrations of a version that Bob does not deploy."""
+    """Return the name of the image that runs the migrations of an intermediate version."""
     return f"migrate-{version.replace('.', '-')}"
 
 
 def latest() -> Release:
-    """The release of new clouds."""
+    """Return the newest release, which new clouds use."""
     return [*known().values()][-1]
 
 
 def named(name: str) -> Release:
-    """A release by its name or version. Raises `UsageError`."""
+    """Look up a release by name or version. Raises `UsageError`."""
     for each in known().values():
         if name.lower() in (each.name, each.version):
             return each

@@ -1,4 +1,4 @@
-"""CSV whose cells stay text, whatever users have named things."""
+"""CSV output that is safe from formula injection through user-chosen names."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import Any, TextIO
 def print_csv(
     columns: Sequence[str], rows: Iterable[Mapping[str, Any]], file: TextIO | None = None
 ) -> None:
-    """Text that a spreadsheet would run as a formula gets a leading apostrophe."""
+    """Write rows as CSV, prefixing an apostrophe to text that would run as a formula."""
 
     def cell(value: object) -> object:
         formula = isinstance(value, str) and value.lstrip().startswith(("=", "+", "-", "@"))

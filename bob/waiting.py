@@ -1,7 +1,7 @@
 """Deadlines, and the only place where Bob sleeps.
 
-Every wait of the product goes through `wait_for` or carries a `Deadline`, so nothing waits for ever
-and tests can replace the clock.
+Every wait goes through `wait_for` or has a `Deadline`, so that all waits are bounded and tests can
+replace the clock.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 NAP_SECONDS = 0.5
-GROWTH = 1 / 20  # of the time waited so far: at most so late is a condition noticed
+GROWTH = 1 / 20  # poll interval as a share of the time waited so far
 
 
 @dataclass(frozen=True)
 class Clock:
-    """Seconds of a monotonic clock and a way to let them pass."""
+    """A monotonic clock in seconds and its sleep function, replaceable in tests."""
 
     now: Callable[[], float] = time.monotonic
     sleep: Callable[[float], None] = time.sleep
@@ -42,24 +42,24 @@ class Deadline:
         self._end = clock.now() + seconds
 
     def left(self) -> float:
-        """Seconds that remain, never negative."""
+        """Return the remaining seconds, never negative."""
         return max(0.0, self._end - self.clock.now())
 
     def passed(self) -> bool:
-        """True when no time remains."""
+        """Whether the deadline has passed."""
         return self.left() == 0.0
 
     def renew(self) -> None:
-        """Start the same time again: what is waited for has made progress."""
+        """Restart the timeout, typically because the awaited work has made progress."""
         self._end = self.clock.now() + self.seconds
 
     def again(self) -> Deadline:
-        """As many seconds from now, for the next of several things that are waited for."""
+        """Return a new deadline of the same length, starting now."""
         return Deadline(self.seconds, self.clock)
 
 
 def sleep(seconds: float, clock: Clock = SYSTEM_CLOCK) -> None:
-    """Let `seconds` pass: for back-off between attempts, never instead of a condition."""
+    """Sleep for `seconds`. Use for back-off between retries, never to wait for a condition."""
     clock.sleep(seconds)
 
 
@@ -74,13 +74,14 @@ def wait_for(
     meanwhile: Callable[[], object] | None = None,
     late: type[BobError] = DeadlinePassed,
 ) -> T:
-    """Call `condition` until it returns something true, and return that.
+    """Poll `condition` until it returns a truthy value, and return that value.
 
-    `what` completes the sentence "… did not happen: <what>". Raises `late` when the deadline (an
-    object, or seconds from now) passes. `meanwhile` is called after each vain attempt, to tell for
-    what one waits. The condition is always tried at least once
-    and once more after the deadline, so a slow condition is not cut off just before it holds.
-    With `longest`, the interval grows up to that as the wait goes on.
+    Raises `late` when `deadline` (a `Deadline`, or seconds from now) passes; `what` completes the
+    message "timed out … waiting for: <what>". `meanwhile` is called after each failed attempt, for
+    example to report progress. With `longest`, the interval gradually grows up to that value.
+
+    The condition is always tried at least once, and once more after the deadline, so that a slow
+    condition is not cut off just before it holds.
     """
     limit = deadline if isinstance(deadline, Deadline) else Deadline(deadline)
     began = limit.clock.now()
@@ -102,7 +103,7 @@ _awaited: list[Callable[[], Iterable[str]]] = []
 
 @contextmanager
 def awaiting(whom: Callable[[], Iterable[str]]) -> Iterator[None]:
-    """While this lasts, `whom` tells for whom or what it takes: spinners show that."""
+    """Register `whom`, which names what the block is waiting for, so that spinners show it."""
     _awaited.append(whom)
     try:
         yield
@@ -111,16 +112,16 @@ def awaiting(whom: Callable[[], Iterable[str]]) -> Iterator[None]:
 
 
 def awaited() -> tuple[str, ...]:
-    """For whom or what this process waits now, each once."""
+    """Return the names of everything this process is waiting for, without duplicates."""
     return tuple(dict.fromkeys(name for whom in tuple(_awaited) for name in whom()))
 
 
 def some_ended(running: Collection[Future[T]]) -> tuple[set[Future[T]], set[Future[T]]]:
-    """Wait until one of some threads has ended: those that have, and those that run on.
+    """Wait until at least one future is done. Return the done and the pending futures.
 
-    Ctrl-C ends it, whenever it comes: Python notes a signal and acts on it when its main thread
-    runs next. One that arrives right before that thread falls asleep, or in another thread, does
-    not wake it (signalmodule.c). So it sleeps in naps.
+    Waits in short slices so that Ctrl-C always interrupts it. Python handles a signal only when the
+    main thread next runs, and a signal that arrives just before that thread blocks, or in another
+    thread, does not wake it (signalmodule.c).
     """
     from concurrent.futures import FIRST_COMPLETED, wait  # few programs need it
 

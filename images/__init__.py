@@ -1,1 +1,1 @@
-"""Recipes of container images: data that travels with the program, no logic. See README.md here."""
+"""Container image recipes: package data without logic. See README.md in this directory."""

@@ -1,16 +1,16 @@
-"""The inventory: what the operator says about the cluster, checked before anything is done with it.
+"""The inventory: the operator's description of the cluster, validated before it is used.
 
-names      what networks and roles are called, and how faults are told
-values     the kinds of values: labels, addresses, ranges, paths
-model      frozen models in the shape of the YAML file; which nodes become servers
-document   files that people write: text, and YAML with the line of each key
-facts      the sound values of a file, with their places
-rules      what must hold between the values, and what deserves a warning
-loading    file -> cluster and warnings, or every violation at once
-schema     the JSON Schema for editors
+- `names`: network and role names, and the error types.
+- `values`: value types, such as labels, addresses, ranges and paths.
+- `model`: frozen models that mirror the YAML file, and the choice of servers.
+- `document`: text decoding, and YAML parsing with the line of each key.
+- `facts`: a file's individually valid values, with their locations.
+- `rules`: cross-field validation and warnings.
+- `loading`: turns a file into a cluster and warnings, or reports all violations at once.
+- `schema`: the JSON Schema for editors.
 
-Everything but names is imported when it is asked for: the models take long, and most programs do
-without what reads and judges a file.
+Everything except `names` is imported lazily: the models are slow to import, and most programs never
+parse or validate a file.
 """
 
 from __future__ import annotations

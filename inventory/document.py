@@ -1,8 +1,8 @@
-"""Files that people write: their text, and YAML as plain data with the line of every key.
+"""Reads hand-written files: decodes their text, and parses YAML with the line of every key.
 
-Text comes as people, Windows and browsers save it, or send it through a pipe. PyYAML forgets where
-a value stood as soon as it builds it, and takes the last of two equal keys in silence. So the tree
-of nodes is turned into data here, line by line remembered.
+The text may come from any editor, from Windows, from a browser or through a pipe. PyYAML discards
+positions when it constructs values, and silently keeps the last of two duplicate keys, so this
+module converts the node tree to data itself.
 """
 
 from __future__ import annotations
@@ -24,15 +24,15 @@ from yaml.reader import ReaderError
 from inventory.names import InventoryError, Violation
 
 Place = tuple[str | int, ...]
-"""Where a value stands: ("nodes", 2, "bmc", "port")."""
+"""The path of a value in a document, like ("nodes", 2, "bmc", "port")."""
 Verbatim = Callable[[Place], bool]
-"""Selects the values that stay the text that was typed, unless they are null."""
+"""A predicate that selects the values to keep as the literal text, unless they are null."""
 
-MOST_VALUES = 200_000  # a few lines of aliases of aliases can mean billions
+MOST_VALUES = 200_000  # a few lines of nested aliases can expand to billions
 MERGE, NULL = "tag:yaml.org,2002:merge", "tag:yaml.org,2002:null"
-LARGEST = 2_000_000  # bytes; an inventory of a thousand nodes has a quarter of a million
+LARGEST = 2_000_000  # bytes; an inventory of a thousand nodes has about 250 kB
 STDIN = Path("-")
-# PyYAML's words for a bracket or quote that was left open, and for a line at a wrong depth.
+# PyYAML's messages for an unclosed bracket or quote, and for wrong indentation.
 UNCLOSED = {
     "while parsing a flow mapping": "a { is not closed, or a comma is missing",
     "while parsing a flow sequence": "a [ is not closed, or a comma is missing",
@@ -40,7 +40,7 @@ UNCLOSED = {
 }
 MISPLACED = ("expected <block end>", "mapping values are not allowed")
 
-# The mark of UTF-32 begins like that of UTF-16.
+# UTF-32 comes first, because its BOM starts with that of UTF-16.
 _MARKS = (
     (codecs.BOM_UTF8, "utf-8"),
     (codecs.BOM_UTF32_LE, "utf-32-le"),
@@ -60,9 +60,9 @@ class NotText(Exception):
 
 
 def read_text(file: Path) -> str:
-    """The text of a file, or of standard input ("-"). Raises `NotText`.
+    """Read and decode a file, or stdin ("-"). Raises `NotText`.
 
-    What is no regular file gives its content only once, so that is kept.
+    Pipes and other non-regular files can be read only once, so their content is cached.
     """
     try:
         data = _bytes(file) if file.is_file() else _bytes_once(file)
@@ -74,7 +74,7 @@ def read_text(file: Path) -> str:
 
 
 def read_secret(file: Path) -> str:
-    """Like `read_text`, without line breaks at the end; what is told of a fault quotes nothing."""
+    """Read a secret without its trailing newlines. Errors never quote the content."""
     try:
         return read_text(file).rstrip("\n")
     except NotText as error:
@@ -84,12 +84,12 @@ def read_secret(file: Path) -> str:
 
 
 def folder_of(file: Path) -> Path:
-    """The folder from which relative paths in a file count: for a pipe the one we are in."""
+    """Return the base directory for a file's relative paths; the working directory for a pipe."""
     return file.absolute().parent if file.is_file() else Path().absolute()
 
 
 def decode(data: bytes) -> str:
-    """The text that these bytes are, with line breaks as everywhere. Raises `NotText`."""
+    """Detect the encoding, decode the bytes and normalise line endings. Raises `NotText`."""
     mark, encoding = next(
         ((mark, name) for mark, name in _MARKS if data.startswith(mark)), (b"", _unmarked(data))
     )
@@ -111,9 +111,9 @@ def decode(data: bytes) -> str:
 
 
 def odd(text: str) -> str:
-    """What a word holds that looks like another letter, or like nothing; empty if all is well.
+    """Name the first look-alike or invisible character, like "a no-break space"; "" if none.
 
-    Copied from web pages, mails and word processors: "a no-break space".
+    Such characters get pasted from web pages, mails and word processors.
     """
     for letter in text:
         if letter > "~" and unicodedata.category(letter) in _LOOK_ALIKE:
@@ -123,7 +123,7 @@ def odd(text: str) -> str:
 
 
 def _unmarked(data: bytes) -> str:
-    """YAML's own rule: its first character is of ASCII, so its zeros tell the encoding."""
+    """Detect an encoding without a BOM as YAML does, from the zero bytes of leading ASCII."""
     return {
         ".000": "utf-32-le",
         "000.": "utf-32-be",
@@ -152,29 +152,29 @@ class Document:
     data: Any
     lines: dict[Place, int]
     violations: tuple[Violation, ...]
-    """What is wrong with the YAML itself although it can be read, like a key given twice."""
+    """Errors in the YAML that do not prevent parsing, like a duplicate key."""
     odd: tuple[Violation, ...] = ()
-    """Words with letters that look like others; a sentence may hold them, a name should not."""
+    """Keys and values with look-alike characters, which are fine in prose but not in names."""
 
     def line(self, place: Place) -> int:
-        """Line of the key, or of the nearest key around it when it is missing."""
+        """Return the line of the key, or of its nearest parent if the key is missing."""
         while place not in self.lines:
             place = place[:-1]
         return self.lines[place]
 
     def violation(self, place: Place, message: str) -> Violation:
-        """A violation at `place`."""
+        """Create a violation with the file, line and key of `place`."""
         return Violation(self.file, self.line(place), key(place), message)
 
 
 def key(place: Place) -> str:
-    """The place as people write it: `nodes[2].bmc.port`."""
+    """Format a path for display, like `nodes[2].bmc.port`."""
     words = (f"[{step}]" if isinstance(step, int) else f".{step}" for step in place)
     return "".join(words).removeprefix(".")
 
 
 def read(file: Path, verbatim: Verbatim | None = None) -> Document:
-    """Read a YAML file. Raises `InventoryError` when there is no data in it to look at."""
+    """Read a YAML file. Raises `InventoryError` if it is unreadable, unparsable or empty."""
     try:
         content = read_text(file)
     except NotText as error:
@@ -183,10 +183,10 @@ def read(file: Path, verbatim: Verbatim | None = None) -> Document:
 
 
 def parse(file: Path, content: str, verbatim: Verbatim | None = None) -> Document:
-    """Like `read`, of a text that is called `file` in messages.
+    """Parse YAML text like `read`, naming it `file` in messages.
 
-    PyYAML's own errors quote the text around the fault, which may hold a password, so they are
-    not chained: a chained error ends in the log.
+    PyYAML's errors quote the surrounding text, which may hold a password. They are not chained,
+    because chained errors end up in the log.
     """
     try:
         root = yaml.compose(content, Loader=yaml.SafeLoader)
@@ -197,7 +197,7 @@ def parse(file: Path, content: str, verbatim: Verbatim | None = None) -> Documen
         line = content.count("\n", 0, error.position) + 1
         what = odd(chr(error.character)) if isinstance(error.character, int) else ""
         raise _refusal(file, line, f"not valid YAML: {what or error.reason}") from None
-    except (yaml.YAMLError, RecursionError) as error:  # absurd nesting
+    except (yaml.YAMLError, RecursionError) as error:  # excessively deep nesting
         raise _refusal(file, 1, f"not valid YAML: {error}") from None
     if root is None:
         raise _refusal(file, 1, "the file is empty")
@@ -218,7 +218,7 @@ class _Builder:
     _built: set[Node] = field(default_factory=set)
     _flat: set[Node] = field(default_factory=set)
     _alias_line: int | None = None
-    """Set while an alias is followed: its content stands where the alias is written."""
+    """The line of the alias being expanded, to which errors in its content are attributed."""
     _constructor: SafeConstructor = field(default_factory=SafeConstructor)
 
     def build(self, node: Node, place: Place) -> Any:
@@ -255,14 +255,14 @@ class _Builder:
             name = self._name(name_node, place)
             if name is not None:
                 self._look(name_node, (*place, name))
-                if name in values:  # a merged value gives way to the mapping's own
+                if name in values:  # the mapping's own value overrides a merged one
                     self._forget((*place, name))
                 self.lines[(*place, name)] = self._line(name_node)
                 values[name] = self.build(value_node, (*place, name))
         return values
 
     def _flatten(self, node: MappingNode, place: Place) -> None:
-        """Resolve `<<`, once for each node; before that look for keys that are given twice."""
+        """Report duplicate keys, then resolve `<<` merges, once per node."""
         if node in self._flat:
             return
         self._flat.add(node)
@@ -291,12 +291,12 @@ class _Builder:
             return self._constructor.construct_object(node)
         except yaml.MarkedYAMLError as error:
             self._complain(node, place, _reason(error))
-        except ValueError as error:  # looks like a date or a number, but is none
+        except ValueError as error:  # looks like a date or a number, but is invalid
             self._complain(node, place, f"{error}; put it in quotes if it is text")
         return None
 
     def _look(self, node: Node, place: Place) -> None:
-        """A password may hold anything, and a path what its folder is called."""
+        """Record look-alike characters, except in passwords and paths, which may contain any."""
         word = node.value
         if place[-1:] != ("password",) and "/" not in word and (what := odd(word)):
             self.odd.append(
@@ -321,10 +321,10 @@ def _refusal(file: Path, line: int, message: str) -> InventoryError:
 
 
 def _explain(error: yaml.MarkedYAMLError, lines: list[str]) -> tuple[int, str]:
-    """Line and reason. A letter that only looks like a space or a quote is told before all else."""
+    """Return the line and reason of a syntax error. Look-alike characters are reported first."""
     marks = [mark.line for mark in (error.context_mark, error.problem_mark) if mark]
     last = max(marks, default=0)
-    for number, line in enumerate(lines[: last + 1]):  # the cause may stand far above
+    for number, line in enumerate(lines[: last + 1]):  # the cause may be far above the error
         if what := odd(line.partition("#")[0]):
             return number + 1, f"this line contains {what}; type it again"
     for number in range(min(marks, default=0), min(last + 1, len(lines))):

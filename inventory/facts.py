@@ -1,7 +1,7 @@
-"""What the rules look at: every value of the file that is sound by itself, with its place.
+"""The input of the rules: each individually valid value of the file, with its location.
 
-A value that is not sound is left out here (the models have said why), so one wrong address does not
-hide what is wrong elsewhere. This is also the only part of the check that looks at other files.
+Invalid values are omitted (the models report them), so that one bad address does not hide errors
+elsewhere. This is also the only part of validation that looks at other files.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ PASSWORD_KINDS = ("password_file", "password_env", "password")
 
 @dataclass(frozen=True)
 class FileFact:
-    """A file the inventory refers to. `mode` is None when it is not there."""
+    """A file that the inventory refers to. `mode` is None if it does not exist."""
 
     place: Place
     path: Path
@@ -45,7 +45,7 @@ class FileFact:
 
 @dataclass(frozen=True)
 class BmcFact:
-    """The BMC of a node; `passwords` are the kinds of password that are given."""
+    """A node's BMC. `passwords` lists the password keys that are set."""
 
     place: Place
     address: IPv4Address | None
@@ -56,9 +56,10 @@ class BmcFact:
 
 @dataclass(frozen=True)
 class NodeFact:
-    """A node. `named` are the networks it mentions, `addresses` those with a sound address.
+    """A node's valid settings.
 
-    `computes`: it has the role of a compute node.
+    `named` are the networks that it lists, and `addresses` those with a valid address. `computes`
+    is whether it has the compute role.
     """
 
     place: Place
@@ -73,7 +74,7 @@ class NodeFact:
 
 @dataclass(frozen=True)
 class Facts:
-    """The file as far as it is sound. None stands for a part that is not."""
+    """The valid parts of an inventory file. None stands for an invalid or missing part."""
 
     declared: frozenset[str] | None
     ranges: dict[NetworkName, IPv4Network]
@@ -87,16 +88,16 @@ class Facts:
     vm_network: VmNetwork | None = None
 
     def zones(self) -> set[str]:
-        """The zones that are known."""
+        """Return the valid zone names."""
         return {node.zone for node in self.nodes if node.zone is not None}
 
     def wanted_servers(self) -> int:
-        """The number of servers; a zone that is not sound counts as one of its own."""
+        """Return the number of servers. Nodes with an invalid zone count as one extra zone."""
         zones = [node.zone or "" for node in self.nodes]
         return server_count(zones, self.servers, self.five_servers_from, single=self.single_server)
 
     def zone_with_majority(self) -> str | None:
-        """The zone whose loss stops the cluster; None while zones or nodes are missing."""
+        """Return the zone whose loss breaks quorum; None if there is none or data is missing."""
         zones = [node.zone for node in self.nodes if node.zone is not None]
         count = self.wanted_servers()
         if count == 1 or len(zones) < max(count, len(self.nodes)):
@@ -105,7 +106,7 @@ class Facts:
 
 
 def gather(document: Document) -> Facts:
-    """Take the facts from a file. Never fails on content."""
+    """Extract the facts from a document. Never raises for invalid content."""
     top = _mapping(document.data)
     networks = top.get("networks")
     folder = folder_of(document.file)
@@ -129,7 +130,7 @@ def gather(document: Document) -> Facts:
 
 
 def _compute_ha(section: Any) -> ComputeHa | None:
-    """The section with the default in place of each value that is not sound."""
+    """Parse the `compute_ha` section, replacing each invalid value with its default."""
     if not isinstance(section, dict):
         return None
     sound = {key: value for key, value in section.items() if _sound(ComputeHa, {key: value})}

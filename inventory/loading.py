@@ -1,4 +1,4 @@
-"""From the file to the cluster: YAML, then each value, then the rules; all violations at once."""
+"""Loads an inventory: checks the YAML, each value and the rules, and reports all violations."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from inventory.model import Cluster
 from inventory.names import InventoryError, NetworkName, Violation
 from inventory.rules import RULES, WARNINGS, Finding, check
 
-NEAR = 0.7  # how similar a misspelt key is to the real one
+NEAR = 0.7  # minimum similarity of a misspelt key to the real one
 _PARTS: dict[str | int, type[BaseModel]] = {
     "ssh": model.Ssh,
     "networks": model.Network,
@@ -31,7 +31,7 @@ _PARTS: dict[str | int, type[BaseModel]] = {
     "firewall": model.Firewall,
     "vm_network": model.VmNetwork,
 }
-"""The model of each part by the key that it stands under."""
+"""The model of each section, by its key in the file."""
 _MODELS: list[type[BaseModel]] = [Cluster, *_PARTS.values()]
 _KEYS = {
     *NetworkName,
@@ -41,7 +41,7 @@ _KEYS = {
 
 @dataclass(frozen=True)
 class Loaded:
-    """A usable cluster, and what the operator should know about its file all the same."""
+    """A valid cluster, and the warnings about its inventory file."""
 
     cluster: Cluster
     warnings: tuple[Violation, ...]
@@ -80,7 +80,8 @@ def _validate(document: Document) -> Loaded:
         violations += (_translate(document, details) for details in error.errors())
     facts = gather(document)
     violations += (_locate(document, finding) for finding in check(facts, RULES))
-    # "user: unknown key; did you mean user?"
+    # For a key with a look-alike character, drop errors like "user: unknown key; did you mean
+    # user?".
     told = {(violation.line, violation.key) for violation in document.odd}
     violations = [one for one in violations if (one.line, one.key) not in told]
     violations += document.odd
@@ -111,7 +112,7 @@ def _correct_keys(document: Document, data: Any, place: Place) -> Iterator[Viola
 
 
 def _keys_at(place: Place) -> list[str]:
-    """The valid keys of the mapping at a place; none if they are free or it is unknown."""
+    """Return the valid keys of the mapping at `place`; empty if it is free-form or unknown."""
     if place[-1:] == ("addresses",) or place == ("networks",):
         return [str(name) for name in NetworkName]
     nested = place[:1] in (("nodes",), ("networks",)) and len(place) == 2
@@ -127,7 +128,7 @@ def _locate(document: Document, finding: Finding) -> Violation:
 
 
 def _translate(document: Document, details: ErrorDetails) -> Violation:
-    """A finding of pydantic in the words of the file."""
+    """Convert a pydantic error to a violation worded in terms of the YAML file."""
     place: Place = tuple(step for step in details["loc"] if step != "[key]")
     return document.violation(place, _message(details["type"], place, details))
 

@@ -1,7 +1,7 @@
-"""The cluster as its operator describes it: frozen models in the shape of the YAML file.
+"""The cluster as its operator describes it: frozen models that mirror the YAML file.
 
-A model checks each value by itself; what must hold between values is in `rules`. Addresses are
-IPv4. Paths are absolute after `load`, which resolves them against the folder of the file.
+The models validate individual values; cross-field checks are in `rules`. Addresses are IPv4. Paths
+are absolute after `load`, which resolves them against the file's directory.
 """
 
 from __future__ import annotations
@@ -62,10 +62,10 @@ DEFAULT_ZONE = "default"
 BMC_PORT, REDFISH_PORT = 623, 443
 IPMI, REDFISH = "ipmi", "redfish"
 SINGLE_SERVER = "accept-no-redundancy"
-# A host reboots in one to two minutes. Sooner, each reboot would move a server; while it is away
-# one more loss stops a cluster of three servers, so not much later either.
+# A host reboots in one to two minutes, so a shorter grace period would replace a server on every
+# reboot. A much longer one is risky: meanwhile one more failure stops a three-server cluster.
 SERVER_GRACE = 120
-FIVE_SERVERS_FROM = 30  # nodes; below it, two more voters cost more than the second loss they cover
+FIVE_SERVERS_FROM = 30  # nodes; below this, two more voters cost more than they protect
 REDUNDANT = 3
 LARGE = 5
 LATER = ("ceph_config", "ceph_keyring")
@@ -128,7 +128,7 @@ class ComputeHa(Part):
 
     @model_serializer(mode="wrap")
     def _without_what_is_left_out(self, serialize: SerializerFunctionWrapHandler) -> dict[str, Any]:
-        """An inventory that says nothing of these has the digest as before they existed."""
+        """Omit the `LATER` keys at their defaults, so that older inventories keep their digest."""
         later = {name: type(self).model_fields[name].default for name in LATER}
         return {key: one for key, one in serialize(self).items() if later.get(key) != one}
 
@@ -168,7 +168,7 @@ class VmNetwork(Part):
 
 
 class PasswordUnavailable(Exception):
-    """The reference to a BMC password cannot be followed now."""
+    """A BMC password cannot be read from its configured source."""
 
 
 class ToolName(enum.StrEnum):
@@ -212,12 +212,12 @@ class Ssh(Part):
         return self
 
     def proxy_keys(self) -> dict[str, str]:
-        """The proxy settings. Dumps leave them out: they never leave the workstation."""
+        """Return the proxy settings. Dumps omit them: they never leave the workstation."""
         keys = {"proxy_jump": self.proxy_jump, "proxy_command": self.proxy_command}
         return {key: value for key, value in keys.items() if value}
 
     def with_proxy(self, keys: dict[str, str]) -> Ssh:
-        """This login with other `proxy_keys`, in place of its own."""
+        """Return a copy with its proxy settings replaced by `keys`."""
         return self.model_copy(update=dict.fromkeys(self.proxy_keys()) | keys)
 
 
@@ -263,17 +263,17 @@ class Bmc(Part):
         return {key: one for key, one in found.items() if (key, one) != ("protocol", IPMI)}
 
     def endpoint(self) -> dict[str, Any]:
-        """Where it is and how it is spoken to, as JSON values."""
+        """Return the BMC's address and protocol settings as JSON values."""
         keys = {"address", "port", "protocol", "fingerprint", "system"}
         return self.model_dump(mode="json", include=keys)
 
     def login(self) -> dict[str, Any]:
-        """The fields of an account, without the password."""
+        """Return the fields of a BMC account, without the password."""
         return self.endpoint() | {"user": self.user}
 
     def read_password(self) -> str:
-        """The password, read now. Raises `PasswordUnavailable` with the reason."""
-        from inventory.document import NotText, read_secret  # what only knows a cluster reads none
+        """Read the password from its source. Raises `PasswordUnavailable` with the reason."""
+        from inventory.document import NotText, read_secret  # lazy: rarely needed
 
         if self.password is not None:
             return self.password.get_secret_value()
@@ -293,7 +293,7 @@ class Bmc(Part):
 
 
 def _without(content: dict[str, Any], *optional: str) -> dict[str, Any]:
-    """A file that says nothing of these reads, and has the digest, as before they existed."""
+    """Drop empty optional keys, so that older inventories keep their dump and digest."""
     return {
         key: one for key, one in content.items() if key not in optional or one not in (None, [], ())
     }
@@ -364,7 +364,10 @@ class Toolchain(Part):
 
 
 def _not_left_open(value: object, info: ValidationInfo) -> object:
-    """In a file (it has a `context`) a key without a value reads as if all were left at default."""
+    """Reject a key without a value, which looks as if it enabled the section with defaults.
+
+    This applies only when loading a file, which is when there is a validation `context`.
+    """
     if value is None and info.context:
         raise ValueError("has no value")
     return value
@@ -415,16 +418,16 @@ class Cluster(Part):
         return _without(serialize(self), *optional)
 
     def node(self, name: str) -> Node:
-        """The node with this name. Raises `KeyError`."""
+        """Return the node with this name. Raises `KeyError`."""
         for node in self.nodes:
             if node.name == name:
                 return node
         raise KeyError(name)
 
     def in_order_of(self, known: Cluster) -> Cluster:
-        """The same cluster, with nodes, roles and disks in the order in which `known` has them.
+        """Return a copy with nodes, roles and disks in the same order as in `known`.
 
-        Their order means nothing to the operator, but it settles who becomes a server first.
+        The order means nothing to the operator, but determines which nodes become servers first.
         """
         before = {node.name: node for node in known.nodes}
         places = {name: place for place, name in enumerate(before)}
@@ -434,28 +437,28 @@ class Cluster(Part):
         )
 
     def server_count(self, zones: Sequence[str]) -> int:
-        """How many servers this cluster should have with nodes in these zones."""
+        """Return how many servers the cluster should have, given each node's zone."""
         single = self.single_server is not None
         return server_count(zones, self.servers, self.five_servers_from, single=single)
 
     def network_names(self) -> tuple[NetworkName, ...]:
-        """The declared networks in the order mgmt, storage, tenant."""
+        """Return the declared networks in the order mgmt, storage, tenant."""
         return tuple(name for name in NetworkName if name in self.networks)
 
     def without(self, name: str) -> Cluster:
-        """The same cluster when it no longer has this node."""
+        """Return a copy of the cluster without this node."""
         left = tuple(node for node in self.nodes if node.name != name)
         return self.model_copy(update={"nodes": left})
 
     def addresses(self, network: NetworkName) -> Mapping[str, IPv4Address]:
-        """Address of every node on one network, by node name, in inventory order."""
+        """Return every node's address on one network, by node name, in inventory order."""
         return {node.name: node.addresses[network] for node in self.nodes}
 
     def digest(self) -> str:
-        """SHA-256 (hex) of what shapes the cluster; it tells a changed inventory from the same one.
+        """Return a SHA-256 (hex) of the settings that define the cluster, to detect changes.
 
-        How the cluster is reached or fed (SSH, credentials of BMCs, source of programs and images)
-        is left out: mending a wrong key between two runs does not make it another cluster.
+        SSH settings, BMC credentials, `size` and the sources of binaries and images are excluded:
+        fixing a wrong key between two runs does not make it a different cluster.
         """
         credentials = {"user", "password", "password_file", "password_env", "fingerprint"}
         content = self.model_dump(
@@ -473,19 +476,18 @@ class Cluster(Part):
 
 
 def choose_servers(cluster: Cluster) -> tuple[str, ...]:
-    """Names of the server nodes, best first; the same inventory gives the same answer.
+    """Choose the server nodes deterministically, and return their names, best first.
 
-    Servers are dealt to the zones in turn, zones in the order in which the file first names them,
-    nodes of a zone in the order of the file. So no zone ever holds two more servers than another
-    that still has nodes, and the share of the fullest zone is the least possible.
+    Servers are assigned to the zones round-robin, with zones and their nodes in file order. So no
+    zone holds two more servers than another that still has spare nodes, and the fullest zone's
+    share is as small as possible.
 
-    What that means when a zone is lost:
+    Whether one zone may hold a majority depends on the number of zones:
 
-        zones      3 servers     5 servers
-        1          accepted: the operator has told us of one failure domain only
-        2          warning: any odd number leaves a majority in one of two zones
-        3 or more  never a       refused when asked for, if the other zones have fewer than 3 nodes
-                   majority      together; unless asked such a cluster gets 3 servers
+    - One zone: accepted, since the operator has declared only one failure domain.
+    - Two zones: a warning, since any odd number of servers leaves a majority in one of them.
+    - Three or more: with 3 servers no zone has a majority. If the other zones have fewer than 3
+      nodes in total, an explicit request for 5 servers is refused, and the default stays at 3.
     """
     zones = [node.zone for node in cluster.nodes]
     count = cluster.server_count(zones)
@@ -495,9 +497,10 @@ def choose_servers(cluster: Cluster) -> tuple[str, ...]:
 def server_count(
     zones: Sequence[str], wanted: int | None, five_servers_from: int, *, single: bool = False
 ) -> int:
-    """The number of servers; `zones` has the zone of every node. It may exceed the nodes.
+    """Return the number of servers, which may exceed the number of nodes.
 
-    `single`: one server is accepted while there are too few nodes for three.
+    `zones` has the zone of every node. `single` allows one server while there are too few nodes for
+    three.
     """
     if wanted is not None:
         return wanted
@@ -510,7 +513,7 @@ def server_count(
 
 
 def deal(zones: Sequence[str], count: int) -> tuple[int, ...]:
-    """Positions of the nodes that become servers, dealt to the zones in turn."""
+    """Return the indexes of the nodes that become servers, chosen round-robin across zones."""
     members: dict[str, list[int]] = {}
     for position, zone in enumerate(zones):
         members.setdefault(zone, []).append(position)
@@ -519,6 +522,6 @@ def deal(zones: Sequence[str], count: int) -> tuple[int, ...]:
 
 
 def majority_zone(zones: Sequence[str], count: int) -> str | None:
-    """The zone whose loss stops the cluster: it holds a majority of `count` servers. Else None."""
+    """Return the zone that would hold a majority of `count` servers, or None."""
     held = Counter(zones[position] for position in deal(zones, count))
     return next((zone for zone, servers in held.items() if servers > count // 2), None)

@@ -1,6 +1,6 @@
-"""What other programs share with the inventory: names, and how its faults are told.
+"""The names and error types that other programs share with the inventory.
 
-They need none of its models, which take longer to import than a quick command may run.
+They are separate from the models, which are too slow to import for quick commands.
 """
 
 from __future__ import annotations
@@ -32,12 +32,12 @@ class Violation:
     message: str
 
     def __str__(self) -> str:
-        """In the form editors and compilers use: `file:line: key: message`."""
+        """Format the violation as editors and compilers do: `file:line: key: message`."""
         return f"{self.file}:{self.line}: " + (f"{self.key}: " if self.key else "") + self.message
 
 
 class InventoryError(Exception):
-    """The file cannot be used. `violations` holds every reason at once, in the order of lines."""
+    """The inventory is invalid. `violations` lists every reason, in line order."""
 
     def __init__(self, violations: Iterable[Violation]) -> None:
         self.violations = tuple(sorted(violations))

@@ -1,7 +1,7 @@
-"""What must hold between the values of an inventory: each rule is a pure function over the facts.
+"""Cross-field validation of an inventory. Each rule is a pure function of the facts.
 
-A rule yields a `Finding` for every place where it is broken. A file that breaks one of `RULES`
-cannot be used; one of `WARNINGS` is only told of.
+A rule yields a `Finding` for each violation. Breaking one of `RULES` makes the file invalid;
+`WARNINGS` are only reported.
 """
 
 from __future__ import annotations
@@ -21,20 +21,20 @@ from inventory.values import AddressRange
 
 FEWEST_FREE = 2
 SUPPORTED_NODES = 50
-SHARED_POWER_FROM = 20  # compute nodes, from which some probably share a chassis or a PDU
+SHARED_POWER_FROM = 20  # with this many compute nodes, some probably share a chassis or a PDU
 SECTION = "compute_ha"
-RENEWAL_SECONDS = 1.0  # between two renewals, and until one is given up on a network
-ALONE_SECONDS = 6.0  # an agent of Consul that restarts is back by then (3 s on a busy host)
+RENEWAL_SECONDS = 1.0  # the lease renewal interval, and its timeout on each network
+ALONE_SECONDS = 6.0  # long enough for a Consul agent to restart (3 s on a busy host)
 LEAST_KILL = 1.0
-LEAST_WATCHDOG = 5.0  # its feeder may be restarted
+LEAST_WATCHDOG = 5.0  # the daemon that feeds it may restart
 LEAST_MARGIN = 1.0
-DRIFT = 0.05  # clocks of hosts differ, and busy hosts look late
+DRIFT = 0.05  # allows for clock drift, and for busy hosts polling late
 UP, DOWN = "up", "down"
 
 
 @dataclass(frozen=True)
 class Finding:
-    """A place where a rule is broken; `first` is the other place it is in conflict with."""
+    """A rule violation at `place`. `first` is the location that it conflicts with, if any."""
 
     place: Place
     message: str
@@ -45,13 +45,13 @@ Rule = Callable[[Facts], Iterator[Finding]]
 
 
 def mgmt_is_declared(facts: Facts) -> Iterator[Finding]:
-    """Catalog, KV and DNS live on mgmt."""
+    """Require the mgmt network, which carries Consul's catalog, KV and DNS."""
     if facts.declared is not None and NetworkName.MGMT not in facts.declared:
         yield Finding(("networks",), "the network mgmt is required")
 
 
 def ranges_are_disjoint(facts: Facts) -> Iterator[Finding]:
-    """An address belongs to one network."""
+    """Reject overlapping subnets."""
     for (one, left), (other, right) in combinations(facts.ranges.items(), 2):
         if left.overlaps(right):
             yield Finding(
@@ -62,14 +62,16 @@ def ranges_are_disjoint(facts: Facts) -> Iterator[Finding]:
 
 
 def names_are_unique(facts: Facts) -> Iterator[Finding]:
-    """A name means one node."""
+    """Reject duplicate node names."""
     names = (((*node.place, "name"), node.name) for node in facts.nodes if node.name)
     return _repeated(names, "name")
 
 
 def addresses_are_unique(facts: Facts) -> Iterator[Finding]:
-    """An address means one interface, over all networks, or BMCs that differ by their port or
-    system: a relay or a chassis stands for several."""
+    """Reject addresses that are used twice, across all networks.
+
+    BMCs may share an address if their port or system differs, as behind a relay or in a chassis.
+    """
     relayed = {n.bmc.place: (n.bmc.port, n.bmc.system) for n in facts.nodes if n.bmc}
     first: dict[IPv4Address, list[Place]] = {}
     for place, address in _all_addresses(facts):
@@ -82,15 +84,13 @@ def addresses_are_unique(facts: Facts) -> Iterator[Finding]:
 
 
 def addresses_lie_in_their_network(facts: Facts) -> Iterator[Finding]:
-    """A node reaches its peers without a router, so its address is a host address of the range."""
+    """Require each address to be a host address of its subnet: peers connect without a router."""
     for name, cidr in facts.ranges.items():
         found = [
             (node.place, node.addresses[name]) for node in facts.nodes if name in node.addresses
         ]
         outside = [(place, address) for place, address in found if address not in cidr]
-        if (
-            len(found) > 1 and outside == found
-        ):  # then the mistake is in the one line of the network
+        if len(found) > 1 and outside == found:  # all are outside, so blame the network's cidr
             message = f"{cidr} contains none of the nodes' addresses, like {found[0][1]}"
             yield Finding(("networks", name, "cidr"), message)
             continue
@@ -106,7 +106,7 @@ def addresses_lie_in_their_network(facts: Facts) -> Iterator[Finding]:
 
 
 def nodes_are_on_every_network(facts: Facts) -> Iterator[Finding]:
-    """Each node has an address on each declared network, and on no other."""
+    """Require each node to have an address on every declared network, and on no other."""
     for node in facts.nodes:
         if node.named is None or facts.declared is None:
             continue
@@ -119,7 +119,7 @@ def nodes_are_on_every_network(facts: Facts) -> Iterator[Finding]:
 
 
 def one_server_needs_the_word(facts: Facts) -> Iterator[Finding]:
-    """A quorum of one is lost with its host; nobody gets that by accident."""
+    """Require an explicit opt-in for a single server, whose failure loses the quorum."""
     if facts.servers == 1 and not facts.single_server:
         yield Finding(
             ("servers",),
@@ -129,7 +129,7 @@ def one_server_needs_the_word(facts: Facts) -> Iterator[Finding]:
 
 
 def nodes_suffice_for_servers(facts: Facts) -> Iterator[Finding]:
-    """Every server is a node of its own."""
+    """Require at least as many nodes as servers."""
     count = facts.wanted_servers()
     if 0 < len(facts.nodes) < count:
         place: Place = ("nodes",) if facts.servers is None else ("servers",)
@@ -139,7 +139,7 @@ def nodes_suffice_for_servers(facts: Facts) -> Iterator[Finding]:
 
 
 def servers_are_spread(facts: Facts) -> Iterator[Finding]:
-    """With three zones or more no zone may hold a majority of the servers."""
+    """Reject a majority of servers in one zone if there are three or more zones."""
     if (zone := facts.zone_with_majority()) and len(facts.zones()) > 2:
         yield Finding(
             ("servers",),
@@ -150,7 +150,7 @@ def servers_are_spread(facts: Facts) -> Iterator[Finding]:
 
 
 def bmc_has_one_password(facts: Facts) -> Iterator[Finding]:
-    """Exactly one of password_file, password_env, password."""
+    """Require exactly one of `password_file`, `password_env` and `password` for each BMC."""
     for node in facts.nodes:
         if node.bmc is None or len(node.bmc.passwords) == 1:
             continue
@@ -167,14 +167,14 @@ def bmc_has_one_password(facts: Facts) -> Iterator[Finding]:
 
 
 def free_addresses_are_of_mgmt(facts: Facts) -> Iterator[Finding]:
-    """What virtual machines get is reached without a router."""
+    """Require `free_addresses` to be inside mgmt, so that VMs are reachable without a router."""
     if facts.free and (mgmt := facts.ranges.get(NetworkName.MGMT)):
         for fault in range_faults(facts.free, mgmt):
             yield Finding(("free_addresses",), fault)
 
 
 def range_faults(free: AddressRange, mgmt: IPv4Network) -> Iterator[str]:
-    """Why a range cannot be the `free_addresses` of a cluster with this network."""
+    """Yield the reasons why a range cannot be `free_addresses` with this mgmt network."""
     if free.first not in mgmt or free.last not in mgmt:
         yield f"{free} is not inside {mgmt} of the network mgmt"
     elif mgmt.network_address in free or mgmt.broadcast_address in free:
@@ -184,14 +184,14 @@ def range_faults(free: AddressRange, mgmt: IPv4Network) -> Iterator[str]:
 
 
 def free_addresses_are_free(facts: Facts) -> Iterator[Finding]:
-    """A host with the address of a virtual machine would be cut off by it."""
+    """Reject host and BMC addresses inside `free_addresses`, where a VM could take them."""
     for place, address in _all_addresses(facts):
         if facts.free and address in facts.free:
             yield Finding(place, f"{address} is inside free_addresses", ("free_addresses",))
 
 
 def vm_network_is_apart(facts: Facts) -> Iterator[Finding]:
-    """Its addresses are nobody else's."""
+    """Check that the VM network is consistent and overlaps no other network or address."""
     if facts.vm_network:
         subnets = {f"the network {name}": cidr for name, cidr in facts.ranges.items()}
         hosts = {address: "a host or BMC" for _, address in _all_addresses(facts)}
@@ -200,11 +200,11 @@ def vm_network_is_apart(facts: Facts) -> Iterator[Finding]:
 
 
 def compute_ha_faults(section: ComputeHa, networks: Sequence[str]) -> Iterator[Finding]:
-    """What is wrong with the section in a cluster of these networks, in their order: its virtual
-    machines would run twice.
+    """Yield the errors in a `compute_ha` section that could let a VM run on two hosts.
 
-    A compute node counts from when it sent the last renewal that was answered, the others from when
-    they saw it. So all that may delay either has to be paid for in its times.
+    `networks` are the cluster's networks, in order. A compute node counts its lease from when it
+    sent the last acknowledged renewal, and the other nodes from when they saw it. The configured
+    times must therefore cover every delay on either side.
     """
     for name, message in _times(section.times, len(networks)):
         yield Finding((SECTION, "times", name), message)
@@ -213,7 +213,7 @@ def compute_ha_faults(section: ComputeHa, networks: Sequence[str]) -> Iterator[F
 
 
 def compute_ha_keeps_its_rules(facts: Facts) -> Iterator[Finding]:
-    """Without networks there is nothing to judge by; that they lack is said elsewhere."""
+    """Validate the `compute_ha` section, unless no networks are declared (reported elsewhere)."""
     if facts.compute_ha is not None and facts.declared:
         yield from compute_ha_faults(
             facts.compute_ha, [n for n in NetworkName if n in facts.declared]
@@ -221,7 +221,10 @@ def compute_ha_keeps_its_rules(facts: Facts) -> Iterator[Finding]:
 
 
 def compute_ha_has_somebody_to_help(facts: Facts) -> Iterator[Finding]:
-    """The role is easily forgotten, and one node of few is a large part of all."""
+    """Warn if compute HA can never fence a node.
+
+    The compute role is easily forgotten, and in a small cluster one node can exceed `max_percent`.
+    """
     if facts.compute_ha is None:
         return
     count = sum(node.computes for node in facts.nodes)
@@ -236,7 +239,7 @@ def compute_ha_has_somebody_to_help(facts: Facts) -> Iterator[Finding]:
 
 
 def fencing_scales(facts: Facts) -> Iterator[Finding]:
-    """In a large cluster, two hosts that fail together are no sign of a common cause."""
+    """Warn of `max_hosts: 1` in a large cluster, where two failures at once are not a storm."""
     count = sum(node.computes for node in facts.nodes)
     if facts.compute_ha and facts.compute_ha.max_hosts == 1 and count >= SHARED_POWER_FROM:
         yield Finding(
@@ -246,7 +249,7 @@ def fencing_scales(facts: Facts) -> Iterator[Finding]:
 
 
 def size_is_supported(facts: Facts) -> Iterator[Finding]:
-    """See the README's limits."""
+    """Warn if the cluster has more nodes than the README's supported limit."""
     if len(facts.nodes) > SUPPORTED_NODES:
         yield Finding(
             ("nodes",),
@@ -256,7 +259,7 @@ def size_is_supported(facts: Facts) -> Iterator[Finding]:
 
 
 def death_can_be_proved(facts: Facts) -> Iterator[Finding]:
-    """A host that is silent is helped only when something shows that its VMs are dead."""
+    """Warn of a missing watchdog or BMC: evacuation needs proof that a host's VMs are dead."""
     if facts.compute_ha is None:
         return
     if facts.compute_ha.watchdog == "none":
@@ -275,7 +278,7 @@ def death_can_be_proved(facts: Facts) -> Iterator[Finding]:
 
 
 def _times(times: Times, networks: int) -> Iterator[tuple[str, str]]:
-    """The key and the inequality that does not hold."""
+    """Yield the key and an explanation for each time that is below its safe minimum."""
     total = times.lease + times.kill + times.watchdog
     renewals = (
         "a renewal must have time to fail on every network before the lease expires (1 s until "
@@ -345,7 +348,7 @@ RULES: tuple[Rule, ...] = (
 
 
 def two_zones_cannot_be_spread(facts: Facts) -> Iterator[Finding]:
-    """An odd number of servers in two zones: one of them holds the majority, whatever we do."""
+    """Warn of exactly two zones, since one of them always holds a majority of the servers."""
     if (zone := facts.zone_with_majority()) and len(facts.zones()) == 2:
         yield Finding(
             ("nodes",),
@@ -355,7 +358,7 @@ def two_zones_cannot_be_spread(facts: Facts) -> Iterator[Finding]:
 
 
 def zones_are_said_or_not(facts: Facts) -> Iterator[Finding]:
-    """A forgotten zone would count as a failure domain of its own."""
+    """Warn if only some nodes have a zone: the rest would form a failure domain of their own."""
     if any(node.has_zone for node in facts.nodes):
         for node in facts.nodes:
             if not node.has_zone:
@@ -366,13 +369,13 @@ def zones_are_said_or_not(facts: Facts) -> Iterator[Finding]:
 
 
 def the_word_has_a_use(facts: Facts) -> Iterator[Finding]:
-    """`single_server` has no effect on a cluster that gets three servers."""
+    """Warn if `single_server` is set although the cluster gets several servers."""
     if facts.single_server and facts.wanted_servers() != 1:
         yield Finding(("single_server",), "has no effect: the cluster has more than one server")
 
 
 def passwords_are_not_inline(facts: Facts) -> Iterator[Finding]:
-    """Inventories are copied, mailed and kept in git."""
+    """Warn of inline BMC passwords, since inventories get copied, mailed and kept in git."""
     for node in facts.nodes:
         if node.bmc and "password" in node.bmc.passwords:
             yield Finding(
@@ -382,14 +385,14 @@ def passwords_are_not_inline(facts: Facts) -> Iterator[Finding]:
 
 
 def files_are_there(facts: Facts) -> Iterator[Finding]:
-    """Said early; whoever needs the file will insist on it."""
+    """Warn early of missing files; the command that needs one fails later."""
     for file in facts.files:
         if file.mode is None:
             yield Finding(file.place, f"{file.path} does not exist or is not accessible")
 
 
 def secrets_are_private(facts: Facts) -> Iterator[Finding]:
-    """A key or password file is for its owner only."""
+    """Warn of key and password files that other users can access."""
     for file in facts.files:
         if file.secret and file.mode is not None and file.mode & (stat.S_IRWXG | stat.S_IRWXO):
             yield Finding(
@@ -412,7 +415,7 @@ WARNINGS: tuple[Rule, ...] = (
 
 
 def check(facts: Facts, rules: Iterable[Rule]) -> list[Finding]:
-    """Everything these rules find."""
+    """Apply the rules and return all their findings."""
     return [finding for rule in rules for finding in rule(facts)]
 
 

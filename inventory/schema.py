@@ -1,6 +1,6 @@
-"""The JSON Schema of the inventory file, made from the models, for editors that check while typing.
+"""Generates the inventory's JSON Schema from the models, for validation in editors.
 
-It knows what one value or one part must look like; the rules between parts are beyond it.
+The schema covers individual values and sections, but not the cross-field rules.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _PATTERNS = {
 
 
 def json_schema() -> dict[str, Any]:
-    """The schema as JSON types."""
+    """Build the schema as JSON-serialisable data."""
     made = Cluster.model_json_schema(by_alias=True)
     for part in Part.__subclasses__():
         properties = (made if part is Cluster else made["$defs"][part.__name__])["properties"]
@@ -42,9 +42,9 @@ def json_schema() -> dict[str, Any]:
 
 
 def _explained(part: type[Part]) -> Iterator[tuple[str, str]]:
-    """Fields of a model, each with the text below it.
+    """Yield each documented field of a model with its attribute docstring.
 
-    pydantic can do that, too, but would then read its source whenever the model is imported.
+    pydantic can do this too, but it would then parse the source whenever the model is imported.
     """
     (found,) = ast.parse(inspect.getsource(part)).body
     lines = found.body if isinstance(found, ast.ClassDef) else []
@@ -58,12 +58,12 @@ def _explained(part: type[Part]) -> Iterator[tuple[str, str]]:
 
 
 def text() -> str:
-    """The schema as it is published."""
+    """Return the schema as the published JSON text."""
     return json.dumps(json_schema(), indent=2) + "\n"
 
 
 def _plain(schema: Any) -> Any:
-    """Without what is of Python only: generated titles, null for "not given", unknown formats."""
+    """Strip pydantic's artefacts: generated titles, null for "unset", non-standard formats."""
     if isinstance(schema, list):
         return [_plain(item) for item in schema]
     if not isinstance(schema, dict):

@@ -17,7 +17,7 @@ START = r"^\s*(?:- +)?"
 
 
 def _rules(keys: Collection[str]) -> list[tuple[re.Pattern[str], str, str]]:
-    """Each: a pattern whose group `wrong` is replaced, the replacement, and the message."""
+    """Return (pattern, replacement, message) rules; each replaces its pattern's `wrong` group."""
     key = f"(?P<key>{'|'.join(map(re.escape, keys))})"
     before = rf"(?:{START}|\{{ *|\{{.*?, *)"
     rules = (
@@ -35,7 +35,7 @@ def _rules(keys: Collection[str]) -> list[tuple[re.Pattern[str], str, str]]:
 
 
 def correct(file: Path, text: str, keys: Collection[str]) -> tuple[str, list[Violation]]:
-    """The text without such mistakes next to one of the `keys`, and a violation for each."""
+    """Fix punctuation mistakes next to the `keys`. Return the text and a violation for each."""
     rules, lines, found = _rules(keys), text.split("\n"), []
     for index, line in enumerate(lines):
         if len(line) > 1000 or re.fullmatch(r"\s*- +[\w-]+\s*", line):  # an item of a plain list

@@ -1,4 +1,4 @@
-"""The kinds of values in an inventory: each checks one value and says in plain words what is wrong.
+"""The inventory's value types. Each validates one value and explains errors in plain words.
 
 They are annotated types, so the models, the rules and the JSON Schema share one definition.
 """
@@ -27,7 +27,7 @@ from pydantic import (
 LABEL = r"^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$"
 LONGEST_SUFFIX = len("-storage")  # a Consul datacenter is called <cluster>-<network>
 CLUSTER_LABEL = rf"^[a-z0-9]([a-z0-9-]{{0,{61 - LONGEST_SUFFIX}}}[a-z0-9])?$"
-SHORTEST_PREFIX, LONGEST_PREFIX = 8, 30  # a longer one leaves no two host addresses
+SHORTEST_PREFIX, LONGEST_PREFIX = 8, 30  # a longer prefix has fewer than two host addresses
 SHA256 = r"^[0-9a-f]{64}$"
 VERSION = r"^[0-9]+\.[0-9]+\.[0-9]+([-+][0-9A-Za-z.]+)?$"
 URL = r"^https?://[^\s/]+(/\S*)?$"
@@ -36,26 +36,26 @@ WATCHDOG = r"^(/dev/[A-Za-z0-9._/-]+|ipmi|none)$"
 UNIT = r"^[A-Za-z0-9_:.@-]+$"
 HOST_FILE = r"^(/[A-Za-z0-9._/+@-]+|none)$"
 DISK = (
-    r"^(/dev/[A-Za-z0-9._/:+@=#-]+"  # this one
-    r"|empty([<>]=[0-9]+(\.[0-9]+)?[GT]B)?"  # all that are empty, of such a size
-    r"|file:[0-9]+GB)$"  # no disk, but a file on that of the system
+    r"^(/dev/[A-Za-z0-9._/:+@=#-]+"  # a specific device
+    r"|empty([<>]=[0-9]+(\.[0-9]+)?[GT]B)?"  # all empty disks, optionally filtered by size
+    r"|file:[0-9]+GB)$"  # a file on the system disk
 )
-NIC = r"^[^\s/:]{1,15}$"  # as the kernel has it
+NIC = r"^[^\s/:]{1,15}$"  # the kernel's rule for interface names
 ADDRESS_RANGE = r"^[0-9]{1,3}(\.[0-9]{1,3}){3} *- *([0-9]{1,3}\.){0,3}[0-9]{1,3}$"
-MOST_ADDRESSES = 65536  # a longer range is a slip of the keyboard
+MOST_ADDRESSES = 65536  # a longer range is surely a typo
 
 Key = TypeVar("Key")
 Value = TypeVar("Value", covariant=True)
 
 
 class Part(BaseModel):
-    """A mapping in the YAML file: it cannot change, and knows its keys."""
+    """The base model of a section of the YAML file: immutable, and rejects unknown keys."""
 
     model_config = ConfigDict(frozen=True, extra="forbid", hide_input_in_errors=True)
 
 
 class FrozenMapping(Mapping[Key, Value]):
-    """A mapping that cannot change and can be hashed, copied and pickled, so that models can."""
+    """An immutable mapping that keeps models hashable, copyable and picklable."""
 
     __slots__ = ("_items",)
 
@@ -80,7 +80,7 @@ class FrozenMapping(Mapping[Key, Value]):
 
 @dataclass(frozen=True)
 class AddressRange:
-    """Addresses from the first to the last, both included."""
+    """An inclusive range of IPv4 addresses."""
 
     first: IPv4Address
     last: IPv4Address
@@ -117,7 +117,7 @@ class AddressRange:
 
 
 def _matching(pattern: str, rule: str) -> tuple[AfterValidator, Any]:
-    """A validator and the same rule for the JSON Schema."""
+    """Return a validator for `pattern`, and a field that adds it to the JSON Schema."""
     compiled = re.compile(pattern.removesuffix("$") + r"\Z")
 
     def check(value: str) -> str:
@@ -129,7 +129,7 @@ def _matching(pattern: str, rule: str) -> tuple[AfterValidator, Any]:
 
 
 def _text(value: object) -> object:
-    """Addresses are written as text: a number would silently become another address."""
+    """Reject non-text addresses: a number would silently be converted to an unintended one."""
     if not isinstance(value, str | IPv4Address | IPv4Network):
         raise ValueError(f"{value!r} is not an address; write it like 10.0.0.1")
     return value
@@ -156,7 +156,7 @@ def _network(value: object) -> object:
 
 
 def _source(value: object) -> object:
-    """An address or a range, of any size."""
+    """Parse an IPv4 address or a subnet of any size."""
     try:
         return IPv4Network(value) if isinstance(value, str) else _text(value)
     except ValueError as error:
@@ -166,7 +166,7 @@ def _source(value: object) -> object:
 
 
 def _number(value: object) -> object:
-    """`yes` is not 1."""
+    """Reject YAML booleans where a number is expected."""
     if isinstance(value, bool):
         raise ValueError(f"{value} is not a number")
     return value
@@ -188,7 +188,7 @@ def _address_range(value: object) -> AddressRange:
 
 
 def _fingerprint(value: object) -> object:
-    """Also as OpenSSL and browsers show it: in capitals, with colons or spaces."""
+    """Normalise a SHA-256 fingerprint; OpenSSL and browsers add capitals, colons or spaces."""
     digits = re.sub(r"[:\s]", "", value).lower() if isinstance(value, str) else ""
     if not re.fullmatch(SHA256, digits):
         raise ValueError(f"{value!r} is not a SHA-256 fingerprint: 64 hex digits, as text")
@@ -202,21 +202,21 @@ def _count_or_auto(value: object) -> object:
 
 
 def not_empty(value: object) -> object:
-    """Unlike a minimal length it does not count the items that are wrong as absent."""
+    """Reject an empty list. Unlike `min_length`, this does not count invalid items as absent."""
     if value in ([], ()):
         raise ValueError("must not be empty")
     return value
 
 
 def _path(value: object, info: ValidationInfo) -> object:
-    """Relative paths count from the folder of the inventory file, `~` from the home of the user."""
+    """Expand `~`, and resolve a relative path against the inventory file's directory."""
     if not isinstance(value, str | Path):
         return value
     if not str(value).strip():
         raise ValueError("an empty path")
     folder = (info.context or {}).get("folder", Path())
     try:
-        return str(Path(folder) / Path(value).expanduser())  # text: JSON knows no paths
+        return str(Path(folder) / Path(value).expanduser())  # a string: JSON has no path type
     except RuntimeError as error:  # ~user without such a user
         raise ValueError(f"{value}: {error}") from error
 

@@ -1,4 +1,4 @@
-"""What must hold for a VLAN of virtual machines, in the inventory and in `bob network add`."""
+"""Validates a VLAN for VMs, both in the inventory and in `bob network add`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ OVERLAY = IPv4Network("198.18.0.0/15")  # VXLAN between the hosts
 def faults(
     network: VmNetwork, subnets: Mapping[str, IPv4Network], hosts: Mapping[IPv4Address, str]
 ) -> Iterator[tuple[str, str]]:
-    """Each wrong field, and why. `subnets` are in use, by name; `hosts` names known addresses."""
+    """Yield each invalid field with the reason.
+
+    `subnets` are the subnets in use, by name, and `hosts` maps known addresses to their owners.
+    """
     subnet, pool, router = network.subnet, network.range, network.router
     ends = (subnet.network_address, subnet.broadcast_address)
     if router and (router not in subnet or router in ends):
@@ -32,7 +35,7 @@ def faults(
 
 
 def taken(cluster: Cluster) -> tuple[dict[str, IPv4Network], dict[IPv4Address, str]]:
-    """The subnets and addresses of a cluster, for `faults`."""
+    """Return the subnets and addresses that a cluster uses, as arguments for `faults`."""
     subnets = {f"the network {name}": each.cidr for name, each in cluster.networks.items()}
     hosts = {node.bmc.address: f"the BMC of {node.name}" for node in cluster.nodes if node.bmc}
     hosts |= {address: node.name for node in cluster.nodes for address in node.addresses.values()}

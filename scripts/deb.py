@@ -1,8 +1,8 @@
-"""Build dist/bob_VERSION_ARCH.deb: the `bob` command with its own libraries, below /usr/lib/bob.
+"""Build dist/bob_VERSION_ARCH.deb: the `bob` command with its own libraries, in /usr/lib/bob.
 
-It is a virtual environment on Debian's Python. Its libraries are those of requirements.lock, for
-each Python that a supported Debian or Ubuntu has, so the command outlives an upgrade of the system.
-dpkg-deb packs it; nothing else of Debian's tools is needed.
+The package is a virtual environment on the system's Python. It has the libraries of
+requirements.lock for the Python of every supported Debian and Ubuntu release, so the command
+survives an OS upgrade. Building needs only dpkg and dpkg-deb from Debian's packaging tools.
 """
 
 import platform
@@ -54,7 +54,7 @@ find /{HOME} -name __pycache__ -type d -prune -exec rm -r {{}} +
 
 
 def libraries(site: Path, work: Path) -> None:
-    """Put all libraries into `site`. Programs for several Pythons have different names."""
+    """Install the libraries for all `PYTHONS` into `site`; their extensions' filenames differ."""
     pins = content.pins(content.locked(unused=frozenset()))
 
     def fetch(python: str) -> Path:
@@ -68,22 +68,22 @@ def libraries(site: Path, work: Path) -> None:
     for part in parts:
         records = {file: file.read_text() for file in site.glob("*.dist-info/RECORD")}
         shutil.copytree(part / "site", site, dirs_exist_ok=True)
-        for file, text in records.items():  # it has to name the files of all
+        for file, text in records.items():  # RECORD must list the files for every Python
             lines = dict.fromkeys([*text.splitlines(), *file.read_text().splitlines()])
             file.write_text("\n".join(lines) + "\n")
 
 
 def build(work: Path, target: Path) -> Path:
-    """Make the package in the folder `target`."""
+    """Build the package in the directory `target`, and return its path."""
     root = work / "root"
     home = root / HOME
     site = home / f"lib/python{PYTHONS[0]}/site-packages"
     site.mkdir(parents=True)
     libraries(site, work)
-    shutil.rmtree(site / "bin", ignore_errors=True)  # commands of libraries
+    shutil.rmtree(site / "bin", ignore_errors=True)  # the libraries' scripts
     pip = [sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", "--no-build-isolation"]
     subprocess.run([*pip, "--no-compile", "--target", site, PROJECT], check=True)
-    shutil.rmtree(site / "bin", ignore_errors=True)  # ours, with a path of this machine
+    shutil.rmtree(site / "bin", ignore_errors=True)  # our script, with this machine's shebang
     for python in PYTHONS[1:]:
         (home / f"lib/python{python}").symlink_to(f"python{PYTHONS[0]}")
     (home / "pyvenv.cfg").write_text("home = /usr/bin\ninclude-system-site-packages = false\n")
@@ -97,7 +97,7 @@ def build(work: Path, target: Path) -> Path:
 
 
 def pack(root: Path, target: Path) -> Path:
-    """Add what dpkg wants to know, and pack it."""
+    """Add the control file and maintainer scripts to `root`, and build the .deb."""
     asked = ["dpkg", "--print-architecture"]
     architecture = subprocess.run(asked, capture_output=True, text=True, check=True).stdout.strip()
     size = sum(file.lstat().st_size for file in root.rglob("*")) // 1024
@@ -119,7 +119,7 @@ def pack(root: Path, target: Path) -> Path:
 
 
 def main() -> None:
-    """Build it in dist/, or in the folder that is named."""
+    """Build the package in dist/, or in the directory given as the first argument."""
     target = Path(sys.argv[1]) if sys.argv[1:] else PROJECT / "dist"
     work = target / ".building"
     shutil.rmtree(work, ignore_errors=True)

@@ -1,6 +1,6 @@
-"""A cluster whose hosts run virtual machines of a real Nova: lose one, and see them come back.
+"""A compute HA demo: a sandbox with a real Nova, where you fail a host and its VMs recover.
 
-Stays up until `bob sandbox down --name ha`.
+The sandbox stays up until `bob sandbox down --name ha`.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from tests.lab.nova.nova_cloud import Cloud, equipment
 HOME = Path(__file__).resolve().parents[1]
 BOB = HOME / ".venv/bin/bob"
 NAME, HOSTS, HOST = "ha", 5, "n4"
-# Shorter than on hosts of your own: a host that was fenced serves again soon.
+# `hold` is shorter than the default, so that a fenced host returns to service quickly.
 SETTINGS = {"shared_disks": True, "hold": 5}
 NEXT = f"""
 {HOST} runs two virtual machines. Pull the cable of its storage network, and look at once:
@@ -33,7 +33,7 @@ End it: .venv/bin/bob sandbox down --name {NAME}
 
 
 def main() -> None:
-    """Everything, from bare hosts to the first guests."""
+    """Create the sandbox, install the cluster and Nova, and boot two VMs."""
     sandbox = bob.sandbox.up(NAME, HOSTS, equipment=equipment(say))
     inventory = sandbox.layout.inventory
     document = yaml.safe_load(inventory.read_text()) | {"compute_ha": SETTINGS}
@@ -52,18 +52,18 @@ def main() -> None:
 
 
 def say(text: str) -> None:
-    """Tell the user, at once."""
+    """Print a line and flush it."""
     sys.stdout.write(text + "\n")
     sys.stdout.flush()
 
 
 def is_well() -> bool:
-    """Whether compute HA has what it needs: a stored login counts after some seconds."""
+    """Whether compute HA is healthy. A new Nova login takes a few seconds to be picked up."""
     return subprocess.run([BOB, "ha", "status"], capture_output=True).returncode == 0
 
 
 def call(*words: str) -> None:
-    """Run a command as an operator does."""
+    """Run a `bob` command, and raise if it fails."""
     subprocess.run([BOB, *words], check=True)
 
 

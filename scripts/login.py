@@ -1,4 +1,4 @@
-"""Logs in to OpenStack as its environment says ($OS_…), and tells what the token is good for."""
+"""Logs in to OpenStack with the $OS_… variables, and prints the token's scope and endpoints."""
 
 import sys
 

@@ -30,19 +30,22 @@ OPENSTACK = re.compile(
 
 
 def installed(paths: list[Path]) -> set[str]:
-    """The distributions in these directories."""
+    """Return the names of the distributions installed in these directories."""
     return {normal(each.name.split("-")[0]) for path in paths for each in path.glob("*-info")}
 
 
 def normal(name: str) -> str:
-    """A name as PyPI compares it."""
+    """Normalise a distribution name as PyPI does."""
     return re.sub(r"[-_.]+", "-", name).lower()
 
 
 def resolve(
     paths: list[Path], debian: set[str], constraints: str, services: list[str]
 ) -> dict[str, str]:
-    """The checksum of each wheel that pip would add to `paths`; `debian` are not constrained."""
+    """Return the checksum of each wheel that pip would add to `paths`, by pinned requirement.
+
+    The libraries in `debian` are exempt from the constraints, unless they are OpenStack's own.
+    """
     lines = [
         line
         for line in constraints.splitlines()
@@ -71,7 +74,7 @@ def resolve(
 
 
 def main(source: str, version: str, constraints: str, *services: str) -> None:
-    """The base image has to be built."""
+    """Resolve the wheels and write the recipe. The base image must already be built."""
     layers = store.needed(Recipes(release=source).chain(BASE))
     paths = [layer.diff / PYTHON for layer in reversed(layers)]
     debian = installed(paths)

@@ -41,7 +41,7 @@ OTHER_PORTS = """\
 
 
 def inventory_page() -> Iterator[str]:
-    """A section for each mapping of cluster.yaml, and a line for each key."""
+    """Yield the cluster.yaml reference: a section per mapping and a line per key."""
     whole = schema.json_schema()
     yield "# cluster.yaml\n"
     yield "`bob inventory example` prints a commented file. For editors there is a"
@@ -63,7 +63,7 @@ def inventory_page() -> Iterator[str]:
 
 
 def _inner(key: dict[str, Any]) -> tuple[str, dict[str, Any]]:
-    """The schema of a list's items or a mapping's values, and its step in a path."""
+    """Return the path suffix and the schema of a list's items or a mapping's values."""
     if isinstance(key.get("additionalProperties"), dict):
         return ".NAME", key["additionalProperties"]
     return ("[]", key["items"]) if "items" in key else ("", key)
@@ -83,7 +83,7 @@ def _kind(key: dict[str, Any], whole: dict[str, Any]) -> str:
 
 
 def commands_page() -> Iterator[str]:
-    """Every command with its arguments and options, by subject."""
+    """Yield the command reference: every command with its arguments and options, by subject."""
     root: Any = get_command(build_app())
     found = {
         subject: [leaf for name in names for leaf in _leaves(name, root.get_command(None, name))]
@@ -148,7 +148,7 @@ def _described(option: Any) -> str:
 
 
 def ports_page() -> Iterator[str]:
-    """The fixed ports, by who may connect."""
+    """Yield the port reference: the fixed ports, grouped by who may connect."""
     catalogue = Catalogue()
     services = (port for name in catalogue.names() for port in ports_of(catalogue.service(name)))
     ports = sorted([*AGENTS, *STORAGE, *services], key=lambda p: (p.owner, p.first, p.protocol))
@@ -169,7 +169,7 @@ def _one_line(text: str) -> str:
 
 
 def pages() -> dict[Path, str]:
-    """The generated files, with their content."""
+    """Return the content of each generated file, by path."""
     made = {"cluster-yaml": inventory_page, "commands": commands_page, "ports": ports_page}
     return {DOCS / "cluster.schema.json": schema.text()} | {
         DOCS / f"reference/{name}.md": "\n".join([GENERATED, *page(), ""])

@@ -1,1 +1,1 @@
-"""Templates of node and service configuration: data that travels with the program, no logic."""
+"""Templates for node and service configuration: package data without logic."""

@@ -35,7 +35,7 @@ def new_key() -> bytes:
 
 
 def thumbprint(account_key: bytes) -> str:
-    """The second half of every answer to a challenge. It is no secret."""
+    """Return the account key's thumbprint, the public second half of every challenge response."""
     return b64encode(JWK.load(account_key).thumbprint()).decode()
 
 

@@ -14,7 +14,10 @@ LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
 
 
 class Acme(Routine):
-    """`ca` has the roots of a private CA in PEM. Times are Unix times."""
+    """The ACME settings and renewal schedule.
+
+    `ca` holds a private CA's root certificates in PEM. Times are Unix timestamps.
+    """
 
     host: str = ""
     directory: str = LETS_ENCRYPT
@@ -25,11 +28,11 @@ class Acme(Routine):
     attempted: float = 0.0
 
     def order(self) -> dict[str, Any]:
-        """The parameters of an order."""
+        """Return the parameters of the `order-certificate` operation."""
         return self.model_dump(include={"host", "directory", "email", "ca"})
 
 
 def forget(management: Consul) -> None:
-    """Stop renewing."""
+    """Turn off ACME renewal and clear its finding."""
     management.kv.delete(ROUTINES + NAME)
     documents.report(management, NAME)

@@ -1,4 +1,4 @@
-"""From the facts of a cycle to the next state and its messages. Pure."""
+"""Computes the next alerting state and its messages from one cycle's facts. Pure."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from bob.cloud import crashes
 from bob.operations import record
 from bob.operations.record import ROBOT
 
-RETURN_SECONDS = 300.0  # for the services of a host that is back
+RETURN_SECONDS = 300.0  # grace period for the services of a host that has returned
 REPEAT_SECONDS = 3600.0  # between two messages about the same repair
 ROUTINE = ("db-backup", "tune")
 AFTER_FAILURE = ("replace-server", "promote", "demote", "rejoin", "deploy-storage")
@@ -23,7 +23,7 @@ CRASH = "vm/crash"
 
 
 def decide(state: State, facts: Facts) -> tuple[State, list[Message]]:
-    """`sequence` is left to the caller."""
+    """Return the next state and the messages to send. The caller updates `sequence`."""
     now, lost = facts.now, hosts.failed(facts)
     away = {h: at or now for h, at in state.away.items() if now - (at or now) < RETURN_SECONDS}
     away |= dict.fromkeys(sorted(lost | facts.planned), 0.0)
@@ -68,7 +68,7 @@ def decide(state: State, facts: Facts) -> tuple[State, list[Message]]:
 
 
 def _fails_again(host: str, state: State, facts: Facts) -> bool:
-    """Whether a host had returned, so that its failure is a new incident."""
+    """Whether the host has failed again after recovering, which starts a new incident."""
     returned = state.away.get(host, -inf)
     was_back = returned != 0 and facts.now - returned >= lifecycle.CLEAR_SECONDS
     return was_back and host in hosts.failed(facts)
@@ -79,7 +79,7 @@ def _ids(host: str, facts: Facts) -> set[str]:
 
 
 def _actions(facts: Facts) -> Iterator[tuple[str, bool]]:
-    """What the robot did on its own, and whether that is usual after the loss of a host."""
+    """Yield each automatic action of the robot, and whether it is usual after a host failure."""
     for each in facts.finished:
         if each.requested_by == ROBOT and each.kind not in ROUTINE:
             yield f"{each.kind} {each.target}: {each.state}", each.kind in AFTER_FAILURE
@@ -87,7 +87,7 @@ def _actions(facts: Facts) -> Iterator[tuple[str, bool]]:
 
 
 def _ended_crashes(facts: Facts) -> Iterator[tuple[str, str]]:
-    """A key and a text for each crash that has ended, for as long as events are remembered."""
+    """Yield a key and a text for each VM crash that ended within the last `REPEAT_SECONDS`."""
     for each in facts.crashes:
         recent = facts.now - (each.back or each.at) < REPEAT_SECONDS
         if recent and (text := crashes.outcome(each)):
@@ -114,7 +114,7 @@ def _sight(state: State, facts: Facts, incidents: Mapping[str, Incident]) -> lif
         place, subject = name.split("/")[:2]
         if place == "rule" and subject in facts.rules:
             rule = facts.rules[subject]
-            lacks_data = rule.state == NO_DATA and bool(rule.causes)  # and has an alert for that
+            lacks_data = rule.state == NO_DATA and bool(rule.causes)  # and alerts on that
             return name in muted or rule.state == UNKNOWN or lacks_data
         if subject == "host":
             return place in facts.down or hosts.is_returning(place, facts)

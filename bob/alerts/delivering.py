@@ -1,4 +1,4 @@
-"""Delivers the messages to each recipient in order, at least once, whatever the others do."""
+"""Delivers messages in order and at least once, to each recipient independently."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ NO_TARGET = Finding(Level.NOTE, "alerts", "are sent to no target", "bob alert ad
 
 
 class Courier:
-    """`step` belongs to one thread, and starts one for each target that has messages waiting."""
+    """Delivers queued messages, with one thread per target. Call `step` from a single thread."""
 
     def __init__(self, cluster: str, consul: Consul, leads: Callable[[], bool]) -> None:
         self._cluster = cluster
@@ -34,7 +34,10 @@ class Courier:
         self._next = Deadline(0)
 
     def step(self, *, news: bool) -> None:
-        """`news`: a message was just recorded. Raises `BobError`."""
+        """Start the deliveries that are due. Raises `BobError`.
+
+        Set `news` if a message was just recorded, to skip the polling interval.
+        """
         if not news and not self._next.passed():
             return
         self._next = Deadline(0)
@@ -69,7 +72,10 @@ class Courier:
             self._retries.pop(name, None)
 
     def _deliver_next(self, name: str, url: str, proxy: Proxy, last: int, failed: set[str]) -> bool:
-        """Send one message, and add the recipients that miss it to `failed`; whether to go on."""
+        """Send the next message and return whether to continue.
+
+        Recipients that still need the message are added to `failed`.
+        """
         entry = self._consul.kv.get(ALERT_DELIVERIES + name, consistent=True)
         if entry is None:
             return False
@@ -84,7 +90,7 @@ class Courier:
             outcomes = dict.fromkeys(batch.recipients, LOST)
         result = progress.after(known, batch, outcomes, last, failed)
         failed.update(each for each in outcomes if result.recipients[each].sent < batch.number)
-        # Also by a leader that was just deposed: it saves the next one a duplicate.
+        # Record progress even after losing leadership, so the next leader sends no duplicate.
         stored = self._consul.kv.put(entry.key, codec.dump(result), cas=entry.modify_index)
         if stored:
             documents.report(self._consul, f"target-{name}", _finding(name, result))

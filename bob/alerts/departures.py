@@ -13,7 +13,7 @@ SETTLE_SECONDS = 900.0  # Ceph marks an OSD out after 10 minutes
 
 
 def track(state: State, facts: Facts, away: Mapping[str, float]) -> tuple[float, dict[str, float]]:
-    """The next `departed` and `explained` of the state."""
+    """Return the next values of `State.departed` and `State.explained`."""
     if not away:
         return 0.0, {}
     absent = {host for host, returned in away.items() if not returned}

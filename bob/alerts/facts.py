@@ -1,4 +1,4 @@
-"""What the leader sees in one cycle of alerting."""
+"""The inputs of one alerting cycle."""
 
 from __future__ import annotations
 
@@ -23,10 +23,10 @@ class Attention:
 
 @dataclass(frozen=True)
 class ComputeHa:
-    """Its records by host. `names` are those of VMs that are moving, by the end of their ids.
+    """A snapshot of compute HA's state, mostly keyed by host.
 
-    `attention` has what its `leader` reports of each host that needs an operator, and `missing`
-    what compute HA as a whole lacks.
+    `names` maps the id suffixes of moving VMs to their names. `attention` lists the hosts that need
+    an operator according to the `leader`, and `missing` what compute HA as a whole lacks.
     """
 
     records: Mapping[str, Record] = field(default_factory=dict)
@@ -46,17 +46,20 @@ class Evaluation:
     causes: Sequence[Cause] = ()
     series: frozenset[str] = frozenset()
     merged: frozenset[str] = frozenset()
-    """The series that are so many that one cause stands for them."""
+    """The series that were merged into one cause because there were too many."""
 
 
 @dataclass(frozen=True)
 class Facts:
-    """`down` are the hosts that respond on none of the `networks`, and `planned` those that an
-    operator has taken out of service. `settling` are places without a settled health report.
+    """The cluster state that the leader observed in one alerting cycle.
 
-    `spare` says whether another host may fail. `history` has the ids of all finished operations,
-    and `finished` the records of the new ones. `repairs` were made without an operation. `starting`
-    are the services that a running operation deploys for the first time.
+    - `down`: hosts that respond on none of the `networks`.
+    - `planned`: hosts that an operator has taken out of service.
+    - `settling`: places whose health report has not settled yet.
+    - `spare`: a text on whether the cluster can tolerate another host failure.
+    - `history`: the ids of all finished operations. `finished` has the records of the new ones.
+    - `repairs`: repairs made without an operation.
+    - `starting`: services that a running operation is deploying for the first time.
     """
 
     now: float

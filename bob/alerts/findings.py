@@ -1,4 +1,4 @@
-"""The causes that `bob doctor` reports, without the side effects of hosts that are away. Pure."""
+"""Turns `bob doctor` findings into alert causes, omitting side effects of absent hosts. Pure."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ SYMPTOMS = 8
 
 
 def id_of(line: Line) -> str:
-    """The id of a finding's alert, like "n2/memory" or "cluster/Ceph-full"."""
+    """Return the alert id for a finding, like "n2/memory" or "cluster/Ceph-full"."""
     name = f"{line.finding.subject} {line.finding.code}".strip()
     return f"{line.place}/{name.replace(' ', '-')}"
 
@@ -32,9 +32,9 @@ def is_side_effect(
     ha: ComputeHa | None = None,
     explained: Collection[str] | None = None,
 ) -> bool:
-    """Whether the hosts that are away, or have just returned, explain a finding.
+    """Whether a finding is explained by the `excused` hosts, which are absent or just returned.
 
-    `explained` limits the warnings of lost redundancy that they explain, by id.
+    If `explained` is given, only the lost-redundancy warnings with those ids count as explained.
     """
     finding = line.finding
     if line.place in excused or finding.subject.startswith(ZONE):
@@ -42,7 +42,7 @@ def is_side_effect(
     if finding.subject == COMPUTE_HA:
         return bool(excused) and not (ha and _compute_ha_members(finding, ha, excused))
     if finding.level is Level.CRITICAL and finding.subject.startswith(SERVICE):
-        return False  # a service that is down altogether is news
+        return False  # always report a complete service outage
     if hosts := _hosts(finding):
         return hosts.issubset(excused)
     began_with_them = explained is None or id_of(line) in explained
@@ -50,7 +50,7 @@ def is_side_effect(
 
 
 def is_lost_redundancy(line: Line) -> bool:
-    """Whether it is a warning of the kind that any absent host may cause."""
+    """Whether the finding is a redundancy warning that any absent host could cause."""
     finding = line.finding
     warns = (line.place, finding.level) == (CLUSTER, Level.WARNING)
     return warns and bool(REDUNDANCY.match(f"{finding.subject}: {finding.what}"))
@@ -72,7 +72,7 @@ def causes(
     disturbed: bool,
     explained: Collection[str] | None = None,
 ) -> Iterator[Cause]:
-    """One for each place, subject and code. For `explained`, see `is_side_effect`."""
+    """Yield one cause per place, subject and code. For `explained`, see `is_side_effect`."""
     diagnosis, grouped = facts.diagnosis, defaultdict(list)
     for number, line in enumerate(diagnosis.lines):
         root = line.finding.bad and number not in diagnosis.causes
@@ -97,7 +97,7 @@ def causes(
 
 
 def present(facts: Facts) -> dict[str, dict[str, str]]:
-    """The members of every bad finding by id, also of those that are not causes."""
+    """Return the members of every bad finding by alert id, even if it is not a root cause."""
     found: dict[str, dict[str, str]] = defaultdict(dict)
     for line in facts.diagnosis.lines:
         # Compute HA's report says for each host whether its cause has ended.
@@ -115,7 +115,7 @@ def _hosts(finding: Finding) -> set[str]:
 
 
 def _members(line: Line, ha: ComputeHa, excused: Collection[str]) -> dict[str, str]:
-    """What a finding affects: its own members, or its hosts, or else its text without numbers."""
+    """Return what a finding affects: its members, its hosts, or else its text without numbers."""
     finding, text = line.finding, sentence(line)
     if finding.subject == COMPUTE_HA:
         return _compute_ha_members(finding, ha, excused)
@@ -129,7 +129,7 @@ def _members(line: Line, ha: ComputeHa, excused: Collection[str]) -> dict[str, s
 def _compute_ha_members(
     finding: Finding, ha: ComputeHa, excused: Collection[str]
 ) -> dict[str, str]:
-    """Its failed daemons, and what its leader reports, without the excused hosts."""
+    """Return compute HA's failed daemons and reported problems, except on excused hosts."""
     daemons = sorted(_hosts(finding) - {ha.leader}) if ha.leader else ()
     found = {host: f"{host}: its computeha daemon fails its check" for host in daemons}
     found |= {host: f"{host}: {each.why}" for host, each in ha.attention.items()}
@@ -138,6 +138,6 @@ def _compute_ha_members(
 
 
 def sentence(line: Line) -> str:
-    """A finding with its place."""
+    """Format a finding as one line, prefixed with its host if it has one."""
     place = "" if line.place == CLUSTER else f"{line.place}: "
     return f"{place}{line.finding.subject}: {line.finding.what}"

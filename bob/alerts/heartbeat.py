@@ -1,4 +1,4 @@
-"""Calls an outside URL while alerting works, so that its silence can be noticed."""
+"""A dead man's switch: calls an external URL for as long as alerting works."""
 
 from __future__ import annotations
 
@@ -13,7 +13,10 @@ STUCK_SECONDS = 180.0
 
 
 def beat(consul: Consul, succeeded: float) -> None:
-    """`succeeded` is the monotonic time of the last cycle of alerting."""
+    """Call the heartbeat URL unless alerting is stuck, and report a failed call as a finding.
+
+    `succeeded` is the monotonic time of the last successful alerting cycle.
+    """
     finding, url = None, webhooks.url_of(consul, webhooks.HEARTBEAT)
     try:
         if url and time.monotonic() - succeeded < STUCK_SECONDS:

@@ -1,4 +1,4 @@
-"""A failed host as one cause: the proof, its VMs, and what is left. Pure."""
+"""Builds a failed host's alert: the evidence, its VMs and the remaining capacity. Pure."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ ACTING = (Stage.MIGRATING, Stage.FENCING, Stage.EVACUATING, Stage.FENCED)
 
 
 def failed(facts: Facts) -> frozenset[str]:
-    """The hosts that are down, or that compute HA has taken out of service."""
+    """Return the hosts that are down, or that compute HA has taken out of service."""
     acted = {host for host, record in facts.ha.records.items() if record.stage in ACTING}
     return frozenset((facts.down | acted) & facts.zones.keys()) - facts.planned
 
@@ -33,7 +33,7 @@ def is_returning(host: str, facts: Facts) -> bool:
 
 
 def track(known: Mapping[str, Incident], facts: Facts) -> dict[str, Incident]:
-    """The incidents with what compute HA has done since."""
+    """Open an incident for each newly failed host, and update all with compute HA's progress."""
     lost, leases = failed(facts), facts.ha.leases
     running = {
         vm: host
@@ -62,7 +62,10 @@ def track(known: Mapping[str, Incident], facts: Facts) -> dict[str, Incident]:
 
 
 def _vms_of(host: str, facts: Facts) -> set[str]:
-    """A host that has fenced itself no longer lists its VMs."""
+    """Return the id suffixes of the host's VMs.
+
+    The evacuation record is read too, because a self-fenced host no longer lists VMs in its lease.
+    """
     lease, progress = facts.ha.leases.get(host), facts.ha.progress.get(host)
     found = set(lease.vms if lease else ())
     if progress and progress.is_for(facts.ha.records.get(host, Record(host))):
@@ -71,7 +74,7 @@ def _vms_of(host: str, facts: Facts) -> set[str]:
 
 
 def groups(facts: Facts, known: Collection[str]) -> dict[str, list[str]]:
-    """The failed hosts by alert id. A whole zone is one cause until all of it is back."""
+    """Group the failed hosts by alert id. A failed zone is one alert until it fully recovers."""
     lost, found = failed(facts), defaultdict(list)
     for host in sorted(lost):
         zone = facts.zones[host]
@@ -85,7 +88,7 @@ def groups(facts: Facts, known: Collection[str]) -> dict[str, list[str]]:
 def cause(
     name: str, hosts: Sequence[str], incidents: Mapping[str, Incident], facts: Facts
 ) -> Cause:
-    """The alert of one of `groups`."""
+    """Build the cause for one group of failed hosts from `groups`."""
     first, details, moving = hosts[0], list[str](), False
     for host in hosts:
         record, incident = facts.ha.records.get(host, Record(host)), incidents[host]
@@ -120,7 +123,7 @@ def cause(
 
 
 def outcome(host: str, incident: Incident) -> Iterator[str]:
-    """The fencing, each VM's downtime, and what the robot did."""
+    """Yield message lines on the fencing, each VM's downtime and the robot's actions."""
     if incident.proof:
         yield f"Fencing: {incident.proof}"
     vms = sorted(incident.vms.items(), key=lambda item: (bool(item[1].host), item[1].name))

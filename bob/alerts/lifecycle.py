@@ -1,4 +1,4 @@
-"""One message when a cause has lasted, one when it worsens, and one when it has ended. Pure."""
+"""The alert state machine: notifies when a cause persists, worsens or is resolved. Pure."""
 
 from __future__ import annotations
 
@@ -33,11 +33,11 @@ LISTED = 20
 
 @dataclass(frozen=True)
 class Sight:
-    """What is known of the causes in one cycle.
+    """The causes observed in one cycle, and what is known about absent ones.
 
-    `hidden` says of an absent cause that it may still exist, and `vanished` that its metric has
-    stopped. `epilogues` are lines for the message that resolves an alert. `members` are those of
-    hidden causes, where they are known.
+    `hidden` returns whether an absent cause may still exist, and `vanished` whether its metric is
+    no longer reported. `epilogues` are extra lines for an alert's resolution message. `members` has
+    the members of hidden causes, where known.
     """
 
     causes: Sequence[Cause]
@@ -48,7 +48,7 @@ class Sight:
 
 
 def is_silenced(alert: str, silences: Mapping[str, float], now: float) -> bool:
-    """A silence is a shell pattern for an id, or for its leading parts."""
+    """Whether an active silence matches the alert id, or its leading segments, as a glob."""
     return any(
         now < until and (alert == each or fnmatchcase(f"{alert}/", f"{each}/*"))
         for each, until in silences.items()
@@ -56,7 +56,7 @@ def is_silenced(alert: str, silences: Mapping[str, float], now: float) -> bool:
 
 
 def message(alert: str, level: str, title: str, lines: Iterable[str], now: float) -> Message:
-    """With names from users as plain text, and within the size limits."""
+    """Build a message, replacing unprintable characters and truncating it to the size limits."""
     body = "\n".join(one_line(line, 500) for line in lines)
     body = body.encode()[:BODY_LENGTH].decode(errors="ignore")
     return Message(alert, level, one_line(title), body, now)
@@ -65,7 +65,7 @@ def message(alert: str, level: str, title: str, lines: Iterable[str], now: float
 def advance(
     known: Mapping[str, Alert], sight: Sight, silences: Mapping[str, float], now: float
 ) -> tuple[dict[str, Alert], list[Message]]:
-    """The alerts after a cycle, and the messages to send. A silence postpones messages."""
+    """Return the alerts after one cycle and the messages to send. Silences postpone messages."""
     alerts, messages = dict(known), list[Message]()
 
     def may_send(alert: str) -> bool:
@@ -106,7 +106,7 @@ def advance(
 
 
 def _within_limit(causes: Iterable[Cause], known: Collection[str]) -> list[Cause]:
-    """The causes to track, critical ones first. Those past the limit are merged into one."""
+    """Return the causes to track, critical first, merging those over the limit into one."""
     tracked, rest, count = list[Cause](), list[Cause](), len(known)
     for cause in sorted(causes, key=lambda each: each.level != CRITICAL):
         limit = ALERTS * (CRITICAL_HEADROOM if cause.level == CRITICAL else 1)
@@ -129,12 +129,12 @@ def _within_limit(causes: Iterable[Cause], known: Collection[str]) -> list[Cause
 
 
 def _follow(alert: Alert, current: Collection[str], now: float) -> Alert:
-    """Note how a firing alert differs from its last message."""
+    """Record how a firing alert has changed since its last message."""
     if not alert.firing:
         return alert
     reported = members.retained(alert.members, current, now, CLEAR_SECONDS)
     grown = any(each not in reported for each in current)
-    # Only after a long time as a warning is it news again that it turns critical.
+    # Report a return to critical only after a long period at warning level.
     calmed = bool(alert.eased) and now - alert.eased >= FLAPPING_CLEAR_SECONDS
     sent = WARNING if calmed else alert.sent
     eased = (sent, alert.level) == (CRITICAL, WARNING)

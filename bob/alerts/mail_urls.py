@@ -1,4 +1,4 @@
-"""Reads mail URLs as people write them, where apprise would misread them. Pure."""
+"""Normalises and validates mail URLs that apprise would otherwise misparse. Pure."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def _query(text: str | None) -> dict[str, str]:
 
 
 def _may_be_login(parts: re.Match[str]) -> bool:
-    """Whether the server is rather a part of the login, cut off by an unescaped slash."""
+    """Whether the parsed host may really be part of a login with an unescaped slash."""
     unqualified = "." not in parts["host"] and parts["host"] not in ("localhost", "_")
     return unqualified or bool(parts["port"] and parts["login"] and ":" not in parts["login"])
 

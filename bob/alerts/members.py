@@ -11,7 +11,7 @@ LARGEST = 200
 
 
 def checksums(members: Mapping[str, str]) -> dict[str, str]:
-    """The label of each member, by the checksum that is stored for it."""
+    """Return the members' labels, keyed by the checksums under which they are stored."""
     if len(members) > LARGEST:
         return {_checksum("\n".join(sorted(members))): ""}
     return {_checksum(key): label for key, label in members.items()}
@@ -20,7 +20,10 @@ def checksums(members: Mapping[str, str]) -> dict[str, str]:
 def retained(
     known: Mapping[str, float], present: Collection[str], now: float, seconds: float
 ) -> dict[str, float]:
-    """Drop what has been absent for `seconds`. A value is since when it is absent, or 0."""
+    """Return `known` without the members that have been absent for `seconds`.
+
+    Each value is the time at which the member disappeared, or 0 while it is present.
+    """
     return {
         name: 0.0 if name in present else absent or now
         for name, absent in known.items()

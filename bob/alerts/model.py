@@ -1,4 +1,4 @@
-"""What alerting keeps in Consul. Times are Unix times."""
+"""The alerting state stored in Consul. Times are Unix timestamps."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ TITLE_LENGTH, BODY_LENGTH = 200, 6000
 
 
 def one_line(text: str, length: int = TITLE_LENGTH) -> str:
-    """Text that is safe in a mail header and on a terminal."""
+    """Truncate and sanitise text for use in a mail header or on a terminal."""
     return "".join(each if each.isprintable() else " " for each in text[:length])
 
 
 @dataclass(frozen=True)
 class Cause:
-    """Something that is wrong now. It fires after `delay` seconds, and `id` is like "n2/host"."""
+    """A current problem. Its alert fires after `delay` seconds; `id` is like "n2/host"."""
 
     id: str
     level: str
@@ -28,18 +28,20 @@ class Cause:
     host: str = ""
     """The cause is ignored while this host is down or in maintenance."""
     members: Mapping[str, str] = field(default_factory=dict)
-    """What it affects, as labels by a stable key. A new member is reported."""
+    """Labels of the affected items, by a stable key. A new member triggers a notification."""
 
 
 @dataclass(frozen=True)
 class Alert:
-    """A cause over time.
+    """The state of a cause across cycles.
 
-    `sent` is the level of its last message: "" while it is pending. `cleared` is since when the
-    cause has been absent, or 0. `flapping`: it returned soon after it was resolved.
-
-    `members` were reported, see `members.retained`. `grown` is since when it has had others, and
-    `updated` when some were last reported. `eased` is since when it has been less than critical.
+    - `sent`: the level of the last message, or "" while the alert is pending.
+    - `cleared`: when the cause disappeared, or 0.
+    - `flapping`: the cause returned soon after it was resolved.
+    - `members`: the members already reported; see `members.retained`.
+    - `grown`: when unreported members first appeared.
+    - `updated`: when new members were last reported.
+    - `eased`: when the level dropped below critical.
     """
 
     level: str
@@ -55,7 +57,7 @@ class Alert:
 
     @property
     def firing(self) -> bool:
-        """It was reported, and has not been resolved."""
+        """Whether the alert has been sent and is not yet resolved."""
         return self.sent not in ("", RESOLVED)
 
 
@@ -72,7 +74,7 @@ class Message:
 
 @dataclass(frozen=True)
 class Vm:
-    """A VM of a failed host. It has run on `host` since `back`, if that is set."""
+    """A VM of a failed host. Once it has recovered, `host` says where and `back` when."""
 
     name: str = ""
     host: str = ""
@@ -81,24 +83,28 @@ class Vm:
 
 @dataclass(frozen=True)
 class Incident:
-    """A failed host. `vms` are by the end of their ids, and `actions` what the robot did."""
+    """A host failure. `vms` is keyed by VM id suffix; `actions` lists what the robot did."""
 
     since: float
     proof: str = ""
     live: bool = False
-    """Its VMs are live-migrated."""
+    """Whether the host's VMs are live-migrated rather than restarted."""
     vms: Mapping[str, Vm] = field(default_factory=dict)
     actions: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
 class State:
-    """`sequence` is the number of the last message.
+    """The alerting state carried from one cycle to the next.
 
-    `away` has the hosts that are down or in maintenance (0), or when they returned. `operations`
-    are the finished ones that were seen, `events` when each recent event was sent, `rules` the
-    state of each rule, and `reported` the time of the last weekly report. `departed` is when a host
-    last left, and `explained` has the ids of the findings that began with that.
+    - `sequence`: the number of the last message.
+    - `away`: when each host returned, or 0 while it is down or in maintenance.
+    - `operations`: the finished operations already seen.
+    - `events`: when each recent event was sent.
+    - `rules`: the state of each rule.
+    - `reported`: when the last weekly report was sent.
+    - `departed`: when a host last left.
+    - `explained`: the ids of the findings that began with that departure.
     """
 
     sequence: int = 0

@@ -1,5 +1,8 @@
-"""Sends one message with apprise. It runs as a child, with its arguments on stdin: the library is
-large, and a target can hang."""
+"""Sends one message with apprise.
+
+Runs as a child process that reads its arguments from stdin, because the library is large and a
+target can hang.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +34,7 @@ REASON = re.compile(
     r"|Name or service not known|name resolution|No route to host|Network is unreachable"
     r"|STARTTLS extension not supported|Unable to connect to proxy|Tunnel connection failed: \d+"
 )
-SMTP_REFUSAL = re.compile(r"55\d")  # of the mailbox or the message; 53x is about the login
+SMTP_REFUSAL = re.compile(r"55\d")  # mailbox or message rejected; 53x is a login failure
 HTTP_REFUSALS = (400, 413, 422)
 BUSY_ERRCODES = (-1, 45009)  # WeCom's "system busy" and its rate limit
 KEEP_METHOD = (HTTPStatus.TEMPORARY_REDIRECT, HTTPStatus.PERMANENT_REDIRECT)
@@ -41,7 +44,7 @@ TIMEOUT = 10.0
 
 
 def plugin(url: str) -> Any:
-    """apprise's plugin for a URL. None for a generic webhook, and for an invalid URL."""
+    """Return apprise's plugin for a URL, or None for a generic webhook or an invalid URL."""
     asset = apprise.AppriseAsset(app_id="Bob", app_desc="Bob", image_url_mask="", image_url_logo="")
     if mail_urls.is_mail(url):
         url = mail_urls.normalise(url)
@@ -51,7 +54,7 @@ def plugin(url: str) -> Any:
 
 
 def service_of(url: str) -> str | None:
-    """Like "Slack", "mail" or "webhook". None if nothing can be sent to the URL."""
+    """Return the URL's service, like "Slack", "mail" or "webhook", or None if it is unusable."""
     if (found := plugin(url)) is None:
         return "webhook" if is_http(url) else None
     if mail_urls.is_mail(url):
@@ -69,7 +72,7 @@ def send(
         if not is_http(url):
             return {EVERYBODY: Outcome("the URL is not supported")}
         return {EVERYBODY: _attempt(partial(_post, url, kind.value, title, body))}
-    if "overflow=" not in url:  # or else a long message would be refused
+    if "overflow=" not in url:  # otherwise a long message would be rejected
         target.overflow_mode = apprise.OverflowMode.TRUNCATE
 
     def notify() -> bool:
@@ -80,7 +83,7 @@ def send(
         return {EVERYBODY: _attempt(notify)}
     if "format=" not in url:
         target.notify_format = apprise.NotifyFormat.TEXT
-    # One mail for each address, so that each has an outcome of its own.
+    # Send one mail per address, so that each has its own outcome.
     names = {address: name for name, address in target.targets}
     names = dict.fromkeys(sorted(target.cc | target.bcc), False) | names
     target.cc, target.bcc, target.request_rate_per_sec = set(), set(), 0
@@ -105,7 +108,7 @@ def _post(url: str, kind: str, title: str, body: str) -> bool:
 
 
 def _attempt(deliver: Callable[[], bool]) -> Outcome:
-    """Judge a delivery by its result, its log and its last HTTP response."""
+    """Call `deliver`, and derive the outcome from its result, log and last HTTP response."""
     log = io.StringIO()
     logging.basicConfig(stream=log, level=logging.DEBUG, force=True)
     _Session.last = None
@@ -137,12 +140,12 @@ class _Session(requests.Session):
     last: requests.Response | None = None
 
     def get_redirect_target(self, resp: requests.Response) -> str | None:
-        """Where to repeat the request, if it keeps its message there."""
+        """Return the redirect URL, or None if following it would drop the request body."""
         safe = resp.status_code in KEEP_METHOD or resp.request.method == "GET"
         return super().get_redirect_target(resp) if safe else None
 
     def send(self, request: requests.PreparedRequest, **kwargs: Any) -> requests.Response:
-        """Send a request, and note its response."""
+        """Send a request and store its response in `last`."""
         _Session.last = None
         _Session.last = super().send(request, **kwargs)
         return _Session.last
@@ -154,7 +157,7 @@ def main() -> None:
     os.environ.update(arguments.pop("environment"))
     if trusted := ssl.get_default_verify_paths().cafile:
         os.environ.setdefault("REQUESTS_CA_BUNDLE", trusted)
-    # apprise's plugins call requests.post, which looks the class up there.
+    # apprise's plugins call requests.post, which instantiates this class.
     requests.sessions.Session = _Session  # type: ignore[misc]
     json.dump({name: asdict(each) for name, each in send(**arguments).items()}, sys.stdout)
 

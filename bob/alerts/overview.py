@@ -1,4 +1,4 @@
-"""Alerts and silences for commands."""
+"""Lists alerts and adds silences on behalf of commands."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ PATTERN_LENGTH = 255
 
 
 def overview(consul: Consul, now: float) -> dict[str, Any]:
-    """Active alerts, rules, targets and silences, in JSON types."""
+    """Return the active alerts, rules, targets and silences as JSON-serialisable data."""
     state, silences = store.load(consul)[0], documents.read(consul, ALERT_SILENCES_KEY)
 
     def phase(name: str, alert: Alert) -> str:
@@ -58,7 +58,7 @@ def overview(consul: Consul, now: float) -> dict[str, Any]:
 
 
 def silence(consul: Consul, pattern: str, now: float, seconds: float) -> None:
-    """Add a silence, and forget the expired ones."""
+    """Add a silence and delete the expired ones."""
     if not 0 < len(pattern) <= PATTERN_LENGTH or not pattern.isprintable():
         raise UsageError("that is not an alert id or pattern", cure="See the ids: bob alert ls")
 

@@ -1,4 +1,4 @@
-"""How far each recipient of a target has got, and what to send next. Pure."""
+"""Tracks each recipient's delivery progress and chooses what to send next. Pure."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ REFUSALS = 3
 
 @dataclass(frozen=True)
 class Outcome:
-    """Why a delivery failed, or "". `refused`: the same message would fail again."""
+    """The result of a delivery. `error` is "" on success; `refused` means a retry would fail."""
 
     error: str = ""
     refused: bool = False
@@ -25,9 +25,10 @@ LOST = Outcome("the message cannot be read")
 
 @dataclass(frozen=True)
 class Progress:
-    """`sent` is the last message that a recipient has got, or that was skipped.
+    """One recipient's position in the message queue.
 
-    `refusals` counts those of the next message, and `skipped` the messages that it has missed.
+    `sent` is the number of the last message delivered or skipped. `refusals` counts the rejections
+    of the next message, and `skipped` the messages that the recipient has missed.
     """
 
     sent: int
@@ -38,9 +39,9 @@ class Progress:
 
 @dataclass(frozen=True)
 class Delivery:
-    """A target's progress. `sent` and `error` sum up its `recipients`.
+    """A target's delivery progress. `sent` and `error` summarise its `recipients`.
 
-    `tried` was the newest message when it was last tried on every recipient.
+    `tried` is the number of the newest message as of the last attempt that covered every recipient.
     """
 
     service: str
@@ -52,7 +53,7 @@ class Delivery:
 
 @dataclass(frozen=True)
 class Batch:
-    """A message, and the recipients that wait for it. Each has missed `skipped` before it."""
+    """A message number and the recipients waiting for it. Each has missed `skipped` messages."""
 
     number: int
     recipients: tuple[str, ...]
@@ -60,7 +61,7 @@ class Batch:
 
 
 def next_batch(known: Delivery, first: int, last: int, failed: Collection[str]) -> Batch | None:
-    """The next of the messages `first` to `last` to send. Who is furthest ahead goes first."""
+    """Choose the next message in `first`..`last` to send. Recipients furthest ahead go first."""
     waiting = {
         name: (max(each.sent + 1, first), each.skipped + max(first - 1 - each.sent, 0))
         for name, each in _recipients(known).items()
@@ -73,7 +74,7 @@ def next_batch(known: Delivery, first: int, last: int, failed: Collection[str]) 
 
 
 def with_notice(message: Message, skipped: int) -> Message:
-    """The message, which first says how many before it were not delivered."""
+    """Prefix the message with the number of earlier messages that were not delivered, if any."""
     if not skipped:
         return message
     notice = f"Earlier messages that could not be delivered: {skipped}. See: bob alert history"
@@ -87,7 +88,7 @@ def after(
     last: int,
     failed: Collection[str],
 ) -> Delivery:
-    """The progress after an attempt. `failed` are the recipients that its round has given up."""
+    """Return the progress after an attempt. `failed` are recipients given up on in this round."""
     before = _recipients(known)
     recipients = {name: each for name, each in before.items() if name not in batch.recipients}
     for name, outcome in outcomes.items():
@@ -112,7 +113,7 @@ def after(
 
 
 def errors_of(errors: Mapping[str, str]) -> str:
-    """One line for the errors by recipient. It names them only if they differ."""
+    """Summarise per-recipient errors in one line, naming recipients only if the errors differ."""
     if len(distinct := set(errors.values())) == 1:
         return distinct.pop()
     return one_line("; ".join(f"{name}: {error}" for name, error in errors.items() if error))

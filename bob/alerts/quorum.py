@@ -1,4 +1,4 @@
-"""Without a quorum there is no leader and no shared state, so a surviving server says so itself."""
+"""Alerts on quorum loss from a surviving server, since there is no leader or shared state."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ ALERT = "cluster/quorum"
 
 
 class QuorumWatch:
-    """For one thread of each server."""
+    """Sends and resolves the quorum-loss alert. Runs on every server; not thread-safe."""
 
     def __init__(self, cluster: str, node: str, consul: Consul) -> None:
         self._cluster = cluster
@@ -25,7 +25,7 @@ class QuorumWatch:
         self._notified: set[str] = set()
 
     def lost(self) -> None:
-        """Notify the targets, if this is the first of the servers that are left."""
+        """Notify the targets, if this is the first surviving server by name."""
         members = self._consul.agent.members()
         alive = sorted(m.name for m in members if m.server and m.status is MemberStatus.ALIVE)
         silenced = lifecycle.is_silenced(ALERT, self._stale(ALERT_SILENCES_KEY), time.time())
@@ -43,7 +43,7 @@ class QuorumWatch:
                 self._notified.add(url)
 
     def restored(self) -> None:
-        """Resolve what was sent."""
+        """Send a resolution to the targets that were notified of the loss."""
         if self._notified:
             urls = self._notified.intersection(self._stale(ALERT_TARGETS_KEY).values())
             lines = ["Consul has a leader again."]
@@ -54,7 +54,7 @@ class QuorumWatch:
         message = lifecycle.message(ALERT, level, title, lines, time.time())
         proxy = Proxy.of(self._stale(WEBHOOKS_KEY))
         outcomes = targets.send_to(url, (), self._cluster, message, proxy).values()
-        # Repeating it for a closed mailbox would flood the other recipients.
+        # One success is enough: retrying for a closed mailbox would flood the other recipients.
         return any(not each.error for each in outcomes)
 
     def _stale(self, key: str) -> dict[str, Any]:

@@ -15,7 +15,7 @@ LISTS = {"measurement": "MEASUREMENTS", "field": "FIELD KEYS", "tag": "TAG KEYS"
 
 
 def check(rules: Sequence[Rule], database: Database) -> Iterator[str]:
-    """The warnings for what is stored now."""
+    """Yield warnings for rules whose metric or tags are missing from the stored data."""
     for name in sorted({rule.database for rule in rules}):
         try:
             fields, tags = (_keys(database, name, kind) for kind in ("FIELD", "TAG"))
@@ -28,7 +28,7 @@ def check(rules: Sequence[Rule], database: Database) -> Iterator[str]:
 
 
 def warnings(rule: Rule, fields: Keys, tags: Keys) -> Iterator[str]:
-    """What is unknown of a rule's measurement, field and tags. Pure."""
+    """Yield a warning for a rule's unknown measurement, field or tags. Pure."""
     measurement, field = rule.metric.split(".", 1)
     if measurement not in fields:
         yield _warning(rule, "measurement", measurement, fields)

@@ -74,12 +74,12 @@ class Scale(BaseModel):
 
     @property
     def bound(self) -> int:
-        """The size at which it stops."""
+        """The environment size at which scaling stops."""
         return (self.max if self.by > 0 else self.min) or 0
 
 
 class Rule(BaseModel):
-    """See docs/alerts.md."""
+    """A threshold rule on a metric. See docs/alerts.md."""
 
     model_config = ConfigDict(frozen=True, extra="forbid", coerce_numbers_to_str=True)
 
@@ -104,21 +104,21 @@ class Rule(BaseModel):
 
     @property
     def period(self) -> str:
-        """By default long enough for two samples."""
+        """The aggregation window. The default is long enough for two samples."""
         return self.window or SLOW.get(self.metric.partition(".")[0], "5m")
 
     @property
     def condition(self) -> str:
-        """Like "vm.cpu_percent is above 80"."""
+        """The condition as text, like "vm.cpu_percent is above 80"."""
         limit = f"below {self.below:g}" if self.above is None else f"above {self.above:g}"
         return f"{self.metric} is {limit}"
 
     def excess(self, value: float) -> float:
-        """How far a value is past the threshold."""
+        """Return how far a value is past the threshold; negative if it is within it."""
         return (self.below or 0) - value if self.above is None else value - self.above
 
     def query(self) -> tuple[str, dict[str, str]]:
-        """InfluxQL, and the values to bind."""
+        """Return the InfluxQL query and its bind parameters."""
         measurement, field = map(identifier, self.metric.split(".", 1))
         tags = "".join(f" AND {identifier(tag)} = $p{n}" for n, tag in enumerate(self.where))
         return (
@@ -138,12 +138,12 @@ class RuleFile(BaseModel):
     rules: Annotated[list[Rule], Field(max_length=RULES)]
 
     def as_json(self) -> dict[str, Any]:
-        """As the operator wrote it."""
+        """Return the rules in the form of the operator's file, omitting defaults."""
         return self.model_dump(by_alias=True, exclude_defaults=True)
 
 
 def read_file(path: Path) -> RuleFile:
-    """Raises `UsageError` with the file and line of each fault."""
+    """Load a rule file. Raises `UsageError` with the file and line of each error."""
 
     def duplicates(found: RuleFile) -> Iterator[operator_files.Fault]:
         names = [rule.name for rule in found.rules]
@@ -155,22 +155,25 @@ def read_file(path: Path) -> RuleFile:
 
 
 def _is_verbatim(place: Place) -> bool:
-    """YAML would read the project 007 as 7, the name `no` as false, and 010 as 8."""
+    """Whether the value at this path must be read as a string.
+
+    YAML would read the project 007 as 7, the name `no` as false, and 010 as 8.
+    """
     return place[2:3] in (("name",), ("where",), ("above",), ("below",)) or place[-1:] == ("env",)
 
 
 def stored(consul: Consul) -> RuleFile:
-    """The rules in force."""
+    """Read the current rules from Consul."""
     return RuleFile.model_validate(documents.read(consul, ALERT_RULES_KEY) or {"rules": []})
 
 
 def evaluate(rule: Rule, results: Iterable[Series]) -> Evaluation:
-    """One cause for each series past the threshold, or one for the lack of data. Pure."""
+    """Return one cause per series past the threshold, or one for missing data. Pure."""
     prefix, found = f"rule/{rule.name}", dict[str, tuple[float, dict[str, str]]]()
     for series in results:
         tags = {name: text for name, text in series.get("tags", {}).items() if text}
         if isinstance(value := series["values"][0][1], int | float):
-            # A VM stays the same when it migrates or is renamed.
+            # Keep a VM's alert id stable when it migrates or is renamed.
             same = [t for t in tags if "vm" not in tags or t not in ("host", "name", "project")]
             name = one_line(f"{prefix}/{','.join(tags[t] for t in same) or 'value'}", 250)
             if name not in found or rule.excess(value) > rule.excess(found[name][0]):

@@ -21,7 +21,10 @@ def due(
     alerts: Mapping[str, Alert],
     now: float,
 ) -> dict[str, Scale]:
-    """By environment. Growing beats shrinking, and missing data scales nothing. Pure."""
+    """Return the scaling step due for each environment. Pure.
+
+    Scaling up wins over scaling down, and missing data triggers neither.
+    """
 
     def fires(rule: Rule) -> bool:
         result = results.get(rule.name)
@@ -33,7 +36,7 @@ def due(
 
 
 def request(consul: Consul, records: ClusterRecords, steps: Iterable[Scale], now: float) -> None:
-    """Note the new sizes for the robot."""
+    """Record each environment's new desired size for the robot to apply."""
 
     def changes(step: Scale, known: record.Environment) -> dict[str, Any]:
         wanted = decide.scaled(known, step.by, step.bound, parse_seconds(step.cooldown), now)

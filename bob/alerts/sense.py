@@ -1,4 +1,4 @@
-"""Reads what `bob doctor` reads, from the leader, and the records of compute HA and the robot."""
+"""Collects alerting's inputs: the `bob doctor` diagnosis, compute HA state and operations."""
 
 from __future__ import annotations
 
@@ -31,12 +31,12 @@ GONE = {AgentState.FAILED, AgentState.LEFT, AgentState.ABSENT}
 
 
 def alive(consul: Consul) -> frozenset[str]:
-    """The nodes that this host's gossip sees."""
+    """Return the nodes that are alive according to this host's gossip."""
     return frozenset(m.name for m in consul.agent.members() if m.status is MemberStatus.ALIVE)
 
 
 def sense(consul: Consul, state: State) -> Facts:
-    """`consul` needs the rights of the robot. Raises `BobError`."""
+    """Collect one cycle's facts. `consul` needs the robot's permissions. Raises `BobError`."""
     records = ClusterRecords(consul)
     specs, known = records.nodes(), NodeContext.on_server(records)
     seen = doctor.sense(known.among(alive(consul)))
@@ -84,7 +84,7 @@ def sense(consul: Consul, state: State) -> Facts:
 
 
 def compute_ha(consul: Consul) -> ComputeHa:
-    """Its records, and what its leader reports."""
+    """Read compute HA's records and its leader's report."""
     found = consul.kv.lists((keys.HA_HOSTS, keys.HA_LEASES, keys.HA_EVACUATIONS))
     report = documents.read(consul, keys.HA_REPORT_KEY)
     hosts = report.get("hosts", {})

@@ -16,7 +16,7 @@ KEPT = 1000
 
 
 def load(consul: Consul) -> tuple[State, int]:
-    """The state and its modify index. After the loss of the state, active alerts fire again."""
+    """Return the state and its modify index. If the state is lost, active alerts fire again."""
     if entry := consul.kv.get(ALERT_STATE_KEY, consistent=True):
         try:
             return codec.load(State, zlib.decompress(entry.value)), entry.modify_index
@@ -27,7 +27,10 @@ def load(consul: Consul) -> tuple[State, int]:
 
 
 def saving(consul: Consul, state: State, index: int, messages: Sequence[Message]) -> Txn:
-    """One transaction, so that a new leader neither loses nor repeats a message."""
+    """Build the transaction that saves the state and appends the messages.
+
+    Writing both atomically ensures that a new leader neither loses nor repeats a message.
+    """
     txn = consul.txn()
     for number, message in enumerate(messages, start=state.sequence + 1):
         txn.set(_key(number), codec.dump(message))
@@ -38,17 +41,17 @@ def saving(consul: Consul, state: State, index: int, messages: Sequence[Message]
 
 
 def numbers(consul: Consul) -> list[int]:
-    """Of the messages that are kept, in order."""
+    """Return the sequence numbers of the retained messages, in order."""
     return [int(key.removeprefix(ALERT_MESSAGES)) for key in consul.kv.keys(ALERT_MESSAGES)]
 
 
 def message(consul: Consul, number: int) -> Message | None:
-    """None if it has expired or cannot be read."""
+    """Return the message with this number, or None if it has expired or is unreadable."""
     return codec.Shelf(Message, _key(number)).read(consul.kv.list(_key(number))).get("")
 
 
 def history(consul: Consul) -> dict[int, Message]:
-    """All kept messages by number, in order."""
+    """Return all retained messages by number, in order."""
     found = codec.Shelf(Message, ALERT_MESSAGES).read(consul.kv.list(ALERT_MESSAGES))
     return {int(number): each for number, each in found.items()}
 

@@ -1,4 +1,4 @@
-"""Where messages go. URLs are secrets; the progress of each target is not."""
+"""Manages alert targets and sends to them. Their URLs are secret; their progress is not."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ TEST_SECONDS = 120.0
 
 
 def deliveries(consul: Consul) -> dict[str, Delivery]:
-    """By the target's name."""
+    """Return the delivery progress by target name."""
     return codec.Shelf(Delivery, ALERT_DELIVERIES).read(consul.kv.list(ALERT_DELIVERIES))
 
 
 def service_of(url: str) -> str:
-    """Like "Slack". Raises `UsageError`, without quoting the URL."""
+    """Return the URL's service, like "Slack". Raises `UsageError`, without quoting the URL."""
     from bob.alerts import notify
 
     found = None
@@ -51,7 +51,7 @@ def service_of(url: str) -> str:
 
 
 def add(consul: Consul, url: str, service: str, name: str = "") -> str:
-    """Add a target that gets all future messages; its name. Safe to repeat."""
+    """Add a target for all future messages and return its name. Idempotent."""
     entry = consul.kv.get(ALERT_TARGETS_KEY, consistent=True)
     known = entry.json() if entry else {}
     if same := [each for each in known if known[each] == url]:
@@ -72,21 +72,21 @@ def add(consul: Consul, url: str, service: str, name: str = "") -> str:
 
 
 def remove(consul: Consul, name: str) -> None:
-    """Raises `UsageError` if there is no such target."""
+    """Remove a target. Raises `UsageError` if it does not exist."""
     documents.remove(consul, ALERT_TARGETS_KEY, "target", name)
     consul.kv.delete(ALERT_DELIVERIES + name)
     documents.report(consul, f"target-{name}", None)
 
 
 def send(url: str, cluster: str, message: Message) -> str:
-    """Send a message to all recipients of a target; why that failed for any, or ""."""
+    """Send a message to all recipients of a target. Return the errors, or "" on success."""
     return errors_of({r: o.error for r, o in send_to(url, (), cluster, message).items()})
 
 
 def send_to(
     url: str, recipients: Sequence[str], cluster: str, message: Message, proxy: Proxy = DIRECT
 ) -> dict[str, Outcome]:
-    """Send a message to these recipients of a target, or to all; the outcome for each."""
+    """Send a message to a target's `recipients` (all if empty); return the outcome for each."""
     arguments = {
         "url": url,
         "recipients": [each for each in recipients if each != EVERYBODY],
@@ -108,7 +108,7 @@ def send_to(
 
 
 def probe(consul: Consul, kind: str) -> dict[str, str]:
-    """Have the leader send a "test" or a "report"; each target's error, or ""."""
+    """Ask the leader to send a "test" or a "report". Return each target's error, or ""."""
     if not deliveries(consul):
         raise UsageError("there is no alert target", cure="bob alert add-target URL")
     name, limit = f"{kind}/{secrets.token_hex(4)}", Deadline(TEST_SECONDS)

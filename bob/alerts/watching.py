@@ -23,16 +23,17 @@ from healthcheck.findings import Finding, Level
 
 # Seconds between two diagnoses. In between, the loop only checks whether anything has changed.
 CALM, PENDING, URGENT = 60.0, 15.0, 2.0
-CHANGE_SECONDS = 15.0  # the networks notice a lost host one after another
+CHANGE_SECONDS = 15.0  # each network detects a lost host at a different time
 STALE_RULES_SECONDS = 180.0
 WATCHED = (keys.HA_HOSTS, keys.HA_CRASHES, keys.ALERT_REQUESTS)
 REQUESTS_AT_ONCE = 5
 
 
 class Watcher:
-    """`step` and `evaluate_rules` each belong to one thread, so that InfluxDB delays no alert.
+    """Runs the alerting cycles and evaluates the rules on the leader.
 
-    `succeeded` is the monotonic time of the last complete cycle.
+    `step` and `evaluate_rules` each run in their own thread, so that a slow InfluxDB cannot delay
+    alerts. `succeeded` is the monotonic time of the last complete cycle.
     """
 
     def __init__(
@@ -47,7 +48,7 @@ class Watcher:
         self._results: Mapping[str, Evaluation] = {}
 
     def step(self) -> bool:
-        """Run a cycle if one is due; whether it recorded messages. Raises `BobError`."""
+        """Run a cycle if one is due; return whether it recorded messages. Raises `BobError`."""
         watched, now = self._consul.kv.lists(WATCHED), time.monotonic()
         seen = sense.alive(self._consul), watched[keys.HA_HOSTS], watched[keys.HA_CRASHES]
         if seen != self._seen:

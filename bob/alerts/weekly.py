@@ -25,7 +25,7 @@ def is_due(reported: float, now: float) -> bool:
 
 
 def report(name: str, facts: Facts, history: Iterable[Message], ceph: Report | None) -> Message:
-    """The state now, and the alerts of the last seven days."""
+    """Build the report from the current state and the alerts of the last seven days."""
     found = facts.diagnosis
     vms = sum(lease.running for host, lease in facts.ha.leases.items() if host not in facts.down)
     up = len(facts.zones.keys() - facts.down)

@@ -1,1 +1,1 @@
-"""Replaces all of a cluster's CAs while it runs."""
+"""Rotates all CAs of a running cluster."""

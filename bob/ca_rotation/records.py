@@ -14,13 +14,15 @@ from bob.services.tls.endpoint import INTERNAL_CA
 from bob.state.routines import Routine
 
 NAME = "ca"
-AGENTS = "agents/"  # before "consul" and "nomad": a service's CA may have any plain name
+AGENTS = "agents/"  # prefix of "consul" and "nomad", to avoid clashes with service CA names
 
 
 class Rotation(Routine):
-    """`stage` is the one that the stored CAs are in, and `done` those that everything has taken up.
+    """The progress of a CA rotation.
 
-    Both are empty between rotations. `finished_by` is the operation that ended the last one.
+    `stage` is the stage of the stored CAs, and `done` lists the stages that are fully rolled out.
+    Both are empty between rotations. `finished_by` is the operation that completed the last
+    rotation.
     """
 
     stage: str = ""
@@ -35,7 +37,7 @@ def current(context: LeaderContext) -> dict[str, KeyPair]:
 
 
 def create_successors(context: LeaderContext, now: datetime) -> None:
-    """Create those that are missing. A restored backup may have left one that is outdated."""
+    """Create missing successor CAs, and replace outdated ones left by a restored backup."""
     known = _pairs(context, NEXT_CAS)
     for name, ca in current(context).items():
         if name not in known or not ca_bundles.is_ahead(known[name].certificate, ca.certificate):
@@ -53,7 +55,7 @@ def advance(context: LeaderContext, stage: str) -> None:
 
 
 def complete(context: LeaderContext, stage: str, operation: str) -> None:
-    """Record that everything has taken up this stage."""
+    """Record that this stage has been rolled out to all nodes and services."""
     if stage == ca_bundles.RETIRE:
         context.records.delete_tree(NEXT_CAS)
         Rotation.change(context.records, NAME, lambda _: vars(Rotation(finished_by=operation)))

@@ -1,4 +1,4 @@
-"""Has the services take up the current CAs: the load balancer reloads, the others restart."""
+"""Rolls the current CAs out to the services: the load balancer reloads, the others restart."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def to_restart(context: OperationContext) -> list[str]:
 
 
 def restart(context: OperationContext, name: str, stage: str) -> None:
-    """Restart a service's instances in turn, once in a stage. Its configuration stays."""
+    """Do a rolling restart of a service, once per stage, without changing its configuration."""
     if (known := read_spec(context.consul, name)) is None:
         return
     if (restarts := recall(context, f"{stage}-service-{name}")) is None:
@@ -69,8 +69,11 @@ def _await_redundancy(context: OperationContext, name: str) -> None:
 
 
 def reload_balancer(context: OperationContext) -> None:
-    """Give the load balancer new certificates. Nomad renders them no earlier than the CA, so an
-    instance that serves them has loaded the CA too."""
+    """Issue new certificates for the load balancer, which triggers a reload.
+
+    Nomad renders them no earlier than the CA, so an instance that serves them has loaded the CA
+    too.
+    """
     if listeners(context.consul).https_port:
         provide_certificates(context, own_catalogue().service(HAPROXY), rotate=True)
 

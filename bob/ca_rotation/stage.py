@@ -40,7 +40,7 @@ def unavailable(view: ClusterView) -> list[str]:
 
 
 class _ToAllNodes(RollOut):
-    """A node that missed a stage would be locked out by the next."""
+    """A rollout that skips no node: one that missed a stage would be locked out by the next."""
 
     def __init__(self, stage: str) -> None:
         super().__init__()
@@ -92,7 +92,10 @@ class Stage(Once):
 
 
 def _await_nodes(context: OperationContext) -> None:
-    """Fail soon if a node is lost: the robot repairs nothing while this operation runs."""
+    """Wait briefly until all nodes are in service, or fail.
+
+    The wait is short because the robot repairs nothing while this operation runs.
+    """
     wait_for(
         lambda: not unavailable(context.view()),
         what="every node in service",

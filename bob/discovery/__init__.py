@@ -1,10 +1,10 @@
-"""From the hosts that an operator names to the inventory of a cluster.
+"""Builds a cluster's inventory by inspecting the hosts that an operator names.
 
-targets    what was typed -> where that is, and how to log in there
-hardware   one look at a host by SSH: a script, and its answer as a frozen report
-cabling    whether a spare NIC reaches the VMs' network
-zones      which hosts share a rack
-decide     reports -> a proposal, or everything that speaks against it; pure
-addresses  a range of mgmt that nobody uses: proposed, and tried from the hosts
-writing    the proposal as a commented file for people to keep
+- `targets`: resolves host arguments to addresses and SSH logins.
+- `hardware`: inspects a host over SSH and returns an immutable report.
+- `cabling`: checks whether a spare NIC reaches the VM network.
+- `zones`: works out which hosts share a rack.
+- `decide`: turns the reports into a proposal, or a list of all obstacles. Pure.
+- `addresses`: proposes an unused mgmt range and probes it from the hosts.
+- `writing`: renders the proposal as a commented inventory file.
 """

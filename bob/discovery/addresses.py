@@ -1,7 +1,7 @@
-"""A range of the mgmt network that nobody uses: where to look, and whether somebody answers.
+"""Finds an unused address range in the mgmt network.
 
-A host finds out by sending one datagram to each address: whoever has it answers the question for
-its MAC, also behind a firewall that drops everything else.
+A host sends one datagram to each address to trigger an ARP request. The address's owner replies to
+ARP even behind a firewall that drops everything else.
 """
 
 from __future__ import annotations
@@ -12,21 +12,21 @@ from ipaddress import IPv4Address, IPv4Network
 from bob.clients.ssh import Fleet, Host
 from inventory.values import AddressRange
 
-USUAL, PER_HOST, LARGEST = 50, 10, 1000  # addresses, in a network that has room for them
+USUAL, PER_HOST, LARGEST = 50, 10, 1000  # range sizes, if the network has room
 FEWEST = 2
-AT_ONCE = 250  # the kernel forgets neighbours when it knows more than a thousand
-LISTEN_SECONDS = 1.5  # the second question is sent after one
+AT_ONCE = 250  # the kernel evicts neighbour entries beyond about a thousand
+LISTEN_SECONDS = 1.5  # the ARP request is retried after 1 s
 BLOCKS = 4  # of 256 addresses: how much of a large network is searched
 ROUNDS = 4
-MOST = 4096  # more would take minutes to try
+MOST = 4096  # more addresses would take minutes to probe
 
 
 def propose(
     mgmt: IPv4Network, taken: Collection[IPv4Address], hosts: int = 1
 ) -> AddressRange | None:
-    """The highest range of a usual size in which no address is known to be used. Pure.
+    """Return the highest suitably sized range with no address in `taken`. Pure.
 
-    It begins with a round number when the network has room: people remember .200 to .249.
+    The range starts at a round number if there is room, since .200 to .249 is easy to remember.
     """
     size = max(FEWEST, min(max(USUAL, PER_HOST * hosts), LARGEST, (mgmt.num_addresses - 2) // 5))
     used = {int(address) for address in taken}
@@ -43,7 +43,7 @@ def propose(
 
 
 def find(fleet: Fleet, mgmt: IPv4Network, taken: Collection[IPv4Address]) -> AddressRange | None:
-    """A range that `propose` names and where nobody answers; None when there is none."""
+    """Propose and probe ranges until one is unused. Return None if none is found."""
     known = set(taken)
     for _ in range(ROUNDS):
         found = propose(mgmt, known, len(list(fleet)))
@@ -57,7 +57,10 @@ def find(fleet: Fleet, mgmt: IPv4Network, taken: Collection[IPv4Address]) -> Add
 
 
 def answering(fleet: Fleet, addresses: Iterable[IPv4Address]) -> frozenset[IPv4Address]:
-    """Those that somebody has, as the hosts find out together. Raises what `Fleet.each` raises."""
+    """Return the addresses in use, splitting the probes among the hosts.
+
+    Raises the same errors as `Fleet.each`.
+    """
     hosts = [host.name for host in fleet]
     wanted = list(addresses)
     shares = {name: wanted[i :: len(hosts)] for i, name in enumerate(hosts)}
@@ -76,7 +79,7 @@ def answering(fleet: Fleet, addresses: Iterable[IPv4Address]) -> frozenset[IPv4A
 
 
 def script(addresses: Sequence[IPv4Address]) -> str:
-    """Shell script that prints `used<TAB>address` for each that somebody has."""
+    """Return a shell script that prints `used<TAB>address` for each address in use."""
     wanted = " ".join(map(str, addresses))
     return f"""\
 bash -c 'for a in {wanted}; do echo >"/dev/udp/$a/9"; done' 2>/dev/null

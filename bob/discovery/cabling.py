@@ -14,8 +14,8 @@ from bob.clients.ssh import Host, quote
 from bob.discovery.hardware import Hardware, Nic
 from inventory.model import VmNetwork
 
-UNTAGGED, TAGGED = "untagged", "tagged"  # how mgmt is on that NIC
-GATEWAY = "gateway"  # of the VMs' VLAN has answered
+UNTAGGED, TAGGED = "untagged", "tagged"  # how that NIC carries mgmt
+GATEWAY = "gateway"  # the gateway of the VMs' VLAN replied
 SECONDS = 30.0
 MAY_SERVE_VMS = re.compile(r"^(en|eth|bond)")
 NEVER = ("bridge", "vlan", "tun", "wlan", "wwan", "usb")  # a BMC shows up as a USB NIC
@@ -112,7 +112,7 @@ def with_answer(hardware: Hardware, answer: str) -> Hardware:
 
 
 def probe(host: Host, hardware: Hardware, address: IPv4Address, vms: VmNetwork | None) -> Hardware:
-    """Try a host's spare NICs. If that fails, none is proven, and VMs share the mgmt NIC."""
+    """Probe a host's spare NICs. If the probe fails, none qualifies and VMs share the mgmt NIC."""
     if not (command := script(hardware, address, vms)):
         return hardware
     return with_answer(hardware, host.run(command, timeout=SECONDS, check=False).stdout)

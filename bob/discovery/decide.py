@@ -1,4 +1,4 @@
-"""From what the hosts have to the cluster that they can be, or all that speaks against it. Pure."""
+"""Proposes a cluster from the hosts' hardware reports, or lists every obstacle. Pure."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ from bob.storage.disks import Disk, mark_shared
 from inventory import NetworkName
 from inventory.values import LABEL, AddressRange
 
-SMALLEST_DISK = 10_000_000_000  # bytes; what is smaller holds firmware, or a boot medium
+SMALLEST_DISK = 10_000_000_000  # bytes; smaller disks hold firmware or are boot media
 NO_NAMES = frozenset({"localhost", "debian", "ubuntu", "host", "server", "template", "unassigned"})
 OWN_NICS = re.compile(r"^(docker|br-|virbr|vnet|veth|cni|flannel|cali|tap|tun|wg|podman|lxc)")
 
 
 @dataclass(frozen=True)
 class Place:
-    """A host in the cluster: its name, and what storage and virtual machines may have of it."""
+    """A host in the proposed cluster: its name, its disks for storage and its NIC for VMs."""
 
     name: str
     target: Target
@@ -57,7 +57,7 @@ class Place:
 
 @dataclass(frozen=True)
 class Proposal:
-    """A cluster of these hosts. `remarks` are what people should know of it."""
+    """A proposed cluster. `remarks` are notes for the operator."""
 
     places: tuple[Place, ...]
     networks: Mapping[NetworkName, IPv4Network]
@@ -65,24 +65,24 @@ class Proposal:
 
     @property
     def mgmt(self) -> IPv4Network:
-        """The network in which the hosts were named."""
+        """The management network, which contains the addresses that the operator gave."""
         return self.networks[NetworkName.MGMT]
 
     @property
     def sandbox(self) -> bool:
-        """Whether all hosts are emulated ones of `bob sandbox`."""
+        """Whether all hosts are emulated by `bob sandbox`."""
         return all(place.hardware.sandbox for place in self.places)
 
     @property
     def taken(self) -> frozenset[IPv4Address]:
-        """Addresses that somebody is known to use."""
+        """The addresses known to be in use."""
         hosts = [place.hardware for place in self.places]
         own = {a.ip for hardware in hosts for nic in hardware.nics for a in nic.addresses}
         bmcs = {hardware.bmc for hardware in hosts if hardware.bmc}
         return frozenset(own | bmcs).union(*(hardware.neighbours for hardware in hosts))
 
     def refusal(self, free: AddressRange) -> str:
-        """Why a range cannot be taken, as far as that is known; empty when nothing is."""
+        """Return why the range cannot be used, or "" if no conflict is known."""
         whose = {
             address.ip: place.name
             for place in self.places
@@ -96,7 +96,7 @@ class Proposal:
 
 
 def decide(found: Sequence[tuple[Target, Hardware]]) -> Proposal | tuple[Finding, ...]:
-    """The cluster that these hosts can be, else every reason why they cannot."""
+    """Return a cluster proposal for these hosts, or every reason why they cannot form one."""
     findings = (*_misplaced(found), *_twins(found))
     if findings:
         return findings
@@ -123,7 +123,7 @@ def decide(found: Sequence[tuple[Target, Hardware]]) -> Proposal | tuple[Finding
 
 
 def names(hostnames: Sequence[str]) -> tuple[str, ...]:
-    """A name for each host: its own when that is one, else n1, n2 … by its place in the row."""
+    """Name each node after its hostname if that is usable and unique, else n1, n2 … by position."""
     own = [hostname.partition(".")[0].lower().replace("_", "-") for hostname in hostnames]
     counts = Counter(own)
     good = {n for n in own if counts[n] == 1 and n not in NO_NAMES and re.fullmatch(LABEL, n)}
@@ -138,19 +138,19 @@ def names(hostnames: Sequence[str]) -> tuple[str, ...]:
 
 
 def memory(size: int) -> str:
-    """As it was bought: the kernel keeps a few percent of each module for itself."""
+    """Format RAM at its nominal size, rounding up because the kernel reserves a few percent."""
     gigabytes = size / 2**30
     step = 2 ** max(0, int(math.log2(max(gigabytes, 1))) - 4)
     return f"{max(1, math.ceil(gigabytes / step) * step)} GB"
 
 
 def is_empty(disk: Disk) -> bool:
-    """Whether storage may take it whole."""
+    """Whether the disk is empty and large enough to be used for storage."""
     return disk.state == "empty" and disk.size >= SMALLEST_DISK
 
 
 def _misplaced(found: Sequence[tuple[Target, Hardware]]) -> Iterator[Finding]:
-    """Each host must have the address that it was named by, all of them in one network."""
+    """Report hosts that do not own their given address, or are outside the common subnet."""
     networks: dict[str, IPv4Network] = {}
     for target, hardware in found:
         nic = hardware.nic_of(target.address)
@@ -183,7 +183,7 @@ def _misplaced(found: Sequence[tuple[Target, Hardware]]) -> Iterator[Finding]:
 
 
 def _twins(found: Sequence[tuple[Target, Hardware]]) -> Iterator[Finding]:
-    """One host, named by two of its addresses."""
+    """Report hosts that are listed twice under different addresses."""
     for position, (target, hardware) in enumerate(found):
         for other, twin in found[:position]:
             same = hardware.nic_of(other.address) and twin.nic_of(target.address)
@@ -192,7 +192,7 @@ def _twins(found: Sequence[tuple[Target, Hardware]]) -> Iterator[Finding]:
 
 
 def _networks(found: Sequence[tuple[Target, Hardware]]) -> dict[NetworkName, IPv4Network]:
-    """mgmt as named; storage and tenant when each host has a NIC in further common networks."""
+    """Derive mgmt from the given addresses, and storage and tenant from other shared networks."""
     first, hardware = found[0]
     nic = hardware.nic_of(first.address)
     mgmt = next(a.network for a in nic.addresses if a.ip == first.address) if nic else None
@@ -205,7 +205,7 @@ def _networks(found: Sequence[tuple[Target, Hardware]]) -> dict[NetworkName, IPv
 
 
 def _common(found: Sequence[tuple[Target, Hardware]], mgmt: IPv4Network) -> list[IPv4Network]:
-    """Other networks that all hosts share through other NICs, the fastest first."""
+    """Return the other networks that all hosts share on separate NICs, fastest first."""
     mains = [hardware.nic_of(target.address) for target, hardware in found]
     main = [nic.name if nic else "" for nic in mains]
     candidates = {
@@ -220,11 +220,11 @@ def _common(found: Sequence[tuple[Target, Hardware]], mgmt: IPv4Network) -> list
         rows = [_addresses(hardware, cidr)[:1] for _, hardware in found]
         own = [entry for row in rows for entry in row]
         nics = tuple(nic.name for nic, _ in own)
-        distinct = len({address for _, address in own}) == len(found)  # not a bridge of docker
+        distinct = len({address for _, address in own}) == len(found)  # rules out Docker bridges
         if distinct and _apart(nics, main) and not cidr.overlaps(mgmt):
             shared.append((min(nic.speed for nic, _ in own), cidr, nics))
     chosen: list[tuple[IPv4Network, tuple[str, ...]]] = []
-    # Equally fast ones in the order in which the first host counts them.
+    # Equally fast networks keep the order of the first host's NICs.
     for _, cidr, nics in sorted(shared, key=lambda one: -one[0]):
         if not any(cidr.overlaps(other) or not _apart(nics, used) for other, used in chosen):
             chosen.append((cidr, nics))
@@ -232,7 +232,7 @@ def _common(found: Sequence[tuple[Target, Hardware]], mgmt: IPv4Network) -> list
 
 
 def _apart(nics: Sequence[str], others: Sequence[str]) -> bool:
-    """Whether no host has both on one NIC."""
+    """Whether two networks use different NICs on every host."""
     return all(one != other for one, other in zip(nics, others, strict=True))
 
 
@@ -246,7 +246,7 @@ def _addresses(hardware: Hardware, cidr: IPv4Network) -> list[tuple[Nic, IPv4Add
 
 
 def _vm_nic(hardware: Hardware, address: IPv4Address) -> str:
-    """The fastest spare NIC that reaches the VMs' network, unless that of mgmt is faster."""
+    """Return the fastest spare NIC on the VM network; "" if none is as fast as the mgmt NIC."""
     least = main.speed if (main := hardware.nic_of(address)) else 0
     fit = [nic for nic in cabling.spare(hardware) if nic.reaches and not 0 < nic.speed < least]
     return max(fit, key=lambda nic: nic.speed).name if fit else ""

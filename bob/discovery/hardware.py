@@ -1,7 +1,7 @@
-"""One look at a host by SSH: what it has, and what of that is free.
+"""Inspects a host over SSH: its hardware, and which of it is unused.
 
-The script changes nothing and needs no more than Debian's smallest installation. Its answer is one
-`key<TAB>words` line for each fact, between `begin` and `end`; anything else is refused.
+The script is read-only and runs on a minimal Debian installation. It prints one `key<TAB>words`
+line per fact, between `begin` and `end`. Incomplete or malformed output is rejected.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from bob.machine.blockdev import EDGE, HEAD, IDENTITY_FILES, VIRTUAL
 from bob.provision.host_report import CLAIM_FILE, SANDBOX_MARK, STACK
 from bob.storage.disks import EMPTY, EMULATED, EMULATED_BYTES, Disk, one_per_wwid, stable_name
 
-SECONDS = 45.0  # a BMC may take ten for its address
+SECONDS = 45.0  # a BMC may take 10 s to report its address
 SECTOR = 512
 
 SCRIPT = rf"""
@@ -101,10 +101,11 @@ echo end
 
 @dataclass(frozen=True)
 class Nic:
-    """A network interface. `link`: None while it is switched off. `speed` in Mbit/s, 0 unknown.
+    """A network interface.
 
-    `vlan` is the id of a VLAN interface, and `lower` are the NICs below a VLAN, bond or bridge.
-    `reaches` is what `cabling` has found for a spare NIC.
+    `link` is None while the interface is down. `speed` is in Mbit/s, or 0 if unknown. `vlan` is the
+    id of a VLAN interface, and `lower` are the NICs below a VLAN, bond or bridge. `reaches` is the
+    result of the `cabling` probe for a spare NIC.
     """
 
     name: str
@@ -122,7 +123,7 @@ class Nic:
 
 @dataclass(frozen=True)
 class Hardware:
-    """What a host has. `neighbours` are addresses that it knows to be used by others."""
+    """A host's hardware report. `neighbours` are addresses that it knows other devices use."""
 
     hostname: str
     machine: str
@@ -139,17 +140,17 @@ class Hardware:
     kvm: bool = True
 
     def nic_of(self, address: IPv4Address) -> Nic | None:
-        """The NIC that has this address."""
+        """Return the NIC that has this address, or None."""
         return next((n for n in self.nics if any(a.ip == address for a in n.addresses)), None)
 
 
 def look(host: Host) -> Hardware:
-    """Ask one host. Raises what `Host.run` raises, and `Permanent` for no sound answer."""
+    """Inspect one host. Raises the errors of `Host.run`, and `Permanent` for malformed output."""
     return parse(host.name, host.run(SCRIPT, timeout=SECONDS).stdout)
 
 
 def parse(name: str, answer: str) -> Hardware:
-    """Read the script's output. Raises `Permanent`."""
+    """Parse the script's output. Raises `Permanent`."""
     _, begin, rest = f"\n{answer}".partition("\nbegin\n")
     body, end, _ = rest.partition("\nend\n")
     found: dict[str, list[list[str]]] = defaultdict(list)
@@ -224,7 +225,7 @@ def _nics(found: dict[str, list[list[str]]]) -> Iterable[Nic]:
         if nic != "-":
             addresses[nic].append(IPv4Interface(address))
             dynamic |= {nic} if kind == "dynamic" else set()
-        elif own := _ipv4(address):  # a host without `ip`: its routes tell where that belongs
+        elif own := _ipv4(address):  # without `ip`, infer the NIC and prefix from the routes
             for name, network in networks:
                 if own in network and network.prefixlen:
                     addresses[name].append(IPv4Interface((int(own), network.prefixlen)))
@@ -254,7 +255,7 @@ def _ipv4(text: str) -> IPv4Address | None:
 
 
 def _little_endian(word: str) -> IPv4Address:
-    """As /proc/net/route writes addresses: 0100000A is 10.0.0.1."""
+    """Parse an address from /proc/net/route, where 0100000A is 10.0.0.1."""
     return IPv4Address(bytes.fromhex(word)[::-1])
 
 

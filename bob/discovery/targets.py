@@ -1,4 +1,4 @@
-"""What an operator types for a host, like ssh takes it: `root@10.0.0.11`, `db1`, `db1:2222`."""
+"""Parses and resolves SSH-style host arguments: `root@10.0.0.11`, `db1`, `db1:2222`."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _TARGET = re.compile(
 
 @dataclass(frozen=True)
 class Target:
-    """A host as it was typed, and where that leads."""
+    """A host argument as the operator typed it, with its resolved address and SSH login."""
 
     given: str
     address: IPv4Address
@@ -34,7 +34,7 @@ class Target:
 
     @property
     def where(self) -> str:
-        """As errors of SSH name it."""
+        """The `user@address:port` form used in SSH error messages."""
         return f"{self.user}@{self.address}:{self.port}"
 
 
@@ -44,10 +44,10 @@ def targets(
     config: Callable[[str], ClientConfig] | None = None,
     resolve: Callable[[str], list[str]] | None = None,
 ) -> tuple[Target, ...]:
-    """All hosts, found. Raises `UsageError` with everything that is wrong with them.
+    """Resolve the host arguments. Raises `UsageError` listing every problem.
 
-    `config` is how the operator's own ssh reaches a host: it may know it by another name, with a
-    login. Commas may stand between hosts, as other tools want it.
+    `config` looks up the operator's SSH client configuration, which may define an alias or a login.
+    Hosts may also be separated by commas, as in other tools.
     """
     given = [word for text in given for word in text.split(",") if word.strip()]
     ways = (config or client_config, resolve or _resolve)
@@ -58,7 +58,7 @@ def targets(
         )
     found: list[Target] = []
     wrong: list[str] = []
-    with ThreadPoolExecutor(len(given)) as pool:  # each name may keep the resolver waiting
+    with ThreadPoolExecutor(len(given)) as pool:  # each DNS lookup may be slow
         tried = [pool.submit(_target, text, key, *ways) for text in given]
     for one in tried:
         try:
@@ -76,7 +76,7 @@ def targets(
 
 
 def login(found: Iterable[Target]) -> Ssh:
-    """How all of them are reached. Raises `UsageError` when that is not the same for each."""
+    """Return the SSH login shared by all targets. Raises `UsageError` if their logins differ."""
     first, *others = found
     for other in others:
         for what, one, two in (

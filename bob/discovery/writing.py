@@ -1,4 +1,4 @@
-"""The proposal as an inventory file with comments, for people to keep and to edit."""
+"""Renders a proposal as a commented inventory file for the operator to keep and edit."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from inventory.model import VmNetwork
 from inventory.values import AddressRange
 
 TEMPLATE = Path(__file__).with_name("cluster.yaml.j2")
-ONE_LINK_SECONDS = 35  # spanning tree blocks a port that is no edge port for 30
+ONE_LINK_SECONDS = 35  # spanning tree blocks a non-edge port for 30 s
 
 
 def render(
@@ -26,10 +26,10 @@ def render(
     versions: Mapping[str, str] | None = None,
     vm_network: VmNetwork | None = None,
 ) -> str:
-    """The text of the file. `versions` are those that differ from the defaults."""
+    """Render the inventory file. `versions` holds only those that differ from the defaults."""
     from jinja2 import Environment, StrictUndefined
 
-    from bob import console  # nodes have no terminal
+    from bob import console  # imported lazily: nodes have no terminal
 
     environment = Environment(
         undefined=StrictUndefined,
@@ -59,7 +59,7 @@ def render(
 
 
 def read(text: str) -> Cluster:
-    """What such a text says, by every rule of an inventory."""
+    """Parse and fully validate the text of an inventory."""
     with tempfile.TemporaryDirectory() as folder:
         file = Path(folder) / "cluster.yaml"
         file.write_text(text, encoding="utf-8")
@@ -67,7 +67,7 @@ def read(text: str) -> Cluster:
 
 
 def write(path: Path, text: str) -> Cluster:
-    """Write the file, but never over another one. Returns what it says."""
+    """Validate and write the inventory, never overwriting a file. Return the parsed cluster."""
     cluster = read(text)
     try:
         with path.open("x", encoding="utf-8") as file:
@@ -85,7 +85,7 @@ def write(path: Path, text: str) -> Cluster:
 
 
 def _scalar(value: Any) -> str:
-    """A value as YAML reads it back: a host may be called `on`, or `007`."""
+    """Quote a value so that YAML reads it as a string: a host may be named `on` or `007`."""
     import yaml
 
     text = yaml.safe_dump(str(value), default_flow_style=True, width=10_000, allow_unicode=True)

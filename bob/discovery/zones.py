@@ -1,4 +1,4 @@
-"""Assigns hosts to zones, by words like `rack-a=n1,n2` or `rack-b=node-2*`."""
+"""Assigns hosts to zones from arguments like `rack-a=n1,n2` or `rack-b=node-2*`."""
 
 from __future__ import annotations
 

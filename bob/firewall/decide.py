@@ -1,4 +1,4 @@
-"""From the cluster as it is to its firewall policy. Pure."""
+"""Derives the firewall policy from the cluster's current state. Pure."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from bob.services.specs import ServiceSpec, parse_spec
 from bob.state.view import ClusterView
 from inventory.model import Firewall
 
-CONSOLE = Ports(TCP, 6080, 6080, "haproxy")  # Nova's consoles by plain HTTP, amid the VNC ports
+CONSOLE = Ports(TCP, 6080, 6080, "haproxy")  # Nova's HTTP console, within the VNC port range
 
 
 def decide(view: ClusterView, own: Catalogue) -> Policy:
-    """The policy that follows the one in the view."""
+    """Return the desired firewall policy, carrying over state from the published one."""
     cluster, catalogue = view.cluster, own.extended(view.catalogue)
     settings, before = cluster.firewall or Firewall(), known(view)
     specs = {n: parse_spec(view.services[n]) for n in catalogue.names() if n in view.services}
@@ -44,7 +44,7 @@ def decide(view: ClusterView, own: Catalogue) -> Policy:
 
 
 def known(view: ClusterView) -> Policy | None:
-    """The published policy; None without a readable one."""
+    """Return the published policy, or None if it is missing or unreadable."""
     try:
         return Policy.parse(view.firewall) if view.firewall else None
     except ValueError:
@@ -54,7 +54,7 @@ def known(view: ClusterView) -> Policy | None:
 def _legacy(
     view: ClusterView, catalogue: Catalogue, specs: Mapping[str, ServiceSpec]
 ) -> tuple[str, ...]:
-    """What a release without a firewall has deployed may have clients anywhere."""
+    """List the data stores that predate the firewall, and so may have clients anywhere."""
     old = [
         name
         for name, spec in specs.items()
@@ -68,7 +68,7 @@ def _legacy(
 def _ports(
     view: ClusterView, catalogue: Catalogue, specs: Mapping[str, ServiceSpec], before: Policy | None
 ) -> Iterator[tuple[Port, tuple[str, ...]]]:
-    """Each port with the nodes that have it."""
+    """Yield each port with the nodes that listen on it; an empty tuple means all nodes."""
     yield from ((port, ()) for port in (*AGENTS, *(STORAGE if view.storage else ())))
     for name, spec in specs.items():
         for port in ports_of(catalogue.service(name)):

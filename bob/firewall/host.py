@@ -1,4 +1,4 @@
-"""Keeps this host's nftables tables as the policy says, and rolls back one that cuts it off."""
+"""Applies the policy to this host's nftables, and rolls it back if it cuts the host off."""
 
 from __future__ import annotations
 
@@ -35,17 +35,17 @@ NO_NFT = "nft is not installed, so no port is closed; on that host: apt-get inst
 
 
 class Probes(Protocol):
-    """What must keep working."""
+    """Connectivity checks that must still pass after a policy change."""
 
     def peers(self, admitted: Callable[[str], bool]) -> bool:
-        """Whether one of the live members that are `admitted` answers."""
+        """Whether any live member with an `admitted` address responds."""
 
     def ssh(self, port: int) -> bool:
-        """Whether the SSH server of this host answers."""
+        """Whether this host's SSH server responds."""
 
 
 def nft(*words: str, text: str = "") -> str:
-    """The output of nft. Raises `BobError`."""
+    """Run nft and return its output. Raises `BobError`."""
     try:
         ended = attempt("/usr/sbin/nft", *words, text=text, seconds=NFT_SECONDS)
     except NoProgram:
@@ -56,7 +56,7 @@ def nft(*words: str, text: str = "") -> str:
 
 
 class HostFirewall:
-    """Any thread may call it. `file` keeps the last state that worked, for the next boot."""
+    """This host's firewall. Thread-safe. `file` keeps the last working state for the next boot."""
 
     def __init__(self, node: str, file: Path, probes: Probes, now: Callable[[], float]) -> None:
         self._file = file
@@ -66,7 +66,7 @@ class HostFirewall:
         self._policy: Policy | None = None
         self._wanted: Policy | None = None
         self._local = Local(node)
-        self._until: dict[int, float] = {}  # how long each port of an instance stays closed
+        self._until: dict[int, float] = {}  # until when each instance port stays closed
         self._loaded: dict[str, object] = {}
         self._retry_at = 0.0
         self._rolled_back = self._failure = self._nic_conflict = ""
@@ -77,7 +77,7 @@ class HostFirewall:
 
     @property
     def fault(self) -> str:
-        """Why the host is not protected as the policy says; "" when it is."""
+        """The reason why the policy is not fully enforced, or "" if it is."""
         return self._failure or self._rolled_back or self._nic_conflict
 
     def follow(self, policy: Policy) -> None:
@@ -96,16 +96,16 @@ class HostFirewall:
             self._reconcile()
 
     def isolate(self, *, isolated: bool) -> None:
-        """See `Local.isolated`."""
+        """Record whether the host has lost contact with Consul. See `Local.isolated`."""
         with self._lock:
             self._local = replace(self._local, isolated=isolated)
             self._reconcile()
 
     def repair(self) -> None:
-        """Load the tables again if somebody has flushed them."""
+        """Reload the tables if they were flushed externally."""
         with self._lock:
             if self._policy and self._policy.enabled:
-                with suppress(BobError):  # loading tells why
+                with suppress(BobError):  # the load reports the error
                     present = nft("list", "tables").splitlines()
                     self._loaded = {
                         table: state

@@ -1,4 +1,4 @@
-"""The policy in `bob/firewall`: which ports are closed, and who reaches them all the same."""
+"""The policy stored in `bob/firewall`: which ports are closed, and which sources are exempt."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ TCP, UDP = "tcp", "udp"
 
 @dataclass(frozen=True, order=True)
 class Ports:
-    """A range of ports. `nodes` are where its service runs; none: anywhere."""
+    """A port range. `nodes` are the nodes that run its service; empty means all nodes."""
 
     protocol: str
     first: int
@@ -25,10 +25,11 @@ class Ports:
 
 @dataclass(frozen=True)
 class Policy:
-    """`nodes` has the addresses of each node, and `vm_nics` its NIC for guests if it has one.
+    """The cluster-wide firewall policy.
 
-    `public` ports win over `closed` ranges that include them. `legacy` names the data stores that
-    the cluster had before its firewall; their clients are let in until the inventory has a setting.
+    `nodes` maps each node to its addresses, and `vm_nics` to its dedicated guest NIC, if any.
+    `public` ports override `closed` ranges that include them. `legacy` names the data stores that
+    predate the firewall; they stay open to all clients until the inventory sets `firewall.clients`.
     """
 
     enabled: bool
@@ -43,7 +44,7 @@ class Policy:
 
     @classmethod
     def parse(cls, content: bytes | str) -> Policy:
-        """Raises `ValueError`. What becomes a part of the ruleset is validated here."""
+        """Parse a policy from JSON, validating what goes into the ruleset. Raises `ValueError`."""
         made = codec.read(cls, json.loads(content))
         for source in (*made.networks, *made.trusted):
             IPv4Network(source)
@@ -52,15 +53,15 @@ class Policy:
         return made
 
     def dump(self) -> str:
-        """As JSON."""
+        """Serialise the policy as JSON with sorted keys."""
         return json.dumps(asdict(self), sort_keys=True)
 
     @property
     def addresses(self) -> list[str]:
-        """Of all nodes."""
+        """The sorted addresses of all nodes."""
         return sorted(address for each in self.nodes.values() for address in each)
 
     def admits(self, address: str) -> bool:
-        """Whether an address reaches the closed ports."""
+        """Whether an address may connect to the closed ports."""
         trusted = (IPv4Address(address) in IPv4Network(each) for each in self.trusted)
         return not self.enabled or address in self.addresses or any(trusted)

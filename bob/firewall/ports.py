@@ -52,7 +52,7 @@ STORAGE = (
 
 
 def ports_of(service: Service) -> Iterator[Port]:
-    """Its fixed ports, and its port at the load balancer. Hosts learn the others from Consul."""
+    """Yield a service's fixed and load balancer ports. Hosts get dynamic ones from Consul."""
     for label, port in service.ports.items():
         if port != "dynamic":
             yield _one(service.name, label, service.access_to(label), port)

@@ -10,7 +10,7 @@ from bob.state.cluster_records import sense
 
 
 def publish(context: LeaderContext) -> None:
-    """From a new view: an older one could lock out a node that has just been added."""
+    """Publish the policy from a fresh view; a stale one could lock out a newly added node."""
 
     def current(_: object) -> str:
         return decide(sense(context.networks, context.nomad), own_catalogue()).dump()

@@ -1,8 +1,8 @@
-"""A policy as input for nft on one host. Pure.
+"""Renders a policy as an nftables ruleset for one host. Pure.
 
-The chains only ever reject or drop, so the rules of the site, Docker and libvirt apply as before.
-They are stateless: only the first packet of a TCP connection is judged, so no answer to this
-host's own connections is lost.
+The chains only ever reject or drop, so the rules of the site, Docker and libvirt still apply. They
+are stateless: only the first packet of a TCP connection is filtered, so replies to this host's
+outgoing connections are never dropped.
 """
 
 from __future__ import annotations
@@ -24,9 +24,10 @@ NIC = re.compile(r"[A-Za-z0-9_.@-]{1,15}")
 
 @dataclass(frozen=True)
 class Local:
-    """What the host adds to the policy. `ports` are those that its own instances want closed.
+    """Host-local inputs to the ruleset. `ports` are the ports to close for its own instances.
 
-    `isolated`: it has not reached Consul for a while, so its list of nodes may be outdated.
+    `isolated` means that the host has not reached Consul for a while, so its node list may be
+    stale.
     """
 
     node: str
@@ -35,7 +36,7 @@ class Local:
 
 
 def host_rules(policy: Policy | None, local: Local) -> str:
-    """Replaces the table in one transaction; removes it without a policy."""
+    """Return an nft script that atomically replaces the table, or removes it if disabled."""
     if policy is None or not policy.enabled:
         return _replace(TABLE)
     closed = [each for each in policy.closed if local.node in (each.nodes or (local.node,))]
@@ -80,14 +81,15 @@ def host_rules(policy: Policy | None, local: Local) -> str:
 
 
 def guest_uplink(policy: Policy, node: str) -> str:
-    """The NIC through which all frames of this host's guests leave their bridge."""
+    """Return the NIC through which all guest frames leave this host's bridge."""
     return policy.vm_nics.get(node, SHARED_UPLINK)
 
 
 def guest_rules(policy: Policy | None, nic: str) -> str:
-    """Drops what guests send in the name of a node, also where Neutron's port security is off.
+    """Return an nft script that stops guests from spoofing a node's address.
 
-    It needs a table of its own: tc redirects these frames before an inet hook sees them.
+    The filter also applies where Neutron's port security is off. It needs a separate table because
+    tc redirects these frames before an inet hook sees them.
     """
     if policy is None or not policy.enabled or not NIC.fullmatch(nic):
         return _replace(GUEST_TABLE)

@@ -34,13 +34,13 @@ BATCH = 200
 
 
 def unwrap(body: bytes | str) -> dict[str, Any]:
-    """A notification, out of oslo.messaging's envelope."""
+    """Extract a notification from its oslo.messaging envelope."""
     outer = json.loads(body)
     return dict(json.loads(outer["oslo.message"]) if "oslo.message" in outer else outer)
 
 
 def event_of(notification: Mapping[str, Any]) -> dict[str, Any]:
-    """Traits are [name, type, value]."""
+    """Convert a notification to a Ceilometer event, whose traits are [name, type, value]."""
     payload = notification["payload"]
     found = [(name, kind, payload.get(name)) for kind, names in TRAITS.items() for name in names]
     found += [
@@ -67,7 +67,11 @@ def _iso(text: str) -> str:
 
 
 def line_of(event: Mapping[str, Any], *, pending: bool) -> str:
-    """Its id fills the nanoseconds, so that a duplicate replaces it and another event does not."""
+    """Encode an event in line protocol.
+
+    A hash of its id fills the timestamp's nanoseconds, so that a duplicate overwrites the point but
+    a different event does not.
+    """
     microseconds = datetime.fromisoformat(event["generated"]).microsecond
     time = unix(event["generated"]) * NANOSECONDS + microseconds * 1000
     time += zlib.crc32(event["message_id"].encode()) % 1000

@@ -24,12 +24,12 @@ CHANGES = {
     "shelve_offload": SHELVED,
     "delete": DELETED,
 }
-"""By the middle of the event type compute.instance.….end."""
+"""The state after each action, keyed by ACTION in `compute.instance.ACTION.end`."""
 
 
 @dataclass(frozen=True)
 class Entry:
-    """A VM from `at` on. Times are Unix times, `memory` is in MiB and `disk` in GiB."""
+    """A VM's allocation from `at` on. Times are Unix times, `memory` is in MiB, `disk` in GiB."""
 
     vm: str
     at: int
@@ -42,19 +42,23 @@ class Entry:
     disk: int
 
     def line(self) -> str:
-        """As a point. Nova counts whole seconds, within which an end comes last."""
+        """Encode the entry in line protocol.
+
+        Nova's timestamps are whole seconds, so a nanosecond offset sorts shelving and deletion
+        last.
+        """
         values = asdict(self)
         time = self.at * NANOSECONDS + (ALLOCATED, SHELVED, DELETED).index(self.state)
         return line("allocation", {"vm": values.pop("vm")}, values, time)
 
 
 def unix(text: str) -> int:
-    """One of Nova's timestamps, which are in UTC."""
+    """Convert a Nova timestamp, which is in UTC, to Unix time."""
     return int(datetime.fromisoformat(text).replace(tzinfo=UTC).timestamp())
 
 
 def of_notification(notification: Mapping[str, Any]) -> list[Entry]:
-    """Nothing for other events, and for a VM that never ran."""
+    """Return a notification's entries; none for unrelated events or a VM that never ran."""
     found = re.fullmatch(r"compute\.instance\.(.+)\.end", notification["event_type"])
     state, vm = CHANGES.get(found[1]) if found else None, notification["payload"]
     if state is None or not vm.get("launched_at"):
@@ -75,7 +79,10 @@ def of_notification(notification: Mapping[str, Any]) -> list[Entry]:
 
 
 def of_server(server: Mapping[str, Any]) -> list[Entry]:
-    """From Nova's API. A VM with a task in progress is listed again when that has ended."""
+    """Return the entries for a VM listed by Nova's API.
+
+    A VM with a task in progress is skipped: Nova lists it again when the task has finished.
+    """
     states = {"DELETED": DELETED, "SHELVED_OFFLOADED": SHELVED}
     state, since = states.get(server["status"], ALLOCATED), server.get("OS-SRV-USG:launched_at")
     if not since or (state != DELETED and server.get("OS-EXT-STS:task_state")):
@@ -96,29 +103,32 @@ def of_server(server: Mapping[str, Any]) -> list[Entry]:
 
 
 def _with_end(launched: Entry, state: str, at: str) -> list[Entry]:
-    """Nova resets `launched_at` at each resize, so an end also tells the last allocation."""
+    """Return the launch entry, followed by an end entry if the VM is shelved or deleted.
+
+    Nova resets `launched_at` at each resize, so an end event also describes the last allocation.
+    """
     end = replace(launched, state=state, at=max(unix(at), launched.at))
     return [launched] if state == ALLOCATED else [launched, end]
 
 
 def project_line(project: str, name: str) -> str:
-    """A project's name, which outlives the project."""
+    """Encode a project's name as a point, so that it is still known after the project is gone."""
     return line("project", {"project": project}, {"name": name}, NANOSECONDS)
 
 
 def pages(database: Database) -> Iterator[list[Entry]]:
-    """Read the ledger in parts, by the first digit of the VMs' ids. Each VM's are in order."""
+    """Yield the ledger in pages by the VM id's first digit. Each VM's entries are in order."""
     for start in (*"0123456789abcdef", "[^0-9a-f]"):
         found = database.rows(f"SELECT * FROM allocation WHERE vm =~ /^{start}/", database=METERING)
         yield [Entry(**{each.name: row[each.name] for each in fields(Entry)}) for row in found]
 
 
 def entries(database: Database) -> list[Entry]:
-    """The whole ledger, each VM's entries in order."""
+    """Return the whole ledger, with each VM's entries in order."""
     return [entry for page in pages(database) for entry in page]
 
 
 def projects(database: Database) -> dict[str, str]:
-    """Names by id."""
+    """Return the project names by id."""
     found = database.rows("SELECT * FROM project", database=METERING)
     return {row["project"]: row["name"] for row in found}

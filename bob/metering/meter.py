@@ -1,4 +1,4 @@
-"""The leader's part: store notifications, reconcile the ledger with Nova, and publish events."""
+"""Metering on the leader: stores notifications, reconciles with Nova and publishes events."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ CURES = {
 
 
 class Meter:
-    """For one thread."""
+    """Schedules the metering tasks and reports their failures. Not thread-safe."""
 
     def __init__(self, consul: Consul, nomad: Callable[[], Nomad]) -> None:
         self._consul = consul
@@ -51,7 +51,10 @@ class Meter:
         self._looked_up: set[str] = set()
 
     def step(self, settings: Settings, database: Database) -> None:
-        """Each task returns the seconds until it is due again. Raises `BobError` without Consul."""
+        """Run the tasks that are due. Raises `BobError` if Consul is unavailable.
+
+        Each task returns the number of seconds until its next run.
+        """
         tasks: dict[str, Callable[[Database], float]] = {
             "publishing": self._publish,
             "notifications": partial(self._consume, settings),
@@ -109,15 +112,15 @@ class Meter:
         if not self._failing.get("publishing"):
             self._due["publishing"] = Deadline(0)
         if new := {each.project for each in entries} - self._projects.keys() - self._looked_up:
-            self._looked_up |= new  # once: Keystone may no longer have it
-            self._due["reconciliation"] = Deadline(0)  # for their names
+            self._looked_up |= new  # only once: the project may be gone from Keystone
+            self._due["reconciliation"] = Deadline(0)  # to fetch the project names
 
     def _publish(self, database: Database) -> float:
         url = webhooks.url_of(self._consul, webhooks.EVENTS)
         return 0.0 if url and events.publish(database, url) else RETRY_SECONDS
 
     def _reconcile(self, database: Database) -> float:
-        """Nova's recent changes, and once a day all VMs that it remembers."""
+        """Update the ledger from Nova's recent changes, and once a day from all its VMs."""
         if self._consul.kv.get(EVACUATION_KEY):
             return RETRY_SECONDS
         admin = environment(own_catalogue(), self._consul, self._nomad().variables)
@@ -138,9 +141,10 @@ class Meter:
 def _lines(
     servers: Iterable[Mapping[str, Any]], nova: NovaReader, whole: Database | None
 ) -> Iterator[str]:
-    """Yield the entries of these VMs, keeping only their ids in memory.
+    """Yield the ledger points of these VMs, keeping only their ids in memory.
 
-    With `whole`, also end those in that ledger that Nova has forgotten, as after a restore.
+    With `whole`, also mark as deleted the VMs in that ledger that Nova no longer knows, for example
+    after a restore.
     """
     listed = set()
     for server in servers:

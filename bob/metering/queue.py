@@ -15,13 +15,13 @@ from bob.waiting import Deadline
 HOST, PORT = "rabbitmq.service.consul", 5671
 USER, VHOST = "bob_metering", "nova"
 QUEUES = {"notifications.info": 60.0, "notifications.error": 900.0}
-"""With the seconds until a missing one is tried again."""
+"""The queues to consume, each with its retry delay in seconds if it does not exist."""
 TIMEOUT = 15.0
 BATCH = 500
 
 
 class Notifications:
-    """Keeps one connection. For one thread."""
+    """A consumer of Nova's notifications with one persistent connection. Not thread-safe."""
 
     def __init__(self) -> None:
         self._connection: Any = None
@@ -30,7 +30,7 @@ class Notifications:
     def drain(
         self, password: Callable[[], str], ca: str, keep: Callable[[Sequence[bytes]], None]
     ) -> None:
-        """Messages are acknowledged only after `keep` has returned. Raises `BobError`."""
+        """Pass a batch from each queue to `keep`, then acknowledge it. Raises `BobError`."""
         try:
             self._connection = self._connection or _connect(password(), ca)
             for queue in QUEUES:

@@ -15,7 +15,7 @@ RECENT_SECONDS = 7200  # not downsampled yet
 def vms(
     database: Database, period: tuple[int, int], project: str | None, prices: usage.Prices | None
 ) -> list[dict[str, Any]]:
-    """See `usage.by_vm`. `project` is a name or an id."""
+    """Query the `usage.by_vm` rows for a period. `project` filters by name or id."""
     entries, names, known = list[ledger.Entry](), ledger.projects(database), dict[str, str]()
     for page in ledger.pages(database):
         known |= {each.project: each.project for each in page}

@@ -1,4 +1,4 @@
-"""From the ledger to hours and costs. Pure."""
+"""Computes resource hours and costs from the ledger. Pure."""
 
 from __future__ import annotations
 
@@ -31,13 +31,13 @@ class Prices(BaseModel):
     disk_gib_hour: Price
 
     def cost(self, amounts: Sequence[Decimal]) -> Decimal:
-        """Of amounts in the order of `HOURS`."""
+        """Return the total cost of `amounts`, which are in the order of `HOURS`."""
         cores, memory, disk = amounts
         return cores * self.core_hour + memory * self.memory_gib_hour + disk * self.disk_gib_hour
 
 
 def month(text: str | None, now: float) -> tuple[int, int]:
-    """The start and end of a month in UTC, or of the current one, up to `now`."""
+    """Return the UTC start and end of a month (default: the current one), capped at `now`."""
     text = text or f"{datetime.fromtimestamp(now, UTC):%Y-%m}"
     if not (found := re.fullmatch(r"(2[0-9]{3})-(0[1-9]|1[0-2])", text)):
         raise UsageError(f"--month {text!r} is not a month", cure="Write it like 2026-03.")
@@ -50,7 +50,7 @@ def month(text: str | None, now: float) -> tuple[int, int]:
 
 
 def _spans(entries: Sequence[Entry], start: int, end: int) -> Iterator[tuple[Entry, int]]:
-    """Each entry with its seconds in the period. The first one counts from the VM's creation."""
+    """Yield each entry with its seconds in the period. The first starts at the VM's creation."""
     edges = [entries[0].created, *(each.at for each in entries[1:]), end]
     for entry, (begin, until) in zip(entries, pairwise(edges), strict=True):
         if entry.state == DELETED:
@@ -75,7 +75,7 @@ def by_vm(
     cpu: Mapping[str, float],
     prices: Prices | None,
 ) -> list[dict[str, Any]]:
-    """One row for each VM that existed in the period, the largest consumer first."""
+    """Return one row per VM that existed in the period, largest consumer first."""
     grouped, rows = defaultdict(list), []
     for entry in sorted(entries, key=lambda each: (each.at, each.state != ALLOCATED)):
         grouped[entry.vm].append(entry)
@@ -106,7 +106,7 @@ def by_vm(
 
 
 def by_project(vms: Iterable[Mapping[str, Any]]) -> list[dict[str, Any]]:
-    """The sums of the rounded rows, so that a bill adds up."""
+    """Total the VM rows by project. Summing the rounded values makes a bill add up exactly."""
     sums: dict[str, dict[str, Any]] = {}
     for vm in vms:
         empty = {"project": vm["project"], "project_id": vm["project_id"], "vms": 0}

@@ -26,7 +26,7 @@ CEPH_HEALTH = {"HEALTH_OK": 0, "HEALTH_WARN": 1}
 
 
 def of_ceph(report: Report) -> Iterator[Metric]:
-    """`health` is 0 for OK, 1 for a warning and 2 for an error."""
+    """Yield a Ceph report's metrics. `health` is 0 for OK, 1 for a warning and 2 for an error."""
     health = {"health": CEPH_HEALTH.get(report.health, 2)}
     if report.silent:
         yield Metric("ceph", health)
@@ -50,7 +50,7 @@ def of_ceph(report: Report) -> Iterator[Metric]:
 
 
 class ClusterMetrics:
-    """For one thread."""
+    """Collects metrics from Consul, Nomad, Ceph, sidecars and relays. Not thread-safe."""
 
     def __init__(self, consul: Consul, nomad: Callable[[], Nomad]) -> None:
         self._consul = consul
@@ -59,7 +59,7 @@ class ClusterMetrics:
         self._rates = Rates()
 
     def collect(self, settings: Settings) -> list[str]:
-        """Points in line protocol. A source that fails is left out: `bob doctor` reports it."""
+        """Return points in line protocol, skipping failed sources; `bob doctor` reports those."""
         metrics: list[Metric] = []
         for source in (self._of_consul(), self._of_nomad(), self._of_relays(settings)):
             try:
@@ -120,7 +120,7 @@ class ClusterMetrics:
 
 
 def _scrape(address: str) -> dict[str, float]:
-    """Nothing from a sidecar that is down, or of an older release."""
+    """Fetch a sidecar's metrics. Empty if the sidecar is down or from an older release."""
     try:
         with closing(HTTPConnection(address, timeout=TIMEOUT)) as connection:
             connection.request("GET", "/metrics")

@@ -25,7 +25,10 @@ CURE = "See: bob monitoring status"
 
 
 class Database:
-    """Calls raise `Temporary`, or `UsageError` for an invalid query. `ca` is in PEM."""
+    """An InfluxDB client. `ca` is in PEM.
+
+    Calls raise `Temporary`, or `UsageError` for an invalid query.
+    """
 
     def __init__(self, url: str, ca: str, credentials: Settings) -> None:
         self._url = url
@@ -56,11 +59,11 @@ class Database:
     def rows(
         self, text: str, params: Mapping[str, Any] | None = None, database: str = METRICS
     ) -> list[dict[str, Any]]:
-        """The points of all series of a query, each with its tags."""
+        """Run a query and return the points of all its series, each with its tags."""
         return [row for series in self.query(text, params, database) for row in rows(series)]
 
     def write(self, lines: Iterable[str], database: str = METRICS, policy: str = "") -> None:
-        """Returns once a relay has the points on disk."""
+        """Write points in line protocol, blocking until a relay has them on disk."""
         from influxdb_client.client.write_api import SYNCHRONOUS
 
         pending, api = iter(lines), self._client(ROBOT).write_api(SYNCHRONOUS)
@@ -112,19 +115,19 @@ def _translated() -> Iterator[None]:
 
 
 def on_node(credentials: Settings) -> Database:
-    """For Bob's daemons."""
+    """Return a client for Bob's daemons on a node."""
     to = credentials.balancer(READER)
     return Database(f"https://{to.address}{to.prefix}", to.ca, credentials)
 
 
 def require_deployed(consul: Consul) -> None:
-    """Raise `UsageError` without monitoring."""
+    """Raise `UsageError` unless monitoring is deployed."""
     if not settings.is_deployed(consul):
         raise UsageError("monitoring is not deployed", cure="bob deploy monitoring")
 
 
 def public_url(consul: Consul) -> str:
-    """Where clients outside the cluster reach monitoring. It is always HTTPS."""
+    """Return the monitoring URL for clients outside the cluster, which is always HTTPS."""
     url = endpoint.public_url(consul)
     if not url.startswith("https://"):
         port = endpoint.listeners(consul).https_port or endpoint.HTTPS_PORT
@@ -133,7 +136,7 @@ def public_url(consul: Consul) -> str:
 
 
 def on_workstation(context: Context) -> Database:
-    """For commands."""
+    """Return a client for commands, which connects through the public URL."""
     consul = context.consul()
     require_deployed(consul)
     credentials = settings.load(consul, context.nomad())

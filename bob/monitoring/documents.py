@@ -18,12 +18,12 @@ NAME = r"[a-z0-9][a-z0-9_-]{0,62}"
 
 
 def read(consul: Consul, key: str) -> dict[str, Any]:
-    """Empty if the key does not exist."""
+    """Return the JSON object at `key`, or an empty one if the key does not exist."""
     return dict(entry.json()) if (entry := consul.kv.get(key)) else {}
 
 
 def edit(consul: Consul, key: str, change: Callable[[dict[str, Any]], object]) -> None:
-    """Have `change` modify the object in place, and store it with compare-and-set."""
+    """Apply `change` to the object in place, and store the result with compare-and-set."""
     for _ in range(ATTEMPTS):
         entry = consul.kv.get(key, consistent=True)
         document = entry.json() if entry else {}
@@ -53,7 +53,7 @@ def check_name(name: str) -> None:
 
 
 def report(consul: Consul, name: str, *findings: Finding | None) -> None:
-    """Have `bob doctor` show these findings, until others or none are reported."""
+    """Replace the findings that `bob doctor` shows under `name`. Pass none to clear them."""
     key = HEALTH_REPORTS + name
     known = consul.kv.get(key)
     if found := tuple(filter(None, findings)):

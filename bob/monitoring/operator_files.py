@@ -1,4 +1,4 @@
-"""Reads an operator's YAML file into a model, with the file and line of each fault."""
+"""Loads an operator's YAML file into a model, reporting the file and line of each error."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def load(
     check: Callable[[Model], Iterable[Fault]] = lambda _: (),
     verbatim: document.Verbatim | None = None,
 ) -> Model:
-    """`check` finds the faults that the model does not. Raises `UsageError`."""
+    """Load and validate a file. `check` adds validation beyond the model. Raises `UsageError`."""
     try:
         parsed = document.read(path, verbatim)
     except InventoryError as error:

@@ -1,4 +1,4 @@
-"""The leader tells the relays where the stores are, and the collectors how to log in."""
+"""Publishes the store addresses for the relays and the credentials for the collectors."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from sidecars.runtime.influx import COLLECTOR
 
 
 def publish(consul: Consul, commit: Callable[[Txn], TxnResult], settings: Settings | None) -> None:
-    """Write what has changed. Without `settings`, the collectors stop."""
+    """Write the keys that have changed. If `settings` is None, the collectors stop."""
     wanted: dict[str, bytes | None] = {COLLECTOR_KEY: None}
     if settings:
         records = ClusterRecords(consul)

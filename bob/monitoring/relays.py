@@ -15,14 +15,14 @@ TIMEOUT = 5.0
 
 
 class Relays:
-    """Keeps its connections open. For one thread."""
+    """A client of all relays, with persistent connections. Not thread-safe."""
 
     def __init__(self, consul: Consul) -> None:
         self._consul = consul
         self._clients: dict[Endpoint, Client] = {}
 
     def backlogs(self, settings: Settings) -> dict[str, Backlog]:
-        """By node, of the relays that respond."""
+        """Return the backlog of each relay that responds, by node."""
         found, clients = {}, {}
         for instance in self._consul.catalog.service(SERVICE):
             if lost_nodes(instance.checks):

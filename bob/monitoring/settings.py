@@ -27,7 +27,7 @@ CHECK_SECONDS, RELOAD_SECONDS = 5.0, 300.0
 
 @dataclass(frozen=True)
 class Settings:
-    """`ca` is the internal CA's certificate, and `store_size` is in bytes."""
+    """The monitoring settings. `ca` is the internal CA's certificate; `store_size` is in bytes."""
 
     ca: str = field(repr=False)
     secrets: Mapping[str, str] = field(repr=False)
@@ -36,20 +36,20 @@ class Settings:
     store_size: int
 
     def password(self, user: str) -> str:
-        """Of one of Bob's own logins."""
+        """Return the password of one of Bob's built-in users."""
         return self.secrets[f"{user}_password"]
 
     def store(self, address: str) -> Endpoint:
-        """A store, for reading."""
+        """Return the read-only endpoint of the store at `address`."""
         return Endpoint(address, STORE_NAME, self.ca, READER, self.password(READER))
 
     def relay(self, address: str) -> Endpoint:
-        """A relay, for reading its backlog."""
+        """Return the endpoint for reading the backlog of the relay at `address`."""
         name = f"{SERVICE}.service.consul"
         return Endpoint(address, name, self.ca, READER, self.password(READER))
 
     def balancer(self, user: str) -> Endpoint:
-        """The load balancer, as nodes reach it."""
+        """Return the load balancer's internal endpoint, with this user's credentials."""
         address = f"{BALANCER}:{BALANCER_PORT}"
         return Endpoint(address, BALANCER, self.ca, user, self.password(user), PREFIX)
 
@@ -60,12 +60,12 @@ def is_replaced(consul: Consul) -> bool:
 
 
 def is_deployed(consul: Consul) -> bool:
-    """Whether Bob's monitoring is."""
+    """Whether Bob's built-in monitoring service is deployed."""
     return consul.kv.get(SERVICES + SERVICE) is not None and not is_replaced(consul)
 
 
 def load(consul: Consul, nomad: Nomad) -> Settings:
-    """Raises `Temporary` until the deployment has generated the credentials."""
+    """Load the settings. Raises `Temporary` until the deployment has generated credentials."""
     variable = nomad.variables.get(own(SERVICE))
     if variable is None or CERTIFICATE not in variable.items:
         raise Temporary("monitoring has no credentials yet", cure="bob deploy monitoring")
@@ -82,7 +82,7 @@ def load(consul: Consul, nomad: Nomad) -> Settings:
 
 
 class Cached:
-    """The settings for all threads of a daemon, reloaded when the service's record changes."""
+    """A thread-safe cache of the settings, reloaded when the service's record changes."""
 
     def __init__(self, consul: Consul, nomad: Callable[[], Nomad]) -> None:
         self._consul = consul
@@ -93,7 +93,7 @@ class Cached:
         self._checked = self._loaded = float("-inf")
 
     def __call__(self) -> Settings | None:
-        """None if monitoring is not deployed. Raises `BobError` if that is unknown."""
+        """Return the settings, or None if not deployed. Raises `BobError` if that is unknown."""
         with self._lock:
             now = time.monotonic()
             if now - self._checked >= CHECK_SECONDS:
@@ -109,7 +109,7 @@ class Cached:
             self._settings = load(self._consul, self._nomad()) if deployed else None
             self._version, self._loaded = version, now
         except BobError:
-            if self._settings is None:  # otherwise monitoring outlasts an outage of Nomad
+            if self._settings is None:  # cached settings outlast a Nomad outage
                 raise
 
     def _current_version(self) -> object:

@@ -1,7 +1,7 @@
-"""Reports nova-compute and Neutron's agents where they run, but OpenStack gets no heartbeat.
+"""Reports nova-compute and Neutron agents that run but whose heartbeats do not arrive.
 
-A host's own probes cannot see that: the process works, and only its way through RabbitMQ is broken.
-The leader makes one request each to Nova and Neutron per minute.
+A host's own probes cannot detect this: the process works, and only its RabbitMQ connection is
+broken. The leader makes one request each to Nova and Neutron per minute.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ def silent(
     alive: Collection[str],
     servers: Collection[str] = (),
 ) -> set[Agent]:
-    """Return those without a heartbeat, on live hosts that are meant to take VMs. Pure.
+    """Return the agents without a heartbeat, on live hosts that are enabled for VMs. Pure.
 
     Only `servers` must run the L3, DHCP and metadata agents.
     """
@@ -64,7 +64,7 @@ def silent(
 
 
 def judge(since: Mapping[Agent, float], now: float) -> Iterator[Finding]:
-    """Yield a finding for each that has been silent for too long. Pure."""
+    """Yield a finding for each agent that has been silent for too long. Pure."""
     late = sorted(agent for agent, at in since.items() if now - at >= REPORT_SECONDS)
     for host, unit in late[:LISTED]:
         server = "Nova" if unit == units.COMPUTE else "Neutron"
@@ -84,7 +84,7 @@ def judge(since: Mapping[Agent, float], now: float) -> Iterator[Finding]:
 
 
 class SilentAgents:
-    """`consul` needs the rights of the robot."""
+    """Polls Nova and Neutron for silent agents. `consul` needs the robot's permissions."""
 
     def __init__(
         self, consul: Consul, nomad: Callable[[], Nomad], leads: Callable[[], bool]
@@ -96,19 +96,19 @@ class SilentAgents:
         self._since: dict[Agent, float] = {}
 
     def step(self) -> float:
-        """Look once if this agent leads; return the seconds until the next. Raises `BobError`."""
+        """Poll once if leading; return the seconds until the next poll. Raises `BobError`."""
         if not self._leads():
             self._since = {}
             return CALM_SECONDS
         if self._consul.kv.get(EVACUATION_KEY):
-            return CALM_SECONDS  # Nova is needed for that
+            return CALM_SECONDS  # keep load off Nova during an evacuation
         found, now = self._look(), time.monotonic()
         self._since = {agent: self._since.get(agent, now) for agent in found}
         documents.report(self._consul, SUBJECT, *judge(self._since, now))
         return SUSPECT_SECONDS if found else CALM_SECONDS
 
     def _look(self) -> set[Agent]:
-        """Find none while an API fails, which has its own check."""
+        """Return the silent agents, or none if an API fails: the APIs have their own checks."""
         if self._consul.kv.get(SERVICES + COMPUTE) is None:
             return set()
         members = [m for m in self._consul.agent.members() if m.status is MemberStatus.ALIVE]

@@ -19,12 +19,12 @@ READY_SECONDS = 300.0
 
 
 def stores(consul: Consul) -> list[dict[str, Any]]:
-    """Each with `node`, `healthy` and `state`."""
+    """Return the `node`, `healthy` and `state` of each store."""
     return _states(consul, STORE_SERVICE, documents.read(consul, MONITORING_STORES_KEY), "complete")
 
 
 def relays(consul: Consul) -> list[dict[str, Any]]:
-    """Like `stores`."""
+    """Return the `node`, `healthy` and `state` of each relay."""
     spec = read_spec(consul, SERVICE)
     return _states(consul, SERVICE, spec.nodes if spec else (), "accepting writes")
 
@@ -40,7 +40,7 @@ def _states(consul: Consul, service: str, nodes: Iterable[str], good: str) -> li
 
 
 def await_stores(consul: Consul) -> None:
-    """Until the stores on all live servers are complete. Raises `DeadlinePassed`."""
+    """Wait until the stores on all live servers are complete. Raises `DeadlinePassed`."""
 
     def ready() -> bool:
         down, found = lost_nodes(consul.catalog.checks()), stores(consul)

@@ -9,14 +9,14 @@ from bob.monitoring.database import Database
 
 
 def load(database: Database, nodes: Iterable[str]) -> dict[str, list[dict[str, Any]]]:
-    """Nodes without recent metrics come first."""
+    """Return the latest host and VM metrics. Nodes without recent metrics come first."""
     hosts = latest(database, "host")
     silent = sorted(set(nodes) - {row["host"] for row in hosts})
     return {"hosts": [*({"host": node} for node in silent), *hosts], "vms": latest(database, "vm")}
 
 
 def latest(database: Database, measurement: str) -> list[dict[str, Any]]:
-    """The newest point of each `host` or `vm`, the busiest first."""
+    """Return the newest point of each `host` or `vm`, busiest first."""
     found = database.rows(
         f'SELECT * FROM "{measurement}" WHERE time > now() - 90s '
         "GROUP BY * ORDER BY time DESC LIMIT 1"

@@ -26,23 +26,23 @@ class Undelivered(Temporary):
 
 @dataclass(frozen=True)
 class Proxy:
-    """The HTTP proxy of alerts. `no_proxy` lists the hosts to reach directly, with commas."""
+    """The HTTP proxy for alerts. `no_proxy` is a comma-separated list of hosts that bypass it."""
 
     url: str = field(default="", repr=False)
     no_proxy: str = ""
 
     @classmethod
     def of(cls, document: Mapping[str, Any]) -> Proxy:
-        """Read it from the stored webhooks."""
+        """Read the proxy from the stored webhooks document."""
         return cls(document.get("proxy", ""), document.get("no_proxy", ""))
 
     def environment(self) -> dict[str, str]:
-        """The variables that make a child process use it."""
+        """Return the environment variables that make a child process use the proxy."""
         variables = {"http_proxy": self.url, "https_proxy": self.url, "no_proxy": self.no_proxy}
         return variables if self.url else {}
 
     def proxies(self, url: str) -> dict[str, str]:
-        """The argument of that name for `requests`."""
+        """Return the `proxies` argument of `requests` for this URL."""
         from requests.utils import should_bypass_proxies
 
         if not self.url or should_bypass_proxies(url, self.no_proxy):
@@ -54,7 +54,7 @@ DIRECT = Proxy()
 
 
 def is_http(url: str) -> bool:
-    """Whether it is an HTTP URL with a host and a valid port."""
+    """Whether `url` is an HTTP(S) URL with a host and a valid port."""
     try:
         parts = urlsplit(url)
         return parts.scheme in ("http", "https") and bool(parts.hostname) and parts.port != 0
@@ -63,7 +63,7 @@ def is_http(url: str) -> bool:
 
 
 def check(url: str) -> None:
-    """Raise `UsageError` unless it is an HTTP URL."""
+    """Raise `UsageError` unless `url` is a valid HTTP(S) URL."""
     if not is_http(url) or len(url) > LONGEST_URL or not url.isprintable() or " " in url:
         raise UsageError("that is not an HTTP URL", cure="Write it like https://example.net/path")
 
@@ -76,7 +76,7 @@ def configure(consul: Consul, name: str, url: str) -> None:
 
 
 def url_of(consul: Consul, name: str) -> str:
-    """Empty if the webhook is off."""
+    """Return a webhook's URL, or "" if it is off."""
     return str(documents.read(consul, WEBHOOKS_KEY).get(name, ""))
 
 
@@ -93,7 +93,7 @@ def configure_proxy(consul: Consul, proxy: Proxy) -> None:
 
 
 def proxy_of(consul: Consul) -> Proxy:
-    """The stored proxy, or `DIRECT`."""
+    """Return the stored proxy, or `DIRECT`."""
     return Proxy.of(documents.read(consul, WEBHOOKS_KEY))
 
 

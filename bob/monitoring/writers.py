@@ -13,7 +13,7 @@ from sidecars.monitoring.api import DATABASES, digest
 
 
 def add(consul: Consul, name: str) -> str:
-    """Create a login; its password."""
+    """Create a login and return its password."""
     documents.check_name(name)
     password = secrets.token_hex(16)
 

@@ -1,4 +1,4 @@
-"""The file of a bundle: a tar archive whose first member lists the SHA-256 of all others."""
+"""The bundle file format: a tar archive whose first member lists the SHA-256 of all others."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def verify(file: Path, into: Path | None = None) -> Manifest:
                 raise _damaged(file, f"the checksum of {member.name} is wrong")
             if target:
                 target.chmod(0o755 if member.mode & 0o100 else 0o644)
-                os.utime(target, (member.mtime, member.mtime))  # the age of an image
+                os.utime(target, (member.mtime, member.mtime))  # an image's mtime gives its age
         if expected:
             raise _damaged(file, f"{min(expected)} is missing")
         return manifest

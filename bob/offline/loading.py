@@ -57,7 +57,7 @@ def unpack(file: Path) -> Path:
 
 
 def _missing(manifest: Manifest, directory: Path) -> Iterator[str]:
-    from bob.offline import debs  # with Ceph's steps, which an online `bob init` does not need
+    from bob.offline import debs  # lazy: pulls in Ceph's steps, unused by an online `bob init`
 
     pinned = content.pins(content.locked())
     for release in map(debian.named, manifest.debian):
@@ -73,7 +73,7 @@ def _missing(manifest: Manifest, directory: Path) -> Iterator[str]:
 
 
 def assign(cluster: str, bundle: Path) -> None:
-    """Make this the cluster's bundle. The previous one leaves the cache unless another uses it."""
+    """Assign a bundle to the cluster, and delete its previous one if no cluster uses that."""
     record = paths.cluster_dir(cluster) / RECORD
     previous = paths.read_private(record)
     paths.write_private(record, bundle.name.encode())

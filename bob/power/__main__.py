@@ -1,8 +1,9 @@
-"""For a UPS: shuts the site down from a server. It is NUT's SHUTDOWNCMD.
+"""Shuts the site down from a server when the UPS runs low.
 
+Set NUT's SHUTDOWNCMD to:
     /opt/bob/bin/bob-agent --part bob.power [SECONDS FOR THE GUESTS]
 
-If the robot does not take the request up, this host shuts its guests down and powers off.
+If the robot does not pick up the request, this host shuts down its own guests and powers off.
 """
 
 from __future__ import annotations
@@ -28,11 +29,12 @@ from sidecars.compute import guests
 from sidecars.compute.units import HOME
 
 GRACE_SECONDS, TAKE_UP_SECONDS, REST_SECONDS = 120, 20.0, 180
-SKEW_SECONDS = 45  # between the hosts' calls of this, and for nova-compute to stop
+# Allows for hosts starting this at different times, and for stopping nova-compute.
+SKEW_SECONDS = 45
 
 
 def request(grace: int) -> None:
-    """Returns once the robot works on it. Raises a `BobError` otherwise."""
+    """Submit the shutdown and wait for the robot to start it. Raises `BobError` on failure."""
     config, mgmt = AgentConfig.load(Path(CONFIG_FILE)), NetworkName.MGMT
     if not config.robot:
         raise Permanent("only a server can shut the site down")
@@ -52,7 +54,7 @@ def request(grace: int) -> None:
 
 
 def stop_own_guests(grace: int) -> None:
-    """nova-compute stops first, so that Nova starts them again with the host."""
+    """Shut down this host's guests. nova-compute stops first, so Nova restarts them on boot."""
     if Path(HOME).exists():
         Path(HOLD_FILE).parent.mkdir(parents=True, exist_ok=True)
         Path(HOLD_FILE).write_bytes(HOLD)
@@ -62,10 +64,10 @@ def stop_own_guests(grace: int) -> None:
 
 
 def main() -> None:
-    """The timer also covers a robot that fails later.
+    """Request a site shutdown, and schedule this host's power-off as a fallback.
 
-    Without the robot, the host stays on for the whole grace time: the guests of the other hosts
-    need its Ceph daemons.
+    The timer also covers a robot that fails midway. Without the robot, the host stays on for the
+    whole grace period, because the guests of other hosts need its Ceph daemons.
     """
     grace = int(sys.argv[1]) if sys.argv[1:] and sys.argv[1].isdecimal() else GRACE_SECONDS
     alone = True

@@ -1,4 +1,4 @@
-"""This host's own power."""
+"""Helpers for rebooting or powering off this host."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ HOLD = f"[Unit]\nConditionPathExists=!{HOLD_FILE}\n".encode()
 
 
 def later(verb: str, seconds: int) -> tuple[str, ...]:
-    """The command that schedules a reboot or poweroff. Stopping `TIMER` cancels it."""
+    """Return the command that schedules a reboot or poweroff. Stopping `TIMER` cancels it."""
     return (
         "systemd-run",
         "--collect",

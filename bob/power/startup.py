@@ -15,7 +15,7 @@ AT_ONCE, SECONDS = 8, 30.0
 
 
 def power_on(nodes: Sequence[Node]) -> dict[str, str]:
-    """For each host why it is not on; empty if it is."""
+    """Power the hosts on in parallel. Return each host's error, or "" if it is on."""
     with ThreadPoolExecutor(AT_ONCE) as pool:
         return dict(zip((node.name for node in nodes), pool.map(_one, nodes), strict=True))
 

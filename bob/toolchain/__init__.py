@@ -1,9 +1,10 @@
-"""Finding, downloading or building consul, nomad and consul-template.
+"""Finds, downloads or builds consul, nomad and consul-template.
 
-    tools = ensure(["consul", "nomad"])      # warm: two small files read, two binaries stat'ed
+Usage:
+    tools = ensure(["consul", "nomad"])  # cached: reads two small files, stats two binaries
     tools.consul.path, tools.consul.sha256, packed(tools.consul)
 
-Sources are tried in this order: a folder given by the user, the cache, the vendor's release
+Sources are tried in this order: a directory given by the user, the cache, the vendor's release
 archive, conda-forge, a build from the Go module registry. See `bob.toolchain.resolve`.
 """
 

@@ -1,18 +1,19 @@
-"""The cache of binaries, each of which is also packed there for its way to hosts.
+"""The cache of tool binaries, and of the archives in which they are sent to hosts.
 
-    <cache>/toolchain/<tool>/lock                          one installer at a time
-    <cache>/toolchain/<tool>/tmp-*                         its work, swept by the next holder
-    <cache>/toolchain/<tool>/<version>/<key>/<tool>        the binary
-    <cache>/toolchain/<tool>/<version>/<key>/stamp.json    makes it valid
-    <cache>/toolchain/<tool>/<version>/<key>/<tool>.deb    packed
+Layout:
+    <cache>/toolchain/<tool>/lock                        one installer at a time
+    <cache>/toolchain/<tool>/tmp-*                       scratch, deleted by the next holder
+    <cache>/toolchain/<tool>/<version>/<key>/<tool>      the binary
+    <cache>/toolchain/<tool>/<version>/<key>/stamp.json  marks the binary as valid
+    <cache>/toolchain/<tool>/<version>/<key>/<tool>.deb  the archive
 
-A slot (the last folder) appears by one rename of a complete folder. `key` says how the binary came
-to be: `release-<arch>`, `conda-<arch>-<pin>`, `build-<arch>-<recipe>`, or `path-<hash>` for a
-user's own file, whose slot holds only the stamp.
+A slot (the `<key>` directory) is published by an atomic rename. `key` gives the binary's origin:
+`release-<arch>`, `conda-<arch>-<pin>`, `build-<arch>-<recipe>`, or `path-<hash>` for a user's own
+file, whose slot holds only the stamp.
 
-What travels is a Debian archive with zstd inside, since `dpkg-deb` is the one program on every bare
-Debian host that unpacks zstd: six times faster than gzip, and a fifth smaller (measured). Nothing
-is installed as a package; a host reads it with `dpkg-deb -x`.
+The archive is a zstd-compressed .deb, because `dpkg-deb` is the only program on every minimal
+Debian host that unpacks zstd, which measured six times faster than gzip and a fifth smaller. It is
+never installed as a package; hosts extract it with `dpkg-deb -x`.
 """
 
 from __future__ import annotations
@@ -46,7 +47,7 @@ CONTROL = b"Package: bob-tool\nVersion: 0\nArchitecture: all\nMaintainer: bob\nD
 
 @dataclass(frozen=True)
 class Stamp:
-    """What was known about the binary when it was put here. Times are nanoseconds."""
+    """A binary's metadata at the time it was cached. Times are in nanoseconds."""
 
     version: str
     source: str
@@ -54,25 +55,24 @@ class Stamp:
     sha256: str
     size: int
     mtime_ns: int
-    origin: str = (
-        ""  # sum of the release archive, the conda package, or the Go version of the build
-    )
+    origin: str = ""  # the release archive's checksum, the conda package, or the build's Go version
 
 
 def home(name: str) -> Path:
-    """The folder of everything kept about one tool."""
+    """Return a tool's cache directory."""
     return paths.cache_dir() / "toolchain" / name
 
 
 def slot_of(name: str, version: str, key: str) -> Path:
-    """The folder of one binary."""
+    """Return the cache directory of one binary."""
     return home(name) / version / key
 
 
 def read_stamp(slot: Path) -> Stamp | None:
-    """The stamp of a slot, or None when there is none or the binary is not the stamped one.
+    """Return a slot's stamp, or None if it is missing or does not match the binary.
 
-    Size and time are compared; where only the time differs (a restored backup), the sum decides.
+    Size and mtime are compared. If only the mtime differs, as after restoring a backup, the
+    checksum decides.
     """
     try:
         stamp = Stamp(**json.loads((slot / STAMP).read_text()))
@@ -87,24 +87,24 @@ def read_stamp(slot: Path) -> Stamp | None:
     if sha256_of(binary) != stamp.sha256:
         return None
     renewed = replace(stamp, mtime_ns=seen.st_mtime_ns)
-    with contextlib.suppress(OSError):  # a read-only cache costs the sum each time
+    with contextlib.suppress(OSError):  # a read-only cache is rehashed each time
         _write_stamp(slot, renewed)
     return renewed
 
 
 def tool_of(name: str, slot: Path, stamp: Stamp) -> Tool:
-    """The public view of a stamped binary."""
+    """Return the `Tool` for a stamped binary."""
     path = slot / stamp.path
     return Tool(name, stamp.version, path, stamp.sha256, stamp.size, stamp.source, slot)
 
 
 @contextlib.contextmanager
 def locked(name: str, run: Run | None = None, wait: float = LOCK_WAIT) -> Iterator[None]:
-    """Be the only one, among threads and processes, who changes this tool's folder.
+    """Lock a tool's cache directory against other threads and processes.
 
-    Says so to `run` when another one holds it, and raises `DeadlinePassed` after `wait` seconds.
-    What an installer that was killed left behind is swept first. A full disk or a folder that
-    cannot be written, here or in the work done under the lock, is `Permanent`.
+    Reports to `run` if it has to wait, and raises `DeadlinePassed` after `wait` seconds. Leftovers
+    of a killed installer are deleted first. A full disk or an unwritable directory, here or in the
+    locked block, raises `Permanent`.
     """
     folder = home(name)
     try:
@@ -130,7 +130,7 @@ def locked(name: str, run: Run | None = None, wait: float = LOCK_WAIT) -> Iterat
 
 @contextlib.contextmanager
 def workspace(name: str) -> Iterator[Path]:
-    """A private folder on the cache's file system. The caller holds the tool's lock."""
+    """Yield a temporary directory on the cache's file system. The caller holds the tool's lock."""
     folder = Path(tempfile.mkdtemp(prefix=TEMPORARY, dir=home(name)))
     try:
         yield folder
@@ -168,13 +168,13 @@ def _examine(slot: Path, path: str, version: str, source: str, origin: str) -> S
 
 
 def sha256_of(binary: Path) -> str:
-    """The checksum of a file, in hex."""
+    """Return a file's SHA-256 in hex."""
     with binary.open("rb") as stream:
         return hashlib.file_digest(stream, "sha256").hexdigest()
 
 
 def _write_stamp(slot: Path, stamp: Stamp) -> None:
-    """Replace the stamp in one step: another run may be reading it."""
+    """Replace the stamp atomically, since another process may be reading it."""
     part = slot / f"{STAMP}.{os.getpid()}"
     part.write_text(json.dumps(asdict(stamp), indent=1) + "\n")
     _flush(part)
@@ -193,15 +193,16 @@ def _publish(name: str, complete: Path, slot: Path) -> Tool:
 
 
 def _flush(file: Path) -> None:
-    """A power cut after the rename must not leave an empty file under a valid name."""
+    """Fsync the file, so that a power cut after the rename cannot leave it empty."""
     with file.open("rb") as stream:
         os.fsync(stream.fileno())
 
 
 def packed(tool: Tool) -> Path:
-    """The archive's path. Equal binaries give equal archives: no time or owner is stored inside.
+    """Return the path of the tool's .deb archive, creating it if needed.
 
-    It is part of the binary's slot, so it goes when the slot is replaced by another binary.
+    The archive is reproducible: it stores no timestamps or owners. It lives in the binary's slot,
+    so it is deleted when another binary replaces that slot.
     """
     target = tool.slot / f"{tool.name}.deb"
     if target.exists():
@@ -215,7 +216,7 @@ def packed(tool: Tool) -> Path:
 
 
 def debian_archive(files: bytes) -> bytes:
-    """An ar archive of the three members that deb(5) asks for. `files` is a tar archive."""
+    """Wrap the tar archive `files` in an ar archive with the three members of deb(5)."""
     import zstandard
 
     data = zstandard.ZstdCompressor(level=LEVEL).compress(files)
@@ -223,7 +224,7 @@ def debian_archive(files: bytes) -> bytes:
 
 
 def pack_file(name: str, source: Path, target: Path) -> None:
-    """The same archive of one program, made piece by piece: for a daemon with little memory."""
+    """Write the .deb archive of one program by streaming, for daemons with little memory."""
     import zstandard
 
     size = source.stat().st_size
@@ -256,7 +257,7 @@ def _entry(name: str, size: int) -> tarfile.TarInfo:
 
 
 def _start() -> bytes:
-    """What comes before the files."""
+    """Return the part of a .deb that precedes the data member."""
     return (
         b"!<arch>\n"
         + _member("debian-binary", b"2.0\n")
@@ -265,10 +266,10 @@ def _start() -> bytes:
 
 
 def _member(name: str, content: bytes) -> bytes:
-    """A member of an ar archive; its length is even."""
+    """Return an ar member, padded to an even length."""
     return _header(name, len(content)) + content + b"\n" * (len(content) % 2)
 
 
 def _header(name: str, length: int) -> bytes:
-    """The header of ar(5): name, time, owner, group, mode, size."""
+    """Return an ar(5) header: name, time, owner, group, mode, size."""
     return f"{name:<16}{0:<12}{0:<6}{0:<6}{'100644':<8}{length:<10}`\n".encode()

@@ -24,16 +24,16 @@ class Stopped(BobError):
 
 
 class ChildFailed(BobError):
-    """A program could not be started, ended with an error, or was ended because it was too late.
+    """A program could not be started, exited with an error, or timed out.
 
-    `output` is all that it wrote before it ended with an error; the message has the last lines.
+    After an error exit, `output` has its full output and the message only the last lines.
     """
 
     output = ""
 
 
 class Children:
-    """The running child processes of one `ensure`; may be used from several threads."""
+    """The running child processes of one `ensure` call. Thread-safe."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -46,7 +46,7 @@ class Children:
             raise Stopped("interrupted")
 
     def stop(self) -> None:
-        """End all children now and let no new one start."""
+        """Kill all children and refuse to start new ones."""
         with self._lock:
             self._stopped = True
             for child in self._running:
@@ -61,7 +61,7 @@ class Children:
         env: Mapping[str, str] | None = None,
         on_line: Callable[[str], None] = lambda _: None,
     ) -> str:
-        """Run a program to its end and return its output, stdout and stderr together.
+        """Run a program to completion and return its combined stdout and stderr.
 
         Raises `ChildFailed` with the last lines of the output.
         """
@@ -103,8 +103,9 @@ class Children:
             arguments = [guard, "--pdeathsig", "KILL", "--", *arguments]
         with self._lock:
             self.check()
-            # One start at a time: Popen returns when the child has left our open files behind,
-            # so no binary is "busy" because another child still holds it open for writing.
+            # Start one child at a time. Popen returns once the child has closed our descriptors, so
+            # no exec fails with "text file busy" because another child has the binary open for
+            # writing.
             child = start(arguments, cwd=cwd, env=env, one_stream=True)
             self._running.add(child)
         return child

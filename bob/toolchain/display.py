@@ -14,11 +14,11 @@ from rich.progress import Progress as Bars
 
 from bob.toolchain.progress import Unit
 
-PLAIN_EVERY = 30.0  # seconds between two signs of life where nothing can be redrawn
+PLAIN_EVERY = 30.0  # seconds between progress lines when there is no terminal
 
 
 class Display:
-    """A `Progress` that draws. Use it as a context manager around `ensure`."""
+    """A `Progress` that renders to the console. Use it as a context manager around `ensure`."""
 
     def __init__(self, console: Console) -> None:
         self._console = console
@@ -57,7 +57,7 @@ class Display:
             self._speak(tool, text)
 
     def advance(self, tool: str, done: int, total: int | None, unit: Unit) -> None:
-        """Move the bar, or speak from time to time."""
+        """Update the progress bar, or print an occasional line if there is no terminal."""
         amount = decimal(done) if unit == "bytes" else f"{done} packages"
         if self._console.is_terminal:
             self._bars.update(self._task(tool), completed=done, total=total, amount=amount)
@@ -65,7 +65,7 @@ class Display:
             self._speak(tool, f"… {amount}")
 
     def finished(self, tool: str, text: str) -> None:
-        """Say so, and drop the tool's line."""
+        """Print the result and remove the tool's progress bar."""
         if self._console.is_terminal:
             self._bars.remove_task(self._task(tool))
             self._tasks.pop(tool)

@@ -16,9 +16,9 @@ if TYPE_CHECKING:
 
 
 class Unavailable(BobError):
-    """This source cannot give the tool; the next one is tried.
+    """This source cannot provide the tool, so the next one is tried.
 
-    The message is empty when the source never has that tool.
+    The message is empty if the source never has that tool.
     """
 
 
@@ -28,7 +28,7 @@ class NoSource(Permanent):
 
 @dataclass(frozen=True)
 class Wanted:
-    """One tool in one version. `archive_sha256` is the operator's pin of the release archive."""
+    """A requested tool version. `archive_sha256` is the operator's pin of the release archive."""
 
     spec: ToolSpec
     version: str
@@ -42,7 +42,7 @@ class Wanted:
 
 @dataclass(frozen=True)
 class Tool:
-    """A verified binary. `sha256` is of the binary; `slot` is its folder in the cache."""
+    """A verified binary. `sha256` is its checksum, and `slot` its cache directory."""
 
     name: str
     version: str
@@ -55,7 +55,7 @@ class Tool:
 
 @dataclass(frozen=True)
 class Toolchain:
-    """The tools that were asked for, by name. Asking for another one is a `KeyError`."""
+    """The requested tools by name. Looking up any other raises `KeyError`."""
 
     tools: Mapping[str, Tool]
 
@@ -83,7 +83,7 @@ class Toolchain:
 
 @dataclass(frozen=True)
 class Run:
-    """What every source may use: the one who looks, and the keeper of child processes."""
+    """The context shared by all sources: the progress reporter and the child processes."""
 
     progress: Progress
     children: Children
@@ -94,7 +94,7 @@ class Source(Protocol):
 
     @property
     def name(self) -> str:
-        """Shown to the operator and recorded with the binary."""
+        """The source's name, shown to the operator and recorded with the binary."""
 
     def find(self, wanted: Wanted, run: Run) -> Tool:
-        """The tool, verified. Raises `Unavailable` to let the next source try, or a final error."""
+        """Return the verified tool. `Unavailable` tries the next source; other errors abort."""

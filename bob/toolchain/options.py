@@ -1,4 +1,4 @@
-"""What an inventory says about the tools, in the words of `ensure`."""
+"""Translates an inventory's tool settings into arguments for `ensure`."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class ToolOptions:
-    """Versions and pinned archive sums by tool name, a folder with own binaries, a mirror."""
+    """Versions and archive checksums by tool name, a directory of binaries, and a mirror."""
 
     versions: Mapping[str, str] = field(default_factory=dict)
     sha256: Mapping[str, str] = field(default_factory=dict)
@@ -26,7 +26,7 @@ class ToolOptions:
     mirror: str | None = None
 
     def ensure(self, progress: Progress = SILENT) -> Toolchain:
-        """All three tools as chosen; see `bob.toolchain.ensure`."""
+        """Provide all three tools with these options; see `bob.toolchain.ensure`."""
         return ensure(
             versions=self.versions,
             sha256=self.sha256,
@@ -36,25 +36,25 @@ class ToolOptions:
         )
 
     def for_sandbox(self, progress: Progress = SILENT) -> ToolOptions:
-        """The same with a sandbox's Consul, unless the user has chosen a version or a binary."""
+        """Return options with the sandbox's Consul, unless the user chose a version or binary."""
         own = self.path is not None and (self.path / "consul").is_file()
         if own or self.wanted_version("consul") != TOOLS["consul"].version:
             return self
         return replace(self, versions={**self.versions, **sandbox_versions(self.mirror, progress)})
 
     def status(self) -> dict[str, Tool | None]:
-        """What is there already; see `bob.toolchain.status`."""
+        """Return the tools that are available locally; see `bob.toolchain.status`."""
         return status(versions=self.versions, sha256=self.sha256, path=self.path)
 
     def wanted_version(self, name: str) -> str:
-        """The chosen version of a tool, or the one Bob is made for."""
+        """Return the chosen version of a tool, or Bob's default."""
         return self.versions.get(name, TOOLS[name].version)
 
 
 def options_of(
     cluster: Cluster | None, *, path: Path | None = None, mirror: str | None = None
 ) -> ToolOptions:
-    """The options of a cluster's inventory; `path` and `mirror` of the command line go first."""
+    """Return the inventory's options, overridden by the command line's `path` and `mirror`."""
     if cluster is None:
         return ToolOptions(path=path, mirror=mirror)
     source = cluster.toolchain
@@ -67,7 +67,7 @@ def options_of(
 
 
 def _key(name: str) -> str:
-    """A tool's name as a key of the inventory."""
+    """Convert a tool name to its inventory key."""
     return name.replace("-", "_")
 
 

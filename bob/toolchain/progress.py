@@ -1,4 +1,4 @@
-"""How `ensure` tells what it is doing, without knowing who looks."""
+"""The interface through which `ensure` reports progress."""
 
 from __future__ import annotations
 
@@ -8,20 +8,20 @@ Unit = Literal["bytes", "packages"]
 
 
 class Progress(Protocol):
-    """Receives news about one tool at a time; may be called from several threads."""
+    """Receives per-tool progress events, possibly from several threads."""
 
     def stage(self, tool: str, text: str) -> None:
-        """A new phase has begun, like "downloading …"."""
+        """Report the start of a new phase, like "downloading …"."""
 
     def advance(self, tool: str, done: int, total: int | None, unit: Unit) -> None:
-        """So much of the phase is done; `total` is None when it cannot be known."""
+        """Report progress within the phase; `total` is None if it is unknown."""
 
     def finished(self, tool: str, text: str) -> None:
-        """The tool is ready."""
+        """Report that the tool is ready."""
 
 
 class Silent:
-    """Tells nobody."""
+    """A `Progress` that discards all events."""
 
     def stage(self, tool: str, text: str) -> None:
         """Ignore."""

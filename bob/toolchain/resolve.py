@@ -1,9 +1,9 @@
-"""`ensure`: each wanted tool from the first source that has it.
+"""Implements `ensure`: gets each requested tool from the first source that has it.
 
-The user's folder, the cache and offline bundles are asked first, without a lock. What they lack is
-fetched under the tool's lock, several tools side by side: when the lock is ours the cache is asked
-once more, since another run may have filled it, then the release archive, conda-forge and the
-build are tried.
+The user's directory, the cache and offline bundles are checked first, without a lock. Missing tools
+are fetched in parallel, each under its own lock. With the lock held, the cache is checked again,
+since another run may have filled it. Then the release archive, conda-forge and a source build are
+tried.
 """
 
 from __future__ import annotations
@@ -40,12 +40,14 @@ def ensure(
     sha256: Mapping[str, str] | None = None,
     progress: Progress = SILENT,
 ) -> Toolchain:
-    """Have the named tools (default: all three) ready to run, verified.
+    """Return the named tools (default: all three) verified, fetching them if necessary.
 
-    `versions` and `sha256` go by tool name; a sum is that of the vendor's zip archive for this
-    platform. `path` is a folder with own binaries, `mirror` replaces the vendor's base address.
-    Raises `UsageError` for what the caller gave, `Permanent` when no source has a tool or a sum is
-    wrong, `DeadlinePassed` when another run holds a tool too long.
+    `versions` and `sha256` are keyed by tool name; a checksum is that of the vendor's zip archive
+    for this platform. `path` is a directory of the user's own binaries, and `mirror` replaces the
+    vendor's base URL.
+
+    Raises `UsageError` for invalid arguments, `Permanent` if no source has a tool or a checksum is
+    wrong, and `DeadlinePassed` if another run holds a tool's lock for too long.
     """
     wanted = wanted_tools(names, versions, sha256)
     quick = list(LOCAL)
@@ -58,15 +60,15 @@ def ensure(
 
 
 def ensure_for_sandbox(names: Iterable[str] | None = None) -> Toolchain:
-    """`ensure` with the versions that sandboxes and tests run. Never for real hosts."""
+    """Call `ensure` with the versions that sandboxes and tests run. Never for real hosts."""
     return ensure(names, versions=sandbox_versions())
 
 
 def sandbox_versions(mirror: str | None = None, progress: Progress = SILENT) -> dict[str, str]:
-    """The versions in which a new sandbox differs from the defaults, by tool name.
+    """Return a new sandbox's version overrides by tool name.
 
-    None with the vendor's Consul, which is downloaded here if possible. Once the fallback is in the
-    cache the vendor is not asked again, so this answers at once.
+    There are none if the vendor's Consul is available, which this tries to download. Once the
+    fallback is cached the vendor is not contacted again, so the call returns immediately.
     """
     run = Run(progress, Children())
     fallback = {"consul": SANDBOX_CONSUL}
@@ -86,7 +88,7 @@ def status(
     path: Path | None = None,
     sha256: Mapping[str, str] | None = None,
 ) -> dict[str, Tool | None]:
-    """What `ensure` would return at once, by tool name; None for what it would have to fetch."""
+    """Return the locally available tools by name, with None for those that need fetching."""
     quick = (Given(path), *LOCAL) if path else LOCAL
     run = Run(SILENT, Children())
     return {one.name: _first(one, quick, run) for one in wanted_tools(None, versions, sha256)}
@@ -97,7 +99,7 @@ def wanted_tools(
     versions: Mapping[str, str] | None,
     sha256: Mapping[str, str] | None,
 ) -> list[Wanted]:
-    """Complete the caller's options with the default versions. Unknown names are a `UsageError`."""
+    """Fill in the default versions. Raises `UsageError` for an unknown tool name."""
     versions, sha256 = versions or {}, sha256 or {}
     for name in (*versions, *sha256):
         spec_of(name)
@@ -111,7 +113,7 @@ def wanted_tools(
 def find_all(
     wanted: Sequence[Wanted], quick: Sequence[Source], slow: Sequence[Source], run: Run
 ) -> Toolchain:
-    """Ask the `quick` sources without a lock, then fetch what is missing from the `slow` ones."""
+    """Try the `quick` sources without a lock, then fetch what is missing from the `slow` ones."""
     found: dict[str, Tool] = {}
     missing = []
     for one in wanted:
@@ -132,7 +134,7 @@ def _first(wanted: Wanted, sources: Sequence[Source], run: Run) -> Tool | None:
 
 
 def _fetch(missing: Sequence[Wanted], slow: Sequence[Source], run: Run) -> dict[str, Tool]:
-    """Fetch side by side. The first failure, or Ctrl-C, ends all the others."""
+    """Fetch the tools in parallel. The first failure, or Ctrl-C, cancels the rest."""
     from concurrent.futures import ThreadPoolExecutor
 
     from bob.waiting import some_ended

@@ -13,7 +13,7 @@ from bob.errors import UsageError
 MODULES = Path(__file__).parent / "modules"
 BUILD_FLAGS = ("-mod=readonly", "-trimpath", "-ldflags", "-s -w")
 
-# Names of machines as Python and the kernel give them -> names as Go and the vendor give them.
+# Maps the architecture names of Python and the kernel to those of Go and the vendor.
 ARCHITECTURES = {"x86_64": "amd64", "amd64": "amd64", "aarch64": "arm64", "arm64": "arm64"}
 OS = "linux"  # the programs are for the hosts, which run Debian
 
@@ -27,15 +27,15 @@ class GoModule:
 
     @property
     def directory(self) -> Path:
-        """Holds the `go.mod` and `go.sum` that pin every source file of the build."""
+        """The directory with the `go.mod` and `go.sum` that pin every source file."""
         return MODULES / self.package.rpartition("/")[2]
 
     @property
     def recipe(self) -> str:
-        """16 hex digits that differ when a build would differ.
+        """A hash of the build inputs, as 16 hex digits.
 
-        The version of the Go compiler is left out on purpose: an upgrade of Go must not cost the
-        operator eight minutes for a binary that behaves the same.
+        The Go compiler's version is left out on purpose: upgrading Go must not cost the operator an
+        eight-minute rebuild of a binary that behaves the same.
         """
         digest = hashlib.sha256()
         for file in ("go.mod", "go.sum"):
@@ -96,7 +96,7 @@ TOOLS = {
 
 
 def spec_of(name: str) -> ToolSpec:
-    """The program called `name`. Raises `UsageError` for a name that is none of the three."""
+    """Return the spec of the tool called `name`. Raises `UsageError` if it is unknown."""
     try:
         return TOOLS[name]
     except KeyError:
@@ -107,7 +107,7 @@ def spec_of(name: str) -> ToolSpec:
 
 @cache
 def architecture() -> str:
-    """This machine's processor as Go and the vendor name it: amd64 or arm64."""
+    """Return this machine's CPU architecture as Go and the vendor name it: amd64 or arm64."""
     if platform.system() != "Linux":
         raise UsageError(
             f"the hosts' binaries cannot be built or tested on {platform.system()}",

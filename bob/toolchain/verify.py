@@ -1,4 +1,4 @@
-"""Asking a binary for its version."""
+"""Reads a binary's version by running it."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ ANSWER_SECONDS = 30.0
 
 
 def version_of(binary: Path, spec: ToolSpec, run: Run) -> str:
-    """The version `binary` reports, without the v. Raises `ChildFailed` when it does not run."""
+    """Return the version `binary` reports, without the "v". Raises `ChildFailed` on failure."""
     answer = run.children.run([binary, spec.version_argument], seconds=ANSWER_SECONDS)
     if found := VERSION.search(answer):
         return found[1]

@@ -20,7 +20,7 @@ RESHAPING = ("cluster", "servers", "node/", "power")
 
 
 def of_cluster(view: ClusterView) -> Iterator[str]:
-    """Consul, Nomad, compute HA and the services, among them RabbitMQ. Pure."""
+    """Yield the faults of Consul, Nomad, compute HA and the services, including RabbitMQ. Pure."""
     members = [name for name, spec in view.specs.items() if spec.state == MEMBER]
     yield from (f"{name} is down" for name in members if not view.whole(name))
     for raft, quorum in view.quorums.items():
@@ -39,7 +39,7 @@ def of_cluster(view: ClusterView) -> Iterator[str]:
 
 
 def of_ceph(status: Mapping[str, Any]) -> Iterator[str]:
-    """Scrubbing and rebalancing cost no redundancy. Pure."""
+    """Yield the Ceph faults that reduce redundancy; scrubbing and rebalancing do not. Pure."""
     for name in {"MON_DOWN", "OSD_DOWN", "MGR_DOWN"} & status["health"]["checks"].keys():
         yield f"Ceph reports {name}"
     for each in status["pgmap"]["pgs_by_state"]:
@@ -64,7 +64,10 @@ def _faults(context: OperationContext) -> Iterator[str]:
 
 
 def await_health(context: OperationContext, deadline: Deadline) -> None:
-    """A fault that was not seen before is progress, and renews the deadline."""
+    """Wait until the cluster is healthy for `STABLE_LOOKS` consecutive polls.
+
+    A fault that was not seen before counts as progress and renews the deadline.
+    """
     seen, good = set[str](), 0
     while True:
         try:

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 
 from pydantic import BaseModel, ConfigDict
 
-# They take effect only after a reboot, or their upgrade restarts something that VMs depend on.
+# Packages that need a reboot to take effect, or whose upgrade restarts something VMs depend on.
 DISRUPTIVE = re.compile(
     r"linux-image-.*|.*-microcode|firmware-.*|libc6|libssl\d.*|systemd|dbus|python3\.\d+|ifupdown2?"
     r"|qemu-system.*|qemu-block-extra|libvirt-daemon.*|openvswitch-.*|ceph-.*|librbd1|librados2"
@@ -17,9 +17,10 @@ _INSTALL = re.compile(r"^Inst ([^\s:]+)\S* (?:\[(\S+)\] )?\((\S+)", re.MULTILINE
 
 
 class Pending(BaseModel):
-    """`packages` has the new versions. `reboot` is why one is due already.
+    """A host's pending updates.
 
-    `broken`: dpkg has unfinished work. `stuck` are the VMs that cannot be live-migrated.
+    `packages` maps names to new versions, and `reboot` says why a reboot is already due. `broken`
+    means that dpkg has unfinished work. `stuck` lists the VMs that cannot be live-migrated, and
     `no_room` says why a new kernel does not fit.
     """
 
@@ -35,22 +36,22 @@ class Pending(BaseModel):
 
     @property
     def disruption(self) -> str:
-        """Why the host has to be drained and rebooted; empty if it need not."""
+        """The reason why the host must be drained and rebooted, or "" if there is none."""
         return self.reboot or ", ".join([*filter(DISRUPTIVE.fullmatch, self.packages)][:3])
 
     @property
     def due(self) -> bool:
-        """There is something to do."""
+        """Whether the host needs an upgrade, a reboot or a dpkg repair."""
         return bool(self.packages or self.reboot or self.broken)
 
 
 def upgrades(simulation: str) -> dict[str, str]:
-    """From the output of `apt-get --simulate`."""
+    """Parse the output of `apt-get --simulate` into new versions by package."""
     return {name: new for name, _, new in _INSTALL.findall(simulation)}
 
 
 def changes_release(simulation: str) -> bool:
-    """Sources that name `stable` lead to the next Debian one day."""
+    """Whether the upgrade would change the Debian release, as `stable` sources eventually do."""
     return any(
         name == "base-files" and _numbers(old)[:1] != _numbers(new)[:1]
         for name, old, new in _INSTALL.findall(simulation)
@@ -58,18 +59,18 @@ def changes_release(simulation: str) -> bool:
 
 
 def newer_kernel(running: str, installed: Iterable[str]) -> str:
-    """The newest of the running kernel's flavor, if that is not the running one."""
+    """Return the newest installed kernel of the running flavor, or "" if it is already running."""
     return "" if (newest := _kernels(running, installed)[-1]) == running else newest
 
 
 def old_kernels(running: str, installed: Iterable[str]) -> list[str]:
-    """Those of its flavor that are older than the running kernel and its predecessor."""
+    """List the kernels of the running flavor that are older than the running one's predecessor."""
     kernels = _kernels(running, installed)
     return kernels[: max(kernels.index(running) - 1, 0)]
 
 
 def _kernels(running: str, installed: Iterable[str]) -> list[str]:
-    """Those of the running one's flavor, oldest first."""
+    """List the kernels of the running flavor, oldest first."""
 
     def split(release: str) -> tuple[list[int], str]:
         flavor = re.sub(r"^[\d.+~-]*((deb|bpo)[\du+.]*-)?", "", release)
@@ -80,7 +81,7 @@ def _kernels(running: str, installed: Iterable[str]) -> list[str]:
 
 
 def harmless(names: Iterable[str]) -> list[str]:
-    """The packages that need no drain."""
+    """Return the packages that can be upgraded without a drain."""
     return [each for each in names if not DISRUPTIVE.fullmatch(each)]
 
 

@@ -1,7 +1,7 @@
-"""Which VMs can leave a host, and which live migrations even the hosts out. Pure.
+"""Decides which VMs can leave a host, and which live migrations balance the hosts. Pure.
 
-Load is what Nova has allocated, not what guests use at the moment: that decides whether a host's
-VMs fit elsewhere, and it does not make VMs move back and forth.
+Load means Nova's allocations rather than the guests' current usage. Allocations determine whether a
+host's VMs fit elsewhere, and are stable enough not to move VMs back and forth.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ SEARCHED = 8  # hosts at each end of the ranking
 
 @dataclass(frozen=True)
 class Vm:
-    """`obstacle` is why it cannot be live-migrated. `apart` is its anti-affinity group."""
+    """A VM to place. `obstacle` is why it cannot live-migrate; `apart` its anti-affinity group."""
 
     id: str
     name: str
@@ -42,7 +42,7 @@ class Move(NamedTuple):
 
 
 class Layout:
-    """`capacities` has the hosts that take VMs."""
+    """A mutable model of the VMs' placement. `capacities` covers the hosts that accept VMs."""
 
     def __init__(self, capacities: Mapping[str, Load], vms: Iterable[Vm]) -> None:
         self.capacities, self.free = capacities, dict(capacities)
@@ -53,18 +53,18 @@ class Layout:
                 self.free[vm.host] = self.free[vm.host].minus(vm.load)
 
     def fill(self, host: str, more: Load | None = None) -> float:
-        """The allocated share of its memory or of its cores, whichever is larger."""
+        """Return the host's allocated share of memory or cores, whichever is larger."""
         free = self.free[host].minus(more) if more else self.free[host]
         pairs = zip(free, self.capacities[host], strict=True)
         return max(1 - left / max(total, 1) for left, total in pairs)
 
     def accepts(self, host: str, vm: Vm) -> bool:
-        """Whether Nova would let it move there."""
+        """Whether Nova would allow the VM to migrate to this host."""
         rival = vm.apart and any(each.apart == vm.apart for each in self.vms[host])
         return host != vm.host and not rival and min(self.free[host].minus(vm.load)) >= 0
 
     def move(self, vm: Vm, source: str, destination: str) -> None:
-        """The VM keeps its original `host`."""
+        """Move a VM within the model. `vm.host` still names its original host."""
         self.vms[source].remove(vm)
         self.vms[destination].append(vm)
         for host, load in ((source, Load(0, 0).minus(vm.load)), (destination, vm.load)):
@@ -72,13 +72,13 @@ class Layout:
                 self.free[host] = self.free[host].minus(load)
 
     def stranded(self) -> list[str]:
-        """The hosts whose VMs would not all fit elsewhere."""
+        """List the hosts whose VMs would not all fit elsewhere."""
         loads = {host: [vm.load for vm in vms] for host, vms in self.vms.items()}
         return failover.stranded(self.free, loads)
 
 
 def stuck(layout: Layout, host: str) -> list[str]:
-    """The running VMs that could not leave a host, each with the reason."""
+    """List the running VMs that cannot leave a host, each with the reason."""
     found, moved = [], []
     running = (vm for vm in layout.vms.get(host, ()) if vm.running)
     for vm in sorted(running, key=lambda each: each.load, reverse=True):
@@ -94,7 +94,10 @@ def stuck(layout: Layout, host: str) -> list[str]:
 
 
 def balance(layout: Layout) -> list[Move]:
-    """Applies them to the layout. No VM moves twice, and the room to lose a host comes first."""
+    """Plan the migrations that balance the hosts, and apply them to `layout`.
+
+    No VM moves twice, and failover capacity takes priority over an even load.
+    """
     moves: list[Move] = []
     stranded = len(layout.stranded())
     while len(moves) < MOST_MOVES:
@@ -113,7 +116,7 @@ def balance(layout: Layout) -> list[Move]:
 
 
 def _candidates(layout: Layout, *, makes_room: bool) -> Iterator[tuple[list[tuple[Vm, str]], bool]]:
-    """Moves, best first, and whether they even the load."""
+    """Yield candidate move sequences, best first, each with whether it evens the load."""
     ranked = sorted(layout.free, key=layout.fill)
     sources = [host for host in ranked if _movable(layout, host)]
     gains = [
@@ -127,7 +130,7 @@ def _candidates(layout: Layout, *, makes_room: bool) -> Iterator[tuple[list[tupl
     gains = [each for each in gains if each[0] > 1e-9]
     gains.sort(key=lambda each: (layout.fill(each[2]), -layout.fill(each[1].host), -each[0]))
     yield from (([(vm, host)], True) for _, vm, host in gains[: 4 * SEARCHED])
-    # A large VM needs its spare room on one host, so that has to become emptier than the others.
+    # A large VM needs its failover capacity on a single host, so try emptying one.
     for source in sources[:SEARCHED] if makes_room else ():
         steps = []
         for vm in _movable(layout, source)[:SEARCHED]:
@@ -140,12 +143,12 @@ def _candidates(layout: Layout, *, makes_room: bool) -> Iterator[tuple[list[tupl
 
 
 def _movable(layout: Layout, host: str) -> list[Vm]:
-    """Largest first."""
+    """List the host's VMs that balancing may move, largest first."""
     own = (vm for vm in layout.vms[host] if vm.host == host and vm.running)
     free = (vm for vm in own if not (vm.obstacle or vm.pinned))
     return sorted(free, key=lambda vm: (vm.load, vm.id), reverse=True)
 
 
 def _higher(layout: Layout, vm: Vm, host: str) -> float:
-    """The fill of the fuller of the two hosts after the move."""
+    """Return the utilisation of the fuller of the two hosts after the move."""
     return max(layout.fill(host, vm.load), layout.fill(vm.host, Load(0, 0).minus(vm.load)))

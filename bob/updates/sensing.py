@@ -1,4 +1,4 @@
-"""Asks the hosts for their updates, and Nova for the places of the VMs."""
+"""Queries the hosts for pending updates, and Nova for the VMs' placement."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ ON = (1, 3)  # Nova's power states running and paused
 
 
 def layout(context: OperationContext) -> Layout:
-    """Empty without a cloud."""
+    """Read the current VM placement from Nova; empty if no cloud is deployed."""
     if "compute" not in context.view().services:
         return Layout({}, ())
     api, nova = Api(context), NovaReader(admin_login(context))
@@ -36,13 +36,13 @@ def layout(context: OperationContext) -> Layout:
 
 
 def usable(capacities: Mapping[str, Mapping[str, int]]) -> dict[str, Load]:
-    """Of the hosts that accept VMs, from Placement's units."""
+    """Convert Placement's inventories to capacities, for the hosts that accept VMs."""
     accepting = ((host, units) for host, units in capacities.items() if units.get("DISK_GB") != 0)
     return {host: Load(units["MEMORY_MB"], units["VCPU"]) for host, units in accepting}
 
 
 def vm_of(server: Json, group: Json) -> Vm:
-    """From Nova's documents. Pure."""
+    """Build a `Vm` from Nova's server and server group documents. Pure."""
     flavor, status = server["flavor"], server["status"]
     specs = " ".join(flavor["extra_specs"])
     obstacles = {
@@ -64,13 +64,13 @@ def vm_of(server: Json, group: Json) -> Vm:
 
 
 def pending(consul: Consul) -> dict[str, Pending]:
-    """Of each host at its last check."""
+    """Return each host's pending updates as of its last check."""
     entries = consul.kv.list(UPDATES)
     return {e.key.removeprefix(UPDATES): Pending.model_validate_json(e.value) for e in entries}
 
 
 def record(context: OperationContext, host: str, found: Pending) -> Pending:
-    """For `pending`."""
+    """Store a host's pending updates in Consul, and return them."""
     context.records.put(UPDATES + host, found.model_dump_json())
     return found
 
@@ -81,7 +81,7 @@ def release(context: OperationContext) -> dict[str, str]:
 
 
 class Check(Once):
-    """Parameter: `hosts`. One that cannot be checked is recorded with its error."""
+    """Records the pending updates of the request's `hosts`, or the error if a check fails."""
 
     name = "check"
     title = "Look for updates on the hosts"

@@ -1,4 +1,4 @@
-"""What the operator has turned on, and when it last ran."""
+"""The settings and last results of automatic updates and balancing."""
 
 from __future__ import annotations
 
@@ -6,11 +6,15 @@ from bob.state.routines import HOUR, WEEK, Routine, last_due
 
 NAME = "updates"
 SCOPE = "hosts"
-"""Held by an update or by balancing."""
+"""The scope that an update or a balancing operation holds."""
 
 
 class Settings(Routine):
-    """`window` is its start, in seconds into the week. `error` is why the last update ended."""
+    """The update schedule and balancing settings.
+
+    `window` is the start of the update window, in seconds into the week. `error` is why the last
+    update failed or skipped hosts.
+    """
 
     window: int | None = None
     length: int = 4 * HOUR
@@ -20,7 +24,7 @@ class Settings(Routine):
     unbalanced: bool = False
 
     def open_until(self, now: float) -> int | None:
-        """The end of the window, if it is open and has had no update yet."""
+        """Return the window's end if it is open and no update has been attempted in it."""
         if self.window is None:
             return None
         start = last_due(now, WEEK, self.window)

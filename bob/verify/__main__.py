@@ -1,9 +1,7 @@
-"""Runs one probe on this host.
+"""Runs one probe on this host, as `bob-agent --part bob.verify`.
 
-    bob-agent --part bob.verify
-
-It reads {"probe": NAME, ...arguments} from its standard input, because that may hold passwords, and
-prints the answer as JSON.
+The request, {"probe": NAME, ...arguments}, is read from stdin because it may hold passwords. The
+result is printed as JSON.
 """
 
 from __future__ import annotations
@@ -76,7 +74,7 @@ def networks(
 
 
 def bmcs(accounts: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
-    """Ask each BMC for its GUID and its power, or say why that fails."""
+    """Return each BMC's GUID and power state, or the error from querying it."""
 
     def ask(account: Mapping[str, Any]) -> dict[str, str]:
         try:

@@ -1,4 +1,4 @@
-"""Turns the answers of the probes into results. Pure."""
+"""Turns the probes' output into check results. Pure."""
 
 from __future__ import annotations
 
@@ -11,9 +11,10 @@ from bob.verify.model import Check, Result, Status
 from computeha.bmc.power import owners
 
 Answers = Mapping[str, Mapping[str, Any]]
-"""By host."""
+"""Probe output by host."""
 MAX_SKEW = 0.5  # seconds
-# Seconds for a synchronous write. Raft and Galera wait for the system disk at each change.
+# Limits in seconds for a synchronous write. Raft and Galera wait for the system disk at each
+# change.
 SYSTEM_WRITE, VM_WRITE = 0.020, 0.050
 SANDBOX_SLOWER = 20
 NAMED = 4
@@ -27,14 +28,14 @@ def _listed(names: Collection[str]) -> str:
 def _each(
     check: Check, names: Collection[str], faults: Mapping[str, tuple[str, str]], good: str
 ) -> Iterator[Result]:
-    """One result for all hosts that pass, and one for each that fails, with its fix."""
+    """Yield one result for all hosts that pass, and one with a fix for each that fails."""
     if passed := [name for name in names if name not in faults]:
         yield Result(check, _listed(passed), Status.PASS, good)
     yield from (Result(check, name, Status.FAIL, *fault) for name, fault in faults.items())
 
 
 def kvm(compute: Answers, *, sandbox: bool) -> Iterator[Result]:
-    """`compute` is what the compute service says of each host."""
+    """Check that each host has KVM, according to the compute service's reports."""
     without = [name for name, host in compute.items() if not host["kvm"]]
     if not compute:
         yield Result(Check.KVM, "", Status.SKIP, "there is no cloud", "bob deploy cloud")
@@ -46,7 +47,7 @@ def kvm(compute: Answers, *, sandbox: bool) -> Iterator[Result]:
 
 
 def clocks(hosts: Answers) -> Iterator[Result]:
-    """Compare each with the median."""
+    """Check that each host's clock is synchronized and close to the median."""
     middle = sorted(each["offset"] for each in hosts.values())[len(hosts) // 2]
     faults = {}
     for name, host in hosts.items():
@@ -58,7 +59,7 @@ def clocks(hosts: Answers) -> Iterator[Result]:
 
 
 def system_disks(hosts: Answers) -> Iterator[Result]:
-    """Judge the median of their synchronous writes."""
+    """Check the median latency of synchronous writes to each host's system disk."""
     fix = "put /var/lib on an SSD with power-loss protection, or find what keeps it busy"
     faults = {
         name: (f"a synchronous write to the system disk takes {_ms(host['write'])}", fix)
@@ -70,7 +71,7 @@ def system_disks(hosts: Answers) -> Iterator[Result]:
 
 
 def vm_disk(seconds: float, *, sandbox: bool) -> Result:
-    """Judge the mean of a guest's synchronous writes."""
+    """Check the mean latency of a guest's synchronous writes."""
     detail = f"{_ms(seconds)} a synchronous write"
     if seconds <= VM_WRITE * (SANDBOX_SLOWER if sandbox else 1):
         return Result(Check.DISK, "a VM", Status.PASS, detail)
@@ -83,7 +84,7 @@ def _ms(seconds: float) -> str:
 
 
 def networks(groups: Sequence[Answers]) -> Iterator[Result]:
-    """One result for each network. The hosts with the most failures get the blame."""
+    """Yield one result per network, blaming the hosts with the most failures."""
     mtus: dict[str, dict[str, int]] = defaultdict(dict)
     silent: dict[str, Counter[str]] = defaultdict(Counter)
     short: dict[str, Counter[str]] = defaultdict(Counter)
@@ -117,7 +118,10 @@ def _blamed(failures: Counter[str]) -> str:
 
 
 def watchdogs(names: Collection[str], reported: Answers, device: str) -> Iterator[Result]:
-    """`reported` is what the leader of compute HA says. `device` is "" without compute HA."""
+    """Check that each host's watchdog is armed.
+
+    `reported` is the compute HA leader's report by host. `device` is "" if compute HA is off.
+    """
     if device in ("", "none") or not names:
         detail = "compute HA uses none" if device else "compute HA is off"
         return iter([Result(Check.WATCHDOG, "", Status.SKIP, detail, "see docs/compute-ha.md")])
@@ -127,7 +131,7 @@ def watchdogs(names: Collection[str], reported: Answers, device: str) -> Iterato
 
 
 def bmcs(hosts: Answers, answers: Answers) -> Iterator[Result]:
-    """Each BMC must answer, belong to its host, and know that it is on."""
+    """Check that each BMC responds, belongs to its host and reports the power as on."""
     guids, faults = {name: host["guid"] for name, host in hosts.items()}, {}
     for name, answer in answers.items():
         if "error" in answer:

@@ -1,6 +1,6 @@
-"""Broadcasts frames on each network and VLAN of this host, and listens for those of the others.
+"""Broadcasts frames on each network and VLAN of this host, and listens for its peers' frames.
 
-They need no address, so they also test the VLANs on which only VMs have one.
+Raw frames need no IP address, so this also tests VLANs on which only VMs have one.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ AUXILIARY = struct.Struct("IIIHHHH")  # struct tpacket_auxdata; the sixth field 
 FILTER = ((0x28, 0, 0, 12), (0x15, 0, 1, PROBE), (0x06, 0, 0, 0xFFFF), (0x06, 0, 0, 0))
 
 Heard = dict[str, dict[str, int]]
-"""By lane and sender, the size of the largest frame."""
+"""The size of the largest frame received, by lane and sender."""
 
 
 @dataclass(frozen=True)
@@ -50,7 +50,7 @@ def exchange(token: str, own: str, peers: Collection[str], lanes: Sequence[Lane]
             for ready in select.select(list(sockets.values()), [], [], due - now)[0]:
                 _receive(ready, token, lanes, heard)
             if all(heard[each.name].get(peer, 0) >= each.mtu for each in lanes for peer in peers):
-                end = min(end, now + LINGER_SECONDS)  # for those who started later
+                end = min(end, now + LINGER_SECONDS)  # keep sending for peers that started later
     return {lane: {p: senders[p] for p in peers if p in senders} for lane, senders in heard.items()}
 
 

@@ -1,4 +1,4 @@
-"""The checks that need a VM. It is in an environment, so the robot removes it in any case."""
+"""The checks that need a VM. The VM is in an environment, so the robot always cleans it up."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from bob.vms.session import Session
 from bob.waiting import wait_for
 
 Follow = Callable[[Request], object]
-"""Has the robot carry out a request, and raises if that fails."""
+"""Runs a request through the robot, and raises if it fails."""
 SIZE = Size(1, 512, 4)
 LIFE_SECONDS, HOST_SECONDS = 7200, 600
 COMMAND_SECONDS, ANSWER_SECONDS = 180.0, 60.0
@@ -41,7 +41,7 @@ WRITES = 100
 
 @dataclass(frozen=True)
 class Guest:
-    """A running VM that lets us log in. `directory` is for its host key."""
+    """A running test VM with SSH access. `directory` holds its `known_hosts` file."""
 
     session: Session
     machine: Machine
@@ -77,7 +77,7 @@ class Guest:
 def launched(
     session: Session, context: Context, network: Network, hosts: int, follow: Follow
 ) -> Iterator[Guest]:
-    """Boot a VM and log in. Raises `BobError`."""
+    """Boot a test VM, yield it once SSH works, and delete it afterwards. Raises `BobError`."""
     name, management = f"verify-{secrets.token_hex(3)}", context.management()
     with TemporaryDirectory() as home:
         key = own_key(None, Path(home), lambda _: None, agent=False)
@@ -113,7 +113,7 @@ def launched(
 
 
 def write_seconds(guest: Guest) -> float:
-    """Measure the mean of small synchronous overwrites. Raises `BobError`."""
+    """Measure the mean latency of small synchronous overwrites. Raises `BobError`."""
     write = f"LC_ALL=C dd if=/dev/zero of=probe bs=4k count={WRITES} conv=notrunc"
     said = guest.run(f"{write},fsync 2>/dev/null; {write} oflag=direct,dsync 2>&1")
     if not (found := re.search(r"copied, ([0-9.e-]+) s", said)):
@@ -122,7 +122,7 @@ def write_seconds(guest: Guest) -> float:
 
 
 def migrations(guest: Guest, hosts: Sequence[str]) -> Iterator[Result]:
-    """Live-migrate it through all hosts and back, and log in after each step."""
+    """Live-migrate the VM through all hosts and back, logging in after each step."""
     session, start = guest.session, guest.machine.host
     for target in [*(each for each in hosts if each != start), start]:
         server = session.cloud.compute.get_server(guest.machine.id)
@@ -145,7 +145,7 @@ def migrations(guest: Guest, hosts: Sequence[str]) -> Iterator[Result]:
 
 
 def restore(guest: Guest, context: Context, target: str, follow: Follow) -> None:
-    """Back it up, change a file, restore it and read that file. Raises `BobError`."""
+    """Back up the VM, change a file, restore the VM and check the file. Raises `BobError`."""
     vm, mark, consul = guest.machine, secrets.token_hex(8), context.consul()
     guest.run(f"echo {mark} >mark && sync")
     try:

@@ -7,7 +7,7 @@ from enum import StrEnum
 
 
 class Check(StrEnum):
-    """In the order in which they run."""
+    """The checks of `bob verify`, in the order in which they run."""
 
     KVM = "kvm"
     CLOCK = "clock"
@@ -22,7 +22,7 @@ class Check(StrEnum):
 
 
 class Status(StrEnum):
-    """`SKIP`: the site has no such thing, or something else has to work first."""
+    """A check's outcome. `SKIP` means that it does not apply or a prerequisite is missing."""
 
     PASS = "pass"  # noqa: S105
     FAIL = "fail"
@@ -31,7 +31,7 @@ class Status(StrEnum):
 
 @dataclass(frozen=True)
 class Result:
-    """`subject` is a host, a network or a target; empty for all."""
+    """One result of a check. `subject` is a host, a network or a target; empty for all."""
 
     check: Check
     subject: str

@@ -1,4 +1,4 @@
-"""Runs the checks in order. One that cannot run fails, and the others go on."""
+"""Runs the checks in order. A check that cannot run fails without stopping the others."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def _attempted(
 
 @dataclass
 class Verification:
-    """`names` are the hosts to check. `connect` logs in to the cloud."""
+    """One run of `bob verify`. `names` are the hosts to check; `connect` logs in to the cloud."""
 
     context: Context
     cluster: Cluster

@@ -14,7 +14,7 @@ from bob.provision.agents import BIN_DIR, BOB_UNIT
 from inventory import Cluster
 
 Answers = dict[str, dict[str, Any]]
-"""By host."""
+"""Probe output by host."""
 GROUP = 15  # hosts that exchange frames at once, besides the first one
 SECONDS, BMC_SECONDS = 120.0, 8.0
 
@@ -35,7 +35,11 @@ def ask(host: Host, probe: str, seconds: float = SECONDS, **arguments: Any) -> d
 
 
 def hosts(fleet: Fleet, names: Sequence[str]) -> tuple[Answers, dict[str, BobError]]:
-    """`offset` is how far a clock is ahead of ours at least; behind, if it is negative."""
+    """Run the host probe on each host. Return the output and the errors by host.
+
+    The added `offset` is the minimum by which the host's clock is ahead of ours (negative if
+    behind).
+    """
 
     def look(host: Host) -> dict[str, Any]:
         found, sent = ask(host, "host"), time.time()
@@ -52,9 +56,10 @@ def networks(
     vlans: Mapping[str, int],
     compute: Mapping[str, Mapping[str, Any]],
 ) -> list[Answers]:
-    """Probe in groups, each with the first host. `vlans` are the VMs' networks, 0 for the flat one.
+    """Run the network probe in groups that each include the first host.
 
-    Raises `BobError` when a host does not answer.
+    `vlans` maps the VM networks to VLAN ids, with 0 for the flat one. Raises `BobError` if a host
+    does not respond.
     """
 
     def probe(group: Sequence[str]) -> Answers:
@@ -80,9 +85,9 @@ def networks(
 
 
 def bmcs(fleet: Fleet, servers: Sequence[str], accounts: Mapping[str, Any]) -> Answers:
-    """Ask each BMC from every server, because any may have to fence. Raises `BobError`.
+    """Query each BMC from every server, because any may have to fence. Raises `BobError`.
 
-    One that has failed is not asked again: a BMC locks out whoever has a wrong password too often.
+    A BMC that has failed is not queried again, since repeated wrong passwords cause a lockout.
     """
     found: Answers = {}
     for server in servers:

@@ -22,7 +22,10 @@ from bob.web.unit import INTERNAL_NAME
 
 
 def _tls(config: Mapping[str, str]) -> ssl.SSLContext:
-    """The load balancer trusts another CA than browsers do."""
+    """Build a TLS context that selects its certificate by SNI.
+
+    The load balancer trusts the internal CA, while browsers trust the public one.
+    """
     contexts = {name: ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER) for name in (PUBLIC_CA, INTERNAL_CA)}
     for name, context in contexts.items():
         with tempfile.NamedTemporaryFile("w") as file:
@@ -39,7 +42,7 @@ def _tls(config: Mapping[str, str]) -> ssl.SSLContext:
 
 
 def main() -> None:
-    """Until SIGTERM."""
+    """Serve the console until SIGTERM."""
     logs.start_daemon()
     config, listener = json.load(sys.stdin), socket.socket(fileno=FIRST_KEPT)
     # Not in /tmp, whose old files are deleted.

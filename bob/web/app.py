@@ -24,7 +24,7 @@ KEEP_ALIVE_SECONDS = 75  # longer than the load balancer keeps a connection
 
 
 def create(site: Site) -> FastAPI:
-    """With every route."""
+    """Create the FastAPI application with all routes."""
     app = FastAPI(
         title="Bob",
         version=bob.__version__,
@@ -46,7 +46,10 @@ def create(site: Site) -> FastAPI:
 
 
 def server(site: Site, tls: ssl.SSLContext) -> uvicorn.Server:
-    """Only the nodes, where the load balancer runs, may name another client address."""
+    """Build the HTTPS server.
+
+    X-Forwarded-For is trusted only from the nodes, where the load balancer runs.
+    """
     config = uvicorn.Config(
         Protection(create(site)),
         ssl_context_factory=lambda *_: tls,

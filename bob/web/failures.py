@@ -42,7 +42,11 @@ class Problem:
 
 
 def respond(request: Request, error: Exception) -> Response:
-    """Only an admin learns which internal address has failed."""
+    """Turn an exception into a JSON error, an error page or a redirect to the login page.
+
+    Logged-in users other than admins get no details of server errors, which may name internal
+    addresses.
+    """
     (status, problem), visit = _problem(error), getattr(request.state, "visit", None)
     if status >= HTTPStatus.INTERNAL_SERVER_ERROR and visit and not visit.user.admin:
         problem = Problem(UNAVAILABLE, "Try again later.")

@@ -1,4 +1,4 @@
-"""An action's dialog, from the fields of its model."""
+"""Generates an action's dialog from the fields of its model."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from bob.census import projects
 from bob.web.source import SLOW_SECONDS
 from bob.web.visit import Visit
 
-LINE = 255  # characters; a field that takes more gets several lines
+LINE = 255  # characters; longer fields get a textarea
 
 
 @dataclass(frozen=True)
 class Input:
-    """`type` is that of an HTML input, select or textarea."""
+    """A form field. `type` is an HTML input type, "select" or "textarea"."""
 
     name: str
     title: str
@@ -33,14 +33,14 @@ class Input:
 
 @dataclass(frozen=True)
 class Form:
-    """`name` is the action's."""
+    """The form of the action called `name`."""
 
     name: str
     inputs: list[Input]
 
 
 def form(visit: Visit, name: str, given: Mapping[str, str]) -> Form:
-    """Raises `NotFound` or `Forbidden`."""
+    """Build an action's form, prefilled from `given`. Raises `NotFound` or `Forbidden`."""
     if name not in ACTIONS:
         raise NotFound("there is no such action")
     if visit.user.role not in ACTIONS[name].roles:
@@ -73,7 +73,7 @@ def _type(field: FieldInfo) -> str:
 
 
 def _choices(visit: Visit, name: str) -> Mapping[str, Sequence[str]]:
-    """An empty one is the default. Without them, the field takes any text."""
+    """Return the options by field; "" selects the default. Other fields take free text."""
     state, user = visit.state, visit.user
     if name == "launch":
 

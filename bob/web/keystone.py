@@ -15,7 +15,7 @@ from bob.web.sessions import SESSION_SECONDS, NotLoggedIn, Session
 from computeha.evacuation.session import TOKEN_HEADER
 
 SECONDS = 30.0
-USED = 0.9  # of a member's token: the rest is for a task that was started last
+USED = 0.9  # share of the token's lifetime that a session uses; the rest lets a late task finish
 REFUSALS = (
     HTTPStatus.BAD_REQUEST,
     HTTPStatus.UNAUTHORIZED,
@@ -25,13 +25,13 @@ REFUSALS = (
 
 
 class Keystone:
-    """Calls raise `Unreachable` while it is down."""
+    """A client of Keystone's authentication API. Calls raise `Unreachable` while it is down."""
 
     def __init__(self, auth_url: str, ca: Path | None) -> None:
         self._url, self._ca = urlsplit(auth_url.rstrip("/").removesuffix("/v3")), ca
 
     def log_in(self, name: str, password: str, project: str) -> Session:
-        """Without a `project`, to the user's default or first one. Raises `NotLoggedIn`."""
+        """Log in to `project`, or else the user's default or first one. Raises `NotLoggedIn`."""
         user = {"name": name, "password": password, "domain": {"id": "default"}}
         answer = self._token({"methods": ["password"], "password": {"user": user}})
         if project or "project" not in answer.json()["token"]:
@@ -50,7 +50,10 @@ class Keystone:
         return Session.new(found, seconds)
 
     def confirms(self, user: User) -> bool:
-        """False once the user is removed, has lost the role, or has a new password."""
+        """Whether the user's token is still valid and has the same role.
+
+        False once the user is deleted, loses the role or changes the password.
+        """
         answer = self._ask("GET", "tokens", user.token)
         return answer.status not in REFUSALS and _role(answer.json()["token"]) is user.role
 

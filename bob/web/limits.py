@@ -14,11 +14,11 @@ KEYS = 10_000
 
 
 class TooMany(Temporary):
-    """Until `delay` has passed."""
+    """A rate or concurrency limit was reached; retry after `delay` seconds."""
 
 
 class Limiter:
-    """Counts the attempts of the last `seconds`."""
+    """A sliding-window rate limiter over the last `seconds`."""
 
     def __init__(self, seconds: float, now: Callable[[], float] = time.monotonic) -> None:
         self._seconds, self._now = seconds, now
@@ -26,7 +26,7 @@ class Limiter:
         self._lock = threading.Lock()
 
     def count(self, limits: Mapping[Hashable, int]) -> None:
-        """One attempt for each key. Raises `TooMany` if one of them is at its limit."""
+        """Count one attempt for each key. Raises `TooMany` if any key is at its limit."""
         with self._lock:
             now, known = self._now(), self._attempts
             since = now - self._seconds
@@ -42,21 +42,21 @@ class Limiter:
                 del known[next(iter(known))]
 
     def forgive(self, limits: Mapping[Hashable, int]) -> None:
-        """The last attempt does not count."""
+        """Remove the last counted attempt of each key."""
         with self._lock:
             for key in limits:
                 del self._attempts.get(key, [])[-1:]
 
 
 class Slots:
-    """Keeps calls that may hang from taking the threads that the pages need."""
+    """A concurrency limit, so that hanging calls cannot use up the threads that serve pages."""
 
     def __init__(self, count: int) -> None:
         self._free = threading.Semaphore(count)
 
     @contextmanager
     def taken(self) -> Iterator[None]:
-        """Raises `TooMany` if none is free."""
+        """Hold a slot for the duration of the block. Raises `TooMany` if none is free."""
         if not self._free.acquire(blocking=False):
             raise TooMany("the console is busy", cure="Try again in a moment.")
         try:

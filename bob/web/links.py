@@ -1,4 +1,4 @@
-"""Where the console is, as the workstation finds it."""
+"""Finds the console's URLs from the workstation."""
 
 from __future__ import annotations
 
@@ -20,23 +20,23 @@ SECONDS = 2.0
 
 
 def url(host: str) -> str:
-    """Of the console at a host."""
+    """Return the console's URL on a host."""
     return f"https://{host}:{WEB_PORT}"
 
 
 def server_hosts(context: Context) -> list[str]:
-    """The servers' own addresses."""
+    """Return the servers' mgmt addresses."""
     return [str(node.addresses[NetworkName.MGMT]) for node in context.servers]
 
 
 def operator_session(*, wall: bool) -> Session:
-    """For the user of this workstation."""
+    """Create an admin or wall display session for this workstation's user."""
     user = User(requester(), Role.WALL if wall else Role.ADMIN)
     return Session.new(user, WALL_SECONDS if wall else SESSION_SECONDS)
 
 
 def find(context: Context) -> dict[str, bool]:
-    """Each URL, and whether it accepts connections. The VIP's come first, if Consul tells them."""
+    """Map each console URL to whether it accepts connections; VIP first, if Consul knows it."""
     hosts, urls = server_hosts(context), [context.consul_url(node) for node in context.servers]
     consul = Consul.any(urls, context.tokens().operator, context.consul_ca_file, 2 * SECONDS)
     with suppress(BobError):
@@ -47,7 +47,7 @@ def find(context: Context) -> dict[str, bool]:
 
 
 def _accepts(host: str) -> bool:
-    """The connection also starts the console there."""
+    """Whether the console's port accepts a connection, which also socket-activates it."""
     try:
         routes.connect(host, WEB_PORT, SECONDS).close()
     except (OSError, BobError):

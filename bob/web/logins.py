@@ -1,4 +1,4 @@
-"""Begins, checks and ends sessions."""
+"""Creates, validates and revokes sessions."""
 
 from __future__ import annotations
 
@@ -23,7 +23,10 @@ CONFIRM_SECONDS, PATIENCE_SECONDS = 30.0, 3.0
 
 
 class Logins:
-    """Methods raise `NotLoggedIn` or `TooMany`. An outage of Consul or Keystone ends no session."""
+    """Authenticates users and tracks revoked sessions.
+
+    Methods raise `NotLoggedIn` or `TooMany`. Sessions survive an outage of Consul or Keystone.
+    """
 
     def __init__(self, state: State) -> None:
         self.seal = Seal(state.site.context.tokens())
@@ -33,7 +36,7 @@ class Logins:
         self._lock = threading.Lock()
 
     def by_link(self, code: str, address: str) -> Session:
-        """A link works once. Failed logins never lock a valid one out."""
+        """Log in with a single-use link. Failed logins never lock out a valid link."""
         try:
             session, link = self.seal.link(code)
         except NotLoggedIn:
@@ -46,7 +49,11 @@ class Logins:
         return session
 
     def by_password(self, name: str, password: str, project: str, address: str) -> Session:
-        """Attempts count before Keystone responds, so parallel ones gain nothing."""
+        """Log in with a Keystone password.
+
+        The attempt is counted before Keystone responds, so parallel attempts cannot evade the
+        limit.
+        """
         user = name.strip().casefold()
         limits: dict[Hashable, int] = {
             address: BY_ADDRESS,
@@ -68,7 +75,7 @@ class Logins:
         return session
 
     def check(self, token: str) -> Session:
-        """The session of a cookie or a bearer token."""
+        """Validate a cookie or bearer token, and return its session."""
         session, state = self.seal.session(token), self._state
         ended = session.id in self._spent or session.id in (state.spent.get(PATIENCE_SECONDS) or ())
         if (user := session.user).token and not ended:
@@ -80,11 +87,11 @@ class Logins:
         return session
 
     def end(self, session: Session) -> None:
-        """On all servers, if Consul has a quorum."""
+        """Revoke a session here and, if Consul has a quorum, on all other servers."""
         self._spend(session.id, session.expires)
 
     def _spend(self, ident: str, until: float) -> bool:
-        """False if it was spent before."""
+        """Mark a link or session id as used until it expires. Return False if it already was."""
         new = True
 
         def add(known: dict[str, Any]) -> None:

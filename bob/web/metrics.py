@@ -56,7 +56,7 @@ CHARTS = {
 
 @dataclass(frozen=True)
 class Chart:
-    """`times` are Unix times. A series has null where nothing was measured."""
+    """A graph's data. `times` are Unix times. A series has null where nothing was measured."""
 
     title: str
     unit: str
@@ -83,7 +83,7 @@ class LightDatabase(Database):
 
 
 def charts(database: Database, kind: Kind, name: str, period: Period) -> list[Chart]:
-    """`name` is that of a host, or a VM's id. Without one: the mean of all."""
+    """Query the charts for a host name or VM id, or the mean over all if `name` is empty."""
     if not re.fullmatch(r"[A-Za-z0-9_.-]*", name):
         raise UsageError(f"{name!r} is not a host or an id")
     policy, length, step = PERIODS[period]

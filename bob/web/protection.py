@@ -1,4 +1,4 @@
-"""What holds for every request and response, before any route."""
+"""Security checks and headers that apply to every request, ahead of routing."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ HEADERS = {
 
 
 class Protection:
-    """ASGI middleware."""
+    """ASGI middleware that rejects unsafe requests and sets security and cache headers."""
 
     def __init__(self, app: ASGIApp) -> None:
         self._app = app

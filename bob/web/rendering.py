@@ -1,4 +1,4 @@
-"""Pages from templates. A live update gets only the content, and only if that has changed."""
+"""Renders pages from templates. A live update gets only the content, and only if it changed."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ TONE_OF = {word: tone for tone, words in TONES.items() for word in words.split()
 
 
 def size(number: float) -> str:
-    """Bytes in the binary units that sizes are given in: 2 GB is 2048 MB."""
+    """Format bytes in binary units, the way users enter sizes: 2 GB is 2048 MB."""
     for unit in ("B", "KB", "MB", "GB", "TB", "PB"):
         if abs(number) < 1024 or unit == "PB":
             break
@@ -42,13 +42,13 @@ def size(number: float) -> str:
 
 
 def age(at: float) -> str:
-    """Coarse, so that it changes a page once a minute at most."""
+    """Format the time since `at` coarsely, so that a page changes at most once a minute."""
     seconds = time.time() - at
     return "under a minute" if seconds < 60 else "1 min" if seconds < 120 else rounded(seconds)
 
 
 def months(chosen: str) -> list[str]:
-    """The last two years, newest first."""
+    """List the last 24 months and `chosen` as YYYY-MM, newest first."""
     now = time.gmtime()
     last = (divmod(12 * now.tm_year + now.tm_mon - back, 12) for back in range(1, 25))
     return sorted({chosen, *(f"{year}-{month + 1:02}" for year, month in last)}, reverse=True)
@@ -81,7 +81,10 @@ def _environment() -> Environment:
 
 
 def render(request: Request, template: str, data: Any, status: int = HTTPStatus.OK) -> Response:
-    """With a session, it also carries a link that continues the session on another server."""
+    """Render a template as a full page, or as a fragment for a live update.
+
+    For a logged-in user, the response includes a link code to resume the session on another server.
+    """
     visit, site = getattr(request.state, "visit", None), request.app.state.sources.site
     live = "HX-Request" in request.headers
     servers = [links.url(each) for each in links.server_hosts(site.context)] if visit else []

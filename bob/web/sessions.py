@@ -1,6 +1,7 @@
-"""Sessions and login links are encrypted with a key that every server and the operator can derive.
+"""Stateless sessions and login links.
 
-So they need no database, and outlive the server that issued them. `bob rotate tokens` ends them.
+Both are encrypted with keys that every server and the operator can derive, so they need no database
+and outlive the server that issued them. `bob rotate tokens` invalidates them.
 """
 
 from __future__ import annotations
@@ -23,12 +24,12 @@ LINK_SECONDS, SESSION_SECONDS, WALL_SECONDS = 600, 8 * 3600, 90 * 86400
 
 
 class NotLoggedIn(UsageError):
-    """Or no longer."""
+    """The login failed, or the session is missing, expired or revoked."""
 
 
 @dataclass(frozen=True)
 class Session:
-    """`expires` is Unix time."""
+    """A user's login session. `expires` is a Unix time."""
 
     user: User
     expires: float
@@ -37,15 +38,16 @@ class Session:
 
     @classmethod
     def new(cls, user: User, seconds: float = SESSION_SECONDS) -> Session:
-        """From now on."""
+        """Create a session that expires `seconds` from now."""
         return cls(user, time.time() + seconds, secrets.token_urlsafe(9), secrets.token_urlsafe(12))
 
 
 class Seal:
-    """A link is no session, and a session no link."""
+    """Encrypts sessions and login links, with separate keys so neither passes for the other."""
 
     def __init__(self, tokens: Tokens) -> None:
-        # The first is as powerful as a session; the second is rotated.
+        # The management token is at least as privileged as a session. The requests token is
+        # included because it is rotated.
         secret = (tokens.consul_management[NetworkName.MGMT] + tokens.requests).encode()
         self._sessions, self._links = (
             Fernet(base64.urlsafe_b64encode(hmac.digest(secret, purpose, "sha256")))
@@ -53,21 +55,21 @@ class Seal:
         )
 
     def token(self, session: Session) -> str:
-        """For a cookie, or as a bearer token."""
+        """Encrypt a session for use as a cookie or bearer token."""
         return _sealed(self._sessions, session)
 
     def code(self, session: Session) -> str:
-        """For a link that opens the session."""
+        """Encrypt a session as the code of a login link."""
         return _sealed(self._links, session, secrets.token_urlsafe(9))
 
     def session(self, token: str) -> Session:
-        """Raises `NotLoggedIn`."""
+        """Decrypt a session token. Raises `NotLoggedIn` if it is invalid or expired."""
         if found := _opened(self._sessions, token, None):
             return found[0]
         raise NotLoggedIn("you are not logged in, or the session has expired", cure="Log in.")
 
     def link(self, code: str) -> tuple[Session, str]:
-        """Also the link's own id. Raises `NotLoggedIn`."""
+        """Decrypt a link's code into its session and the link's id. Raises `NotLoggedIn`."""
         if found := _opened(self._links, code, LINK_SECONDS):
             return found
         cure = "Get a new one with bob ui. If that fails too, check the workstation's clock."

@@ -53,9 +53,9 @@ from healthcheck.doctor.decide import Diagnosis
 from inventory import NetworkName
 
 SECONDS, MESSAGES = 20.0, 30
-OURS = "bob/"  # at rest nothing changes below it
+OURS = "bob/"  # nothing under this prefix changes in an idle cluster
 ULID = "[0-9A-Z]{26}"
-# What each source watches, to be read again at once.
+# The KV prefixes whose changes trigger an immediate refresh of each source.
 WATCHED = {
     "health": (keys.HEALTH, keys.ACTIVE),
     "view": (
@@ -78,7 +78,7 @@ WATCHED = {
 
 @dataclass(frozen=True)
 class Health:
-    """What `bob status` and `bob doctor` say. `since`: when each finding was first seen."""
+    """The results of `bob status` and `bob doctor`. `since`: when each finding was first seen."""
 
     status: ClusterStatus
     diagnosis: Diagnosis
@@ -87,7 +87,7 @@ class Health:
 
 @dataclass(frozen=True)
 class Tasks:
-    """Oldest first."""
+    """The operations and the console's audit entries, oldest first."""
 
     operations: Sequence[Operation] = ()
     entries: Sequence[audit.Entry] = ()
@@ -95,7 +95,7 @@ class Tasks:
 
 @dataclass(frozen=True)
 class Records:
-    """`alerts` is as in `bob alert ls`."""
+    """Slow-changing records from Consul. `alerts` is as in `bob alert ls`."""
 
     alerts: Mapping[str, Any] = field(default_factory=dict)
     messages: Sequence[Message] = ()
@@ -109,7 +109,7 @@ class Records:
 
 @dataclass(frozen=True)
 class Cloud:
-    """The clients of OpenStack."""
+    """The OpenStack API clients."""
 
     api: Client
     nova: NovaReader
@@ -117,7 +117,7 @@ class Cloud:
 
 
 class Site:
-    """`node` is the server that this instance runs on; it is asked first."""
+    """The console's access to the cluster. `node` is the local server, which is queried first."""
 
     def __init__(self, context: NodeContext, node: str) -> None:
         nodes = sorted(context.nodes, key=lambda each: each.name != node)
@@ -129,7 +129,7 @@ class Site:
 
     @cached_property
     def consul(self) -> Consul:
-        """With the right to write."""
+        """A Consul client with write access."""
         return _impatient(self._near.management())
 
     @cached_property
@@ -145,12 +145,12 @@ class Site:
         return settings.Cached(self.consul, lambda: self._nomad)
 
     def gossip(self) -> object:
-        """Changes when a host or a service fails, and needs no quorum."""
+        """Return a value that changes when a host or service fails. Needs no quorum."""
         members = [frozenset(each.agent.members()) for each in self._networks.values()]
         return members, {(c.node, c.id) for c in self.consul.catalog.failing(stale=True)}
 
     def versions(self) -> dict[str, object]:
-        """Of `WATCHED`. Only their indexes are read."""
+        """Return the KV indexes for each entry of `WATCHED`, without reading the values."""
         kv, found = self.consul.kv, self._versions
         whole = kv.version(OURS)
         for prefix in {each for watched in WATCHED.values() for each in watched}:
@@ -160,7 +160,7 @@ class Site:
         return {name: [found[each] for each in watched] for name, watched in WATCHED.items()}
 
     def health(self) -> Health:
-        """Also without Consul."""
+        """Diagnose the cluster. Works even when Consul is down."""
         context, catalogue = self.context, own_catalogue()
         with suppress(BobError):
             context = context.among(alive(self.consul))
@@ -174,33 +174,33 @@ class Site:
         return Health(seen.status, found, self._since)
 
     def view(self) -> ClusterView:
-        """As the robot sees the cluster."""
+        """Read the same cluster view that the robot uses."""
         return cluster_records.sense(self._networks, self._nomad)
 
     def reservations(self) -> Reservations:
-        """The room that Nomad has for services."""
+        """Read Nomad's capacity and reservations for services."""
         return self._nomad.state.reservations()
 
     def tasks(self) -> Tasks:
-        """Operations, and who asked for them here."""
+        """Read the operations and the console's audit entries."""
         return Tasks(ConsulStore(self.consul).list(), audit.read_all(self.consul))
 
     def task(self, ident: str) -> tuple[audit.Entry, Operation | None] | None:
-        """One action with its operation, as they are now."""
+        """Read one audit entry and its operation directly from Consul."""
         for entry in audit.read_all(self.consul, ident) if re.fullmatch(ULID, ident) else ():
             found = find(self.consul, entry.operation) if entry.operation else None
             return entry, Operation.model_validate_json(found.value) if found else None
         return None
 
     def consoles(self) -> list[str]:
-        """The origins that may serve noVNC."""
+        """List the origins that may serve noVNC."""
         hosts = endpoint.public_hosts(self.consul) or [
             each.address for each in self.consul.catalog.service(endpoint.HAPROXY)
         ]
         return [f"https://{host}:*" for host in hosts if endpoint.HOST.fullmatch(host)]
 
     def records(self) -> Records:
-        """What changes seldom."""
+        """Read the slow-changing records."""
         consul = self.consul
         newest = (store.message(consul, each) for each in store.numbers(consul)[-MESSAGES:])
         prices = documents.read(consul, keys.PRICES_KEY)
@@ -216,14 +216,14 @@ class Site:
         )
 
     def backups(self) -> dict[str, tuple[str, Backup]]:
-        """The newest of each subject, with its target; the oldest first."""
+        """Return each subject's newest backup with its target, sorted oldest first."""
         consul = self.consul
         found = [(t, each) for t in backups.read_all(consul) for each in backups.newest(consul, t)]
         newest = {pair[1].subject: pair for pair in sorted(found, key=lambda pair: pair[1].id)}
         return dict(sorted(newest.items(), key=lambda item: item[1][1].id))
 
     def cloud(self) -> Cloud | None:
-        """None if there is none."""
+        """Return the OpenStack clients, or None if no cloud is deployed."""
         if not (login := access.login(self.consul, self._nomad, inside=True)):
             return None
         if self._cloud is None or self._cloud.api.login != login:
@@ -235,11 +235,11 @@ class Site:
         return self._cloud
 
     def database(self) -> Database | None:
-        """None if monitoring is not deployed."""
+        """Return the metrics client, or None if monitoring is not deployed."""
         return LightDatabase(deployed) if (deployed := self._monitoring()) else None
 
 
 def _impatient(client: C) -> C:
-    """A page says at once that there is no quorum."""
+    """Make the client fail fast, so that a page reports a lost quorum immediately."""
     client.http.patience = 0.0
     return client

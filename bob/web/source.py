@@ -1,4 +1,4 @@
-"""One kind of data, read by one thread for all browsers, and only while one of them asks for it."""
+"""A cached value that one thread refreshes for all browsers, only while it is being requested."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from bob.errors import BobError, Temporary
 T = TypeVar("T")
 TICK_SECONDS, IDLE_SECONDS, RETRY_SECONDS, SLOW_SECONDS = 0.1, 20.0, 3.0, 10.0
 LOADING, THREAD = "loading", "source: "
-REST = 2  # times as long as a read took: a slow cluster is asked less often
+REST = 2  # pause after a read, as a multiple of its duration: polls a slow cluster less
 
 
 @dataclass(frozen=True)
 class Gap:
-    """Data that is missing, or stale: then `read` is the Unix time of what is shown instead."""
+    """Data that is missing or stale. If stale, `read` is the Unix time of the value shown."""
 
     what: str
     reason: str
@@ -28,7 +28,10 @@ class Gap:
 
 
 class Source(Generic[T]):
-    """Reads every `seconds`, and when `trigger` changes. A failed read keeps the last `value`."""
+    """A value refreshed in the background every `seconds`, and whenever `trigger` changes.
+
+    A failed read keeps the last `value`.
+    """
 
     def __init__(
         self,
@@ -47,11 +50,11 @@ class Source(Generic[T]):
 
     @property
     def idle(self) -> bool:
-        """No browser has asked for a while."""
+        """Whether polling has stopped because no browser has requested the value lately."""
         return not self._running
 
     def get(self, patience: float = 0.0) -> T | None:
-        """The last value. A source that was idle gets so many seconds for its first read."""
+        """Return the last value. After being idle, wait up to `patience` seconds for a read."""
         with self._lock:
             self._wanted = now = time.monotonic()
             if not self._running:
@@ -62,14 +65,14 @@ class Source(Generic[T]):
         return self.value
 
     def require(self, patience: float = 2 * SLOW_SECONDS) -> T:
-        """A value that is current. Raises `Temporary`."""
+        """Return an up-to-date value. Raises `Temporary` if it is missing or stale."""
         value, gap = self.get(patience), self.gap()
         if value is None or gap:
             raise Temporary(f"{self._what}: {gap and gap.reason}", cure="Try again later.")
         return value
 
     def gap(self) -> Gap | None:
-        """Why `value` is not current."""
+        """Return why `value` is missing or stale, or None if it is current."""
         slow = time.monotonic() - self._began > SLOW_SECONDS
         waiting = "there is no response" if slow else "" if self._tried.is_set() else LOADING
         reason = self._error or waiting
@@ -94,7 +97,7 @@ class Source(Generic[T]):
             self.value, self._succeeded, self._error = self._read(), time.time(), ""
         except BobError as error:
             self._error = error.message
-        except Exception as error:  # one source must not take the others along
+        except Exception as error:  # a bug in one source must not break the others
             if self._error != repr(error):
                 logs.get().exception("BUG", source=self._what)
             self._error = repr(error)

@@ -27,7 +27,7 @@ KEYED, KEYED_BY_ONE = 400, 60
 
 
 class State:
-    """Two cheap sources are read often, and tell the others when something has changed."""
+    """All shared sources. Two cheap ones are polled often and trigger refreshes of the others."""
 
     def __init__(self, site: Site) -> None:
         self.site, on = site, self.on
@@ -54,14 +54,17 @@ class State:
         self._lock = threading.Lock()
 
     def on(self, name: str, *, gossip: bool = False) -> Callable[[], object]:
-        """A trigger, by its name in `WATCHED`."""
+        """Return a trigger that changes with the keys listed under `name` in `WATCHED`."""
         return lambda: (
             (self._versions.get(PULSE_SECONDS) or {}).get(name),
             gossip and self._gossip.get(PULSE_SECONDS),
         )
 
     def keyed(self, key: Hashable, owner: str, new: Source[T]) -> Source[T]:
-        """The source of one VM or project: `new` unless there is one. Each takes a thread."""
+        """Return the per-VM or per-project source for `key`, registering `new` if needed.
+
+        Each source takes a thread, so their number is limited. Raises `TooMany`.
+        """
         with self._lock:
             if key not in self._keyed:
                 self._keyed = {k: each for k, each in self._keyed.items() if not each[1].idle}
@@ -73,25 +76,28 @@ class State:
             return self._keyed[key][1]
 
     def cloud_or_none(self) -> Cloud | None:
-        """None if there is none. Its last login outlasts an outage of Consul or Nomad."""
+        """Return the OpenStack clients, or None if no cloud is deployed.
+
+        The cached login survives an outage of Consul or Nomad.
+        """
         if (found := self._cloud.get(SLOW_SECONDS)) is None and (gap := self._cloud.gap()):
             raise Temporary(gap.reason)
         return found
 
     def cloud(self) -> Cloud:
-        """Raises `UsageError` if there is none."""
+        """Return the OpenStack clients. Raises `UsageError` if no cloud is deployed."""
         if found := self.cloud_or_none():
             return found
         raise UsageError("the cluster has no cloud", cure="Deploy one: bob deploy cloud")
 
     def database(self) -> Database:
-        """Raises `UsageError` if there is none."""
+        """Return the metrics client. Raises `UsageError` if monitoring is not deployed."""
         if found := self.site.database():
             return found
         raise UsageError("monitoring is not deployed (bob deploy monitoring)")
 
     def lost(self) -> frozenset[str]:
-        """The hosts whose VMs are down, whatever Nova says."""
+        """Return the hosts whose VMs are down, regardless of what Nova reports."""
         if (view := self.view.get()) is None:
             return frozenset()
         fenced = {host for host, each in view.compute.items() if each.stage in DEAD}
@@ -101,7 +107,7 @@ class State:
         return documents.read(self.site.consul, SPENT_LOGINS_KEY)
 
     def _evacuating(self) -> bool:
-        """OpenStack is needed for that."""
+        """Whether an evacuation is running, during which the console keeps load off OpenStack."""
         return bool((view := self.view.get(FAILOVER_SECONDS)) and view.starts_deferred)
 
     def _unless_evacuating(self) -> Cloud | None:

@@ -26,7 +26,7 @@ from bob.state.node_context import CA_FILES, NodeContext
 from inventory import NetworkName
 from sidecars.runtime.files import write_if_changed
 
-INTERNAL_NAME = f"{WEB_UNIT}.service.consul"  # the load balancer asks for it
+INTERNAL_NAME = f"{WEB_UNIT}.service.consul"  # the SNI name that the load balancer sends
 SOCKET, SERVICE = f"{WEB_UNIT}.socket", f"{WEB_UNIT}.service"
 PROGRAM, CONFIG = Path(BIN_DIR / BOB_UNIT), Path(WEB_CONFIG_FILE)
 WATCHED = (keys.CLUSTER_KEY, keys.NODES, keys.SECRETS_KEY, keys.CA_CERTIFICATES)
@@ -34,7 +34,7 @@ SECONDS, FIRST_SECONDS, RENEW_SECONDS = 15.0, 1.0, 3600
 
 
 class WebUnit:
-    """`consul` needs the rights of the robot."""
+    """Installs and updates the console on this server. `consul` needs the robot's permissions."""
 
     def __init__(self, node: str, consul: Consul) -> None:
         self._node = node
@@ -42,7 +42,10 @@ class WebUnit:
         self._seen: object = None
 
     def step(self) -> float:
-        """The seconds until the next one. Raises `BobError` or `OSError`."""
+        """Update the installation if needed, and return the seconds until the next check.
+
+        Raises `BobError` or `OSError`.
+        """
         if not PROGRAM.exists():  # an agent that runs from its sources
             return SECONDS
         found = self._consul.kv.lists(WATCHED)
@@ -86,7 +89,10 @@ class WebUnit:
 
 
 def remove() -> None:
-    """With its tokens. The directory goes last, so that an interrupted removal is finished."""
+    """Uninstall the console and delete its tokens.
+
+    The configuration directory goes last, so that the next call finishes an interrupted removal.
+    """
     if Path(UNIT_DIR / SOCKET).exists():
         _systemctl("disable", "--now", SOCKET, SERVICE)
     if CONFIG.parent.exists():

@@ -20,14 +20,14 @@ from bob.web.state import State
 
 T = TypeVar("T")
 API, COOKIE, CSRF = "/api/v1", "__Host-bob", "X-CSRF-Token"
-PAGE_SECONDS = 0.4  # what is not there by then is filled in live
+PAGE_SECONDS = 0.4  # slower data is filled in by a live update
 UNAVAILABLE = "the service is unavailable"
 Cookie = Annotated[str | None, Depends(APIKeyCookie(name=COOKIE, auto_error=False))]
 Bearer = Annotated[HTTPAuthorizationCredentials | None, Depends(HTTPBearer(auto_error=False))]
 
 
 class Visit:
-    """`gaps` collects what was missing or stale among the sources that it has read."""
+    """An authenticated request. `gaps` collects the missing or stale sources that it has read."""
 
     def __init__(self, state: State, session: Session, patience: float) -> None:
         self.state, self.session, self.user = state, session, session.user
@@ -35,7 +35,7 @@ class Visit:
         self._patience, self._end = patience, time.monotonic() + patience
 
     def read(self, source: Source[T]) -> T | None:
-        """Its last value. Only an admin learns why it has none."""
+        """Return the source's last value and record any gap. Only admins see its reason."""
         value = source.get(self._patience if time.monotonic() < self._end else 0)
         if (gap := source.gap()) and all(each.what != gap.what for each in self.gaps):
             told = self.user.admin or gap.reason == LOADING
@@ -43,7 +43,7 @@ class Visit:
         return value
 
     def need(self, source: Source[T]) -> T:
-        """The same. Raises `Temporary` if it never had one."""
+        """Read a source like `read`, but raise `Temporary` if it has never had a value."""
         if (value := self.read(source)) is None:
             raise Temporary("this data is not available yet")
         return value
@@ -57,17 +57,20 @@ class Visit:
         *,
         after_tasks: bool = True,
     ) -> Source[T]:
-        """One for a VM or a project. `after_tasks`: also read it again when one has finished."""
+        """Return a shared per-VM or per-project source.
+
+        With `after_tasks`, it is also refreshed whenever an operation finishes.
+        """
         new = Source(what, read, seconds, self.state.on("finished") if after_tasks else lambda: 0)
         return self.state.keyed((what, key), "" if self.user.admin else self.user.project, new)
 
     def vm(self, ident: str) -> Vm:
-        """Raises `NotFound`, also for another project's."""
+        """Look up a VM. Raises `NotFound` if it is missing or belongs to another project."""
         return self.user.vm(self.need(self.state.vms), ident)
 
 
 def allowing(*roles: Role) -> Callable[..., Visit]:
-    """The dependency that admits these roles."""
+    """Return a FastAPI dependency that checks the session, the CSRF token and the role."""
 
     def admit(request: Request, cookie: Cookie, bearer: Bearer) -> Visit:
         shared = request.app.state

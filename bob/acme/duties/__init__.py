@@ -1,1 +1,1 @@
-"""Renewal."""
+"""The duty that renews the ACME certificate."""

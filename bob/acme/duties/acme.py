@@ -1,4 +1,4 @@
-"""Renews the certificate after two thirds of its life."""
+"""Renews the ACME certificate after two thirds of its lifetime."""
 
 from __future__ import annotations
 
@@ -10,7 +10,10 @@ from bob.state.view import ClusterView
 
 
 class Renewal:
-    """A failed order is repeated after `retry_seconds`: CAs limit failed validations."""
+    """Orders a new certificate when renewal is due.
+
+    A failed order is retried only after `retry_seconds`, because CAs rate-limit failed validations.
+    """
 
     name = "acme"
     interval = 30.0

@@ -1,1 +1,1 @@
-"""Orders."""
+"""The operation that orders an ACME certificate."""

@@ -31,7 +31,11 @@ RELOAD_SECONDS, PROBE_SECONDS = 120.0, 5.0
 
 
 class Order(Once):
-    """Port 80 is open only meanwhile. The certificate in use stays until a new one is verified."""
+    """Orders and installs the certificate.
+
+    Port 80 is open only during this step. The current certificate stays in use until the new one is
+    verified.
+    """
 
     name = "order"
     title = "Answer the CA's challenge on port 80, and install the certificate"
@@ -85,7 +89,7 @@ def _account_key(context: OperationContext) -> bytes:
 
 
 def _await_port(context: OperationContext, thumbprint: str) -> None:
-    """Wait for the load balancer's reload: a CA tries only once."""
+    """Wait until the load balancer serves the challenge, because a CA validates only once."""
     passing = (e.address for e in context.consul.catalog.service(endpoint.HAPROXY) if e.passing)
     vip = endpoint.shared_address(context.consul)
     addresses = [vip] if vip else list(passing)
@@ -124,7 +128,7 @@ def _install(context: OperationContext, wanted: Acme, pair: KeyPair) -> None:
 
 
 class OrderCertificate(Kind):
-    """The target is the host name or address."""
+    """Orders a certificate for the target, which is a hostname or IP address."""
 
     name = settings.KIND
     rolls_back = True

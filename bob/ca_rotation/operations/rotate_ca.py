@@ -23,7 +23,7 @@ OUTSIDE_CLIENTS = "outside-clients"
 
 
 class RotateCa(Kind):
-    """A failure aborts it and frees its scopes. The next one continues with the same stage."""
+    """Rotates all CAs. A failure aborts and releases the scopes; a rerun resumes that stage."""
 
     name = "rotate-ca"
     rolls_back = True

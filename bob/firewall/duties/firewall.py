@@ -1,4 +1,4 @@
-"""The firewall policy follows the nodes, the services and the inventory."""
+"""Keeps the firewall policy in sync with the nodes, the services and the inventory."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ INTERVAL = 3.0
 
 
 class FirewallKeeper:
-    """See the module."""
+    """Publishes the firewall policy whenever the stored one is out of date."""
 
     name = "firewall"
     interval = INTERVAL

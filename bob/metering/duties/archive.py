@@ -1,4 +1,4 @@
-"""Has Nova's database purged of long-deleted VMs once a week."""
+"""Schedules a weekly purge of long-deleted VMs from Nova's database."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ NAME, KIND, NOVA = "archive", "archive-vms", "nova"
 
 
 def note_attempt(context: LeaderContext, now: float) -> None:
-    """The next one is due a week later."""
+    """Record a purge attempt, so that the next one is due a week later."""
     Routine.change(context.records, NAME, lambda _: {"attempted": now})
 
 
 class Archive:
-    """The first run is a week after the robot has first seen Nova."""
+    """Submits `archive-vms` weekly, starting a week after the robot first sees Nova."""
 
     name = NAME
     interval = 60.0

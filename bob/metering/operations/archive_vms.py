@@ -34,7 +34,7 @@ COMMAND = (
 
 
 class Purge(Once):
-    """It runs beside the APIs, in small transactions."""
+    """Runs nova-manage's purge in small transactions while the APIs stay online."""
 
     name = "purge"
     title = f"Purge the VMs that were deleted more than {KEPT_DAYS} days ago"
@@ -62,7 +62,7 @@ class Purge(Once):
 
 
 class ArchiveVms(Kind):
-    """The target is `nova`."""
+    """Purges long-deleted VMs from Nova's database. The target is `nova`."""
 
     name = NAME
     rolls_back = True

@@ -1,4 +1,4 @@
-"""Merges a peer's points into this store. It runs as a child, with its arguments on stdin."""
+"""Merges a peer's points into this store. Runs as a child process, with arguments on stdin."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ TIMEOUT = 120.0
 
 
 def copy(source: Client, target: Client, since: float, raw_days: int) -> int:
-    """The number of points that were copied. Raises `Failed`."""
+    """Copy all points from the Unix time `since` on, and return their count. Raises `Failed`."""
     count, now = 0, int(time.time())
     for database, writable in influx.WRITABLE.items():
         for policy in (*writable, *[influx.HOURLY] * (database in DOWNSAMPLED)):
@@ -63,7 +63,7 @@ def _write(target: Client, database: str, policy: str, lines: Sequence[str]) -> 
     try:
         target.write(database, "".join(lines).encode(), policy)
     except Failed as error:
-        if "partial write" not in str(error):  # as for points that have just expired
+        if "partial write" not in str(error):  # expected for points that have just expired
             raise
 
 

@@ -1,9 +1,8 @@
-"""Whether a store has every acknowledged point, and where it gets the missing ones. Pure.
+"""Decides whether a store has every acknowledged point, and how to fill its gaps. Pure.
 
-what happened                                 the store
-it is new, or a relay dropped its batches     takes a full copy
-a relay has disappeared with its buffer       copies the time since then from each peer
-relays hold batches for it                    waits for them
+- If the store is new, or a relay dropped its batches, it takes a full copy.
+- If a relay has disappeared with its buffer, it copies the period since then from each peer.
+- If relays still hold batches for it, it waits for them.
 
 Copies merge and never erase, so stores with different gaps can complete each other.
 """
@@ -15,16 +14,17 @@ from dataclasses import dataclass, field, replace
 
 CAUGHT_UP_SECONDS, BEHIND_SECONDS = 3.0, 30.0
 CHECKPOINT_SECONDS = 600  # `synced` is rounded down to this, so that it is rarely written
-LATE_SECONDS = 900.0  # collectors retry for so long
+LATE_SECONDS = 900.0  # how long collectors keep retrying
 
 
 @dataclass(frozen=True)
 class Progress:
-    """Kept with the data, and published for the peers.
+    """A store's replication state, saved with its data and published for its peers.
 
-    By relay: `dropped` is the last dropped batch that was noticed, and `synced` the Unix time up to
-    which all its batches have arrived. `copy_from` are the peers of an unfinished full copy, and
-    `fill_from` the time from which to copy each peer after the loss of a relay.
+    For each relay, `dropped` is the last dropped batch that the store has noticed, and `synced` the
+    Unix time up to which all batches have arrived. `copy_from` lists the source peers of an
+    unfinished full copy, and `fill_from` the time from which to copy each peer after losing a
+    relay.
     """
 
     new: bool = True
@@ -44,7 +44,7 @@ class Cursor:
 
 @dataclass(frozen=True)
 class Backlog:
-    """What a relay reports."""
+    """A relay's report on its buffer and on each store's position in it."""
 
     id: str
     bytes: int
@@ -54,7 +54,10 @@ class Backlog:
 
 @dataclass(frozen=True)
 class Facts:
-    """`peers` are the other stores that have ever run, and `relays` those that respond."""
+    """A store's view of its peers and relays.
+
+    `peers` are the other stores that have ever run, and `relays` the relays that respond.
+    """
 
     node: str
     now: float
@@ -65,7 +68,10 @@ class Facts:
 
 @dataclass(frozen=True)
 class Copy:
-    """Merge a peer's points from a Unix time on; 0 for all. `enough`: the peer has no gap."""
+    """A planned merge of a peer's points from the Unix time `since` on (0 for all).
+
+    `enough` means that the peer has no gap, so no other full copy is needed.
+    """
 
     peer: str
     since: float = 0.0
@@ -73,7 +79,7 @@ class Copy:
 
 
 def observe(known: Progress, facts: Facts) -> Progress:
-    """The progress with the gaps that the facts reveal."""
+    """Return the progress, updated with any gaps that the facts reveal."""
     cursors = {r.id: r.stores[facts.node] for r in facts.relays if facts.node in r.stores}
     dropped = {relay: each.dropped for relay, each in cursors.items() if each.dropped}
     gap = known.new or any(last != known.dropped.get(relay) for relay, last in dropped.items())
@@ -95,7 +101,7 @@ def observe(known: Progress, facts: Facts) -> Progress:
 
 
 def next_copy(known: Progress, facts: Facts) -> Copy | None:
-    """A full copy prefers a peer that makes the others unnecessary."""
+    """Choose the next copy, preferring a full copy from a peer that has no gap."""
     sources = [peer for peer in known.copy_from if peer in facts.reachable]
     copies = [Copy(peer, enough=_has_no_gap(peer, facts)) for peer in sources]
     copies += [Copy(*fill) for fill in known.fill_from.items() if fill[0] in facts.reachable]
@@ -103,7 +109,7 @@ def next_copy(known: Progress, facts: Facts) -> Copy | None:
 
 
 def _has_no_gap(peer: str, facts: Facts) -> bool:
-    """Also none that it has not noticed yet."""
+    """Whether the peer has no gap, including gaps that it has not noticed yet."""
     its = facts.peers[peer]
     return not (its.new or its.copy_from) and all(
         peer in relay.stores and relay.stores[peer].dropped == its.dropped.get(relay.id, 0)
@@ -112,14 +118,14 @@ def _has_no_gap(peer: str, facts: Facts) -> bool:
 
 
 def copied(known: Progress, copy: Copy) -> Progress:
-    """The progress after a successful copy. It must not have been updated meanwhile."""
+    """Return the progress after a successful copy. `known` must not have changed during it."""
     fills = {peer: since for peer, since in known.fill_from.items() if peer != copy.peer}
     left = tuple(peer for peer in known.copy_from if copy.since or peer != copy.peer)
     return replace(known, fill_from=fills, copy_from=() if copy.enough else left)
 
 
 def missing(known: Progress, facts: Facts, *, serving: bool) -> str:
-    """Why the store should not serve reads; "" if it is complete."""
+    """Return why the store should not serve reads, or "" if it is complete."""
     if known.copy_from:
         if facts.reachable.isdisjoint(known.copy_from):
             return f"needs a full copy, and waits for {' or '.join(known.copy_from)}"

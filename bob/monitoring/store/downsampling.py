@@ -1,4 +1,7 @@
-"""Hourly means, under the same names. Continuous queries would skip the hours of an outage."""
+"""Downsamples metrics to hourly means under the same names.
+
+InfluxDB's continuous queries are not used because they would skip the hours of an outage.
+"""
 
 from __future__ import annotations
 
@@ -11,12 +14,12 @@ from sidecars.runtime.files import write_durably
 from sidecars.runtime.influx import HOURLY, RAW, Client, Failed, identifier
 
 HOUR = 3600
-TIMEOUT = 660.0  # InfluxDB ends a query first
+TIMEOUT = 660.0  # longer than InfluxDB's own query timeout
 FILE = "downsampled"
 
 
 def _done_until(data: Path) -> int | None:
-    """The Unix time up to which the store in this directory has its means."""
+    """Return the Unix time up to which the store in this directory is downsampled."""
     try:
         return int((data / FILE).read_text())
     except (FileNotFoundError, ValueError):
@@ -24,9 +27,9 @@ def _done_until(data: Path) -> int | None:
 
 
 def advance(store: Client, data: Path, raw_days: int, now: float) -> bool:
-    """Compute the next hour of a complete store; False if none is due.
+    """Downsample the next hour of a complete store. Return False if none is due.
 
-    A new store redoes the last day, during which its full copy may have passed the hourly data.
+    A new store recomputes the last day, since its full copy may have missed those hourly means.
     """
     last = int(now - LATE_SECONDS) // HOUR * HOUR
     start = max(_done_until(data) or last - 24 * HOUR, last - (raw_days * 24 - 2) * HOUR)

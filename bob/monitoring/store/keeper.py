@@ -50,7 +50,7 @@ class _Copying:
 
 
 class Keeper:
-    """`consul` needs the rights of the robot."""
+    """The control loop of this server's store. `consul` needs the robot's permissions."""
 
     def __init__(
         self, node: str, consul: Consul, settings: Callable[[], Settings | None], unit: Unit
@@ -69,7 +69,10 @@ class Keeper:
         self._copying: _Copying | None = None
 
     def step(self) -> float:
-        """One cycle; the seconds until the next. Raises `BobError` without Consul or Nomad."""
+        """Run one cycle and return the seconds until the next.
+
+        Raises `BobError` if Consul or Nomad is unavailable.
+        """
         try:
             return self._step()
         except BobError:
@@ -78,7 +81,10 @@ class Keeper:
             raise
 
     def downsample(self) -> bool:
-        """For a second thread, because it can take minutes. False if nothing was due."""
+        """Downsample one hour; return False if none was due.
+
+        Call this from a separate thread, because it can take minutes.
+        """
         if (applied := self._applied) is None or self.said.status != PASSING:
             return False
         settings, admin = applied.settings, applied.admin
@@ -118,7 +124,7 @@ class Keeper:
         self.said = Said(CRITICAL, "starting")
 
     def _keep(self, settings: Settings, stores: Mapping[str, str]) -> str:
-        """Why the store is not complete, or ""."""
+        """Run the store and advance its copies. Return why it is incomplete, or ""."""
         admin = self._running(settings, stores[self._node])
         known = self._load()
         published = self._consul.kv.list(MONITORING_PROGRESS)
@@ -165,7 +171,10 @@ class Keeper:
         return admin
 
     def _limit_disk(self, admin: Client, settings: Settings) -> str:
-        """A disk that something else has filled costs no history: the store only stops writing."""
+        """Enforce `store_size` and free disk space. Return why writes are refused, or "".
+
+        If something else has filled the disk, no history is dropped: the store only refuses writes.
+        """
         if self._next_size.passed():
             over = schema.size_of(self._unit.data) > settings.store_size
             dropped = over and schema.drop_oldest(admin, time.time() - 2 * downsampling.HOUR)

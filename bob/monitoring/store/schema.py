@@ -17,7 +17,7 @@ EVENT_DAYS = 90
 
 
 def policies(settings: Settings) -> Iterator[tuple[str, str, str, str]]:
-    """Database, name, retention and shard duration."""
+    """Yield each retention policy's database, name, duration and shard duration."""
     for database in DOWNSAMPLED:
         yield database, RAW, f"{settings.raw_days}d", "1d"
         yield database, HOURLY, f"{settings.hourly_days}d", "1w"
@@ -48,13 +48,13 @@ def _names(store: Client, statement: str) -> set[str]:
 
 
 def accept_writes(store: Client, accept: bool) -> None:
-    """Relays buffer what the store refuses."""
+    """Grant or revoke the relays' write access. They buffer whatever the store refuses."""
     form = 'GRANT WRITE ON "{}" TO {}' if accept else 'REVOKE WRITE ON "{}" FROM {}'
     store.query(";".join(form.format(each, influx.RELAY) for each in WRITABLE))
 
 
 def field_types(store: Client, database: str, policy: str) -> dict[str, dict[str, list[str]]]:
-    """By measurement and field. A field can have a different type in each shard."""
+    """Return the types by measurement and field. A field's type can differ between shards."""
     found: dict[str, dict[str, list[str]]] = {}
     for series in store.query(f'SHOW FIELD KEYS FROM "{policy}"./.*/', database):
         for row in rows(series):
@@ -64,7 +64,7 @@ def field_types(store: Client, database: str, policy: str) -> dict[str, dict[str
 
 
 def size_of(directory: Path) -> int:
-    """Bytes on disk, without the temporary files of compactions."""
+    """Return the directory's disk usage in bytes, excluding temporary compaction files."""
     size = 0
     for parent, _, names in os.walk(directory):
         for name in names:
@@ -74,7 +74,10 @@ def size_of(directory: Path) -> int:
 
 
 def drop_oldest(store: Client, before: float) -> bool:
-    """Drop one shard of metrics that ended before a Unix time, raw ones first; never metering."""
+    """Drop the oldest metrics shard that ended by `before`; return whether there was one.
+
+    `before` is a Unix time. Raw shards go first, and metering data is never dropped.
+    """
     shards = [
         (row["retention_policy"] != RAW, row["end_time"], row["id"])
         for row in store.rows("SHOW SHARDS")

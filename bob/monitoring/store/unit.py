@@ -30,7 +30,7 @@ START_SECONDS = 60.0
 
 
 class Unit:
-    """Methods raise `BobError` or `OSError`."""
+    """Manages the local InfluxDB service. Methods raise `BobError` or `OSError`."""
 
     def __init__(self, root: Path = Path("/")) -> None:
         self.data = root / DATA_ROOT.relative_to("/") / "influxdb"
@@ -44,11 +44,11 @@ class Unit:
 
     @property
     def initialized(self) -> bool:
-        """Whether the store has its administrator."""
+        """Whether the store's admin user has been created."""
         return (self.data / "meta/initialized").exists() and (self.data / "meta/meta.db").exists()
 
     def ensure(self, address: str, certificate: str, ca: str) -> Endpoint:
-        """Run the store at HOST:PORT; its administrator's login, which never leaves the host."""
+        """Run the store at HOST:PORT and return its admin login, which never leaves the host."""
         try:
             account = pwd.getpwnam(USER)
         except KeyError:
@@ -60,7 +60,7 @@ class Unit:
         if not secret.exists():
             write_durably(secret, secrets.token_hex(16), 0o600)
         admin = Endpoint(address, STORE_NAME, ca, ADMIN, secret.read_text())
-        if not self.initialized:  # any client can create the first administrator
+        if not self.initialized:  # use loopback: any client can create the first admin
             local = replace(admin, address=f"{LOOPBACK}:{address.rpartition(':')[2]}")
             self._start(local.address, certificate, owner)
             _query(
@@ -100,7 +100,7 @@ class Unit:
 
 
 def _query(endpoint: Endpoint, statement: str) -> None:
-    """Wait for a store that is starting."""
+    """Run a statement, waiting for the store to start if necessary."""
 
     def answered() -> bool:
         try:

@@ -1,7 +1,7 @@
 """Shuts the site down. The operation outlasts the outage: its last step runs after the boot.
 
-A UPS may be running out, so nothing that fails stops it. Every task names the boot that it is meant
-for, so a power cut in the middle never switches a host off later.
+A UPS may be running out, so the shutdown continues despite failures. Every task carries the boot id
+that it is meant for, so a task left over from a power cut never powers a host off later.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ def _tell(
     only: Collection[str] | None = None,
     **args: Any,
 ) -> dict[str, dict[str, Any]]:
-    """The results of the hosts that have answered."""
+    """Run a power task on the live hosts (or `only` these); return the results that arrive."""
     boots, results = recall(context, "boots") or {}, {}
     hosts = [host for host in _alive(context) if only is None or host in only]
     for host in hosts:
@@ -74,7 +74,7 @@ def _tell(
 
 
 def _alive(context: OperationContext) -> list[str]:
-    """Without a view, which would wait for Nomad."""
+    """List the live nodes from gossip. Building a cluster view would block on Nomad."""
     return [m.name for m in context.consul.agent.members() if m.status is MemberStatus.ALIVE]
 
 
@@ -87,11 +87,11 @@ def _has_rebooted(context: OperationContext) -> bool:
 
 
 class BeforeOutage(Once):
-    """Skipped once the power has been off."""
+    """A best-effort shutdown step, skipped if the leader has rebooted since the request."""
 
     @abstractmethod
     def act(self, context: OperationContext) -> None:
-        """Do it. Safe to repeat."""
+        """Perform the step. Must be idempotent."""
 
     def run(self, context: OperationContext, deadline: Deadline) -> None:
         if not _has_rebooted(context):
@@ -100,7 +100,7 @@ class BeforeOutage(Once):
 
 
 class PauseHa(BeforeOutage):
-    """An operator's own pause stays as it is."""
+    """Pauses compute HA, leaving an operator's existing pause untouched."""
 
     name = "pause"
     title = "Pause compute HA"
@@ -115,7 +115,7 @@ class PauseHa(BeforeOutage):
 
 
 class StopGuests(BeforeOutage):
-    """Parameter: their `grace` in seconds."""
+    """Shuts the guests down, forcing them off after the request's `grace` seconds."""
 
     name = "guests"
     title = "Shut the guests down"
@@ -128,7 +128,10 @@ class StopGuests(BeforeOutage):
 
 
 class SetFlags(BeforeOutage):
-    """Hosts return at different times. A flag that the operator has set stays set."""
+    """Keeps Ceph from moving data while hosts return at different times.
+
+    Flags that the operator had already set stay set afterwards.
+    """
 
     name = "ceph"
     title = "Set noout and norebalance, if there is Ceph"
@@ -142,7 +145,10 @@ class SetFlags(BeforeOutage):
 
 
 class StopServices(BeforeOutage):
-    """Nomad stops everywhere first, so it reschedules nothing. Galera's writer stops last."""
+    """Stops Nomad, then Galera (writer last), then RabbitMQ.
+
+    Nomad stops on all hosts first so that it reschedules nothing.
+    """
 
     name = "services"
     title = "Stop Nomad, Galera and RabbitMQ"
@@ -157,7 +163,7 @@ class StopServices(BeforeOutage):
 
 
 class PowerOff(BeforeOutage):
-    """The servers go last, and late enough for this step to be recorded."""
+    """Powers the hosts off. Servers go last, with enough delay to record this step."""
 
     name = "off"
     title = "Power the hosts off"
@@ -171,7 +177,10 @@ class PowerOff(BeforeOutage):
 
 
 class Resume(Once):
-    """Services and VMs start by themselves. A host that stays away then counts as failed."""
+    """Waits for the hosts to boot, then resumes compute HA and unsets Ceph's flags.
+
+    Services and VMs start by themselves. A host that has not returned is then treated as failed.
+    """
 
     name = "resume"
     title = "After the boot: wait for the hosts, resume compute HA and unset Ceph's flags"
@@ -204,7 +213,7 @@ def _resume(context: OperationContext) -> None:
 
 
 class Shutdown(Kind):
-    """The target is the cluster."""
+    """Shuts the whole site down. The target is the cluster."""
 
     name = "shutdown"
 

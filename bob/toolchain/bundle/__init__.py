@@ -1,11 +1,12 @@
-"""Bob itself, packed for the hosts: its code and the libraries it needs there, in one folder.
+"""Packages Bob for the hosts: its code and the libraries it needs there, in one directory.
 
-    own = ensure("3.11", "x86_64")    # warm: its own files hashed, one small file read
-    own.digest, own.packed            # as `bob.provision.install.Tree` takes them
+Usage:
+    own = ensure("3.11", "x86_64")  # cached: hashes Bob's files, reads one small file
+    own.digest, own.packed          # the inputs of `bob.provision.install.Tree`
 
-A host needs nothing but its own `python3`: the folder holds compiled extensions for exactly that
-Python and processor, and the byte code of every module. `<folder>/bob-agent` starts bob-agent, and
-with `--part PACKAGE` first another daemon of Bob's.
+A host needs only its own `python3`: the directory holds compiled extensions for exactly that Python
+version and CPU architecture, and the modules' bytecode. `<directory>/bob-agent` starts bob-agent,
+or another of Bob's daemons if its first arguments are `--part PACKAGE`.
 """
 
 from __future__ import annotations

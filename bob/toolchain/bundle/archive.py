@@ -1,11 +1,12 @@
-"""The archive of Bob for one kind of host: from the cache, or made now.
+"""Builds and caches Bob's archive for one Python version and CPU architecture.
 
+Cache layout:
     <cache>/toolchain/bob/<digest>/bob.deb        the archive
     <cache>/toolchain/bob/<digest>/sum            SHA-256 of the tar archive inside
-    <cache>/toolchain/bob/libraries-<digest>.tar  the part that stays when only Bob changes
+    <cache>/toolchain/bob/libraries-<digest>.tar  reused when only Bob's code changes
 
-It holds sources, the byte code of each, and how they are started. On a node, where Bob runs from
-such a folder itself, the archive is made of that folder.
+The archive holds the sources, their bytecode and a launcher. On a node, where Bob itself runs from
+an unpacked bundle, the archive is rebuilt from that directory.
 """
 
 from __future__ import annotations
@@ -35,18 +36,19 @@ from bob.toolchain.bundle.content import Entry
 NAME = "bob"
 PACKED = "bob.deb"
 SUM = "sum"
-ORIGIN = "bundle.json"  # at the top of the folder: what it was made for
-RECIPE = "2"  # rises when the same files are to be packed in another way
+ORIGIN = "bundle.json"  # in the bundle's root: its digest and target platform
+RECIPE = "2"  # increment when the same files are packed differently
 KEPT_SECONDS = 7 * 86400.0
-END = bytes(1024)  # of a tar archive
-UNCHECKED = (1).to_bytes(4, "little")  # PEP 552: the source is not looked at, so times do not count
-OPTIMIZE = 2  # without docstrings: 2 MB less in memory; must agree with `-OO` below
+END = bytes(1024)  # tar's end-of-archive marker
+UNCHECKED = (1).to_bytes(4, "little")  # PEP 552 unchecked pyc: source mtimes do not matter
+OPTIMIZE = 2  # stripping docstrings saves 2 MB of memory; must match `-OO` below
 
-IMPORTED = ("sidecars/runtime/", "sidecars/monitoring/", "sidecars/compute/")  # by the daemons, too
+# Sidecar packages that the daemons also import.
+IMPORTED = ("sidecars/runtime/", "sidecars/monitoring/", "sidecars/compute/")
 LAUNCHER = "bob-agent"
-# -I -S: nothing of the host but the standard library is ever imported. no_debug_ranges: no columns
-# in tracebacks, and 10 % less memory. A host whose Debian was upgraded in place has another python3
-# and, beside it, the former one: the extensions are for that.
+# -I -S: import nothing from the host but the standard library. no_debug_ranges: drops columns from
+# tracebacks and saves 10% of memory. After an in-place Debian upgrade, python3 is a newer version,
+# so the launcher prefers the old one, which the extensions were built for.
 START = rb"""#!/bin/sh
 here=$(readlink -f "$0")
 here=${here%/*}
@@ -72,17 +74,17 @@ if sys.argv[1:2] == ["--part"]:
 runpy.run_module(part, run_name="__main__", alter_sys=True)
 """
 STARTERS = {LAUNCHER: START, "__main__.py": MAIN}
-# Of compiled extensions: 64 bits, little-endian (x86-64 and ARM-64)
+# ELF layout of compiled extensions: 64-bit, little-endian (x86-64 and ARM64).
 MAGIC = b"\x7fELF\x02\x01"
-SEGMENTS = struct.Struct("<Q")  # at 0x20: where the table of segments begins
-SEGMENT_SIZE = struct.Struct("<HH")  # at 0x36: size of its entries, and how many
-SEGMENT = struct.Struct("<8xQ16xQ")  # of an entry: place and size in the file
+SEGMENTS = struct.Struct("<Q")  # at 0x20: offset of the program header table
+SEGMENT_SIZE = struct.Struct("<HH")  # at 0x36: its entry size and entry count
+SEGMENT = struct.Struct("<8xQ16xQ")  # one entry: the segment's file offset and size
 SECTIONS_AT, SECTION_NUMBERS_AT = 0x28, 0x3A
 
 
 @dataclass(frozen=True)
 class Bundle:
-    """`digest` names the content, `sha256` is of the tar archive in the Debian archive `packed`."""
+    """A packaged Bob. `digest` identifies the content; `sha256` is of the tar inside `packed`."""
 
     digest: str
     sha256: str
@@ -91,14 +93,14 @@ class Bundle:
 
 @dataclass(frozen=True)
 class Target:
-    """A version of Python like 3.11, and a processor like x86_64."""
+    """A host platform: a Python version like 3.11 and a CPU architecture like x86_64."""
 
     python: str
     machine: str
 
 
 def here() -> Target:
-    """What this program runs on."""
+    """Return the platform that this process runs on."""
     return Target("{}.{}".format(*sys.version_info[:2]), platform.machine())
 
 
@@ -107,9 +109,9 @@ _known: dict[Target, Bundle] = {}
 
 
 def ensure(python: str, machine: str) -> Bundle:
-    """Bob for hosts with this Python and processor. Raises `Permanent` when it cannot be had.
+    """Return the bundle for a platform, building it if needed. Raises `Permanent` on failure.
 
-    This program does not change while it runs, so it is looked at once.
+    The result is cached per process, since Bob's code does not change while it runs.
     """
     target = Target(python, machine)
     with _lock:
@@ -156,7 +158,7 @@ def _labels(libraries: Iterable[Distribution]) -> dict[str, bytes]:
 
 
 def _from_folder(home: Path, target: Target) -> Bundle:
-    """The folder that this program runs from, as it was sent here."""
+    """Repack the installed bundle that this process runs from."""
     origin = json.loads((home / ORIGIN).read_bytes())
     if target != Target(origin["python"], origin["machine"]):
         raise Permanent(
@@ -190,18 +192,18 @@ def _packed(digest: str, make: Callable[[Path], bytes]) -> Bundle:
 
 
 def _sweep() -> None:
-    """Remove what was made for code that has changed since."""
+    """Delete cached bundles and library archives older than `KEPT_SECONDS`."""
     for old in cache.home(NAME).iterdir():
         if old.name != "lock" and old.stat().st_mtime < time.time() - KEPT_SECONDS:
             shutil.rmtree(old) if old.is_dir() else old.unlink()
 
 
 def members(entries: Iterable[Entry], texts: Mapping[str, bytes], *, compiled: bool) -> bytes:
-    """Members of a tar archive without its end: equal files give equal members.
+    """Return reproducible tar members for these files, without the end-of-archive marker.
 
-    No file is empty, so that one that lost its content to a power loss can be told: an empty module
-    gets an end of line, any other empty file is left out. `compiled`: with byte code, for this
-    program's own version of Python.
+    No file is empty, so that one truncated by a power loss can be detected: an empty module gets a
+    newline, and other empty files are omitted. `compiled` adds bytecode for the running Python
+    version.
     """
     texts = {entry.place: loaded(entry.source.read_bytes()) for entry in entries} | dict(texts)
     parts: list[bytes] = []
@@ -217,13 +219,13 @@ def members(entries: Iterable[Entry], texts: Mapping[str, bytes], *, compiled: b
 
 
 def _of_a_task(place: str) -> bool:
-    """A job's template, or a sidecar that the agent ships as source and never imports."""
+    """Whether the file is a job template, or a sidecar that is shipped but never imported."""
     shipped = place.startswith(("jobs/", "sidecars/")) and not place.startswith(IMPORTED)
     return shipped and place not in ("jobs/__init__.py", "sidecars/__init__.py")
 
 
 def _cached(place: str) -> str:
-    """Where Python looks for the byte code of a module."""
+    """Return the `__pycache__` path of a module's bytecode."""
     path = PurePosixPath(place)
     tag = sys.implementation.cache_tag
     return str(path.parent / "__pycache__" / f"{path.stem}.{tag}.opt-{OPTIMIZE}.pyc")
@@ -242,10 +244,10 @@ def _member(place: str, content: bytes) -> bytes:
 
 
 def loaded(content: bytes) -> bytes:
-    """What is read of an extension when it runs: 10 of 50 MB serve debuggers only.
+    """Strip an ELF file down to what the loader reads; return other content unchanged.
 
-    Anything but an ELF file stays as it is. The loader reads segments only. Behind them lie
-    symbols, debug information and the table of sections, which the header must no longer name then.
+    This saves 10 of 50 MB. The loader reads only the segments. The symbols, debug information and
+    section table that follow them are cut off, and the header's references to the table are zeroed.
     """
     if not content.startswith(MAGIC):
         return content

@@ -1,9 +1,9 @@
-"""Which files go into the folder, and the digest that names it.
+"""Selects the files of Bob's bundle and computes the digest that identifies it.
 
-Libraries are those that Bob's own distribution asks for, and what these need according to the lock
-file, in its versions. If exactly these are installed beside this program, their files are known by
-the sums in their records, and read only when a folder is made. Otherwise, and for another Python or
-processor, pip fetches them: the lock has the sums of all builds of a version.
+The libraries are Bob's direct and transitive dependencies, at the versions in the lock file. If
+exactly those are installed locally, their files are identified by the hashes in their RECORD files
+and read only when a bundle is built. Otherwise, or for another Python version or CPU architecture,
+pip downloads them: the lock file has the hashes of all builds of a version.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ OWN = (
     "templates",
     "tunnel",
 )
-# What people use on their own machine: the command line, and emulated hosts.
+# Workstation-only code, such as the command line and the sandbox.
 NOT_ON_NODES = (
     "bob/__main__.py",
     "bob/backups/files.py",
@@ -68,10 +68,10 @@ NOT_ON_NODES = (
     "bob/vms/installing.py",
     "healthcheck/doctor/render.py",
 )
-# `rich` and `typer` draw the command line; `charset-normalizer` guesses what the web means and
-# takes 3 MB of memory; `pycparser` is for those who compile with cffi; `pip` fetches programs and
-# libraries for hosts; `pyvmomi` imports VMs; `pbr` needs `setuptools` only to build packages; the
-# tests alone ask urllib3 for `pysocks`.
+# Not needed on nodes: `rich` and `typer` serve the command line; `charset-normalizer` guesses
+# encodings and takes 3 MB of memory; `pycparser` is only for compiling with cffi; `pip` downloads
+# programs and libraries for hosts; `pyvmomi` imports VMs; `pbr` needs `setuptools` only to build
+# packages; only the tests use urllib3 with `pysocks`.
 UNUSED_LIBRARIES = frozenset(
     {
         "rich",
@@ -87,18 +87,18 @@ UNUSED_LIBRARIES = frozenset(
 )
 UNUSED_FILES = re.compile(
     r"(^|/)(tests?|testing|__pycache__)/|\.(pyi|pyx|pxd|c|h|js|typed|completion|dist-info/.*)$"
-    r"|^zstandard/(_cffi|backend_cffi)"  # the backend in C is the one that is used
-    r"|^pydantic/(v1/|mypy\.py)"  # the model of ten years ago, and a plugin for developers
-    # Of IPMI only the session is used; Redfish imports one of the vendors' modules.
+    r"|^zstandard/(_cffi|backend_cffi)"  # only the C backend is used
+    r"|^pydantic/(v1/|mypy\.py)"  # the legacy API and the mypy plugin
+    # Only IPMI's session layer is used; Redfish imports one of the vendor modules.
     r"|^pyghmi/(cmd/|ipmi/(?!private/|(oem/(lenovo/)?)?__init__|oem/lenovo/config))"
     r"|^(apprise/cli|acme/standalone)\.py|^(pbr/(cmd|hooks)|openstack/(fixture|test))/"
     r"|^anyio/(_backends/_trio|pytest_plugin)|^dateutil/zoneinfo/.*gz$|^pbr/(git|packaging|util)\.py"
     r"|^apprise/(assets|i18n)/"  # icons and translations
-    r"|^cffi/|^\.\."  # programs, and all of cffi but its extension
+    r"|^cffi/|^\.\."  # scripts, and all of cffi except its extension
 )
 
 LOCK = Path(__file__).with_name("requirements.lock")
-# C libraries of the supported systems, Debian 12 (2.36) and later, and all that came before.
+# Wheel platform tags that work on all supported systems: glibc 2.36 (Debian 12) and older.
 GLIBC = [f"manylinux_2_{minor}" for minor in range(36, 16, -1)] + ["manylinux2014", "linux"]
 SECONDS = 600.0
 REQUIREMENT = re.compile(r"^(?P<name>[a-z0-9-]+)==\S+(?: \\\n +--hash=\S+)+", re.MULTILINE)
@@ -112,7 +112,7 @@ CURE = (
 
 @dataclass(frozen=True)
 class Entry:
-    """A file of the folder: its place there, where it comes from, and its SHA-256 in hex."""
+    """A file of the bundle: its relative path, its source, and its SHA-256 in hex."""
 
     place: str
     source: Path
@@ -123,7 +123,7 @@ class Entry:
 
 
 def own_files(packages: Iterable[str] = OWN) -> Iterator[Entry]:
-    """The files of Bob's own packages, from wherever they are imported."""
+    """Yield the files of Bob's own packages that nodes need, wherever they are installed."""
     for package in packages:
         home = Path(next(iter(import_module(package).__path__)))
         for source in sorted(home.rglob("*")):
@@ -139,7 +139,7 @@ def _wanted_of_own(place: str) -> bool:
 
 
 def locked(root: str = "bob", unused: frozenset[str] = UNUSED_LIBRARIES) -> dict[str, str]:
-    """The lock's versions of all that `root` needs, but for those `unused` on a node."""
+    """Return the locked versions of `root`'s transitive dependencies, except the `unused` ones."""
     entries = {name: (version, rest) for name, version, rest in LOCKED.findall(LOCK.read_text())}
     needed_by = {name: set(VIA.findall(rest)) for name, (_, rest) in entries.items()}
     found: set[str] = set()
@@ -154,7 +154,7 @@ def locked(root: str = "bob", unused: frozenset[str] = UNUSED_LIBRARIES) -> dict
 def libraries(
     root: str = "bob", unused: frozenset[str] = UNUSED_LIBRARIES
 ) -> dict[str, Distribution]:
-    """Those of `locked` that are installed here in the lock's version."""
+    """Return the `locked` libraries that are installed locally at the locked version."""
     found = {}
     for name, version in locked(root, unused).items():
         with suppress(PackageNotFoundError):
@@ -171,7 +171,7 @@ def _requirements(library: Distribution) -> Iterator[str]:
 
 
 def library_files(library: Distribution) -> Iterator[Entry]:
-    """The files of a library that are used on a node. Raises `Permanent` without its record."""
+    """Yield a library's files that nodes use. Raises `Permanent` if it has no RECORD."""
     if library.files is None:
         name = library.metadata["Name"]
         raise Permanent(
@@ -191,7 +191,7 @@ def library_files(library: Distribution) -> Iterator[Entry]:
 
 
 def labels(library: Distribution) -> Iterator[tuple[str, bytes]]:
-    """Place and content of the few lines by which a library finds its version and its plugins."""
+    """Yield path and content of the minimal dist-info files: version and entry points."""
     name, version = library.metadata["Name"], library.version
     folder = f"{re.sub(r'[-_.]+', '_', name)}-{version}.dist-info"
     metadata = f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n"
@@ -206,12 +206,12 @@ def is_used(place: str) -> bool:
 
 
 def digest_of(lines: Iterable[str]) -> str:
-    """SHA-256 over what is known of everything that goes in, whatever its order."""
+    """Return the SHA-256 of these lines, independent of their order."""
     return hashlib.sha256("\n".join(sorted(lines)).encode()).hexdigest()
 
 
 def pins(names: Iterable[str]) -> list[str]:
-    """The requirement of each library with its version and sums, as pip reads it."""
+    """Return each library's pip requirement from the lock file, with version and hashes."""
     found = {match["name"]: match[0] for match in REQUIREMENT.finditer(LOCK.read_text())}
     if missing := [name for name in names if name not in found]:
         raise Permanent(f"{LOCK} does not list {', '.join(missing)}", cure=CURE)
@@ -219,7 +219,7 @@ def pins(names: Iterable[str]) -> list[str]:
 
 
 def downloaded(work: Path) -> Iterable[Distribution]:
-    """The libraries that `download` has put below `work`."""
+    """Return the libraries that `download` has installed below `work`."""
     return distributions(path=[str(work / "site")])
 
 

@@ -1,8 +1,8 @@
-"""A build from the Go module registry, fixed to the byte by our own `go.mod` and `go.sum`.
+"""Builds a tool from the Go module registry, pinned exactly by our `go.mod` and `go.sum`.
 
-One module per tool: a common one would mix the versions each needs. The registry is the user's
-choice (GOPROXY), and so is the place of Go's own caches; every source file is checked against
-`go.sum`. Never run `go mod tidy` on them: it may raise versions.
+Each tool has its own module, because a shared one would mix their dependency versions. The user
+chooses the registry (GOPROXY) and the location of Go's caches; every source file is checked against
+`go.sum`. Never run `go mod tidy` on these modules: it may upgrade dependencies.
 """
 
 from __future__ import annotations
@@ -28,12 +28,12 @@ SANDBOX_ONLY = (
 
 @dataclass(frozen=True)
 class Build:
-    """Compiles the one version per tool whose modules are known here."""
+    """Compiles a tool from source, in the one version whose modules are pinned here."""
 
     name: str = "build"
 
     def find(self, wanted: Wanted, run: Run) -> Tool:
-        """Build, ask for the version, install. The caller holds the tool's lock."""
+        """Build the tool, check its version and cache it. The caller holds the tool's lock."""
         module = wanted.spec.module
         if module is None:
             raise Unavailable("")
@@ -86,7 +86,7 @@ class Build:
 
 
 def build_environment(scratch: Path) -> dict[str, str]:
-    """The user's environment without what would change the result."""
+    """Return the user's environment, overriding the settings that would affect the build."""
     environment = {key: value for key, value in os.environ.items() if key != "GOROOT"}
     environment.setdefault("HOME", str(scratch))  # nothing is kept there
     return environment | {

@@ -33,7 +33,7 @@ def files(tools: Iterable[Tool], work: Path) -> Iterator[tuple[str, Path]]:
 
 @dataclass(frozen=True)
 class Bundled:
-    """Finds a binary in the unpacked bundles. As in the cache, a pin applies to the vendor's."""
+    """Finds a binary in the unpacked bundles. A checksum pin applies only to vendor binaries."""
 
     name: str = "bundle"
 

@@ -12,35 +12,38 @@ from bob.toolchain.tools import CondaPackage, GoModule, architecture
 
 
 def release_slot(wanted: Wanted) -> Path:
-    """Where a binary out of the vendor's archive is kept."""
+    """Return the cache slot for a binary from the vendor's archive."""
     return cache.slot_of(wanted.name, wanted.version, f"release-{architecture()}")
 
 
 def build_slot(wanted: Wanted, module: GoModule) -> Path:
-    """Where a binary of our own build is kept: another recipe is another slot."""
+    """Return the cache slot for a binary built from source; each recipe has its own."""
     return cache.slot_of(wanted.name, wanted.version, f"build-{architecture()}-{module.recipe}")
 
 
 def conda_slot(wanted: Wanted, package: CondaPackage) -> Path:
-    """Where a binary from conda-forge is kept: another pin is another slot."""
+    """Return the cache slot for a binary from conda-forge; each pin has its own."""
     key = f"conda-{architecture()}-{package.sha256[:16]}"
     return cache.slot_of(wanted.name, wanted.version, key)
 
 
 @dataclass(frozen=True)
 class Cached:
-    """The cache. A binary is trusted while its size and time are those recorded with it."""
+    """Finds a binary in the cache, and trusts it while its size and mtime match its stamp."""
 
     name: str = "cache"
 
     def find(self, wanted: Wanted, run: Run) -> Tool:
-        """The cached binary; nothing is run or read for it."""
+        """Return the cached binary without running it or, normally, reading it."""
         for slot, stamp in self._candidates(wanted):
             return cache.tool_of(wanted.name, slot, stamp)
         raise Unavailable(f"{wanted.name} {wanted.version} is not in the cache")
 
     def _candidates(self, wanted: Wanted) -> Iterator[tuple[Path, cache.Stamp]]:
-        """A pin speaks of the vendor's archive only: the other sources have pins of their own."""
+        """Yield the valid slots for a tool.
+
+        The operator's pin applies only to the vendor's archive; the other sources have their own.
+        """
         slot = release_slot(wanted)
         stamp = cache.read_stamp(slot)
         if stamp and wanted.archive_sha256 in (None, stamp.origin):

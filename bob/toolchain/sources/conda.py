@@ -29,7 +29,7 @@ class Conda:
     name: str = "conda"
 
     def find(self, wanted: Wanted, run: Run) -> Tool:
-        """Fetch, verify, install. The caller holds the tool's lock."""
+        """Fetch, verify and cache the binary. The caller holds the tool's lock."""
         package = wanted.spec.conda
         if package is None:
             raise Unavailable("")
@@ -52,7 +52,7 @@ class Conda:
 
 
 def _fetch(name: str, spec: str, work: Path, run: Run) -> Path:
-    """The binary, as a file of its own in `work`."""
+    """Install the package with a conda client, and return a copy of its binary in `work`."""
     client = next(filter(None, map(shutil.which, CLIENTS)), None)
     if client is None:
         raise Unavailable(

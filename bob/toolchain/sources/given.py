@@ -1,4 +1,4 @@
-"""A folder with the user's own binaries."""
+"""Binaries from a directory that the user provides."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from bob.toolchain.tools import TOOLS
 
 @dataclass(frozen=True)
 class Given:
-    """Binaries below `folder`, named like the tools. They are used where they are, not copied."""
+    """Finds binaries in `folder` by tool name. They are used in place, not copied."""
 
     folder: Path
     name: str = "path"
 
     def check(self) -> None:
-        """Raise `UsageError` when the folder holds none of the tools: the path must be wrong."""
+        """Raise `UsageError` if the directory has none of the tools: the path must be wrong."""
         if not any((self.folder / name).is_file() for name in TOOLS):
             raise UsageError(
                 f"{self.folder} contains none of {', '.join(TOOLS)}",
@@ -29,7 +29,7 @@ class Given:
             )
 
     def find(self, wanted: Wanted, run: Run) -> Tool:
-        """The user's binary. Another version than the wanted one is a `UsageError`."""
+        """Return the user's binary. Raises `UsageError` if it has the wrong version."""
         binary = (self.folder / wanted.name).absolute()
         if not binary.is_file():
             raise Unavailable(f"{self.folder} has no file {wanted.name}")

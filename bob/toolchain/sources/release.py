@@ -1,10 +1,11 @@
-"""The vendor's release archive, or a mirror's copy of it.
+"""Downloads the vendor's release archive, or a mirror's copy of it.
 
+URLs:
     <base>/<tool>/<version>/<tool>_<version>_<os>_<arch>.zip
     <base>/<tool>/<version>/<tool>_<version>_SHA256SUMS
 
-What does not carry the published sum, and the pinned one if there is a pin, is an error and not a
-reason to try the next source: somebody may have tampered with it.
+An archive must match the published checksum, and the pinned one if there is a pin. A mismatch may
+mean tampering, so it is an error rather than a reason to try the next source.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
     import requests
 
 VENDOR = "https://releases.hashicorp.com"
-CONNECT_SECONDS = 4.0  # a machine without a way out must come to its build soon
+CONNECT_SECONDS = 4.0  # short, so that a machine without internet access falls back quickly
 SILENCE_SECONDS = 30.0
 ATTEMPTS = 3
 CHUNK = 1 << 20
@@ -35,12 +36,12 @@ SUM = re.compile(r"[0-9a-f]{64}")
 
 
 class Broken(Exception):
-    """The answer ended early; another attempt may get the rest."""
+    """The response was truncated; a retry may succeed."""
 
 
 @dataclass(frozen=True)
 class Release:
-    """Archives below `base`, an http or https address."""
+    """Downloads release archives from `base`, an HTTP(S) URL."""
 
     base: str = VENDOR
     name: str = "release"
@@ -53,7 +54,7 @@ class Release:
             )
 
     def find(self, wanted: Wanted, run: Run) -> Tool:
-        """Download, check, unpack, ask for the version, install. The caller holds the lock."""
+        """Download, verify, unpack and cache the binary. The caller holds the tool's lock."""
         stem = f"{wanted.name}_{wanted.version}"
         archive = f"{stem}_{OS}_{architecture()}.zip"
         folder = f"{self.base.rstrip('/')}/{wanted.name}/{wanted.version}"
@@ -84,7 +85,7 @@ class Release:
 
 
 def expected_sum(sums: str, archive: str, wanted: Wanted) -> str:
-    """The archive's sum in the text of SHA256SUMS. Raises `Permanent` if a pin contradicts it."""
+    """Return the archive's checksum from SHA256SUMS. Raises `Permanent` if a pin disagrees."""
     for line in sums.splitlines():
         published, _, file = line.strip().partition(" ")
         if file.strip().lstrip("*") == archive and SUM.fullmatch(published):
@@ -109,7 +110,7 @@ def _mismatch(archive: str, one: str, one_sum: str, other: str, other_sum: str) 
 
 
 def _unpack(archive: Path, member: str) -> Path:
-    """The file `member` out of the zip, beside it."""
+    """Extract `member` next to the zip archive and return its path."""
     target = archive.parent / member
     try:
         with (
@@ -128,7 +129,7 @@ def _unpack(archive: Path, member: str) -> Path:
 
 
 def _download(url: str, target: Path, tool: str, run: Run) -> str:
-    """Save `url` and return its SHA-256. Raises `Unavailable` after `ATTEMPTS` broken answers."""
+    """Save `url` and return its SHA-256. Raises `Unavailable` after `ATTEMPTS` interruptions."""
     import requests
 
     for attempt in range(1, ATTEMPTS + 1):
@@ -166,7 +167,7 @@ def _save(answer: requests.Response, target: Path, tool: str, run: Run) -> str:
 
 
 def _host(url: str) -> str:
-    """What may be shown of an address: a mirror's address can hold a password."""
+    """Return a URL's scheme and host for display, since a mirror's URL may hold a password."""
     from urllib.parse import urlsplit
 
     parts = urlsplit(url)

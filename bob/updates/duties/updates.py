@@ -21,7 +21,10 @@ def _mark(context: LeaderContext) -> None:
 
 
 class Updates:
-    """It remembers which hosts were in service, and since when all has been healthy."""
+    """Submits updates and balancing when they are due.
+
+    Its memory holds the hosts that were in service, and since when the cluster has been healthy.
+    """
 
     name = "updates"
     interval = 20.0

@@ -1,6 +1,6 @@
-"""Plans live migrations that even the hosts out, and carries them out.
+"""Plans and runs live migrations that balance the load across hosts.
 
-With `plan` it only records the plan. With `moves` it carries those out.
+With the `plan` parameter it only records the plan. With `moves` it runs the given migrations.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from computeha.evacuation.nova import host_name
 
 
 class Plan(Once):
-    """With each host's fill before and after."""
+    """Records the planned migrations, with each host's utilisation before and after."""
 
     name = "plan"
     title = "Plan the live migrations"
@@ -43,7 +43,7 @@ class Plan(Once):
 
 
 class Migrate(Once):
-    """A VM that has stopped or moved since the plan is left alone."""
+    """Runs the migrations, skipping VMs that have stopped or moved since planning."""
 
     name = "migrate"
     title = "Live-migrate the VMs, one at a time"
@@ -77,7 +77,7 @@ def _is_at_source(api: Api, move: Move, deadline: Deadline) -> bool:
 
 
 class Balance(Kind):
-    """The target is the cluster."""
+    """Balances the VMs across hosts. The target is the cluster."""
 
     name = "balance"
     rolls_back = True

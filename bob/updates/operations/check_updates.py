@@ -11,7 +11,7 @@ from bob.updates.sensing import Check
 
 
 class CheckUpdates(Kind):
-    """The target is the cluster."""
+    """Checks the hosts for pending updates. The target is the cluster."""
 
     name = "check-updates"
     rolls_back = True

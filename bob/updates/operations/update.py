@@ -1,4 +1,4 @@
-"""Updates the `hosts` one at a time. With `until`, none is begun after that time.
+"""Updates the `hosts` one at a time. With `until`, no host's update starts after that time.
 
 With `debian`, they are upgraded to that release.
 """
@@ -23,7 +23,7 @@ from bob.updates.settings import Settings
 from bob.waiting import Deadline, wait_for
 
 APT_SECONDS, BOOT_SECONDS, HEALTH_SECONDS, TASK_SECONDS = 7200.0, 1200.0, 900.0, 120.0
-POWER = "power"  # task of agents
+POWER = "power"  # name of the agent task
 
 
 def _change(context: OperationContext, **fields: object) -> None:
@@ -31,7 +31,7 @@ def _change(context: OperationContext, **fields: object) -> None:
 
 
 class Begin(sensing.Check):
-    """An operator's command has just checked."""
+    """Records the attempt, and checks for updates unless an operator's command just did."""
 
     def run(self, context: OperationContext, deadline: Deadline) -> None:
         _change(context, attempted=time.time())
@@ -44,7 +44,11 @@ class Begin(sensing.Check):
 
 
 class UpdateHost(Once):
-    """Its notes say whether it has begun, has drained the host, and in which boot it upgraded."""
+    """Updates one host, draining and rebooting it if necessary.
+
+    To be resumable, it records whether it has started, whether it has drained the host, and the
+    boot id at the time of the upgrade.
+    """
 
     def __init__(self, host: str) -> None:
         self._host, self.name, self.title = host, f"host-{host}", f"Update {host}"
@@ -69,7 +73,7 @@ class UpdateHost(Once):
         await_health(context, Deadline(HEALTH_SECONDS, context.clock))
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
-        """A host whose upgrade or reboot has failed stays in maintenance."""
+        """End the host's maintenance, unless its upgrade or reboot is what failed."""
         host = self._host
         if recall(context, f"drained-{host}") and not recall(context, f"upgrading-{host}"):
             self._maintain(context, off=True)
@@ -101,7 +105,7 @@ class UpdateHost(Once):
         return sensing.record(context, self._host, Pending.model_validate(found))
 
     def _obstacle(self, context: OperationContext) -> str:
-        """Ceph's own consent is awaited during the drain."""
+        """Return why the host cannot be drained, or "". The drain itself waits for Ceph."""
         await_health(context, Deadline(HEALTH_SECONDS, context.clock))
         if stuck := placement.stuck(sensing.layout(context), self._host):
             return f"{', '.join(stuck)} cannot be live-migrated"
@@ -123,7 +127,7 @@ class UpdateHost(Once):
         Phase("", "", *steps).apply(context.about(self._host, {}), Deadline(0, context.clock))
 
     def _reboot(self, context: OperationContext) -> None:
-        """If this host leads, the next leader continues here."""
+        """Drain, upgrade and reboot the host. If it is the leader, the next one resumes here."""
         host = self._host
         if not (old := recall(context, f"boot-{host}")):
             context.say(f"draining {host}")
@@ -148,7 +152,7 @@ class UpdateHost(Once):
 
 
 class End(Once):
-    """Skipped hosts are reported until the next update."""
+    """Records the result. Skipped hosts are reported until the next update."""
 
     name = "end"
     title = "Record the result"
@@ -160,7 +164,7 @@ class End(Once):
 
 
 class Update(CheckUpdates):
-    """It stops at the first failure."""
+    """A rolling update of the hosts that stops at the first failure."""
 
     name = "update"
     rolls_back = False
@@ -169,7 +173,10 @@ class Update(CheckUpdates):
         return (settings.SCOPE,)
 
     def guards(self, request: Request, view: ClusterView) -> Iterable[SafetyCheck]:
-        """Any other one only skips its host, if that needs a reboot at all."""
+        """Return only the maintenance safety checks that the request has accepted.
+
+        Any other check just skips its host, and only if that host needs a reboot.
+        """
         requests = (Request(MAINTAIN.name, host) for host in request.params["hosts"])
         found = {g.name: g for each in requests for g in MAINTAIN.guards(each, view)}
         return [guard for name, guard in found.items() if name in request.accepted]

@@ -1,1 +1,1 @@
-"""Routes parse, call and render."""
+"""HTTP routes, which only parse requests, call views or actions, and render the result."""

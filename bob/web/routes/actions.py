@@ -16,7 +16,7 @@ from bob.web import forms
 from bob.web.rendering import render
 from bob.web.visit import API, AsMember, Visit, allowing
 
-A_MINUTE = 60  # actions of one member
+A_MINUTE = 60  # rate limit for one member's actions
 Accept = Annotated[tuple[str, ...], Query(description="Overrides the safety check of this name.")]
 DryRun = Annotated[bool, Query(description="Only check it, and show its command and its steps.")]
 
@@ -60,12 +60,12 @@ def open_console(request: Request, visit: AsMember, vm: str) -> Console:
 
 
 def form(request: Request, visit: AsMember, name: str) -> Response:
-    """The dialog of an action. The query fills it in."""
+    """Render an action's dialog, prefilled from the query string."""
     return render(request, "form", forms.form(visit, name, request.query_params))
 
 
 def register(app: FastAPI) -> None:
-    """Add them."""
+    """Add the action, form and VM console routes to the app."""
     for name, kind in ACTIONS.items():
         app.post(
             f"{API}/actions/{name}",

@@ -53,7 +53,7 @@ PAGES: Mapping[str, View] = {
 
 
 class Answer(BaseModel, Generic[T]):
-    """`gaps` names the data that is missing or stale."""
+    """A view's response. `gaps` names the data that is missing or stale."""
 
     data: T
     gaps: list[Gap]
@@ -92,12 +92,12 @@ def bill(visit: AsMember, month: people.Month = "") -> Response:
 
 
 def description(request: Request, visit: AsMember) -> dict[str, Any]:
-    """This description."""
+    """The OpenAPI description of this API."""
     return dict(request.app.openapi())
 
 
 def register(app: FastAPI) -> None:
-    """Add them."""
+    """Add the page and API routes of all views to the app."""
     for path, view in PAGES.items():
         _add(app, path, view)
     _add(app, "/graphs/{kind}", graphs.graphs, page=False)

@@ -29,7 +29,7 @@ class Login(BaseModel):
 
 @dataclass(frozen=True)
 class LoggedIn:
-    """With the cookie, send `csrf` as X-CSRF-Token in every POST and DELETE."""
+    """A new session. With the cookie, send `csrf` as X-CSRF-Token in every POST and DELETE."""
 
     user: str
     role: Role
@@ -57,17 +57,17 @@ def log_out(request: Request, response: Response, visit: AsAnyone) -> None:
 
 
 def login_page(request: Request) -> Response:
-    """A link's code is in the URL's fragment, which reaches no log."""
+    """Render the login page. A link's code is in the URL fragment, so it is never logged."""
     return render(request, "login", None)
 
 
 def home(visit: AsAnyone) -> Response:
-    """The first page of a role."""
+    """Redirect to the start page of the user's role."""
     return RedirectResponse(HOMES[visit.user.role], HTTPStatus.SEE_OTHER)
 
 
 def register(app: FastAPI) -> None:
-    """Add them."""
+    """Add the login, logout and home routes to the app."""
     app.post(f"{API}/session", tags=["session"])(log_in)
     app.delete(f"{API}/session", tags=["session"])(log_out)
     app.get("/login", include_in_schema=False)(login_page)

@@ -24,7 +24,10 @@ Device = Annotated[str, Query(max_length=255, description="Default: the guest's 
 
 @dataclass(frozen=True)
 class Entry:
-    """`kind` is directory, file, link or other. `size` is in bytes, and `changed` a Unix time."""
+    """A directory entry.
+
+    `kind` is directory, file, link or other. `size` is in bytes, and `changed` is a Unix time.
+    """
 
     name: str
     kind: str
@@ -34,7 +37,7 @@ class Entry:
 
 @dataclass(frozen=True)
 class Directory:
-    """`more` counts the entries that are left out. `devices` are the backup's file systems."""
+    """A listing. `more` counts the omitted entries; `devices` are the backup's file systems."""
 
     open: bool = False
     entries: list[Entry] = field(default_factory=list)
@@ -45,7 +48,7 @@ class Directory:
 
 @dataclass(frozen=True)
 class Files:
-    """`directory` is null while it loads."""
+    """One path in a backup. `directory` is null while it loads."""
 
     backup: BackupRow
     device: str

@@ -15,7 +15,7 @@ from bob.web.visit import AsMember, Visit
 
 @dataclass(frozen=True)
 class BackupRow:
-    """`subject` is the id of a VM, a volume, an image or the cluster. `size` is in bytes."""
+    """A backup. `subject` is the id of a VM, volume, image or the cluster. `size` is in bytes."""
 
     id: str
     target: str
@@ -29,7 +29,7 @@ class BackupRow:
 
 @dataclass(frozen=True)
 class TargetRow:
-    """`complete` is the Unix time of the last run that left nothing out, or 0."""
+    """A backup target. `complete` is the Unix time of the last run that omitted nothing, or 0."""
 
     name: str
     url: str
@@ -65,7 +65,10 @@ def _row(target: str, backup: Backup, status: records.Status | None) -> BackupRo
 
 
 def history_of(visit: Visit, subject: str, *, required: bool = False) -> list[BackupRow] | None:
-    """List those that the user may see, newest first. With `required`, wait for them."""
+    """List a subject's backups that the user may see, newest first.
+
+    With `required`, read them synchronously instead of returning None while they load.
+    """
     consul = visit.state.site.consul
 
     def read() -> list[tuple[str, BackupRow]]:

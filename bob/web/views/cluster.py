@@ -13,7 +13,7 @@ from bob.web.visit import AsAdmin
 
 @dataclass(frozen=True)
 class Storage:
-    """`spare` are the bytes of data that still fit after the loss of the largest host."""
+    """Ceph's state. `spare` is how many more bytes fit after losing the largest host."""
 
     report: report.Report
     spare: int | None
@@ -21,7 +21,7 @@ class Storage:
 
 @dataclass(frozen=True)
 class ServiceRow:
-    """`managed`: Bob has deployed it, so it can be scaled and restarted."""
+    """A service. `managed` means that Bob deployed it, so it can be scaled and restarted."""
 
     name: str
     title: str
@@ -33,20 +33,20 @@ class ServiceRow:
 
 @dataclass(frozen=True)
 class Alerts:
-    """`now` is as in `bob alert ls -o json`. `messages` are the newest, the latest first."""
+    """The alerts (`now`, as in `bob alert ls -o json`) and recent `messages`, newest first."""
 
     now: dict[str, Any]
     messages: list[Message]
 
 
 def storage(visit: AsAdmin) -> Storage | None:
-    """Null without Ceph."""
+    """Ceph's health and capacity; null without Ceph."""
     found = report.of_view(visit.need(visit.state.view))
     return Storage(found, report.spare(found)) if found.at else None
 
 
 def services(visit: AsAdmin) -> list[ServiceRow]:
-    """As in `bob status`."""
+    """The services and their instance counts, as in `bob status`."""
     view, status = visit.read(visit.state.view), visit.need(visit.state.health).status
     catalogue = own_catalogue().extended(view.catalogue if view else {})
     names = {node.id: name for name, node in view.nodes.items() if view.alive(name)} if view else {}

@@ -1,4 +1,4 @@
-"""Failures that could happen, and those that did."""
+"""Failure predictions and past incidents."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ Target = Annotated[
 
 @dataclass(frozen=True)
 class WhatIf:
-    """`paging` is that of the prediction's VMs."""
+    """A failure prediction and the selectable targets. `paging` applies to its VMs."""
 
     hosts: list[str]
     zones: list[str]
@@ -39,7 +39,7 @@ class WhatIf:
 
 @dataclass(frozen=True)
 class CrashedVm:
-    """`seconds` is its downtime; None if it stayed off, and then `why` has the reason."""
+    """A VM crash or pause. `seconds` is the downtime, or null if it stayed off; see `why`."""
 
     at: float
     name: str
@@ -51,7 +51,7 @@ class CrashedVm:
 
 @dataclass(frozen=True)
 class Incidents:
-    """Newest first. `paging` is that of the host failures, ten on a page."""
+    """Host failures and VM crashes, newest first. Host failures are paged, ten at a time."""
 
     incidents: list[Timeline]
     paging: Paging
@@ -59,7 +59,7 @@ class Incidents:
 
 
 def facts_of(visit: Visit) -> Facts:
-    """Raises `Temporary` without the cluster's state."""
+    """Collect a prediction's inputs. Raises `Temporary` if the cluster state is unavailable."""
     state = visit.state
     for each in (state.healing, state.vms, state.hosts, state.reserved):
         each.get()
@@ -72,7 +72,7 @@ def facts_of(visit: Visit) -> Facts:
 
 
 def what_if(visit: AsAdmin, target: Target = "", page: Number = 1) -> WhatIf:
-    """As `bob what-if`. Without a target: the host with the most VMs."""
+    """A failure's predicted impact, as in `bob what-if`. Default: the host with the most VMs."""
     facts = facts_of(visit)
     view, found = facts.view, predict(facts, target or facts.busiest)
     vms, paging = cut(found.vms, page)
@@ -86,7 +86,7 @@ def what_if(visit: AsAdmin, target: Target = "", page: Number = 1) -> WhatIf:
 
 
 def timelines(visit: Visit, failures: Sequence[Failure]) -> list[Timeline]:
-    """With what is known of compute HA, the robot and the VMs' names."""
+    """Build each failure's timeline from compute HA's history, the operations and VM names."""
     state = visit.state
     history = (visit.read(state.records) or Records()).ha_history
     operations, vms = (visit.read(state.tasks) or Tasks()).operations, state.vms.get()

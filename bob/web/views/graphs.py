@@ -10,7 +10,7 @@ from bob.web.visit import AsMember
 def graphs(
     visit: AsMember, kind: Kind, name: str = "", period: Period = Period.hour
 ) -> list[Chart]:
-    """`name` is a VM's id or a host. A member gets only those of the project's VMs."""
+    """Metrics over time. `name` is a VM's id or a host. Members see only their project's VMs."""
     state = visit.state
     if kind is Kind.vm:
         visit.vm(name)

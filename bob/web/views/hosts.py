@@ -19,7 +19,7 @@ NAMED_VMS = 6
 
 @dataclass(frozen=True)
 class HostCard:
-    """Null is unknown. `disks` says of each of its OSDs whether it is up."""
+    """A host's summary; null means unknown. `disks` says for each OSD whether it is up."""
 
     name: str
     zone: str
@@ -38,7 +38,7 @@ class HostCard:
 
 @dataclass(frozen=True)
 class HostPage:
-    """`findings` are as in `bob doctor`."""
+    """A host's details. `findings` are as in `bob doctor`."""
 
     host: HostCard
     findings: list[dict[str, object]]
@@ -63,7 +63,7 @@ def _state(node: NodeStatus, view: ClusterView | None, troubled: set[str]) -> st
 
 
 def cards(visit: Visit) -> list[HostCard]:
-    """Those that need attention come first. Without Nova, compute HA counts the VMs."""
+    """Build the host cards, unhealthy first. Without Nova, VM counts come from compute HA."""
     state = visit.state
     for each in (state.view, state.vms, state.hosts, state.load, state.records):
         each.get()
@@ -109,7 +109,7 @@ def hosts(visit: AsAdmin) -> list[HostCard]:
 
 
 def host(visit: AsAdmin, host: str) -> HostPage:
-    """With its findings, disks, VMs, services and pending updates."""
+    """One host with its findings, disks, VMs, services and pending updates."""
     state, card = visit.state, next((each for each in cards(visit) if each.name == host), None)
     if card is None:
         raise NotFound("there is no such host")

@@ -1,4 +1,4 @@
-"""Is the cloud all right, and what if a host dies tonight?"""
+"""The overview: the cloud's health, and whether it would survive a host failure."""
 
 from __future__ import annotations
 
@@ -26,7 +26,10 @@ CAUSES, SYMPTOMS, TASKS, INCIDENTS = 20, 20, 6, 3
 
 @dataclass(frozen=True)
 class Cause:
-    """As in `bob doctor`. Without an alert or an incident, `since` is when this console saw it."""
+    """A root cause, as in `bob doctor`.
+
+    Without an alert or an incident, `since` is when this console first saw it.
+    """
 
     level: str
     what: str
@@ -37,7 +40,10 @@ class Cause:
 
 @dataclass(frozen=True)
 class Figures:
-    """Null is unknown. `spare_memory` (MiB) and `spare_storage` (bytes): after losing a host."""
+    """The key figures; null means unknown.
+
+    `spare_memory` (MiB) and `spare_storage` (bytes) are what remains after losing a host.
+    """
 
     vms: int | None
     running: int | None
@@ -51,7 +57,10 @@ class Figures:
 
 @dataclass(frozen=True)
 class Overview:
-    """`level` is ok, warning, critical or unknown. `requests` counts those for more quota."""
+    """The cloud's state at a glance.
+
+    `level` is ok, warning, critical or unknown. `requests` counts the pending quota requests.
+    """
 
     level: str
     headline: str
@@ -97,7 +106,7 @@ def _causes(health: Health, records: Records, lasting: list[Failure]) -> Iterato
 
 
 def _fenced(healing: Healing | None, down: list[str]) -> Iterator[Cause]:
-    """Hosts that run, but not their VMs. The doctor only refers to `bob ha status`."""
+    """Yield a cause per fenced host that is up; the doctor only points to `bob ha status`."""
     for host, record in healing.ha.records.items() if healing else ():
         if record.stage is Stage.FENCED and host not in down:
             cure = f"See bob ha status. Once the cause is fixed: bob ha unfence {host}"
@@ -135,7 +144,7 @@ def _figures(visit: Visit, cards: list[hosts.HostCard]) -> Figures:
 
 
 def overview(visit: AsAdmin) -> Overview:
-    """One sentence, its causes, the key figures, the hosts and the latest tasks."""
+    """A health summary with its causes, the key figures, the hosts and the latest tasks."""
     state = visit.state
     for source in (state.healing, state.backups, state.tasks):
         source.get()

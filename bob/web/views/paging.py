@@ -1,4 +1,4 @@
-"""Long lists are searched and cut into pages on the server."""
+"""Server-side search and pagination of long lists."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ Search = Annotated[str, Query(max_length=200, description="Words that must all m
 
 @dataclass(frozen=True)
 class Paging:
-    """`total` counts the items of all pages."""
+    """The position in a paged list. `total` counts the items of all pages."""
 
     page: int
     pages: int
@@ -24,13 +24,13 @@ class Paging:
 
 
 def search(items: Sequence[T], words: str, text: Callable[[T], str]) -> Sequence[T]:
-    """Ignores case."""
+    """Return the items whose text contains all the words, ignoring case."""
     if not (wanted := set(words.casefold().split())):
         return items
     return [each for each in items if all(map(text(each).casefold().__contains__, wanted))]
 
 
 def cut(items: Sequence[T], page: int, size: int = SIZE) -> tuple[list[T], Paging]:
-    """A page past the end is empty."""
+    """Return one page of items and its `Paging`. A page past the end is empty."""
     paging = Paging(page, max(1, -(-len(items) // size)), len(items))
     return list(items[(page - 1) * size : page * size]), paging

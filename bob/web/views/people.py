@@ -25,7 +25,7 @@ Month = Annotated[str, Query(max_length=7, description="Like 2026-03, in UTC. De
 
 @dataclass(frozen=True)
 class ProjectRow:
-    """What its VMs have; `memory` is in MiB."""
+    """A project and the resources allocated to its VMs. `memory` is in MiB."""
 
     project: projects.Project
     vms: int
@@ -35,7 +35,7 @@ class ProjectRow:
 
 @dataclass(frozen=True)
 class People:
-    """Pending requests come first."""
+    """The projects and their quota requests, pending requests first."""
 
     projects: list[ProjectRow]
     requests: list[QuotaRequest]
@@ -43,7 +43,7 @@ class People:
 
 @dataclass(frozen=True)
 class ProjectPage:
-    """`quota` is null while it is unknown."""
+    """A project's details. `quota` is null while it is unknown."""
 
     project: projects.Project
     quota: projects.Quota | None
@@ -52,7 +52,7 @@ class ProjectPage:
 
 @dataclass(frozen=True)
 class Usage:
-    """The rows are those of `bob usage -o json`, with decimals as strings."""
+    """A month's usage. The rows are as in `bob usage -o json`, with decimals as strings."""
 
     month: str
     prices: sums.Prices | None
@@ -80,7 +80,7 @@ def people(visit: AsAdmin) -> People:
 
 
 def project(visit: AsMember, project: str) -> ProjectPage:
-    """With its quota and its requests. A member sees only the own one."""
+    """One project with its quota and quota requests. Members see only their own."""
     state = visit.state
     if not visit.user.sees(project):
         raise NotFound("there is no such project")
@@ -96,19 +96,19 @@ def project(visit: AsMember, project: str) -> ProjectPage:
 
 
 def statement(visit: Visit, month: str) -> Source[list[dict[str, Any]]]:
-    """Of all projects: the caller filters it."""
+    """Return the source of a month's usage for all projects; the caller must filter it."""
     state, (start, _) = visit.state, sums.month(month, time.time())
     prices = visit.need(state.records).prices
 
     def read() -> list[dict[str, Any]]:
-        with _READING:  # each reads the whole ledger
+        with _READING:  # one at a time: each reads the whole ledger
             return statements.vms(state.database(), sums.month(month, time.time()), None, prices)
 
     return visit.source("Usage", (start, prices), read, 300, after_tasks=False)
 
 
 def usage(visit: AsMember, month: Month = "", page: Number = 1) -> Usage:
-    """The monthly bill. A member sees the project's."""
+    """The monthly bill. Members see only their project's usage."""
     rows = [
         e for e in visit.read(statement(visit, month)) or () if visit.user.sees(e["project_id"])
     ]

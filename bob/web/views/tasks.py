@@ -18,7 +18,7 @@ from bob.web.visit import AsMember, Visit
 
 @dataclass(frozen=True)
 class TaskStep:
-    """`seconds` is null until it has finished."""
+    """A step of a task. `seconds` is null until it has finished."""
 
     title: str
     state: str
@@ -27,7 +27,10 @@ class TaskStep:
 
 @dataclass(frozen=True)
 class Task:
-    """`state` is as in `bob op ls`, but one that has rolled back after an `error` is failed."""
+    """An operation or a console action.
+
+    `state` is as in `bob op ls`, except that a task rolled back after an `error` shows as failed.
+    """
 
     id: str
     title: str
@@ -46,7 +49,7 @@ class Task:
 
 @dataclass(frozen=True)
 class TaskList:
-    """Unfinished ones first, then the newest."""
+    """A page of tasks: unfinished ones first, then the newest."""
 
     tasks: list[Task]
     paging: Paging
@@ -80,7 +83,7 @@ def _steps(operation: Operation) -> Iterator[TaskStep]:
             if step.started and step.finished
             else None
         )
-        failed = f"“{step.title}”" in operation.cause  # and was rolled back since
+        failed = f"“{step.title}”" in operation.cause  # even if it has since been rolled back
         yield TaskStep(step.title, (StepState.FAILED if failed else step.state).value, took)
 
 
@@ -101,12 +104,12 @@ def _task(entry: Entry, operation: Operation | None) -> Task:
 
 
 def recent(visit: Visit, count: int, vm: str = "") -> list[Task]:
-    """For another page."""
+    """Return the latest tasks, optionally of one VM, for embedding in another page."""
     return [_task(*pair) for pair in [p for p in _pairs(visit) if vm in ("", p[0].vm)][:count]]
 
 
 def tasks(visit: AsMember, page: Number = 1) -> TaskList:
-    """A member sees those of the project."""
+    """All tasks. Members see only their project's."""
     pairs, paging = cut(_pairs(visit), page)
     return TaskList([_task(*each) for each in pairs], paging)
 
@@ -117,7 +120,7 @@ def task(visit: AsMember, task: str) -> Task:
     for entry, operation in _pairs(visit):
         if task in (entry.id, entry.operation) and operation:
             return _task(entry, operation)
-    # One that was recorded a moment ago.
+    # A task recorded a moment ago may not be cached yet.
     if (found := visit.state.site.task(task)) and visit.user.sees(found[0].project):
         return _task(*found)
     raise NotFound("there is no such task", cure="Only the newest are kept.")

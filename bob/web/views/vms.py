@@ -16,7 +16,7 @@ TASKS = 5
 
 @dataclass(frozen=True)
 class VmRow:
-    """`memory` is in MiB, and `disk` in GB. A member is not told the `host`."""
+    """A VM. `memory` is in MiB, and `disk` in GB. `host` is empty for members."""
 
     id: str
     name: str
@@ -35,7 +35,7 @@ class VmRow:
 
 @dataclass(frozen=True)
 class VmList:
-    """By name."""
+    """A page of VMs, sorted by name."""
 
     vms: list[VmRow]
     paging: Paging
@@ -43,7 +43,7 @@ class VmList:
 
 @dataclass(frozen=True)
 class VmPage:
-    """A list is null while it is unknown."""
+    """A VM's details. A list is null while it is unknown."""
 
     vm: VmRow
     fault: str
@@ -53,7 +53,7 @@ class VmPage:
 
 
 def state_of(vm: Vm, lost: frozenset[str]) -> str:
-    """Nova goes on calling a VM active when its host is dead."""
+    """Return the VM's state, or "down" if Nova still reports it as active on a dead host."""
     return "down" if vm.host in lost and vm.state == "running" else vm.state
 
 
@@ -62,7 +62,7 @@ def _names(visit: Visit) -> dict[str, str]:
 
 
 def rows(visit: Visit, found: Iterable[Vm]) -> list[VmRow]:
-    """As this user may see them."""
+    """Convert VMs to rows, hiding the host from users who are not admins."""
     names, lost = _names(visit), visit.state.lost()
     return [
         VmRow(
@@ -85,7 +85,10 @@ def rows(visit: Visit, found: Iterable[Vm]) -> list[VmRow]:
 
 
 def vms(visit: AsMember, q: Search = "", page: Number = 1) -> VmList:
-    """Searches name, id, state, address, image, project and host. A member sees the project's."""
+    """All VMs. Members see only their project's.
+
+    `q` searches name, id, state, address, image, project and host.
+    """
     user, known = visit.user, visit.need(visit.state.vms).ordered
     names, lost = _names(visit), visit.state.lost()
 
@@ -99,7 +102,7 @@ def vms(visit: AsMember, q: Search = "", page: Number = 1) -> VmList:
 
 
 def vm(visit: AsMember, vm: str) -> VmPage:
-    """With its snapshots, backups and latest tasks."""
+    """One VM with its snapshots, backups and latest tasks."""
     found, state = visit.vm(vm), visit.state
     snapshots = visit.source(
         "Snapshots", vm, lambda: projects.snapshots(state.cloud().api, found.project, vm), 15

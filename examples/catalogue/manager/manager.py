@@ -1,9 +1,11 @@
-"""A small cloud manager: one page with all clusters of this host's tunnels, asked as users ask.
+"""A minimal cloud manager: one status page for all clusters behind this host's tunnels.
 
+Usage:
     sudo python3 manager.py [ADDRESS:PORT]        then open http://127.0.0.1:8000
 
-It reads the list that `bob tunnel` keeps, and asks Keystone of each cluster for its version. As the
-service `manager` it runs on two hosts, and remembers since when each cluster answers as it does.
+It reads the list that `bob tunnel` keeps, and requests each cluster's Keystone version through the
+public URL, as a user would. Deployed as the service `manager`, it runs on two hosts and records
+when each cluster's status last changed.
 """
 
 import html
@@ -22,7 +24,7 @@ TABLE = """
 CREATE TABLE IF NOT EXISTS answers
   (cluster VARCHAR(40) PRIMARY KEY, answer VARCHAR(200) NOT NULL, since DATETIME NOT NULL)
 """
-# `since` comes first: it is compared with the answer before.
+# Update `since` first, while `answer` still has its old value.
 REMEMBER = """
 INSERT INTO answers VALUES (%s, LEFT(%s, 200), UTC_TIMESTAMP()) ON DUPLICATE KEY UPDATE
   since = IF(answer = VALUES(answer), since, UTC_TIMESTAMP()), answer = VALUES(answer)
@@ -30,9 +32,9 @@ INSERT INTO answers VALUES (%s, LEFT(%s, 200), UTC_TIMESTAMP()) ON DUPLICATE KEY
 
 
 def ask(url: str) -> str:
-    """What Keystone of a cluster says of itself, or why it does not."""
+    """Return a cluster's Keystone version, or the error from requesting it."""
     try:
-        where = f"{url}/keystone/v3"  # `bob tunnel` writes nothing but http and https
+        where = f"{url}/keystone/v3"  # `bob tunnel` writes only http and https URLs
         with urllib.request.urlopen(where, timeout=SECONDS) as answer:  # noqa: S310
             return f"Keystone {json.load(answer)['version']['id']}"
     except (OSError, ValueError, KeyError) as error:
@@ -40,7 +42,7 @@ def ask(url: str) -> str:
 
 
 def remember(answers: dict[str, str]) -> dict[str, str]:
-    """Since when each cluster answers so. Whoever runs this by hand has no database."""
+    """Store each cluster's status and return when it last changed; empty without a database."""
     if "DB_HOST" not in os.environ:
         return {}
     import pymysql
@@ -55,12 +57,12 @@ def remember(answers: dict[str, str]) -> dict[str, str]:
             cursor.executemany(REMEMBER, sorted(answers.items()))
             cursor.execute("SELECT cluster, since FROM answers")
             return {name: f"since {since} UTC" for name, since in cursor.fetchall()}
-    except pymysql.Error as error:  # it may just move to another host
+    except pymysql.Error as error:  # the database may be failing over
         return dict.fromkeys(answers, f"the database is not responding: {error}")
 
 
 def page() -> str:
-    """All clusters, each with its answer."""
+    """Render an HTML table of all clusters and their status."""
     clusters = json.loads(CLUSTERS.read_text()) if CLUSTERS.exists() else {}
     urls = {name: cluster["public"] for name, cluster in clusters.items()}
     with ThreadPoolExecutor() as pool:
@@ -75,10 +77,10 @@ def page() -> str:
 
 
 class Handler(BaseHTTPRequestHandler):
-    """Answers every request with the page."""
+    """Serves the status page and a health check."""
 
     def do_GET(self) -> None:
-        """Answer. `/health` asks no cluster: the page works also when they do not."""
+        """Serve the page. `/health` queries no cluster: the page works even if they are down."""
         body = b"well" if self.path == "/health" else page().encode()
         self.send_response(200)
         self.send_header("Content-Type", "text/html; charset=utf-8")
