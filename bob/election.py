@@ -1,11 +1,11 @@
-"""Which agent leads: a lock in Consul, its epoch, and the guard on everything the leader writes.
+"""Leader election among the agents, using a Consul lock, an epoch and guarded writes.
 
-Time does not protect from two leaders; the guard does: every write of the leader is a transaction
-that fails when the lock is no longer its own. Local time only stops a leader that was cut off from
-starting things outside of Consul.
+Safety against two leaders does not depend on timing: every write by the leader is a transaction
+that fails if it no longer holds the lock. The local clock only stops a partitioned leader from
+starting actions outside Consul.
 
-`decide` says what to do next, and `leadership` whether we lead, both without I/O and clock; an
-`Elector` does it. The session id outlives the process, so that a restarted agent goes on as the
+`decide` chooses the next action and `leadership` determines whether we lead. Both are pure;
+`Elector` does the I/O. The session id outlives the process, so a restarted agent continues as the
 same leader.
 """
 
@@ -32,18 +32,19 @@ from bob.paths import exclusive, private_folder, write_private
 from bob.waiting import Clock, sleep
 
 SESSION_NAME = "bob leader election"
-RETRY_SECONDS = 0.25  # between attempts after a failure, and while a lock delay runs
-DRIFT = 0.05  # two quartz clocks differ by 0.01 %; the rest is for a process that gets no CPU
-MAX_LOCK_DELAY = 60.0  # limit of Consul
+RETRY_SECONDS = 0.25  # between attempts after a failure, and during a lock delay
+DRIFT = 0.05  # quartz clocks differ by 0.01 %; the rest allows for CPU starvation
+MAX_LOCK_DELAY = 60.0  # Consul's limit
 
 
 @dataclass(frozen=True, slots=True)
 class View:
-    """What one agent knows. Moments are seconds of its own clock.
+    """One agent's knowledge of the election. Times are seconds on its own clock.
 
-    `renewed`: when the last renewal that was answered was sent. `key` is the leader key as last
-    read and `index` its place in time, 0 when it has to be read again. `not_before`: a free lock
-    was refused, so its delay runs; asking earlier is useless.
+    - `renewed`: when the last acknowledged renewal was sent.
+    - `key`, `index`: the leader key as last read and its Consul index; 0 forces a new read.
+    - `not_before`: the earliest time to retry a free lock that was refused because of its lock
+      delay.
     """
 
     session: str = ""
@@ -59,7 +60,7 @@ class View:
 
     @property
     def leads(self) -> bool:
-        """The lock was ours when the key was last read."""
+        """Whether we held the lock when the key was last read."""
         return bool(self.session) and self.holder == self.session
 
 
@@ -67,8 +68,8 @@ class View:
 class Leadership:
     """The right to act as leader, until `valid_until` on the local clock.
 
-    `epoch` rises with each new holder and goes along with every effect outside of Consul, so that
-    the effect of an older leader can be told and refused.
+    `epoch` increases with each new holder. It accompanies every action outside Consul, so that
+    actions of a former leader can be recognised and rejected.
     """
 
     epoch: int
@@ -78,7 +79,7 @@ class Leadership:
 
 @dataclass(frozen=True, slots=True)
 class Create:
-    """Make a session."""
+    """Create a session."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,12 +89,12 @@ class Renew:
 
 @dataclass(frozen=True, slots=True)
 class Acquire:
-    """Take the lock, or as its holder write our name into it."""
+    """Acquire the lock or, if we already hold it, write our name into it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Watch:
-    """Read the key; wait up to `wait` seconds for it to differ from what was read before."""
+    """Read the key, blocking up to `wait` seconds for it to change."""
 
     wait: float
 
@@ -102,10 +103,10 @@ Action = Create | Renew | Acquire | Watch
 
 
 def decide(view: View, now: float, timing: Timing, name: bytes) -> Action:
-    """The next action of an agent that wants to lead; `name` is what it writes into the key.
+    """Choose a candidate's next action. `name` is the value that it writes into the key.
 
-    As long as another one leads, all it costs is one blocking read: the session of an agent that
-    does not lead is left to run out, and made anew when the lock is free.
+    While another agent leads, a candidate costs only one blocking read: it lets its session expire
+    and creates a new one when the lock is free.
     """
     if not view.index:
         return Watch(0)
@@ -125,7 +126,7 @@ def decide(view: View, now: float, timing: Timing, name: bytes) -> Action:
 
 
 def leadership(view: View, now: float, timing: Timing) -> Leadership | None:
-    """Our leadership, when we have the lock and heard so recently enough."""
+    """Return our leadership if we hold the lock and the last renewal is recent enough."""
     valid_until = view.renewed + timing.validity
     if view.key is None or not view.leads or now >= valid_until:
         return None
@@ -134,22 +135,22 @@ def leadership(view: View, now: float, timing: Timing) -> Leadership | None:
 
 @dataclass(frozen=True, slots=True)
 class Timing:
-    """Seconds. Consul frees the lock of a leader that falls silent
+    """Election timing, in seconds.
 
-    - when gossip calls its host dead, 2 to 3 s after a loss of power, or
-    - `ttl` to 2 * `ttl` after its last renewal, when only its process is dead;
+    Consul releases the lock of an unresponsive leader
 
-    and gives it to another `lock_delay` later. The leader renews every `interval`; a call may take
-    `timeout`. It acts for `ttl` - `margin` from the moment it *sent* the last renewal that was
-    answered, so it stops before its time is over on the servers' clock:
+    - when gossip declares its host dead, 2 to 3 s after a power loss, or
+    - `ttl` to 2 * `ttl` after its last renewal, if only its process is dead,
 
+    and grants it to another agent `lock_delay` later. The leader renews every `interval`, and a
+    call may take up to `timeout`. It acts for `ttl` - `margin` from the moment it *sent* the last
+    acknowledged renewal, so it stops before the session expires on the servers' clock:
         margin >= DRIFT * ttl
 
-    A watch that gets no answer and then a renewal that gets none do not cost the leadership:
-
+    Leadership survives a watch that times out followed by a renewal that times out:
         interval * (1 + JITTER) + 3 * timeout + 2 * RETRY_SECONDS <= ttl - margin
 
-    Consul takes `ttl` from 10 s (`session_ttl_min`) and `lock_delay` up to 60 s.
+    Consul requires a `ttl` of at least 10 s (`session_ttl_min`) and a `lock_delay` of at most 60 s.
     """
 
     ttl: float = 10.0
@@ -159,7 +160,7 @@ class Timing:
     lock_delay: float = 1.0
 
     def __post_init__(self) -> None:
-        """Raise `UsageError` when a rule is broken."""
+        """Raise `UsageError` if the values violate a timing constraint."""
         if min(self.ttl, self.interval, self.timeout) <= 0:
             raise UsageError("election: ttl, interval and timeout must be above 0")
         if not 0 <= self.lock_delay <= MAX_LOCK_DELAY:
@@ -181,12 +182,12 @@ class Timing:
 
     @property
     def validity(self) -> float:
-        """How long a leader may act after it sent a renewal that was answered."""
+        """How long a leader may act after sending a renewal that was acknowledged."""
         return self.ttl - self.margin
 
     @property
     def slowest_renewal(self) -> float:
-        """From one answered renewal to the next when a watch and a renewal are lost between."""
+        """The longest gap between acknowledged renewals if a watch and a renewal are lost."""
         return self.interval * (1 + JITTER) + 3 * self.timeout + 2 * RETRY_SECONDS
 
 
@@ -195,17 +196,16 @@ def _boot_time() -> float:
 
 
 BOOT_CLOCK = Clock(now=_boot_time)
-"""Seconds since boot, those the host was suspended included: a leader that slept is not valid."""
+"""Seconds since boot, including suspend, so that leadership expires while the host sleeps."""
 
 
 class Elector:
-    """One agent's part in the election.
+    """One agent's participation in the election.
 
-    `step`, `run` and, after that, `resign` belong to one thread; the rest to any.
-
-    `consul` is the agent of this node (the session lives and dies with this node) with a timeout of
-    `timing.timeout`. It needs the rights to write sessions of the node and the leader key.
-    Each part of Bob that has one leader of its own elects it by another `key`.
+    Call `step`, `run` and finally `resign` from a single thread; the rest is thread-safe. `consul`
+    must be a client of the local Consul agent, because the session is tied to this node, with a
+    timeout of `timing.timeout`. It needs write access to the node's sessions and to the leader key.
+    Each component that elects its own leader uses a different `key`.
     """
 
     def __init__(
@@ -226,17 +226,17 @@ class Elector:
         self._view = View(session=memory.load())
         self._changing = threading.Lock()
         self._epoch = 0  # as last logged
-        self._fault = logs.Fault("election")  # Consul may be away for days, and we ask often
+        self._fault = logs.Fault("election")  # Consul may be down for days, and we poll often
         self.elected = threading.Event()
-        """For whoever waits to lead. Only `leadership` tells whether we still do."""
+        """Set on election, to wake waiting threads. Only `leadership` is authoritative."""
 
     def run(self, stop: threading.Event) -> None:
-        """Take part until `stop` is set; the last step may be a blocking read of half a minute."""
+        """Campaign until `stop` is set. The last step may block in a read for 30 s."""
         while not stop.is_set():
             self.step()
 
     def step(self) -> None:
-        """Do the next thing. Failures are logged and lead to another attempt a moment later."""
+        """Perform the next action. On failure, log it and pause before the next attempt."""
         action = decide(self._view, self._clock.now(), self._timing, self._name)
         try:
             self._act(action)
@@ -248,12 +248,12 @@ class Elector:
         except BobError as error:
             self._fault.failed(error)
             if isinstance(action, Acquire):
-                self._reread()  # it may have been carried out
+                self._reread()  # the request may still have succeeded
             sleep(RETRY_SECONDS, self._clock)
         self._log_change()
 
     def leadership(self) -> Leadership:
-        """Our leadership now. Raises `LockLost` when we do not lead or cannot be sure."""
+        """Return our leadership. Raises `LockLost` if we do not lead or cannot be sure."""
         found = leadership(self._view, self._clock.now(), self._timing)
         if found is None:
             raise LockLost(
@@ -269,13 +269,13 @@ class Elector:
 
     @property
     def lock(self) -> KvEntry | None:
-        """The leader key as last read: who leads, also when that is another agent."""
+        """The leader key as last read, regardless of which agent holds it."""
         return self._view.key
 
     def commit(self, txn: Txn) -> TxnResult:
-        """Commit as leader: nothing is written unless the lock is ours at that moment.
+        """Commit a transaction only if we hold the lock at that moment.
 
-        Raises `LockLost` when it is not, and gives up leadership until the key was read again.
+        Otherwise raises `LockLost` and suspends leadership until the key has been read again.
         """
         held = self.leadership()
         guard = len(txn.operations)
@@ -289,7 +289,7 @@ class Elector:
         return result
 
     def resign(self) -> None:
-        """Give up lock and session at a clean stop, so that another leads without any delay."""
+        """Release the lock and session on shutdown, so another agent can lead at once."""
         view = self._view
         self._start_anew(View())
         self._memory.save("")
@@ -298,7 +298,7 @@ class Elector:
         try:
             self._consul.kv.release(self._key, b"", view.session)
             self._consul.session.destroy(view.session)
-        except Unreachable as error:  # then its time runs out by itself
+        except Unreachable as error:  # the session will expire instead
             logs.get().warning("not resigned", error=str(error))
 
     def _act(self, action: Action) -> None:
@@ -309,7 +309,8 @@ class Elector:
                     SESSION_NAME, ttl=timing.ttl, lock_delay=timing.lock_delay, checks=[SERF_HEALTH]
                 )
                 self._start_anew(replace(view, session=session, renewed=sent))
-                # Before it can hold the lock. When there is no room we can still lead with it.
+                # Save the session before it can hold the lock. If the disk is full, we can still
+                # lead with it.
                 self._memory.save(session)
             case Renew():
                 self._consul.session.renew(view.session)
@@ -317,25 +318,25 @@ class Elector:
                     self._view = replace(self._view, renewed=sent)
             case Acquire():
                 taken = self._consul.kv.acquire(self._key, self._name, view.session)
-                # The answer tells neither the epoch nor who refused us: read it.
+                # The response contains neither the epoch nor the holder, so read the key.
                 self._reread(0.0 if taken else RETRY_SECONDS)
             case Watch(wait):
                 read = self._consul.kv.read(self._key, index=view.index, wait=wait)
                 with self._changing:
-                    if self._view is view:  # else a commit has found out more in the meantime
+                    if self._view is view:  # otherwise a commit has updated the view meanwhile
                         self._view = replace(view, key=read.value, index=read.index)
 
     def _reread(self, patience: float = 0.0) -> None:
-        """Forget who holds the lock: we do not lead until we have read it.
+        """Invalidate the cached key, so that we do not lead until it has been read again.
 
-        A free lock is not asked for before `patience` seconds have passed.
+        The next attempt to acquire a free lock is delayed by `patience` seconds.
         """
         not_before = self._clock.now() + patience
         with self._changing:
             self._view = replace(self._view, key=None, index=0, not_before=not_before)
 
     def _start_anew(self, view: View) -> None:
-        """Replace the view while we do not lead, so no commit can change it meanwhile."""
+        """Replace the view. Only used while not leading, so no commit can race with it."""
         with self._changing:
             self._view = view
 
@@ -352,20 +353,20 @@ class Elector:
 
 
 class SessionMemory(Protocol):
-    """Keeps one session id."""
+    """Storage for one session id."""
 
     def load(self) -> str:
-        """The id, "" when none is kept."""
+        """Return the stored id, or "" if there is none."""
 
     def save(self, session: str) -> None:
-        """Keep this id; "" forgets. Raises `Permanent` when there is no room for one."""
+        """Store the id; "" clears it. Raises `Permanent` if there is no space."""
 
 
 class SessionFile:
-    """A file below /run: gone after a reboot, as the session of a rebooted host should be.
+    """A session id stored under /run, so that a rebooted host does not reuse its session.
 
-    The process that made this object owns the file until it ends. Two owners would both be the
-    holder of one lock, and no epoch would tell them apart. Raises `Permanent` when there is one.
+    The creating process locks the file until it exits. Two processes sharing a session would both
+    hold the leader lock, with the same epoch. Raises `Permanent` if the file is already locked.
     """
 
     def __init__(self, path: Path) -> None:
@@ -401,5 +402,5 @@ class SessionFile:
             ) from None
 
     def close(self) -> None:
-        """Give the file up to another process."""
+        """Release the file lock."""
         self._lock.close()

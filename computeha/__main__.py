@@ -1,4 +1,4 @@
-"""Starts the daemon. Exit codes: 0 after a stop that was asked for, else those of `bob.errors`."""
+"""The daemon's entry point. Exits with 0 on a requested stop, else a code from `bob.errors`."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ DATA_DIR = Path("/var/lib/bob/computeha")
 
 
 def main(argv: list[str] | None = None) -> int:
-    """Run until a signal ends it."""
+    """Run the daemon until a signal stops it."""
     parser = argparse.ArgumentParser(
         prog="computeha", description="Fences failed hosts and evacuates their VMs."
     )

@@ -1,6 +1,6 @@
-"""What an operator may set, as the daemon reads it before it asks anybody.
+"""The operator's settings, which the daemon reads from a local file at startup.
 
-The matrix says which networks a host may lose, and what follows: one row for each combination.
+The matrix maps each combination of up and down networks to the action to take for a host.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ MGMT, STORAGE, TENANT = "mgmt", "storage", "tenant"
 
 
 class Action(enum.StrEnum):
-    """What is done about a host that has lost some of its networks."""
+    """The response to a host losing some of its networks."""
 
     NONE = "none"
     ALERT = "alert"
     MIGRATE = "migrate"
-    """Its VMs move away alive; it is fenced when they cannot and it stays as it is."""
+    """Live-migrate its VMs, and fence the host if that fails and the fault persists."""
     FENCE = "fence"
 
 
@@ -35,17 +35,17 @@ Row = tuple[Link, ...]
 
 @dataclass(frozen=True)
 class Matrix:
-    """`rows` has every combination of up and down, in the order of `networks`."""
+    """The action for every combination of up and down links, in the order of `networks`."""
 
     networks: tuple[str, ...]
     rows: Mapping[Row, Action]
     default: bool = field(default=False, compare=False)
 
     def action(self, links: Mapping[str, Link], uplink: str = "") -> Action:
-        """What follows. A network of which nothing is known triggers nothing.
+        """Return the action for these link states. An unknown link triggers nothing.
 
-        `uplink` is as in `Lease`: guests that nobody reaches are moved. Without mgmt they cannot
-        migrate, so their host is fenced, unless the operator's own matrix says otherwise.
+        `uplink` is as in `Lease`: unreachable guests are moved. Without mgmt they cannot be
+        live-migrated, so their host is fenced, unless a custom matrix says otherwise.
         """
         row = tuple(links[name] for name in self.networks)
         action = self.rows.get(row, Action.NONE)
@@ -56,15 +56,16 @@ class Matrix:
 
 
 def combinations(networks: Sequence[str]) -> tuple[Row, ...]:
-    """Every row that a matrix over these networks needs."""
+    """Return every row that a matrix over these networks needs."""
     return tuple(product((Link.UP, Link.DOWN), repeat=len(networks)))
 
 
 def default_action(links: Mapping[str, Link]) -> Action:
-    """Without storage a VM hangs, and without two networks nobody can help it alive.
+    """Return the default matrix's action for these link states.
 
-    Who loses mgmt alone keeps serving tenants, unless that NIC carries them: see `Matrix.action`.
-    Who loses tenant alone can still be emptied.
+    Without storage, VMs hang, and with two networks down they cannot be live-migrated: fence. A
+    host that loses only mgmt keeps serving tenants, unless that NIC also carries their traffic (see
+    `Matrix.action`). A host that loses only the tenant network can still be drained.
     """
     down = {name for name, link in links.items() if link is Link.DOWN}
     if not down:
@@ -75,9 +76,9 @@ def default_action(links: Mapping[str, Link]) -> Action:
 
 
 def matrix(networks: Sequence[str], rows: Mapping[str, str]) -> Matrix:
-    """The rows of an inventory, spelled like "up down up", or the default when it has none.
+    """Build the matrix from inventory rows like "up down up", or the default if there are none.
 
-    `inventory.model` refuses rows that are not total.
+    `inventory.model` rejects an incomplete set of rows.
     """
     if rows:
         chosen = {tuple(Link(word) for word in row.split()): Action(rows[row]) for row in rows}
@@ -91,11 +92,14 @@ def matrix(networks: Sequence[str], rows: Mapping[str, str]) -> Matrix:
 
 @dataclass(frozen=True, slots=True)
 class Patience:
-    """Seconds. `confirm`: how long gossip has to say the same. `gather`: how long others have to
-    tell that they lost the same network, when a loss is certain. `hold`: how long a host has to be
-    well before it is opened again. `migrate`: how long its VMs may take to move away alive. After
-    `fences` of them within an hour a host stays fenced until a person has looked at it. `kill`: who
-    hears an order has obeyed it by then; after that its BMC is told to switch it off.
+    """The leader's delays, in seconds, and its limit on repeated failures.
+
+    - `confirm`: how long gossip must consistently report a failure.
+    - `gather`: if a failure is certain, how long other hosts get to report losing the same network.
+    - `hold`: how long a host must be healthy before it is unfenced.
+    - `migrate`: the timeout for live-migrating a host's VMs.
+    - `fences`: after this many failures within an hour, only an operator can unfence the host.
+    - `kill`: how long a host gets to obey a fence order before its BMC powers it off.
     """
 
     confirm: float = 3.0
@@ -108,9 +112,9 @@ class Patience:
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """How many hosts may be lost at once, and which part of all (percent); more is a storm.
+    """Storm limits: the number and the percentage of hosts that may be down at once.
 
-    A fenced host counts for `window` seconds. With 0 `hosts`, the limit follows the cluster's size.
+    A fenced host counts for `window` seconds. If `hosts` is 0, the limit scales with the cluster.
     """
 
     hosts: int = 1
@@ -118,13 +122,13 @@ class Limits:
     window: float = 180.0
 
     def of(self, total: int) -> int:
-        """The limit on hosts in a cluster of `total`."""
+        """Return how many hosts may be down at once in a cluster of `total`."""
         return self.hosts or 1 + total // 10
 
 
 @dataclass(frozen=True)
 class Rules:
-    """What the leader goes by."""
+    """The settings that govern the leader's decisions."""
 
     matrix: Matrix
     times: Times = field(default_factory=Times)
@@ -133,16 +137,16 @@ class Rules:
 
 
 class Mode(enum.StrEnum):
-    """Whether anything is done at all."""
+    """Whether compute HA acts or only observes."""
 
     ACT = "act"
     OBSERVE = "observe"
-    """Everything is judged and told, and nothing is killed, ordered or switched off."""
+    """Evaluate and log everything, but never kill, give orders or power off."""
 
 
 @dataclass(frozen=True, slots=True)
 class OwnNetwork:
-    """This node on one network: its address, and the port of its Consul agent on the loopback."""
+    """This node's address on one network, and the loopback port of that network's Consul agent."""
 
     name: str
     address: str
@@ -151,10 +155,11 @@ class OwnNetwork:
 
 @dataclass(frozen=True)
 class HaConfig:
-    """Its fields are the keys of the file. mgmt is the first network.
+    """The daemon's configuration; the fields are the file's keys. mgmt is the first network.
 
-    `compute`: VMs run here. `observer`: it is a server. `watchdog` is a device, "ipmi" for the BMC
-    itself, or "" for none. The last two are files: without them Ceph is not asked for help.
+    `compute`: this node runs VMs. `observer`: this node is a server. `watchdog` is a device, "ipmi"
+    for the BMC's timer, or "" for none. Fencing through Ceph is used only if the files
+    `ceph_config` and `ceph_keyring` exist.
     """
 
     cluster: str
@@ -180,12 +185,12 @@ class HaConfig:
 
     @classmethod
     def load(cls, path: Path) -> HaConfig:
-        """Read it. Raises `Permanent`, or `Exposed` when others may read the file."""
+        """Read the file. Raises `Permanent`, or `Exposed` if other users can read it."""
         return load_file(path, cls, networks=own_networks(OwnNetwork), matrix=_matrix)
 
 
 def _matrix(document: Mapping[str, Any]) -> Matrix:
-    """Every row has to be there, or none for the default."""
+    """Parse the matrix, which must have every row, or none to select the default."""
     names = list(document["networks"])
     rows = part(document, "matrix", partial(read, dict[str, Action]))
     needed = {" ".join(row) for row in combinations(names)}

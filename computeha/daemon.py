@@ -1,7 +1,7 @@
-"""The parts of the daemon, and its beginning and end.
+"""Assembly, startup and shutdown of the compute HA daemon.
 
-Every part is a thread. When one ends without being asked to, the process ends with an error and
-systemd starts it anew, in time to go on feeding the watchdog.
+Each component is a thread. If one exits unexpectedly, the process exits with an error and systemd
+restarts it in time to keep feeding the watchdog.
 """
 
 from __future__ import annotations
@@ -29,19 +29,19 @@ if TYPE_CHECKING:
     from computeha.serving import Serving
 
 MCL_CURRENT, MCL_FUTURE, MCL_ONFAULT = 1, 2, 4  # mlockall(2)
-AGENT_SECONDS = 5.0  # to join a pool again takes longer than to ask an agent
-WATCHDOG_SECONDS = 6.0  # longer than a server may take to hear that the watchdog stops
-LAST_SECONDS = 4.0  # for the last words of a leader
+AGENT_SECONDS = 5.0  # rejoining a gossip pool takes longer than a normal agent request
+WATCHDOG_SECONDS = 6.0  # long enough for a server to learn that the watchdog is being disarmed
+LAST_SECONDS = 4.0  # for a leader's final report and resignation
 UNASKED_END = 1
 
 
 class Daemon:
-    """`run_dir` is lost at a reboot, `data_dir` is not. Raises `BobError`."""
+    """The compute HA process. Only `data_dir` survives a reboot. Raises `BobError`."""
 
     def __init__(self, config: HaConfig, run_dir: Path, data_dir: Path) -> None:
         self._asked, self._stop, self._wake = (threading.Event() for _ in range(3))
         self._began = time.time()
-        # Its port is taken while another daemon runs here: that one is not to be disturbed.
+        # Bind first: if another daemon runs here, this fails before we can disturb it.
         self._metrics = MetricsServer(LOOPBACK, config.metrics_port, self._samples)
         addresses = {network.name: network.address for network in config.networks}
         self._links = Links(addresses, self._tell)
@@ -64,7 +64,7 @@ class Daemon:
         self._serving = self._observing(config, run_dir) if config.observer else None
 
     def run(self) -> int:
-        """Run until a signal or a failure ends it; the exit code."""
+        """Run until a signal or a failure, and return the exit code."""
         for number in (signal.SIGTERM, signal.SIGINT):
             signal.signal(number, lambda *_: self._end())
         hold_memory()
@@ -74,12 +74,12 @@ class Daemon:
         tell_ready()
         ended = watch(tuple(parts.values()), self._asked, self._wake, self._sentence)
         tell_stopping("stopping")
-        if self._agent and ended is None:  # else the watchdog runs on, for the next one of us
+        if self._agent and ended is None:  # otherwise stay armed for the next process
             self._agent.leave()
             parts["watchdog"].join(WATCHDOG_SECONDS)
         leads = self._serving is not None and self._serving.leads()
         self._stop.set()
-        if not (self._agent and self._agent.promised):  # else the next one of us has to feed soon
+        if not (self._agent and self._agent.promised):  # if armed, restart quickly to feed it
             for name in ("report", "election") if leads else ("report",):
                 if name in parts:
                     parts[name].join(LAST_SECONDS)
@@ -98,13 +98,13 @@ class Daemon:
         return {name: Part(name, work, self._stop, self._wake) for name, work in works.items()}
 
     def _host_agent(self, config: HaConfig, run_dir: Path, data_dir: Path) -> HostAgent:
-        """The part of compute nodes."""
+        """Create the component that runs on compute nodes."""
         from computeha.node.host_agent import HostAgent
 
         return HostAgent(config, run_dir, data_dir, self._own, lambda: self._links.uplink)
 
     def _observing(self, config: HaConfig, run_dir: Path) -> Serving:
-        """The part of servers: with election and judgement, which others never load."""
+        """Create the server component. Other nodes never import the election and leader code."""
         from computeha.serving import Serving
 
         return Serving(config, run_dir, self._own)
@@ -113,7 +113,7 @@ class Daemon:
         return self._networks.own()
 
     def _tell(self) -> None:
-        """One of our networks has changed."""
+        """Notify the host agent that one of our networks has changed."""
         if self._agent:
             self._agent.tell()
 
@@ -139,9 +139,9 @@ class Daemon:
 
 
 def hold_memory() -> None:
-    """What is in memory stays there: to read it again from a disk that hangs would take for ever.
+    """Lock our pages in memory, since paging them in from a hung disk would block us.
 
-    A host that does not allow it is less safe, and works.
+    If the host does not allow it, the daemon still works but is less safe.
     """
     if ctypes.CDLL(None, use_errno=True).mlockall(MCL_CURRENT | MCL_FUTURE | MCL_ONFAULT):
         logs.get().warning("memory not locked", error=os.strerror(ctypes.get_errno()))

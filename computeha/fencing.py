@@ -1,4 +1,4 @@
-"""What the leader asks of the fencing devices, BMCs and Ceph, and what they answer."""
+"""The leader's requests to the fencing devices, BMCs and Ceph, and their responses."""
 
 from __future__ import annotations
 
@@ -6,14 +6,14 @@ import enum
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-LASTING_SECONDS = 86400.0  # an address stays on Ceph's list for so long
-# What is said of a host's BMC: it can be asked, there is none, or nobody has logged into it since
-# this server leads (it may well be sound). Anything else is what is wrong with it.
+LASTING_SECONDS = 86400.0  # lifetime of an entry on Ceph's blocklist
+# BMC statuses: usable, not configured, or not yet checked by this leader (it may well be healthy).
+# Any other value describes a fault.
 OWN, NO_BMC, NOT_ASKED = "own", "none", "it was not asked yet"
 
 
 class Power(enum.StrEnum):
-    """What a BMC says of its host."""
+    """A host's power state, as reported by its BMC."""
 
     ON = "on"
     OFF = "off"
@@ -21,9 +21,9 @@ class Power(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """What the BMC answered to a question that was asked at `moment`.
+    """A BMC's response to a power query sent at `moment`.
 
-    `own`: the host and the BMC name the same GUID, so it is no other host's.
+    `own`: the host and the BMC report the same GUID, so the BMC is not another host's.
     """
 
     power: Power
@@ -33,11 +33,12 @@ class Reading:
 
 @dataclass(frozen=True, slots=True)
 class Blocklist:
-    """What Ceph answered to a question that was asked at `moment`: which hosts it shuts out.
+    """The state of Ceph's blocklist, from a query sent at `moment`.
 
-    `addresses` are on its list as a whole. `refused`: those of them that are refused wherever a VM
-    could write, and when we last told Ceph to. `freed`: those that it has taken off its list since
-    we told it to, and when that was.
+    - `addresses`: blocklisted for all their clients.
+    - `refused`: those enforced everywhere that a VM could write, with the time of our latest block
+      request.
+    - `freed`: those removed at our request, with the time of that request.
     """
 
     moment: float = float("-inf")
@@ -48,8 +49,10 @@ class Blocklist:
 
 @dataclass(frozen=True, slots=True)
 class Shutout:
-    """Which addresses Ceph is to be told to refuse from now on, and which no more. With neither it
-    is only asked. The OSDs at the addresses in `down` are marked down first."""
+    """A request to add addresses to Ceph's blocklist or remove them. If empty, only a query.
+
+    The OSDs at the addresses in `down` are marked down first.
+    """
 
     block: tuple[str, ...] = ()
     free: tuple[str, ...] = ()

@@ -1,12 +1,12 @@
-"""How a host tells the servers its lease, and reads its orders: in the KV of each network.
+"""A host's lease renewals and order reads, through the Consul KV of each network.
 
-It does so each second, and at once when something has changed: through the first network that
-answers, or through all of them when something is up. Consul's agents on its own loopback address
-carry it. The leader's side is `computeha.leader.store`.
+The host renews every second, and immediately after a change. Normally it uses the first network
+that responds; after a change or during a fault it uses all of them. Requests go to the local Consul
+agents on loopback. The leader's side is `computeha.leader.store`.
 
-A user event wakes a host up: it says that an order waits, never what it wants. Gossip loses,
-doubles, delays and replays events, and any agent can fire one. So the most that a message can do is
-to have the KV looked at once more; what is not signed does not even do that.
+A Consul user event wakes the host: it announces an order but never contains it. Gossip drops,
+duplicates, delays and replays events, and any agent can fire one. So an event can at most trigger
+an extra KV read, and an unsigned event not even that.
 """
 
 from __future__ import annotations
@@ -32,21 +32,21 @@ from computeha.config import MGMT, HaConfig
 from computeha.model import Lease, Order, Own, Phase, Sighting, Times
 
 LOOPBACK = "127.0.0.1"
-STALE = "index is stale"  # how Consul refuses a compare-and-set
+STALE = "index is stale"  # Consul's error for a failed compare-and-set
 CALL_SECONDS = 1.0  # a network without a leader must not keep the next one waiting
-SPACING_SECONDS = 0.4  # between two looks at the events of a network, however many come
-SIGNATURE_BYTES = 12  # all of a message fits into 100 bytes then, with the longest name of a host
+SPACING_SECONDS = 0.4  # minimum interval between reads of a network's events
+SIGNATURE_BYTES = 12  # keeps an event within 100 bytes, even with the longest host name
 RENEW_SECONDS = 1.0
-LEAST_SECONDS = 0.05  # between two renewals, however much changes
+LEAST_SECONDS = 0.05  # minimum interval between renewals
 PATIENCE = 30.0
 LONG_PATIENCE = 120.0
-REST_SECONDS = 3.0  # a network that does not answer costs a timeout each time: others go first
+REST_SECONDS = 3.0  # try an unresponsive network last for this long: each attempt costs a timeout
 BEST_FIRST = (Own.WELL, Own.UNSURE, Own.SILENT, Own.CUT)
 
 
 @dataclass(frozen=True, slots=True)
 class Answered:
-    """The last renewal that was answered: when it was *sent*, and the times that it promised."""
+    """The last acknowledged renewal: when it was *sent*, and the timeouts that it promised."""
 
     sent: float
     times: Times
@@ -56,11 +56,15 @@ class HostStore(Protocol):
     """The KV of each network, as a compute node uses it."""
 
     def renew(self, network: str, lease: Lease) -> Order | None:
-        """Write our lease there, and read the order that stands there for us, at once."""
+        """Write our lease and read our current order on one network, atomically."""
 
 
 class Renewer:
-    """`now` counts since boot, sleep included. `renew` belongs to one thread, the rest to any."""
+    """Renews the lease over the best available networks and collects the orders.
+
+    `now` counts from boot, including suspend. Call `renew` from one thread; the rest is
+    thread-safe.
+    """
 
     def __init__(
         self,
@@ -73,22 +77,22 @@ class Renewer:
         self._networks = tuple(networks)
         self._now = now
         self._faults = {name: logs.Fault(f"lease on {name}") for name in networks}
-        self._everywhere = set(networks)  # an older lease of ours may stand there
+        self._everywhere = set(networks)  # these may still hold an older lease of ours
         self._failed = dict.fromkeys(networks, float("-inf"))
         self._orders: dict[str, Order] = {}
         self.answered = answered
 
     @property
     def orders(self) -> tuple[Order, ...]:
-        """The orders that stand for us, as read last on each network."""
+        """Our current orders, as last read on each network."""
         return tuple(self._orders.values())
 
     def renew(self, lease: Lease, *, wide: bool) -> bool:
-        """Write the lease. True when a server has answered; raises nothing."""
+        """Write the lease and return whether any server acknowledged it. Never raises."""
         heard, well = False, {name for name, own in lease.links.items() if own is Own.WELL}
 
         def hopeless(network: str) -> bool:
-            """A dead network would cost the time in which a lossy one could be tried again."""
+            """Return whether to skip the network, saving time to retry a merely lossy one."""
             return bool(well) and network not in well
 
         for network in self._ordered(lease):
@@ -112,7 +116,7 @@ class Renewer:
         return heard
 
     def _ordered(self, lease: Lease) -> list[str]:
-        """Where we are heard soonest comes first."""
+        """Sort the networks so that the one most likely to respond comes first."""
         own = {name: lease.links.get(name, Own.UNSURE) for name in self._networks}
         return sorted(
             self._networks, key=lambda name: (self._rests(name), BEST_FIRST.index(own[name]))
@@ -123,8 +127,11 @@ class Renewer:
 
 
 class Leasing:
-    """`describe` says what the host is now; `heard` is told of every lease that was answered, and
-    `on_order` called when another order was read. `run` belongs to one thread, `soon` to any."""
+    """The lease renewal loop.
+
+    `describe` builds the current lease. `heard` is called with every acknowledged lease, and
+    `on_order` when the orders change. Call `run` from one thread; `soon` is thread-safe.
+    """
 
     def __init__(
         self,
@@ -143,7 +150,7 @@ class Leasing:
         self._news = self._told = object()
 
     def soon(self) -> None:
-        """There is news: for the servers on every network, or for us from any of them."""
+        """Trigger an immediate renewal on all networks, to publish a change or fetch an order."""
         self._news = object()
         self._wake.set()
 
@@ -164,10 +171,10 @@ class Leasing:
         stop: threading.Event,
         beat: Beat,
     ) -> None:
-        """Look for an order as soon as a message says that one waits, until `stop` is set.
+        """Fetch orders as soon as an event announces a new one, until `stop` is set.
 
-        `wait` gives the number in a message, 0 after half a minute without any; `obeyed` is that of
-        the order that was obeyed last: messages come late, and more than once.
+        `wait` returns the order number in an event, or 0 after 30 s without one. `obeyed` returns
+        the number of the last order obeyed, to filter out late and duplicate events.
         """
         while not stop.is_set():
             beat(LONG_PATIENCE)
@@ -191,7 +198,7 @@ def _well(links: Mapping[str, Own]) -> bool:
 
 
 def agents(config: HaConfig, timeout: float = CALL_SECONDS) -> dict[str, Consul]:
-    """The Consul agent of this host on each network, mgmt first."""
+    """Return a client of this host's Consul agent on each network, mgmt first."""
     return {
         network.name: Consul(
             f"http://{LOOPBACK}:{network.http_port}", config.token, timeout=timeout
@@ -201,10 +208,10 @@ def agents(config: HaConfig, timeout: float = CALL_SECONDS) -> dict[str, Consul]
 
 
 class ConsulHostStore:
-    """As a compute node needs it; observers use `publish`.
+    """A `HostStore` in Consul, plus `publish` for observers.
 
-    Every call raises `BobError` when that network's servers do not answer in time. Each network
-    may be used by a thread of its own.
+    Calls raise `BobError` if that network's servers do not respond in time. Each network may be
+    used from its own thread.
     """
 
     def __init__(self, agents: Mapping[str, Consul], host: str, signer: Signer) -> None:
@@ -218,13 +225,13 @@ class ConsulHostStore:
 
     @classmethod
     def of(cls, config: HaConfig) -> Self:
-        """The board of this host."""
+        """Create the store from this host's configuration."""
         return cls(agents(config), config.node, Signer(config.event_key, config.cluster))
 
     def renew(self, network: str, lease: Lease) -> Order | None:
-        """See `HostStore.renew`: one transaction, and only over the lease that we know there.
+        """Write the lease by compare-and-set and read our order, in one transaction.
 
-        So a renewal that arrives late cannot undo a newer one, which may promise less.
+        A delayed renewal therefore cannot overwrite a newer one, which may promise less.
         """
         consul, own, key = self._agents[network], HA_LEASES + lease.node, HA_ORDERS + lease.node
         index = self._written.pop(network, None)
@@ -246,15 +253,15 @@ class ConsulHostStore:
         return self._orders[network].read(orders).get(lease.node)
 
     def wait(self, network: str) -> int:
-        """Wait, half a minute at most, for a message that an order waits for us there.
+        """Wait up to 30 s for an event announcing an order. Return its number, or 0.
 
-        The number of the order: one that we have obeyed needs no look at the KV. 0: none came.
-        Raises nothing, and may be called again at once.
+        The number lets the caller skip the KV read for an order already obeyed. Never raises, and
+        may be called again immediately.
         """
         return self._bells[network].wait()
 
     def publish(self, sighting: Sighting) -> None:
-        """Tell the leader what this observer sees."""
+        """Publish this observer's view for the leader."""
         self._agents[MGMT].kv.put(HA_SIGHTINGS + sighting.observer, dump(sighting))
 
 
@@ -266,18 +273,18 @@ def _refused(network: str, why: str) -> Permanent:
 
 
 class Signer:
-    """Signs for one cluster; `key` is known to its hosts and servers."""
+    """Signs and verifies one cluster's order events. Its hosts and servers share `key`."""
 
     def __init__(self, key: str, cluster: str) -> None:
         self._key = key.encode()
         self._cluster = cluster
 
     def sign(self, host: str, number: int) -> Mapping[str, str]:
-        """The message to a host that its order with this number waits."""
+        """Build the signed event that announces order `number` to a host."""
         return {host: f"{number}.{self._signature(host, number)}"}
 
     def read(self, content: bytes, host: str) -> int:
-        """The number in a message to `host`; 0 when it is not to it, or not from us."""
+        """Return an event's order number, or 0 if it is not for `host` or not authentic."""
         try:
             number, signature = json.loads(content)[host].split(".")
             genuine = hmac.compare_digest(signature, self._signature(host, int(number)))
@@ -293,7 +300,7 @@ class Signer:
 
 
 class Doorbell:
-    """The messages to one host on one network. `wait` belongs to one thread."""
+    """A listener for one host's order events on one network. Not thread-safe."""
 
     def __init__(
         self,
@@ -311,10 +318,9 @@ class Doorbell:
         self._looked = float("-inf")
 
     def wait(self, seconds: float = WAIT_SECONDS) -> int:
-        """Wait until a message comes. The greatest number among the new ones, 0 when none came.
+        """Wait for events and return the highest new order number, or 0 if there is none.
 
-        An agent that does not answer is no message. Never returns more often than every
-        `SPACING_SECONDS`.
+        An unresponsive agent also yields 0. Returns at most once per `SPACING_SECONDS`.
         """
         sleep(max(0.0, self._looked + SPACING_SECONDS - self._clock.now()), self._clock)
         try:
@@ -329,6 +335,6 @@ class Doorbell:
         return max((self._read(event.payload) for event in self._new(found.value)), default=0)
 
     def _new(self, events: tuple[UserEvent, ...]) -> list[UserEvent]:
-        """Those that we have not seen yet; the agent gives its last ones again and again."""
+        """Filter out events already seen; the agent keeps returning its recent ones."""
         known, self._known = self._known, frozenset(event.id for event in events)
         return [event for event in events if event.id not in known]

@@ -1,7 +1,7 @@
-"""The words that hosts, observers and the leader share. What is written to Consul is made of them.
+"""The data types that hosts, observers and the leader exchange through Consul.
 
-Moments are seconds of the clock of whoever counts them (since boot, sleep included), unless they
-are called `at`: those are Unix seconds, for people and for nothing that must be safe.
+Times are seconds on the local clock of the node that measures them (since boot, including suspend).
+Those named `at` are Unix time, for display, and must not be relied on for safety.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from bob.daemon.codec import added
 
 
 class Link(enum.StrEnum):
-    """A host on one network, as the leader judges it. Unknown triggers nothing."""
+    """The leader's verdict on a host's link to one network. Unknown triggers nothing."""
 
     UP = "up"
     DOWN = "down"
@@ -22,16 +22,16 @@ class Link(enum.StrEnum):
 
 
 class Own(enum.StrEnum):
-    """One of its networks, as a host finds it itself."""
+    """A host's own assessment of one of its networks."""
 
     WELL = "well"
-    """Neighbours answer."""
+    """Neighbours respond."""
     CUT = "cut"
-    """The NIC is off or has no carrier: certain."""
+    """The NIC is down or has no carrier, so the failure is certain."""
     SILENT = "silent"
-    """The NIC has carrier, and nobody answers."""
+    """The NIC has carrier, but no neighbour responds."""
     UNSURE = "unsure"
-    """It has not been found out yet."""
+    """Not determined yet."""
 
 
 class Member(enum.StrEnum):
@@ -40,11 +40,11 @@ class Member(enum.StrEnum):
     ALIVE = "alive"
     FAILED = "failed"
     LEFT = "left"
-    """It said goodbye: never a failure."""
+    """The host left gracefully, which never counts as a failure."""
 
 
 class Phase(enum.StrEnum):
-    """What a host may do. Every boot begins with `fencing`; only an order opens the host."""
+    """A host's local fencing state. Every boot starts in `fencing`; only an order opens it."""
 
     OPEN = "open"
     """nova-compute may run, and VMs with it."""
@@ -55,25 +55,26 @@ class Phase(enum.StrEnum):
 
 
 class Isolation(enum.StrEnum):
-    """What a host does when no server has heard it for as long as its lease lasts."""
+    """What a host does when its lease expires without contact to any server."""
 
     FENCE = "fence"
-    """It kills its VMs: others may count on that, and start them elsewhere."""
+    """Kill the VMs. The leader may rely on that and start them elsewhere."""
     KEEP = "keep"
-    """It leaves them alone: then time proves nothing, and only a BMC can help."""
+    """Keep the VMs running. Elapsed time then proves nothing, so another proof is needed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Times:
-    """Seconds. A host that is not heard kills its VMs `lease` after it *sent* the last renewal
-    that was answered, within `kill`; if it cannot show that they are dead it stops feeding its
-    watchdog, which resets it `watchdog` later. The leader counts from when it *saw* that renewal,
-    so it is always later:
+    """The self-fencing timeouts, in seconds.
 
+    An isolated host starts killing its VMs `lease` after it *sent* the last acknowledged renewal,
+    and has `kill` to finish. If it cannot verify that they are dead, it stops feeding its watchdog,
+    which resets it `watchdog` later. The leader counts from when it *saw* that renewal, so its
+    deadline is always later:
         silence = lease + kill + watchdog + margin
 
-    `margin` pays for clocks that differ, late reads and a process that gets no processor between
-    looking at the clock and feeding. `inventory.model` refuses other times.
+    `margin` covers clock drift, late reads, and a process being starved of CPU between reading the
+    clock and feeding the watchdog. `inventory.model` rejects unsafe values.
     """
 
     lease: float = 8.0
@@ -83,11 +84,11 @@ class Times:
 
     @property
     def silence(self) -> float:
-        """After so many seconds without a renewal the VMs of a host with a watchdog are dead."""
+        """The seconds without a renewal after which a watchdog-armed host's VMs are dead."""
         return self.lease + self.kill + self.watchdog + self.margin
 
     def shorter(self, other: Times) -> Times:
-        """The stricter of both in every part: what a host goes by while it changes its times."""
+        """Return the stricter of each value, for a host whose timeouts are being changed."""
         return Times(
             min(self.lease, other.lease),
             min(self.kill, other.kill),
@@ -96,12 +97,12 @@ class Times:
         )
 
 
-ENDING = 12  # digits: the part of a UUID that is random enough, in what is written each second
+ENDING = 12  # digits of a UUID: random enough, yet short enough to write every second
 UNNAMED, UNSEEN = "", "?"
 
 
 def ending(vm: str) -> str:
-    """How the id of a VM stands in `Lease.vms`."""
+    """Return the id suffix that represents a VM in `Lease.vms`."""
     return vm[-ENDING:]
 
 
@@ -110,22 +111,22 @@ UPLINK_CUT = "cut"
 
 @dataclass(frozen=True, slots=True)
 class Lease:
-    """What a host promises and says of itself with each renewal.
+    """A host's heartbeat: its self-fencing promise and its current state.
 
-    `boot_id` begins with the time of the boot: of two boots of a host the later one is greater.
-    `seq` rises within a boot. `number` is that of the order it obeyed last in this boot. `armed`: a
-    watchdog resets the host unless it is fed. `softdog`: that one is a part of the host's kernel.
-
-    `vms`: how the id of each VM with a process ends (see `ending`), some of them with `UNNAMED`,
-    and with `UNSEEN` among them when the host cannot see all. `compute` is another one each time
-    that nova-compute was started: what it was doing before is over. Both are of the same moment.
-
-    `ceph_vms` are those of `vms` that can write to nothing but Ceph, and `ceph_addresses` all from
-    which this host has reached it since its boot.
-
-    `uplink` is the network whose NIC carries the guests, `UPLINK_CUT` while a NIC of their own has
-    no link, and else empty. `crashed` has the ids of the VMs whose QEMU has crashed here.
-    `faults` and `storage_ok` are as in `bob.daemon.host_faults`.
+    - `boot_id`: starts with the boot time, so a later boot of a host compares greater.
+    - `seq`: increases within a boot.
+    - `number`: the last order obeyed in this boot.
+    - `armed`: a watchdog resets the host unless fed. `softdog`: it runs in the host's kernel.
+    - `vms`: the id suffix (see `ending`) of each VM that has a process, or `UNNAMED` if it has no
+      known id. Includes `UNSEEN` if the list may be incomplete.
+    - `compute`: changes whenever nova-compute starts, meaning that its earlier work has ended.
+      Sampled at the same moment as `vms`.
+    - `ceph_vms`: those of `vms` that can write only to Ceph.
+    - `ceph_addresses`: every address from which the host has reached Ceph since boot.
+    - `uplink`: the network whose NIC carries guest traffic, `UPLINK_CUT` while a dedicated guest
+      NIC has no link, and otherwise empty.
+    - `crashed`: the ids of the VMs whose QEMU has crashed here.
+    - `faults`, `storage_ok`: as in `bob.daemon.host_faults`.
     """
 
     node: str
@@ -155,12 +156,12 @@ class Lease:
 
     @property
     def place(self) -> tuple[str, int]:
-        """Its place among all leases of the host: the newest is the greatest."""
+        """The sort key among a host's leases; the newest is the greatest."""
         return self.boot_id, self.seq
 
 
 class Command(enum.StrEnum):
-    """What an order wants of a host."""
+    """What an order instructs a host to do."""
 
     FENCE = "fence"
     OPEN = "open"
@@ -168,23 +169,24 @@ class Command(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Order:
-    """From the leader to one host, for one boot of it. Numbers of a host only rise, so that an
-    older order is known as such wherever it turns up; `epoch` tells which leader gave it.
+    """A command from the leader to one host, valid for one boot.
 
-    `restart`: when its VMs are dead the host starts anew, since Ceph refuses all that comes from
-    this boot."""
+    A host's order numbers only increase, so a stale order is recognised wherever it appears.
+    `epoch` identifies the leader that gave it. `restart`: reboot once the VMs are dead, because
+    Ceph rejects all clients from this boot.
+    """
 
     node: str
     boot_id: str
     number: int
     epoch: int
-    wish: Command  # keeps its name: orders lie in Consul
+    wish: Command  # do not rename: orders are persisted in Consul
     reason: str
     restart: bool = added(False)
 
     @property
     def place(self) -> tuple[str, int]:
-        """Its place among all orders of the host: one for a later boot is above all before it."""
+        """The sort key among a host's orders; a later boot outranks all earlier ones."""
         return self.boot_id, self.number
 
 
@@ -199,35 +201,38 @@ class Sighting:
 
 
 class Stage(enum.StrEnum):
-    """How far the leader is with a host."""
+    """A host's stage in the leader's state machine."""
 
     IN_SERVICE = "in service"
     MIGRATING = "migrating"
-    """Its VMs move away alive, since they can."""
+    """The host's VMs are being live-migrated."""
     FENCING = "fencing"
-    """It was ordered to kill its VMs; nothing proves yet that they are dead."""
+    """The host was ordered to kill its VMs, but there is no proof yet that they are dead."""
     EVACUATING = "evacuating"
-    """They are dead, and start elsewhere."""
+    """The VMs are dead or cut off from Ceph, and are being started elsewhere."""
     FENCED = "fenced"
-    """Nothing is left to do until the host is well again."""
+    """Nothing is left to do until the host is healthy again."""
     UNFENCING = "unfencing"
-    """It is well: nova-compute starts, and Nova is told."""
+    """The host is healthy: nova-compute starts and is enabled in Nova."""
 
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """The leader's word on a host, written before anything is done about it.
+    """The leader's decision about a host, stored before it is acted on.
 
-    `number` and `boot_id` are those of the last order. `fences`: when it was lost (fenced, or
-    emptied) within the last hour. `held` says why nothing goes on, "" when it does. `manual`: a
-    person wanted it fenced, and a person has to open it. `switched_off`: its BMC was told to, so it
-    has to be switched on again. `confirmed`: who has made sure in person that the host is dead.
-    `unheard`: it leaves its VMs alone when nobody hears it, so only its BMC is told to fence it,
-    and no order awaits its return. `again`: how often it was written only to keep a late write out.
-
-    `blocked` are the addresses that Ceph was told to refuse, or is about to be: written down first,
-    and kept until the host was started anew and they are off its list. `cut_off`: it is only shown
-    that the VMs cannot write to Ceph, so they may still run, and the fence goes on.
+    - `number`, `boot_id`: identify the latest order.
+    - `fences`: when the host was fenced or drained within the last hour.
+    - `held`: why progress is blocked, or "".
+    - `manual`: an operator fenced the host, so an operator must unfence it.
+    - `switched_off`: its BMC was told to power it off, so it must be powered on again.
+    - `confirmed`: the operator who verified that the host is dead.
+    - `unheard`: the host is unreachable and keeps its VMs running when isolated, so it is fenced
+      only through its BMC, and no order awaits its return.
+    - `again`: how often the record was rewritten solely to invalidate a delayed write.
+    - `blocked`: the addresses that are, or are about to be, blocklisted in Ceph. Stored first, and
+      kept until the host has rebooted and they are off the blocklist.
+    - `cut_off`: the only proof is that the VMs cannot write to Ceph. They may still be running, so
+      fencing continues.
     """
 
     node: str
@@ -250,6 +255,8 @@ class Record:
 
 
 def unknown_record(host: str) -> Record:
-    """Stands for a record that cannot be read: hands off, until the host is seen open, or a person
-    opens it."""
+    """Return a placeholder for an unreadable record.
+
+    The host is left alone until it is seen to be open, or an operator unfences it.
+    """
     return Record(host, Stage.FENCED, manual=True, reason="its record cannot be read")

@@ -1,4 +1,4 @@
-"""What the leader says of every host: for the command line, Consul's UI and Prometheus. Pure."""
+"""The leader's status report on all hosts, for the CLI, Consul's UI and Prometheus. Pure."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from computeha.leader.network_state import Heard
 from computeha.leader.situation import HostState, Situation
 from computeha.model import Isolation, Lease, Link, Record, Stage
 
-LIMIT = 4000  # bytes; Consul cuts an output off at 4 KiB (check_output_max_size)
+LIMIT = 4000  # bytes; Consul truncates check output at 4 KiB (check_output_max_size)
 MORE = "... and {count} more: bob ha status"
 ALL_WELL = "all compute hosts are healthy"
 HEAD = ("HOST", "STAGE", "NETWORKS", "STATUS")
@@ -26,11 +26,12 @@ MOVING = (Stage.EVACUATING, Stage.MIGRATING)
 
 @dataclass(frozen=True)
 class Known:
-    """All that a report is made of.
+    """The inputs to a report.
 
-    `facts` is what Nova said of a host last. `bmcs` has every host whose BMC we can log into, and
-    what is wrong with that, "" for nothing. `missing` are sentences on what the whole lacks.
-    `ceph`: it can be told to refuse what a host writes.
+    - `facts`: the latest facts from Nova, by host.
+    - `bmcs`: every host that has a BMC account, with the BMC's fault or "".
+    - `missing`: messages about cluster-wide problems.
+    - `ceph`: whether Ceph can blocklist a host.
     """
 
     leader: str
@@ -44,7 +45,7 @@ class Known:
 
 
 def calm(record: Record, lease: Lease | None, networks: Sequence[str]) -> Situation:
-    """The case of a host that the leader did not look at twice: all is well with it."""
+    """Build the situation of a healthy host, which the leader did not need to evaluate."""
     host_state = HostState(
         Action.NONE, "all its networks are up", True, 0.0, (Link.UP,) * len(networks)
     )
@@ -52,8 +53,10 @@ def calm(record: Record, lease: Lease | None, networks: Sequence[str]) -> Situat
 
 
 def document(known: Known) -> dict[str, Any]:
-    """For `bob` and other programs; what was decided is in the records. It has no moments, so it
-    changes only with its content."""
+    """Build the machine-readable report. Decisions are in the host records instead.
+
+    The report has no timestamps, so it changes only when its content does.
+    """
     return {
         "schema": SCHEMA,
         "leader": known.leader,
@@ -65,7 +68,7 @@ def document(known: Known) -> dict[str, Any]:
 
 
 def said(known: Known) -> Said:
-    """For the check: a sentence, and a table of the hosts that need a person, the worst first."""
+    """Build the Consul check: a summary and a table of hosts needing attention, worst first."""
     levels = {host: _level(host, situation, known) for host, situation in known.situations.items()}
     bad = [host for level in (CRITICAL, WARNING) for host in levels if levels[host] == level]
     rows = [
@@ -86,7 +89,7 @@ def said(known: Known) -> Said:
 
 
 def samples(known: Known) -> Iterator[Sample]:
-    """How many hosts are how."""
+    """Yield Prometheus counts of hosts by stage and link state, held hosts and VMs to move."""
     stages = Counter(situation.record.stage for situation in known.situations.values())
     for stage in Stage:
         yield Sample("computeha_hosts", stages[stage], {"stage": stage})
@@ -134,10 +137,10 @@ def _host(host: str, situation: Situation, known: Known) -> dict[str, Any]:
 
 
 def unprovable(host: str, situation: Situation, known: Known) -> str:
-    """Why nothing would show that its VMs are dead when it is silent, "" when something would.
+    """Return why nothing could prove the host's VMs dead if it went silent, or "".
 
-    A BMC that was not asked yet is taken for sound: each new leader begins so. A host on which
-    nothing has ever started a VM has none to lose.
+    An unchecked BMC is assumed healthy, since every new leader starts that way. A host that runs
+    neither nova-compute nor VMs has nothing to lose.
     """
     lease, bmc = situation.lease, known.bmcs.get(host, NO_BMC)
     if lease is None or bmc in ("", NOT_ASKED) or not (lease.compute or lease.vms):
@@ -157,7 +160,7 @@ def _progress(host: str, situation: Situation, known: Known) -> Progress | None:
 
 
 def _moving(host: str, situation: Situation, known: Known) -> list[str]:
-    """The VMs that Nova still places on a host that they have to leave."""
+    """Return the names of the VMs that still have to leave the host, according to Nova."""
     facts = known.facts.get(host)
     if facts is None or situation.record.stage not in MOVING:
         return []
@@ -165,10 +168,10 @@ def _moving(host: str, situation: Situation, known: Known) -> list[str]:
 
 
 def _level(host: str, situation: Situation, known: Known) -> str:
-    """How much a host needs a person."""
+    """Return the check status that reflects how urgently the host needs an operator."""
     record = situation.record
     if record.held and record.stage in (Stage.FENCING, Stage.IN_SERVICE):
-        return CRITICAL  # its VMs may be down, and nothing goes on
+        return CRITICAL  # its VMs may be down, and recovery is blocked
     well = situation.host_state.well and situation.host_state.action is Action.NONE
     well = well and not unprovable(host, situation, known)
     return PASSING if record.stage is Stage.IN_SERVICE and (well or situation.away) else WARNING
@@ -198,7 +201,7 @@ def _table(rows: Sequence[tuple[str, ...]]) -> list[str]:
 
 
 def _fitting(lines: list[str]) -> list[str]:
-    """As many lines as Consul shows; the others are counted."""
+    """Truncate the lines to Consul's output limit, adding a count of those omitted."""
     left, kept = LIMIT - len(MORE) - 8, 0
     for line in lines:
         left -= len(line.encode()) + 1

@@ -1,6 +1,6 @@
-"""The part of servers: each one tells what it sees of all hosts, and one of them leads.
+"""The server side of compute HA: every server observes the hosts, and one of them leads.
 
-Only a server leads that sees no less than the others; a lock elects it.
+The leader is elected by a lock. A server with worse connectivity than the majority is ineligible.
 """
 
 from __future__ import annotations
@@ -43,24 +43,27 @@ if TYPE_CHECKING:
     from computeha.ceph.blocklist import CephStorage
     from computeha.leader.evacuator import Nova
 
-READ_SECONDS = 2.0  # the leases of a large cluster are one long answer
+READ_SECONDS = 2.0  # a large cluster's leases make one long response
 TELL_SECONDS = 1.0
 PATIENCE = 60.0  # a blocking read takes 27 s at most
 OBSERVES = "no action is taken, because `mode` is observe"
-SPEAK_SECONDS = 2.0  # `leader.judge` takes an observer for silent after three times this
-CALM_SECONDS = 1.0  # between two looks while every host is alive
+SPEAK_SECONDS = 2.0  # the leader considers an observer silent after three times this
+CALM_SECONDS = 1.0  # between polls while every host is alive
 BUSY_SECONDS = 0.5
-RECENT_SECONDS = 10.0  # a change is seldom alone
-KEPT_SECONDS = 4.0  # an agent that is late once does not make us blind
+RECENT_SECONDS = 10.0  # keep polling fast after a change, since more tend to follow
+KEPT_SECONDS = 4.0  # reuse a member list this long, to ride out one late response
 
 MEMBERS = {MemberStatus.ALIVE: Member.ALIVE, MemberStatus.FAILED: Member.FAILED}
-"""Whoever has none of these has left, or is about to."""
+"""Any other status means that the member has left or is leaving."""
 LOOK_SECONDS = 1.0
-SITE_SECONDS = 5.0  # between two looks at who the servers are
+SITE_SECONDS = 5.0  # between reads of the server list
 
 
 class Serving:
-    """`own` is how this server finds each network itself; `run_dir` is lost at a reboot."""
+    """All compute HA components of a server.
+
+    `own` returns the server's own assessment of each network. `run_dir` does not survive a reboot.
+    """
 
     def __init__(
         self, config: HaConfig, run_dir: Path, own: Callable[[], Mapping[str, Own]]
@@ -94,8 +97,10 @@ class Serving:
 
     @property
     def works(self) -> Mapping[str, Callable[[threading.Event, Beat], None]]:
-        """What runs in a thread each, by name. "election" and "report" have last words: they are
-        worth waiting for at a stop, while we lead."""
+        """The thread functions, by name.
+
+        "election" and "report" make final writes, so a leader should wait for them at shutdown.
+        """
         found = {
             "observer": self._observer.run,
             "election": self._candidate.run,
@@ -107,11 +112,11 @@ class Serving:
         return found
 
     def leads(self) -> bool:
-        """This server is the leader."""
+        """Return whether this server is the leader."""
         return self._leading.held_epoch is not None
 
     def said(self) -> Said:
-        """How compute HA is, as far as this server knows."""
+        """Return the status of compute HA as this server sees it."""
         if held := self._leading.held_epoch:
             return said(self._known(held))
         if self._candidate.unfit:
@@ -121,7 +126,7 @@ class Serving:
         return Said(PASSING, f"observer; {leader} is the leader")
 
     def samples(self) -> Iterator[Sample]:
-        """Numbers of the leader; of the others only that they do not lead."""
+        """Yield the leader's metrics. A follower reports only that it does not lead."""
         held = self._leading.held_epoch
         yield Sample("computeha_leads", float(held is not None))
         if held is not None:
@@ -148,7 +153,7 @@ class Serving:
         )
 
     def _tell(self, stop: threading.Event, beat: Beat) -> None:
-        """Report until `stop` is set; the last word is that we stopped."""
+        """Publish the status until `stop` is set, then report that we have stopped."""
         while not stop.is_set():
             beat(PATIENCE)
             if held := self._leading.held_epoch:
@@ -171,7 +176,7 @@ class Serving:
         self._written = held, content
 
     def _bmcs(self, guid: Callable[[str], str]) -> PowerController:
-        """Loaded by the leader only."""
+        """Create the BMC controller, which only the leader imports."""
         from computeha.bmc.power import PowerController
 
         return PowerController(self._accounts, guid, BOOT_CLOCK.now)
@@ -183,14 +188,16 @@ class Serving:
         return CephStorage(*files, BOOT_CLOCK.now)
 
     def _nova(self, login: Mapping[str, str]) -> Nova:
-        """Imported only once a login is stored."""
+        """Create the Nova client, which is imported only once credentials are stored."""
         from computeha.evacuation.nova import NovaApi
 
         return NovaApi(login, lambda host: self._config.shared_disks or self._on_ceph(host))
 
     def _on_ceph(self, host: str) -> bool:
-        """The disks of all VMs of a host are there, also of those that are off: the service that
-        runs them says so. Raises `BobError`."""
+        """Return whether all the host's VMs, even stopped ones, have their disks on Ceph.
+
+        The compute service publishes this. Raises `BobError`.
+        """
         try:
             entry = self._consul.kv.get(COMPUTE_HOSTS + host)
         except Refused:  # in the middle of an upgrade
@@ -198,10 +205,10 @@ class Serving:
         return bool(entry and entry.json().get("storage"))
 
     def _refresh_accounts(self) -> None:
-        """In place: the BMCs read them whenever it needs one."""
+        """Update the BMC accounts in place, since the BMC controller shares the mapping."""
         try:
             found = self._stored_accounts.get() or {}
-        except BobError:  # the next look tries again
+        except BobError:  # retried in the next cycle
             return
         for host in set(self._accounts) - set(found):
             del self._accounts[host]
@@ -215,8 +222,11 @@ def _accounts(body: Mapping[str, Mapping[str, Any]]) -> dict[str, Account]:
 
 
 class Observer:
-    """`agents` are the Consul agents of this host by network, `own` how it finds each network
-    itself. `publish` raises `BobError`. All of it belongs to one thread, but for `sighting`."""
+    """Publishes this server's view of each gossip pool. Only `sighting` is thread-safe.
+
+    `agents` are this host's Consul agents by network, and `own` returns its own assessment of each
+    network. `publish` raises `BobError`.
+    """
 
     def __init__(
         self,
@@ -237,13 +247,13 @@ class Observer:
         self.sighting = Sighting(name, 0, {}, {})
 
     def run(self, stop: threading.Event, beat: Beat) -> None:
-        """Look and tell until `stop` is set."""
+        """Poll and publish until `stop` is set."""
         while not stop.is_set():
             beat(PATIENCE)
             stop.wait(self.step())
 
     def step(self) -> float:
-        """Look once, tell if it is time to. Seconds until the next look."""
+        """Poll once, publish if due, and return the seconds until the next poll."""
         before, now = self.sighting, self._now()
         own, members = dict(self._own()), self._members()
         if (own, members) != (before.own, before.members):
@@ -260,13 +270,13 @@ class Observer:
             self._publish(self.sighting)
         except BobError as error:
             self._fault.failed(error)
-            self._spoke = float("-inf")  # it is told at the next look
+            self._spoke = float("-inf")  # publish again at the next poll
             return
         self._fault.passed()
         self._spoke = now
 
     def _members(self) -> dict[str, Mapping[str, Member]]:
-        """Every network whose agent answers, or has just done so."""
+        """Return the members of each network whose agent responds, or did so recently."""
         found: dict[str, Mapping[str, Member]] = {}
         for network, wire in self._wires.items():
             try:
@@ -284,9 +294,9 @@ class Observer:
 
 
 class Candidate:
-    """This server's part in the election. `run` belongs to one thread.
+    """This server's participation in the election. Call `run` from one thread.
 
-    `over` is set when nothing is done as leader any more: only then the lead is given up.
+    At shutdown, it resigns only after `over` signals that all leader work has stopped.
     """
 
     def __init__(
@@ -308,10 +318,10 @@ class Candidate:
         self._shelf = Shelf(Sighting, HA_SIGHTINGS)
         self._seen: dict[str, ObservedSighting] = {}
         self.unfit = ""
-        """Why this server does not take part, "" when it does."""
+        """Why this server is ineligible to lead, or ""."""
 
     def run(self, stop: threading.Event, beat: Beat) -> None:
-        """Take part until `stop` is set; then give up the lead."""
+        """Campaign until `stop` is set, then resign."""
         while not (stop.is_set() and self._over.is_set()):
             beat(PATIENCE)
             if not self.step():
@@ -319,7 +329,7 @@ class Candidate:
         self._elector.resign()
 
     def step(self) -> bool:
-        """Do the next thing in the election. False when we are not fit to take part."""
+        """Run one election step. Return False if this server is ineligible."""
         before, self.unfit = self.unfit, self._judge()
         if not self.unfit:
             self._elector.step()
@@ -331,7 +341,10 @@ class Candidate:
         return False
 
     def _judge(self) -> str:
-        """What cannot be read says nothing: without mgmt nobody can be elected anyway."""
+        """Return why this server is ineligible, or "".
+
+        A failed read keeps the previous result: without mgmt, no server can be elected anyway.
+        """
         try:
             observers = self._site.read().observers
             sightings = self._shelf.read(self._consul.kv.list(HA_SIGHTINGS))
@@ -350,9 +363,10 @@ def unfit(
     observers: Sequence[str],
     now: float,
 ) -> str:
-    """Why an observer must not lead, "" when it may.
+    """Return why an observer must not lead, or "" if it may.
 
-    It is worse off than most: where nobody is well, anybody may lead and say so.
+    An observer is ineligible only if it is worse off than the majority. If a network is down for
+    all of them, any may lead and report that.
     """
     fresh = {each: sees for each, sees in seen.items() if now - sees.moment <= SIGHTING_SECONDS}
     for network in networks:
@@ -363,6 +377,6 @@ def unfit(
 
 
 def is_well(sees: ObservedSighting, network: str, observers: Sequence[str]) -> bool:
-    """An observer is well on a network by itself, and sees most observers there."""
+    """Return whether an observer finds a network healthy and sees most observers on it."""
     there = sees.alive.get(network, NOBODY).intersection(observers)
     return sees.sighting.own.get(network) is Own.WELL and most(len(there), len(observers))

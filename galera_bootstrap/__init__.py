@@ -1,4 +1,4 @@
-"""Brings a Galera cluster back after any outage: observe each node, decide, act.
+"""Recovers a Galera cluster after any outage: observe each node, decide, act.
 
-It runs beside MariaDB in the container of each instance, so it needs nothing but Python itself.
+Runs alongside MariaDB in each instance's container, so it has no third-party dependencies.
 """

@@ -1,8 +1,8 @@
-"""Nobody runs: which node begins, and with whose data.
+"""Seed selection: which node bootstraps the cluster when there is no primary component.
 
-This is where data could be lost: a node that is one transaction behind, and is started first, makes
-the others throw that transaction away, or keep it alone for ever. So a node begins only if no other
-can have more than it.
+This is where data could be lost. If a node that is one transaction behind bootstraps, the others
+must either discard that transaction or diverge permanently. So a node bootstraps only if no other
+can be ahead of it.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from galera_bootstrap.situation import HEAL, SETTLE, STUCK, Decision, Do, Situat
 
 
 def begin(me: str, now: Situation) -> Decision:
-    """What the node `me` has to do while no server runs that takes writes, and none starts."""
+    """Decide what node `me` does while no server is primary or starting."""
     if now.history is None:
         return _first(me, now)
     if now.history.opened == 0 and not now.holders():
@@ -24,7 +24,7 @@ def begin(me: str, now: Situation) -> Decision:
 
 
 def _first(me: str, now: Situation) -> Decision:
-    """Nobody runs, and there is no history: a first deployment, or a history that was lost."""
+    """Choose a seed when there is no history: on first deployment, or after it was lost."""
     first = now.members[0] if now.members else me
     holders = now.holders()
     if now.accepted in holders:
@@ -32,7 +32,7 @@ def _first(me: str, now: Situation) -> Decision:
             return Decision(Do.SEED, "an operator chose this node's data")
         return Decision(Do.WAIT, f"{now.accepted} bootstraps: an operator chose its data")
     if set(holders) == {first} and holders[first].data is Data.SINGLE:
-        # It was the only node of a service that grows: the others come when it serves.
+        # A single-node service is being scaled up: the others start once this node serves.
         if first == me:
             return Decision(Do.SEED, "this node has the only database")
         return Decision(Do.WAIT, f"{first} bootstraps from its standalone database")
@@ -55,14 +55,14 @@ def _first(me: str, now: Situation) -> Decision:
         for each in holders.values()
         if each.position and each.epoch == epoch and each.position.known
     }
-    if epoch and len(clusters) == 1:  # what lies beside the data tells as much
+    if epoch and len(clusters) == 1:  # the epoch files beside the data can replace the history
         known = History(epoch, clusters.pop(), starts=(-1,), seed="", opened=epoch)
         return _recover(me, now, known)
     return Decision(Do.ASK, f"cannot determine which data is the newest: {_table(now)}", SETTLE)
 
 
 def _again(me: str, now: Situation, history: History) -> Decision:
-    """A first epoch was begun, and no client ever wrote: no data can be lost."""
+    """Retry creating the database. No client has ever written, so no data can be lost."""
     first = next((name for name in (history.seed, *now.members) if name in now.nodes), me)
     if first == me:
         return Decision(Do.FOUND, "no node has data", 0.0 if me == history.seed else HEAL)
@@ -74,19 +74,20 @@ def _placed(node: NodeFacts) -> bool:
 
 
 def _recover(me: str, now: Situation, history: History) -> Decision:
-    """Nobody runs: find the node that has everything, and begin with it."""
+    """Find the node that has every transaction, and bootstrap from it."""
     fit = {name: each for name, each in now.nodes.items() if _is_fit(name, each, history)}
     begun = fit.get(history.seed)
     missing, patience = "", 0.0
     if now.accepted in now.holders():
         fit = {now.accepted: now.nodes[now.accepted]}
     elif begun and begun.epoch < history.epoch and _number(begun) == history.start:
-        fit = {history.seed: begun}  # it was chosen, and nobody could join it yet
+        fit = {history.seed: begun}  # already chosen, and no node can have joined it yet
     elif contradiction := _contradiction(now, history, fit):
         return contradiction
     elif missing := _missing(now, history, fit):
         last, patience = _of_last_group(fit), now.nodes[me].patience
-        # A write reaches all servers of the group before it is acknowledged, and their disks later.
+        # A write reaches every server of the component before it is acknowledged, but their disks
+        # only later.
         if runs := {name: each for name, each in last.items() if each.server is Server.CUT_OFF}:
             fit, missing = runs, ""
         elif not (last and patience):
@@ -113,17 +114,17 @@ def _recover(me: str, now: Situation, history: History) -> Decision:
 
 
 def _together(alive: Mapping[str, NodeFacts]) -> bool:
-    """Whether servers that are cut off are in one group.
+    """Return whether the running non-primary servers form a single component.
 
-    Such a server knows how many others it reaches, but not their names.
+    Such a server knows how many peers it reaches, but not their names.
     """
     sizes = {len(each.group) for each in alive.values()}
     return len(sizes) == 1 and sizes.pop() >= len(alive)
 
 
 def _is_fit(name: str, node: NodeFacts, history: History) -> bool:
-    """Whether an epoch may begin with the data of a node."""
-    if node.data is Data.SINGLE:  # it was to begin with this one, and did not come to it
+    """Return whether a node's data is eligible to seed a new epoch."""
+    if node.data is Data.SINGLE:  # only if chosen as the seed, but never bootstrapped
         return name == history.seed and not history.cluster
     return (
         node.data is Data.WHOLE
@@ -140,7 +141,7 @@ def _is_fit(name: str, node: NodeFacts, history: History) -> bool:
 def _contradiction(
     now: Situation, history: History, fit: Mapping[str, NodeFacts]
 ) -> Decision | None:
-    """Why what the nodes say of their data does not fit together; None when it does."""
+    """Return a decision to wait or ask if the reported data is unusable or inconsistent."""
     if not fit:
         silent = now.silent()
         do = Do.WAIT if silent else Do.ASK
@@ -166,10 +167,10 @@ def _contradiction(
 
 
 def _missing(now: Situation, history: History, fit: Mapping[str, NodeFacts]) -> str:
-    """Who else may have more on its disk than the fit nodes; "" when nobody can."""
+    """Return why another node may be ahead of the eligible ones, or "" if none can be."""
     if history.opened == 0 or any(each.alone for each in fit.values()):
         return ""
-    # All that was acknowledged is on the node that took the writes, and on who has more than it.
+    # Every acknowledged write is on the writer, and on any node that is ahead of it.
     if history.writers and set(history.writers) <= fit.keys():
         return ""
     if any(told == len(view.members) for view, told in _last_groups(fit.values())):
@@ -182,21 +183,23 @@ def _missing(now: Situation, history: History, fit: Mapping[str, NodeFacts]) -> 
 
 
 def _of_last_group(nodes: Mapping[str, NodeFacts]) -> dict[str, NodeFacts]:
-    """The nodes without which no writes were taken any more: at least half of a group, and it was
-    the last one of each of them."""
+    """Return the nodes without which no later primary component can have formed.
+
+    These make up at least half of a component that each of them reports as its last.
+    """
     last = {view.id for view, told in _last_groups(nodes.values()) if 2 * told >= len(view.members)}
     return {name: each for name, each in nodes.items() if each.view and each.view.id in last}
 
 
 def _last_groups(nodes: Iterable[NodeFacts]) -> list[tuple[View, int]]:
-    """What was somebody's last group, and how many of its members say so."""
+    """Return each reported last primary view, with the number of members that report it."""
     views = {(each.view.id, each.view.own): each.view for each in nodes if each.view is not None}
     told = Counter(group for group, _ in views)
     return [(view, told[view.id]) for view in views.values()]
 
 
 def _first_of(names: Iterable[str], now: Situation, history: History) -> str:
-    """One of several with the same data: alive, able to start, the last writer, member order."""
+    """Break a tie on data: prefer running, able to start, last writer, then member order."""
     order = {name: place for place, name in enumerate(now.members)}
     return min(
         names,
@@ -215,7 +218,7 @@ def _number(node: NodeFacts) -> int:
 
 
 def _table(now: Situation) -> str:
-    """All nodes in one line, for people."""
+    """Summarize every member's data in one line."""
     said = []
     for name in now.members:
         node = now.nodes.get(name)

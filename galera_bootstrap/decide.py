@@ -1,7 +1,7 @@
-"""What a database node has to do next: a pure function of what all nodes say of themselves.
+"""A database node's next action, as a pure function of all nodes' reports.
 
-Every node decides for itself, from the same records, so all come to one result. What would begin a
-new epoch is done under a lock, after the records were read once more.
+Every node decides independently from the same records, so all reach the same result. Starting a new
+epoch requires a compare-and-set on the history, so only one node can succeed.
 """
 
 from __future__ import annotations
@@ -13,14 +13,14 @@ from galera_bootstrap.beginning import begin
 from galera_bootstrap.facts import Data, History, NodeFacts, Server, release
 from galera_bootstrap.situation import FENCE, SETTLE, Decision, Do, Situation, listed
 
-ROOM = 1.2  # times the size of the data, for a copy and what is written meanwhile
-LEAST_ROOM = 256 << 20  # bytes; a server that cannot write leaves the group at once
+ROOM = 1.2  # times the data size, for a copy plus concurrent writes
+LEAST_ROOM = 256 << 20  # bytes; a server that cannot write leaves the cluster at once
 QUICK_COPY = 1 << 30  # bytes; beyond it, rsync blocks the donor for too long
 SST_PROGRAMS = MARIADB_BACKUP, STUNNEL = "mariadb-backup", "stunnel"
 
 
 def decide(me: str, now: Situation) -> Decision:
-    """What the node `me` has to do."""
+    """Decide what node `me` does next."""
     own = now.nodes[me]
     if own.server is Server.BROKEN:
         return Decision(Do.STOP, f"the server cannot recover without a restart: {own.note}")
@@ -42,10 +42,10 @@ def decide(me: str, now: Situation) -> Decision:
 
 
 def without_consul(own: NodeFacts, seconds: float, opened: int) -> Decision:
-    """What to do with a server when Consul did not answer for so long.
+    """Decide whether to stop the server after `seconds` without a response from Consul.
 
-    `opened` is the last epoch in which clients could write, as far as this node knows. A group that
-    began a later one has nothing that others would wait for.
+    `opened` is the last epoch in which clients could write, as far as this node knows. A component
+    that started a later epoch has no data that the others would wait for.
     """
     may_meet = (
         own.server is Server.CUT_OFF
@@ -69,7 +69,7 @@ def sst_method(installed: Collection[str], size: int, attempts: int) -> str | No
 
 
 def all_well(now: Situation) -> bool:
-    """Every member runs in one group, and exactly one takes writes."""
+    """Return whether all members are in one primary component with exactly one writer."""
     running = now.those(Server.PRIMARY)
     members = set(now.members)
     whole = running.keys() == members and all(
@@ -86,13 +86,13 @@ def only_advanced(before: NodeFacts, after: NodeFacts) -> bool:
 
 
 def choose_writers(me: str, now: Situation) -> tuple[str, ...]:
-    """The node that takes writes, and behind it those that may still do so without being heard.
+    """Return the writer, followed by former writers that may still be accepting writes.
 
-    Whoever is no longer in the group of `me`, which takes writes, cannot take any: its record may
-    say otherwise for some seconds after its end.
-    The node in charge stays for as long as it can. Another one may not take its place silently:
-    what was acknowledged last is surely on the disk of the node that took the write, and nowhere
-    else.
+    A node that has left the primary component of `me` cannot accept writes, although its record may
+    say otherwise for a few seconds after it dies.
+
+    The writer keeps its role for as long as it can. A failover must be recorded, because the last
+    acknowledged write is guaranteed to be on disk only on the node that accepted it.
     """
     if now.history is None:
         return ()
@@ -128,7 +128,7 @@ def writer_is_unheard(me: str, now: Situation) -> bool:
 
 
 def _running(me: str, now: Situation, running: Mapping[str, NodeFacts]) -> Decision:
-    """For a node that belongs to a group which takes writes."""
+    """Decide for a node that is in a primary component."""
     own, history = now.nodes[me], now.history
     cluster = own.position.cluster if own.position else ""
     if history is None or (not history.cluster and history.seed == me):
@@ -168,7 +168,7 @@ def _running(me: str, now: Situation, running: Mapping[str, NodeFacts]) -> Decis
 
 
 def _apart(own: NodeFacts, now: Situation, history: History, apart: list[str]) -> Decision:
-    """Two groups take writes. That of the writer goes on."""
+    """Resolve a split brain between two primary components in favour of the writer's."""
     writer = now.nodes.get(history.writers[0]) if history.writers else None
     if writer is None or writer.server is not Server.PRIMARY:
         why = f"split brain: this component and that of {', '.join(apart)} both accept writes"
@@ -179,7 +179,7 @@ def _apart(own: NodeFacts, now: Situation, history: History, apart: list[str]) -
 
 
 def _beside(own: NodeFacts, now: Situation, running: Mapping[str, NodeFacts]) -> Decision:
-    """For a node that does not take part in a cluster that runs."""
+    """Decide for a node that is outside a running cluster."""
     history = now.history
     if history is not None and history.cluster:
         right = {
@@ -215,15 +215,15 @@ def _beside(own: NodeFacts, now: Situation, running: Mapping[str, NodeFacts]) ->
 
 
 def _beyond(own: NodeFacts, history: History | None, running: Mapping[str, NodeFacts]) -> str:
-    """Why the data of a node holds what the running cluster does not have, or ""."""
+    """Return why a node's data has transactions that the running cluster lacks, or ""."""
     place = own.position
     if place is None or not place.known:
         return ""
     theirs = [each.position for each in running.values() if each.position]
     if all(place.cluster != each.cluster for each in theirs):
         return f"its data belongs to another cluster ({place.cluster})"
-    whole = own.data is Data.WHOLE  # else its number may come from a copy that was cut short
-    # It may have ended before it was in sync: what it got until then is right, too.
+    whole = own.data is Data.WHOLE  # otherwise its seqno may come from an interrupted transfer
+    # The server may have died before it was synced; what it had received by then is valid too.
     epoch = max(own.epoch, own.joins)
     if whole and history is not None and epoch < history.epoch:
         end = history.end_of(epoch)
@@ -239,9 +239,9 @@ def _beyond(own: NodeFacts, history: History | None, running: Mapping[str, NodeF
 
 
 def _unfit(own: NodeFacts, running: Mapping[str, NodeFacts]) -> str:
-    """Why a server would not survive to join, or ""."""
+    """Return why the server would fail to join, or ""."""
     need = int(max(each.size for each in running.values()) * ROOM)
-    if own.data is Data.WHOLE:  # mostly it gets no more than what it lacks
+    if own.data is Data.WHOLE:  # an incremental transfer usually suffices
         need = 0
     if own.free < LEAST_ROOM or own.free + own.size < need:
         short = max(LEAST_ROOM - own.free, need - own.free - own.size)

@@ -1,7 +1,7 @@
-"""What a database node knows of itself, and how its files say it.
+"""The records of database nodes and of the cluster's history, and parsers for Galera's files.
 
-All facts of a node stand in one record in Consul. It belongs to a session of the program that
-wrote it, so a record exists only while that program runs.
+Each node publishes its facts as one Consul record. The record is bound to its supervisor's session,
+so it exists only while that supervisor runs.
 """
 
 from __future__ import annotations
@@ -13,10 +13,10 @@ from dataclasses import asdict, dataclass, fields, replace
 from enum import StrEnum
 from typing import Any
 
-SCHEMA = 1  # rises when an older reader would take a new record for something else
-EPOCHS_KEPT = 100  # a node that was away for longer than so many gets a new copy
+SCHEMA = 1  # increment when an older reader would misinterpret a new record
+EPOCHS_KEPT = 100  # a node that has missed more epochs gets a full copy
 MAX_FAILED_STARTS = 3
-NOBODY = "00000000-0000-0000-0000-000000000000"  # the cluster of a node that lost its state
+NOBODY = "00000000-0000-0000-0000-000000000000"  # the cluster id of a node that lost its state
 
 _RECOVERED = re.compile(rb"WSREP: Recovered position: *([0-9a-fA-F-]{36}):(-?\d+)")
 
@@ -26,33 +26,33 @@ class Unreadable(ValueError):
 
 
 class Server(StrEnum):
-    """What the database server of a node does."""
+    """The state of a node's database server."""
 
     DOWN = "down"
     STARTING = "starting"
-    """It was told to start, and is not synced yet; it may be getting a copy of the data."""
+    """Started but not yet synced; possibly receiving a state transfer."""
     PRIMARY = "primary"
-    """It belongs to a group that takes writes, and is synced."""
+    """Synced, and in a primary component."""
     CUT_OFF = "cut off"
-    """It is alive, and its group is too small to take writes."""
+    """Running, but in a component without quorum."""
     BROKEN = "broken"
-    """It is alive, and will never belong to a group again unless it restarts."""
+    """Running, but unable to rejoin any component without a restart."""
 
 
 class Data(StrEnum):
-    """What the data folder of a node holds."""
+    """The state of a node's data directory."""
 
     EMPTY = "empty"
     SINGLE = "single"
-    """A database that never was part of a cluster."""
+    """A standalone database that was never part of a cluster."""
     TORN = "torn"
-    """A copy that was not finished, or a node that the others voted out: never a source."""
+    """An unfinished state transfer, or a node that was voted out. Never a seed or donor."""
     WHOLE = "whole"
 
 
 @dataclass(frozen=True)
 class Position:
-    """The last transaction that a node has: the id of its cluster, and a number."""
+    """A node's last transaction: the cluster id and the sequence number."""
 
     cluster: str
     number: int
@@ -62,13 +62,13 @@ class Position:
 
     @property
     def known(self) -> bool:
-        """Whether it names a transaction at all."""
+        """Whether this is a valid position."""
         return self.cluster != NOBODY and self.number >= 0
 
 
 @dataclass(frozen=True)
 class View:
-    """The last group that took writes, as one of its members remembers it."""
+    """The last primary component, as recorded by one of its members."""
 
     id: str
     own: str
@@ -77,92 +77,94 @@ class View:
 
 @dataclass(frozen=True)
 class NodeFacts:
-    """Everything that is known of a node."""
+    """The state that a node publishes about itself."""
 
     server: Server
     data: Data
     position: Position | None = None
-    """Recovered while the server is down, as committed last while it runs."""
+    """The recovered position if the server is down, else the last committed one."""
     epoch: int = 0
-    """The epoch in which this data was last in sync: it lies beside the data itself."""
+    """The epoch in which this data was last in sync; stored in the data directory."""
     alone: bool = False
-    """It was the only member of the last group that took writes."""
+    """The node was the only member of the last primary component."""
     view: View | None = None
-    """Also while its server runs: the last group that took writes and had it as a member."""
+    """The last primary component that included this node; also set while the server runs."""
     group: tuple[str, ...] = ()
-    """The members of its group by name, while its server is alive. If it is cut off, only its own
-    name is known, and how many others there are."""
+    """The names of its component's members, while the server runs.
+
+    Without quorum, only its own name and the number of other members are known.
+    """
     joins: int = 0
-    """The epoch that it was told to join last. While it starts: 0 if it gets a copy."""
+    """The epoch that it last tried to join; 0 while it is starting with a full copy."""
     writable: bool = False
-    """It takes writes of clients."""
+    """The server accepts client writes."""
     free: int = 0
-    """Bytes free where the data is."""
+    """Free bytes on the data's file system."""
     size: int = 0
-    """Bytes that the data takes."""
+    """The size of the data in bytes."""
     version: str = ""
-    """Of the database server."""
+    """The database server's version."""
     note: str = ""
-    """For people: why the data is torn, what the last start ended with."""
+    """A message for operators, such as why the data is torn or how the last start failed."""
     patience: float = 0.0
-    """So many seconds it waits for a node that may have newer data; 0: until a person decides."""
+    """Seconds to wait for a node that may have newer data; 0 waits for an operator."""
     failed_starts: int = 0
     """How many times in a row the server exited before it was synced."""
 
     @property
     def cannot_start(self) -> bool:
-        """Another attempt with the same files is unlikely to help."""
+        """Whether another start with the same files is unlikely to succeed."""
         return self.failed_starts >= MAX_FAILED_STARTS
 
 
 @dataclass(frozen=True)
 class History:
-    """What the cluster has been through. Who begins an epoch writes it down before the start."""
+    """The cluster's bootstrap history. A seed records its epoch before starting the server."""
 
     epoch: int
     cluster: str
-    """The id that all positions of this cluster begin with; empty until the first server runs."""
+    """The cluster id in all of its positions; empty until the first server runs."""
     starts: tuple[int, ...]
-    """The numbers at which the latest epochs began, this one's last."""
+    """The sequence numbers at which the recent epochs began, the current one last."""
     seed: str
-    """The node that began it."""
+    """The node that bootstrapped the current epoch."""
     opened: int = 0
-    """The last epoch in which clients could write: data that is older than this is outdated."""
+    """The last epoch in which clients could write. Data from before it is outdated."""
     writers: tuple[str, ...] = ()
-    """Who took writes in that epoch, the one in charge first: they miss no acknowledged one."""
+    """That epoch's writers, the current one first. They have every acknowledged write."""
 
     @property
     def start(self) -> int:
-        """Where this epoch began."""
+        """The sequence number at which the current epoch began."""
         return self.starts[-1]
 
     def end_of(self, epoch: int) -> int:
-        """The last number of an older epoch that is part of the cluster's data; -1 if forgotten.
+        """Return an earlier epoch's last seqno that the cluster kept, or -1 if unknown.
 
-        An epoch that was written down, and whose node died before its start, has no data: what
-        counts is where a later one began with less.
+        An epoch whose seed died between recording and starting it has no data, and a later epoch
+        may have begun lower. So the lowest later start counts.
         """
         place = len(self.starts) - (self.epoch - epoch)
         return min(self.starts[place:]) if place >= 0 else -1
 
     def begin(self, seed: str, start: int) -> History:
-        """The next epoch, begun by a node with transactions up to `start`."""
+        """Return the history with a new epoch, whose `seed` has transactions up to `start`."""
         starts = (*self.starts, start)[-EPOCHS_KEPT:]
         return replace(self, epoch=self.epoch + 1, starts=starts, seed=seed)
 
 
 def release(version: str) -> tuple[int, ...]:
-    """The part of a server's version that data depends on."""
+    """Return the major and minor version, which determine data compatibility."""
     return tuple(int(part) for part in version.split("-")[0].split(".")[:2] if part.isdigit())
 
 
 def dump(value: NodeFacts | History) -> bytes:
-    """A record as JSON."""
+    """Serialize a record as JSON."""
     return json.dumps({"schema": SCHEMA, **asdict(value)}, separators=(",", ":")).encode()
 
 
 def load_facts(content: bytes) -> NodeFacts:
-    """What `dump` made of facts. Raises `Unreadable`."""
+    """Parse a node's record. Raises `Unreadable`."""
     body = _body(content)
     try:
         return NodeFacts(
@@ -188,7 +190,7 @@ def _view(body: Mapping[str, Any] | None) -> View | None:
 
 
 def load_history(content: bytes) -> History:
-    """What `dump` made of a history. Raises `Unreadable`."""
+    """Parse the history record. Raises `Unreadable`."""
     body = _body(content)
     try:
         return History(
@@ -218,12 +220,12 @@ def _body(content: bytes) -> Mapping[str, Any]:
 
 
 def _known(kind: type[NodeFacts], body: Mapping[str, Any]) -> dict[str, Any]:
-    """Without what only a newer version knows."""
+    """Drop the fields that only a newer version knows."""
     return {field.name: body[field.name] for field in fields(kind) if field.name in body}
 
 
 def recovered(output: bytes) -> Position | None:
-    """The position in what `mariadbd --wsrep-recover` says: the last one counts."""
+    """Parse the last position in the output of `mariadbd --wsrep-recover`."""
     found = _RECOVERED.findall(output)
     if not found:
         return None
@@ -241,7 +243,7 @@ class SavedState:
 
 
 def saved_state(text: str) -> SavedState | None:
-    """None when it is cut short: Galera itself would then take anything for granted."""
+    """Parse grastate.dat. Return None if it is truncated, which Galera would not reject."""
     lines = _pairs(text)
     if "uuid" not in lines or not re.fullmatch(r"-?\d+", lines.get("seqno", "")):
         return None
@@ -250,7 +252,7 @@ def saved_state(text: str) -> SavedState | None:
 
 
 def saved_view(text: str) -> View | None:
-    """The content of gvwstate.dat; None when it is cut short, which Galera allows."""
+    """Parse gvwstate.dat. Return None if it is truncated, which Galera allows."""
     lines = _pairs(text)
     members = re.findall(r"^member: *([0-9a-fA-F-]+)", text, re.MULTILINE)
     if not members or "my_uuid" not in lines or "view_id" not in lines or "#vwend" not in text:
@@ -259,6 +261,6 @@ def saved_view(text: str) -> View | None:
 
 
 def _pairs(text: str) -> dict[str, str]:
-    """Lines like `name: value`. Galera pads its files with blanks and zeros."""
+    """Parse `name: value` lines. Galera pads its files with spaces and NUL bytes."""
     found = (line.strip(" \0\r").partition(":") for line in text.splitlines())
     return {name.strip(): value.strip(" \0") for name, colon, value in found if colon}

@@ -1,4 +1,4 @@
-"""The files of this node's database: up to where the data goes, and what is done with it."""
+"""This node's data directory: recovering its position, and creating or setting aside its data."""
 
 from __future__ import annotations
 
@@ -15,13 +15,14 @@ from galera_bootstrap.facts import Data, NodeFacts, Position, SavedState, Server
 from sidecars.runtime.files import write_durably
 
 GRASTATE, GVWSTATE, GCACHE = "grastate.dat", "gvwstate.dat", "galera.cache"
-# Galera would form a group by itself from this file, whatever is decided: it is read, and put away.
+# gvwstate.dat is renamed to this. Otherwise Galera would use it to restore the primary component by
+# itself, regardless of our decision.
 VIEW_KEPT = "bob-view.dat"
 EPOCH_KEPT = "bob-epoch"
 JOINED_KEPT = "bob-joined"
-# MariaDB's own, from version 11 on and before: the version that its system tables are of.
+# MariaDB's record of its system tables' version; the first name is used from version 11 on.
 MADE_FOR = ("mariadb_upgrade_info", "mysql_upgrade_info")
-UNFINISHED = "unfinished"  # a database that is just being made
+UNFINISHED = "unfinished"  # marks a database that is still being created
 
 PROGRAM = (
     "mariadbd",
@@ -32,34 +33,34 @@ PROGRAM = (
     "--wsrep-provider=/usr/lib/galera/libgalera_smm.so",
 )
 RECOVER_TRIES = 4
-RECOVER_SECONDS = 3600  # a large database reads its log back
+RECOVER_SECONDS = 3600  # a large database needs time to replay its log
 INSTALL_SECONDS = 300
 VERSION_SECONDS = 60
-FREE_STEP = 16 << 20  # bytes; who tells of each one that is written tells something each second
+FREE_STEP = 16 << 20  # bytes; unrounded, free space would change the record every second
 
 
 class Failed(Exception):
-    """A program of the database ended with an error."""
+    """A MariaDB program failed."""
 
 
 class Files:
-    """The data in `folder`. What is kept of it, and not used, goes `aside`.
+    """The data directory `folder`. Data that is preserved but no longer used goes to `aside`.
 
-    `position` is up to where the data goes as it lies there now; None while that is not known.
+    `position` is the last transaction on disk, or None while that is unknown.
     """
 
     def __init__(self, folder: Path, aside: Path) -> None:
         self._folder = folder
         self._aside = aside
         self._asked = False
-        self._silent = ""  # why the server did not say it
+        self._silent = ""  # why recovering the position failed
         self._size = (0.0, 0)
         self._allowed = False  # we set safe_to_bootstrap for a start that has not succeeded yet
         self.failed_starts = 0
         self.position: Position | None = None
 
     def observe(self, note: str) -> NodeFacts:
-        """The facts of this node while its server does not run; `note` is for people."""
+        """Return this node's facts while its server is down. `note` is for operators."""
         folder = self._folder
         if not (folder / "mysql").is_dir() or (folder / UNFINISHED).exists():
             torn = (folder / "sst_in_progress").exists()
@@ -86,7 +87,7 @@ class Files:
         )
 
     def _torn(self, saved: SavedState | None) -> str:
-        """Why the data is no source for others, or ""."""
+        """Return why the data cannot serve as a source for other nodes, or ""."""
         if (self._folder / "sst_in_progress").exists():
             return "a state transfer was interrupted"
         if saved is None:
@@ -100,7 +101,7 @@ class Files:
         return ""
 
     def _recover(self, saved: SavedState | None) -> Position | None:
-        """Up to which transaction the data goes: from the file after a stop in order."""
+        """Find the position: from grastate.dat after a clean stop, else by `--wsrep-recover`."""
         if saved and saved.cluster != facts.NOBODY and saved.number >= 0:
             return Position(saved.cluster, saved.number)
         command = [*PROGRAM, "--wsrep-cluster-address=gcomm://", "--wsrep-recover"]
@@ -121,7 +122,7 @@ class Files:
         return None
 
     def _last_view(self) -> View | None:
-        """The last group. Its file is put away, so that the server waits for a decision."""
+        """Read the last primary view, renaming its file so that Galera cannot act on it."""
         found = self._folder / GVWSTATE
         kept = self._folder / VIEW_KEPT
         if found.exists():
@@ -129,21 +130,21 @@ class Files:
         return facts.saved_view(_read(kept) or "")
 
     def view(self) -> View | None:
-        """The group of a server that runs. With it, whatever was its last one before is over."""
+        """Read the running server's primary view, and delete the saved one that it replaces."""
         text = _read(self._folder / GVWSTATE)
         if text:
             (self._folder / VIEW_KEPT).unlink(missing_ok=True)
         return facts.saved_view(text or "")
 
     def view_changed(self) -> int:
-        """When the server last wrote down its group, in nanoseconds; it does so at each change."""
+        """Return the mtime of gvwstate.dat in ns; the server rewrites it on each view change."""
         try:
             return (self._folder / GVWSTATE).stat().st_mtime_ns
         except OSError:
             return 0
 
     def with_sizes(self, found: NodeFacts) -> NodeFacts:
-        """The same with how much there is, and how much room is left."""
+        """Add the data size and the free disk space to the facts."""
         at, size = self._size
         if not at or time.monotonic() - at > 60:
             size = sum(_size(path) for path in self._folder.rglob("*"))
@@ -152,7 +153,7 @@ class Files:
         return replace(found, free=free - free % FREE_STEP, size=size)
 
     def epoch(self) -> int:
-        """The epoch in which this data was in sync last."""
+        """Return the epoch in which this data was last in sync."""
         return self._kept(EPOCH_KEPT)
 
     def _kept(self, name: str) -> int:
@@ -160,16 +161,16 @@ class Files:
         return int(text) if text.strip().isdigit() else 0
 
     def keep_epoch(self, epoch: int) -> None:
-        """Note it beside the data, to survive a loss of power."""
+        """Store the epoch durably in the data directory."""
         if epoch != self.epoch():
             write_durably(self._folder / EPOCH_KEPT, f"{epoch}\n")
 
     def keep_joined(self, epoch: int) -> None:
-        """Note that from now on this data may get transactions of that epoch."""
+        """Record that this data may now receive transactions from `epoch`."""
         write_durably(self._folder / JOINED_KEPT, f"{epoch}\n")
 
     def found(self) -> None:
-        """Make an empty database. Raises `Failed`."""
+        """Create an empty database. Raises `Failed`."""
         folder = self._folder
         _empty(folder)
         (folder / UNFINISHED).touch()
@@ -187,7 +188,7 @@ class Files:
         self.forget()
 
     def set_aside(self) -> Path:
-        """Keep the data elsewhere, for a person, and leave an empty folder."""
+        """Copy the data aside for an operator, empty the directory, and return the copy."""
         kept = self._aside / time.strftime("%Y%m%d-%H%M%S", time.gmtime())
         part = kept.with_suffix(".part")
         shutil.rmtree(part, ignore_errors=True)
@@ -200,11 +201,11 @@ class Files:
         return kept
 
     def allow_beginning(self) -> None:
-        """Let Galera begin a group with this data."""
+        """Set `safe_to_bootstrap`, so that Galera can bootstrap from this data."""
         self._allowed = self._set_bootstrap_flag(1)
 
     def start_succeeded(self) -> None:
-        """The server is synced."""
+        """Reset the failure count now that the server is synced."""
         self._allowed, self.failed_starts = False, 0
 
     def start_failed(self) -> None:
@@ -220,7 +221,7 @@ class Files:
         self._allowed = False
 
     def _set_bootstrap_flag(self, value: int) -> bool:
-        """True when that changed the file."""
+        """Set `safe_to_bootstrap` in grastate.dat, and return whether it changed."""
         state = self._folder / GRASTATE
         text = _read(state) or ""
         wanted = re.sub(r"(?m)^safe_to_bootstrap:.*$", f"safe_to_bootstrap: {value}", text)
@@ -229,10 +230,10 @@ class Files:
         return wanted != text
 
     def made_for(self, copied_from: str) -> str:
-        """The version that the system tables are of.
+        """Return the MariaDB version of the system tables.
 
-        With a copy of the data came the tables of the node that gave it, but not the file that
-        names their version: it is `copied_from`.
+        A state transfer copies the donor's tables but not the file that records their version, so a
+        missing file is recreated from `copied_from`.
         """
         new, old = (self._folder / name for name in MADE_FOR)
         if copied_from and not (new.exists() or old.exists()):
@@ -253,7 +254,7 @@ class Files:
             )
 
     def forget(self) -> None:
-        """The data changes: what was known of it holds no longer."""
+        """Invalidate the cached position and size, because the data is changing."""
         self.position, self._asked, self._size = None, False, (0.0, 0)
 
 
@@ -289,7 +290,7 @@ def _size(path: Path) -> int:
 
 
 def _empty(folder: Path) -> None:
-    """Remove everything but the mark of a database in the making, which goes last."""
+    """Delete everything except the `UNFINISHED` marker, which must be removed last."""
     for path in folder.iterdir():
         if path.name == UNFINISHED:
             continue

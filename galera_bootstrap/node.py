@@ -1,7 +1,7 @@
-"""The program beside each database server: it looks, decides with the others, and acts.
+"""The supervisor of each database server: it observes, coordinates through Consul, and acts.
 
-Before anything begins that others depend on, it stands in Consul: whoever dies in between leaves
-a record from which the next one goes on.
+Any action that other nodes depend on is recorded in Consul first, so a supervisor that dies midway
+leaves a record from which the next one can resume.
 """
 
 from __future__ import annotations
@@ -51,16 +51,16 @@ ROUND_SECONDS = 1.0
 CALM_SECONDS = 3.0
 GLANCE_SECONDS = 0.2
 LAZY_SECONDS = 60.0
-STALE_SECONDS = 10.0  # a program that stands still must not vouch for its server
+STALE_SECONDS = 10.0  # a stalled supervisor must not report its server as healthy
 HOLD_SECONDS = 1.5  # below the check timeout of HAProxy
 LOCK = "joining"
-LONGEST_PAUSE = 60.0  # seconds between starts that fail
+LONGEST_PAUSE = 60.0  # maximum seconds between failed starts
 STARTS = (Do.FOUND, Do.SEED, Do.JOIN)
 UNDECIDED = Decision(Do.WAIT, "just started")
 
 
 class Supervisor(Daemon):
-    """One node of the cluster."""
+    """The supervisor of one Galera node."""
 
     stall_seconds = STALE_SECONDS
 
@@ -121,9 +121,9 @@ class Supervisor(Daemon):
         self._session.end()
 
     def pause(self, stop: threading.Event, began: float) -> None:
-        """Until the next round, or until the group has changed: the writer may have left it.
+        """Wait for the next round, or for a view change, which may mean the writer has left.
 
-        While all is well the next round waits for a change, or for `CALM_SECONDS`.
+        While the cluster is healthy, the next round waits for a change in Consul or `CALM_SECONDS`.
         """
         while not stop.wait(GLANCE_SECONDS):
             due = CALM_SECONDS if self._calm and not self._changed.is_set() else ROUND_SECONDS
@@ -134,12 +134,12 @@ class Supervisor(Daemon):
                 return
 
     def round(self) -> None:
-        """Look, tell, decide, act."""
+        """Observe the server, publish its facts, decide and act."""
         was_calm, self._calm = self._calm, False
         self.own = self._observe()
         self._tell(lazily=was_calm)
         now, entries = self._look()
-        if not all_well(now):  # a node that is to join compares its position with ours
+        if not all_well(now):  # a joining node compares its position with ours
             self._tell()
         self._opened = now.history.opened if now.history else 0
         if not writer_is_unheard(self._own.name, now):
@@ -173,17 +173,17 @@ class Supervisor(Daemon):
         return self.decision.do not in STARTS or time.monotonic() >= self._not_before
 
     def _count_start(self) -> None:
-        """Not again and again in vain: each start of a server costs those that run, too."""
+        """Back off exponentially between starts, since each also loads the running servers."""
         self._not_before = time.monotonic() + min(2**self._starts, LONGEST_PAUSE)
         self._starts += 1
 
     def _act_alone(self, reason: str) -> None:
-        """Consul does not answer: nothing is begun, and what runs goes on."""
+        """Handle a Consul outage: start nothing, and stop the server only if it must be fenced."""
         self._log(f"Consul is not responding: {reason}")
         self._heard_writer = time.monotonic()  # it could not have registered either
         self.own = self._observe()
         silence = time.monotonic() - self._session.heard
-        if silence >= SETTLE:  # who comes back together with Consul has to be heard first
+        if silence >= SETTLE:  # restart the delay, so nodes that return with Consul can report
             self._held = (UNDECIDED, 0.0)
         if without_consul(self.own, silence, self._opened).do is Do.STOP:
             self._database.kill()
@@ -191,9 +191,9 @@ class Supervisor(Daemon):
     # Consul
 
     def _tell(self, *, lazily: bool = False) -> None:
-        """Say what is new of this node. Raises `Unreachable`.
+        """Publish this node's facts if they have changed. Raises `Unreachable`.
 
-        `lazily`: what every transaction changes is no news before `LAZY_SECONDS` have passed.
+        With `lazily`, changes caused only by new transactions wait up to `LAZY_SECONDS`.
         """
         session, own = self._session.id, self.own
         if not session:
@@ -205,15 +205,15 @@ class Supervisor(Daemon):
                 return
         key, value, self._told = f"{NODES}{self._own.name}", facts.dump(own), None
         if not self._consul.take(key, value, session):
-            self._consul.delete(key)  # it belongs to the session of a former start
+            self._consul.delete(key)  # held by the session of a previous process
             if not self._consul.take(key, value, session):
                 raise Unreachable("another session holds the record of this node")
         self._told = session, own, time.monotonic()
 
     def _look(self) -> tuple[Situation, dict[str, Entry]]:
-        """What all say. Raises `Unreachable`."""
+        """Read all the cluster's records from Consul. Raises `Unreachable`."""
         entries = self._consul.read()
-        if NODES + self._own.name not in entries:  # the session has ended since
+        if NODES + self._own.name not in entries:  # our session has expired
             self._told = None
             self._tell()
         records = {key: entry.value for key, entry in entries.items()}
@@ -248,7 +248,7 @@ class Supervisor(Daemon):
                     self._files.keep_epoch(now.history.epoch)
 
     def _begin(self, do: Do, now: Situation, known: Entry | None) -> None:
-        """Begin an epoch, if nobody else did so a moment ago."""
+        """Record a new epoch and bootstrap it, unless another node wins the race."""
         own, place = self.own, self.own.position
         old = now.history or History(own.epoch, "", (), "")
         number = place.number if place else -1
@@ -257,7 +257,7 @@ class Supervisor(Daemon):
             history = replace(
                 old.begin(self._own.name, number),
                 cluster=place.cluster if place and place.known else "",
-                # What a single database holds was written by clients: it is no empty beginning.
+                # A standalone database already has client writes, so it counts as opened.
                 opened=old.opened or (1 if do is Do.SEED and not own.epoch else 0),
             )
             if not self._write(history, known):
@@ -274,18 +274,18 @@ class Supervisor(Daemon):
             self._database.begin()
 
     def _tell_starting(self) -> None:
-        """What this node said of its data is over: the others must not count on it."""
+        """Publish the `starting` state, so that others stop relying on our reported data."""
         self.own = replace(self.own, server=Server.STARTING, joins=self._joined)
         self._tell()
 
     def _others(self, now: Situation) -> list[str]:
-        """Nodes with a server that runs: a record alone may be of one that has just died."""
+        """Return the primary nodes that accept a connection; a record may outlive its server."""
         running = now.those(Server.PRIMARY)
         port = self._own.port
         return [name for name in running if _answers(self._own.members.get(name, ""), port)]
 
     def _join(self, now: Situation) -> None:
-        """One node at a time, and only a group that answers."""
+        """Join the cluster if a member responds. A lock admits one joiner at a time."""
         if not (others := self._others(now)):
             return
         installed = set(filter(shutil.which, SST_PROGRAMS))
@@ -308,7 +308,7 @@ class Supervisor(Daemon):
         self._database.join(others, method)
 
     def _adopt(self, now: Situation, known: Entry | None) -> None:
-        """Write down the id of the cluster, or all of a history that was lost."""
+        """Record the running cluster's id, recreating the history if it was lost."""
         if self.own.position is None:
             return
         epoch = now.history.epoch if now.history else max(self.own.epoch, 1)
@@ -317,7 +317,7 @@ class Supervisor(Daemon):
             self._files.keep_epoch(epoch)
 
     def _charge(self, now: Situation, history: History, known: Entry) -> None:
-        """Take writes, or leave them to the node in charge."""
+        """Become the writer if chosen, and otherwise stay read-only."""
         writers = choose_writers(self._own.name, now)
         unheard = writer_is_unheard(self._own.name, now)
         waits = unheard and time.monotonic() - self._heard_writer < REGISTER
@@ -341,7 +341,7 @@ class Supervisor(Daemon):
         self._was_writer = time.monotonic()
 
     def _bring_databases(self) -> None:
-        """Databases and users that other services asked for, when their file has changed."""
+        """Create other services' databases and users whenever their SQL file changes."""
         path = self._own.databases
         wrote, tried = self._wrote
         text = path.read_text(encoding="utf-8") if path.exists() else ""
@@ -349,13 +349,13 @@ class Supervisor(Daemon):
             done = self._database.run(path)
             self._wrote = (text if done else wrote, time.monotonic())
 
-    # For people and checks
+    # Health checks
 
     def health(self, path: str) -> tuple[int, str]:
-        """Status and text for a check: `/` whether the node serves, `/writer` whether it writes.
+        """Return a check's status and text. `/`: the node serves; `/writer`: it is the writer.
 
-        Every HAProxy asks every node for `/writer` twice a second. A node that has not been the
-        writer lately holds its answer, and gives it at once when it is promoted.
+        Every HAProxy polls `/writer` on every node twice a second. A node that has not recently
+        been the writer delays its response, so that it can respond the moment it is promoted.
         """
         if path == "/writer" and time.monotonic() - self._was_writer > STALE_SECONDS:
             self._writer.wait(HOLD_SECONDS)
@@ -370,7 +370,7 @@ class Supervisor(Daemon):
 
 def _answers(address: str, port: int) -> bool:
     if not address:
-        return False  # it would be this host
+        return False  # an empty address would connect to this host
     try:
         with socket.create_connection((address, port), 1.0):
             return True

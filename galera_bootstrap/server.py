@@ -1,4 +1,4 @@
-"""The database server of this node: its process, and what it says of itself."""
+"""Process control and status queries for this node's MariaDB server."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ from galera_bootstrap.files import PROGRAM, Files
 from sidecars.runtime.log import LOG
 
 PIECE_BYTES = 1 << 16
-STOP_SECONDS = 50  # less than Nomad waits
+STOP_SECONDS = 50  # below Nomad's kill timeout
 STATUS_SECONDS = 3.0
-LOST_SECONDS = 60.0  # a server without a group for so long does not find one any more
+LOST_SECONDS = 60.0  # a server that is disconnected for this long never reconnects
 
 # Defaults that changed in MariaDB 11: OpenStack does not retry on error 1020, and a foreign key
 # needs the collation of the tables that 10.11 created.
@@ -48,7 +48,7 @@ _METRICS = {
 
 @dataclass(frozen=True)
 class Place:
-    """Where the database is, and how its group is reached."""
+    """The server's addresses and its settings for reaching the cluster."""
 
     name: str
     address: str
@@ -58,13 +58,13 @@ class Place:
     cluster: str
     socket: Path
     cache: int
-    """MiB of past writes, so that a node that was away gets no more than it lacks."""
+    """The gcache size in MiB, which lets a returning node catch up incrementally."""
     certificate: Path
     ca: Path
 
 
 class Database:
-    """The process of one node, over its files."""
+    """This node's MariaDB server process, running on the data in `files`."""
 
     def __init__(self, place: Place, files: Files) -> None:
         self._place = place
@@ -76,12 +76,12 @@ class Database:
         self._upgrade: subprocess.Popen[bytes] | None = None
         self.note = ""
         self.metrics: dict[str, str] = {}
-        """As of the last status. Names of counters start with "+"."""
+        """Metrics from the last status query. Counter names start with "+"."""
 
-    # What it knows
+    # Status
 
     def observe(self) -> NodeFacts:
-        """The facts of this node now."""
+        """Return this node's current facts, cleaning up if the server has exited."""
         if self.runs():
             found = self._running()
             if found.server is Server.PRIMARY:
@@ -90,7 +90,7 @@ class Database:
             return self._files.with_sizes(found)
         if self._process is not None:
             self.note = f"the server exited with status {self._process.returncode}"
-            self.kill()  # what it started may hold its ports
+            self.kill()  # its children may still hold its ports
             if not self._synced:
                 LOG.warning("%s before it was synced; deleting its gcache", self.note)
                 self._files.start_failed()
@@ -98,7 +98,7 @@ class Database:
         return replace(found, failed_starts=self._files.failed_starts)
 
     def runs(self) -> bool:
-        """Whether there is a process of the server."""
+        """Whether the server process is running."""
         return self._process is not None and self._process.poll() is None
 
     def _running(self) -> NodeFacts:
@@ -138,7 +138,7 @@ class Database:
         return Server.PRIMARY if ready else Server.STARTING
 
     def status(self) -> dict[str, str]:
-        """What the server says of itself; nothing while it does not answer."""
+        """Return the server's status variables, or {} if it does not respond."""
         rows = self.ask(_STATUS)
         found = dict(row.split("\t", 1) for row in rows if "\t" in row)
         found = {name.lower(): value for name, value in found.items()}
@@ -146,7 +146,7 @@ class Database:
         return found if "wsrep_cluster_status" in found and "version" in found else {}
 
     def ask(self, sql: str) -> list[str]:
-        """Lines of an answer; none from a server that does not answer in time."""
+        """Run SQL and return the result rows, or [] on timeout."""
         if self._client is None:
             self._client = Client(self._place.socket)
         rows = self._client.ask(sql, STATUS_SECONDS)
@@ -155,21 +155,21 @@ class Database:
             self._client = None
         return rows or []
 
-    # What it does
+    # Control
 
     def begin(self) -> None:
-        """Start as the first server of a group."""
+        """Start the server and bootstrap a new primary component."""
         self._files.allow_beginning()
         self._start(["--wsrep-new-cluster", "--wsrep-cluster-address=gcomm://"])
 
     def begin_alive(self) -> None:
-        """Have a running server that is cut off go on as a group of its own."""
-        # Each version refuses one of them: 11.8 has a variable for every option of Galera.
+        """Promote the running server's non-primary component to primary."""
+        # Each version rejects one of these: 11.8 has a separate variable for every Galera option.
         self.ask("SET GLOBAL wsrep_provider_options='pc.bootstrap=1'")
         self.ask("SET GLOBAL wsrep_provider_pc_bootstrap=ON")
 
     def join(self, others: Iterable[str], method: str) -> None:
-        """Start as a member of the group of others."""
+        """Start the server and join `others`, using the given SST method."""
         addresses = ",".join(self._place.members[name] for name in others)
         self._start(
             [f"--wsrep-cluster-address=gcomm://{addresses}", f"--wsrep-sst-method={method}"]
@@ -194,17 +194,18 @@ class Database:
         ]
         position = self._files.position
         if position is not None and position.known:
-            # Without it a crashed server takes part with whatever it has, and says nothing.
+            # Without this, a crashed server silently joins with whatever data it has.
             options.append(f"--wsrep-start-position={position}")
         self._files.forget()
         self.note, self._synced = "", False
         self._process = subprocess.Popen([*PROGRAM, *options, *more], start_new_session=True)
 
     def _provider(self) -> list[str]:
-        """The same on all nodes: with different patience a short pause cuts everybody off.
+        """Return the Galera provider options.
 
-        A node is given up after 2.5 s of silence. With 1.5 s a busy machine broke its groups up
-        faster than they came together; Galera's own 5 s would stop all writes for twice as long.
+        The timeouts must match on all nodes, or a short pause disconnects them all. A node is
+        evicted after 2.5 s of silence. With 1.5 s, components on a busy host broke up faster than
+        they formed; Galera's default of 5 s would block all writes for twice as long.
         """
         return [
             f"gmcast.listen_addr=ssl://{self._place.address}:4567",
@@ -222,13 +223,14 @@ class Database:
         ]
 
     def write(self, wanted: bool) -> None:
-        """Let clients write, or not."""
+        """Enable or disable client writes."""
         self.ask(f"SET GLOBAL read_only={'OFF' if wanted else 'ON'}")
 
     def upgrade(self, version: str, copied_from: str) -> None:
-        """After an update of the server, bring its system tables to the new release, once.
+        """Upgrade the system tables once after a change of server release.
 
-        Nodes do so one by one: it is not replicated. `copied_from` as in `Files.made_for`.
+        Each node does this itself, since it is not replicated. `copied_from` is as in
+        `Files.made_for`.
         """
         if self._upgrade is not None:
             self._upgrade.poll()
@@ -238,11 +240,11 @@ class Database:
             self._upgrade = subprocess.Popen([*command, "--silent"], start_new_session=True)
 
     def drained(self) -> bool:
-        """Whether it has applied everything that its group agreed on."""
+        """Whether the server has applied every write-set in its receive queue."""
         return self.status().get("wsrep_local_recv_queue") == "0"
 
     def run(self, script: Path) -> bool:
-        """Have it carry out a file of SQL."""
+        """Execute an SQL file and return whether it succeeded."""
         command = ["mariadb", f"--socket={self._place.socket}"]
         with script.open("rb") as text:
             done = subprocess.run(command, stdin=text, capture_output=True, timeout=60, check=False)
@@ -250,7 +252,7 @@ class Database:
         return done.returncode == 0
 
     def stop(self) -> None:
-        """End in order, so that the group knows."""
+        """Shut down gracefully, so that the other members are notified."""
         if self._process is not None and self.runs():
             self._process.terminate()
             with contextlib.suppress(subprocess.TimeoutExpired):
@@ -258,7 +260,7 @@ class Database:
         self.kill()
 
     def kill(self) -> None:
-        """End at once, with all that it started: a copy under way would hold its port for ever."""
+        """Kill the server and its children; a leftover transfer would never free its port."""
         if self._client is not None:
             self._client.close()
             self._client = None
@@ -273,7 +275,7 @@ class Database:
 
 
 class Client:
-    """One connection of the server's own client, kept open: a new one each second costs more."""
+    """A persistent `mariadb` client process, which is cheaper than starting one every second."""
 
     _END = "-- end of answer --"
 
@@ -287,7 +289,7 @@ class Client:
         )
 
     def ask(self, sql: str, seconds: float) -> list[str] | None:
-        """Lines of the answer; None when there is none in time."""
+        """Run SQL and return the result rows, or None on timeout or if the client has exited."""
         sending, answers = self._process.stdin, self._process.stdout
         if sending is None or answers is None:
             return None
@@ -300,7 +302,7 @@ class Client:
         while select.select([answers], [], [], max(0.0, deadline - time.monotonic()))[0]:
             piece = os.read(answers.fileno(), PIECE_BYTES)
             if not piece:
-                return None  # it ended
+                return None  # the client has exited
             text += piece
             head, found, _ = text.partition(f"{self._END}\n".encode())
             if found:
@@ -308,6 +310,6 @@ class Client:
         return None
 
     def close(self) -> None:
-        """End the connection."""
+        """Kill the client process."""
         self._process.kill()
         self._process.communicate()

@@ -17,30 +17,30 @@ ADDRESSES = "addresses.json"
 
 @dataclass(frozen=True)
 class Settings:
-    """What the job says of this node."""
+    """This node's settings from its Nomad job."""
 
     name: str
     members: dict[str, str]
-    """Addresses by node; "" for one that nobody knows any more."""
+    """Addresses by node; "" if an address is no longer known."""
     cluster: str
     consul: str
     token: Path
     certificate: Path
-    """With its key. The nodes accept each other by it."""
+    """The certificate and key with which the nodes authenticate each other."""
     ca: Path
     folder: Path
     aside: Path
     port: int
     health_port: int
     databases: Path
-    """SQL that makes databases and users of other services; it changes while the server runs."""
+    """SQL that creates other services' databases and users; it changes at run time."""
     cache: int
     patience: float
     """As in `NodeFacts`."""
 
     @classmethod
     def read(cls, path: Path) -> Settings:
-        """From a file. Raises `InvalidSettings`."""
+        """Load the settings from a file. Raises `InvalidSettings`."""
         return load(path, cls._parse)
 
     @classmethod
@@ -68,10 +68,10 @@ class Settings:
 
 
 def remembered(file: Path, members: Mapping[str, str]) -> dict[str, str]:
-    """Members with the addresses that they had last.
+    """Fill in missing member addresses from the cache in `file`, and update the cache.
 
-    When all servers of Consul were off, it forgets the nodes that do not come back with them. One
-    of these may have taken the last writes, so it has to be waited for all the same.
+    After all Consul servers have been down, Consul forgets the nodes that do not return with them.
+    One of those may have accepted the last writes, so it must still be waited for.
     """
     try:
         before = json.loads(file.read_text(encoding="utf-8"))
@@ -79,6 +79,6 @@ def remembered(file: Path, members: Mapping[str, str]) -> dict[str, str]:
         before = {}
     found = {name: address or str(before.get(name, "")) for name, address in members.items()}
     if found != before:
-        with contextlib.suppress(OSError):  # a full disk must not keep the data from serving
+        with contextlib.suppress(OSError):  # a full disk must not stop the database
             write_durably(file, json.dumps(found))
     return found

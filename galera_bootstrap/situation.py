@@ -1,4 +1,4 @@
-"""What all nodes of a database say together, and what a node can do then."""
+"""The combined state of all database nodes, the possible actions, and their timeouts."""
 
 from __future__ import annotations
 
@@ -16,55 +16,55 @@ from galera_bootstrap.facts import (
     load_history,
 )
 
-# Records of a cluster in Consul, below its own prefix. Those that end with "/" are one per node.
+# Consul keys under the cluster's prefix. Those ending in "/" have one record per node.
 NODES, HISTORY, LOST, ACCEPTED = "nodes/", "history", "lost/", "accepted"
 
-# Consul ends the session of a dead program after its TTL at the earliest, and after twice as long
-# at the latest: until then the record of a dead node says that its server runs.
+# Consul expires a dead process's session after one to two TTLs. Until then, a dead node's record
+# still reports its server as running.
 TTL = 10.0
 EXPIRE = 2 * TTL
-# A server that is cut off rejoins whatever group it meets, and nobody compares their data. So it
-# ends by itself before the others may begin without it.
+# A non-primary server rejoins any component that it meets, without any comparison of data. So it
+# must stop itself before the others may bootstrap without it.
 FENCE = TTL - 3.0
-# So long a finding has to hold before anything is done that others would have to agree with.
+# How long a finding must hold before any action that needs the other nodes' agreement.
 SETTLE = EXPIRE + 5.0
 # A busy host can lose its session, and its record with it. It has this long to write a new one.
 REGISTER = TTL + 5.0
-# A group comes together by itself some seconds after its network is back.
+# A component re-forms by itself a few seconds after its network recovers.
 HEAL = 20.0
-# Everybody is alive and connected, and still nobody takes writes: rare, and mostly over at once.
+# The wait when all nodes are running and connected but not primary; rare, and usually brief.
 STUCK = 60.0
 
 
 class Do(StrEnum):
-    """What a node can do."""
+    """The actions available to a node."""
 
     RUN = "run"
-    """Go on as it is."""
+    """Keep running."""
     WAIT = "wait"
     FOUND = "found"
-    """Make a new database, and begin the first epoch with it."""
+    """Create a new database and start the first epoch with it."""
     SEED = "seed"
-    """Begin an epoch with the data that is here."""
+    """Bootstrap a new epoch from the local data."""
     SEED_ALIVE = "seed alive"
-    """The same with a server that runs."""
+    """Bootstrap a new epoch from a server that is already running."""
     JOIN = "join"
-    """Start, and get from the others what is missing."""
+    """Start the server and fetch the missing state from the cluster."""
     SET_ASIDE = "set aside"
-    """Keep a copy of the data, and join with an empty folder."""
+    """Keep a copy of the data, and join with an empty directory."""
     STOP = "stop"
-    """End the server, to decide again."""
+    """Kill the server, then decide again."""
     ADOPT = "adopt"
-    """Write down the history of a cluster that runs and has none."""
+    """Record the history of a running cluster that has none."""
     CATCH_UP = "catch up"
-    """Note on this node that its data is of the current epoch."""
+    """Record locally that this node's data belongs to the current epoch."""
     ASK = "ask"
-    """Tell a person: no way is safe."""
+    """Ask an operator, because no action is safe."""
 
 
 @dataclass(frozen=True)
 class Decision:
-    """What to do, why, and for how many seconds it has to be the answer before it is done."""
+    """An action, its reason, and the seconds for which the decision must hold before acting."""
 
     do: Do
     why: str
@@ -76,30 +76,30 @@ class Situation:
     """Everything that a decision depends on."""
 
     members: tuple[str, ...]
-    """The nodes of the service; the first one is that of the first deployment."""
+    """The service's nodes, starting with the node of the initial deployment."""
     nodes: Mapping[str, NodeFacts]
-    """Those that say something of themselves now."""
+    """The facts of the nodes that are currently reporting."""
     history: History | None = None
     lost: frozenset[str] = field(default_factory=frozenset)
-    """Nodes whose data will not come back, as somebody has said."""
+    """Nodes whose data has been declared permanently lost."""
     accepted: str = ""
-    """The node whose data is to be used, as a person has decided, whatever is lost with it."""
+    """The node whose data an operator has chosen, accepting any resulting loss."""
 
     def silent(self) -> list[str]:
-        """Members that may have data, and say nothing."""
+        """Return the members that may have data but are not reporting."""
         return [name for name in self.members if name not in self.nodes and name not in self.lost]
 
     def emptied(self) -> list[str]:
-        """Members whose folder is empty: what was in it, nobody can compare."""
+        """Return the members with an empty directory, whose former data cannot be compared."""
         empty = (name for name, each in self.nodes.items() if each.data is Data.EMPTY)
         return [name for name in empty if name not in self.lost]
 
     def holders(self) -> dict[str, NodeFacts]:
-        """The nodes that have data of any kind."""
+        """Return the nodes that have data of any kind."""
         return {name: each for name, each in self.nodes.items() if each.data is not Data.EMPTY}
 
     def those(self, *servers: Server) -> dict[str, NodeFacts]:
-        """The nodes whose server is in one of these states, in the order of the members."""
+        """Return the nodes whose server is in one of these states, in member order."""
         names = (*self.members, *sorted(self.nodes.keys() - {*self.members}))
         return {
             name: self.nodes[name]
@@ -111,10 +111,10 @@ class Situation:
 def situation(
     members: tuple[str, ...], records: Mapping[str, bytes]
 ) -> tuple[Situation, dict[str, str]]:
-    """What the records of a cluster say, and why some of them cannot be read, by their keys.
+    """Parse the cluster's records into a `Situation`, plus the parse errors by key.
 
-    An epoch is written down before any node has it. So a history that nodes have outlived came out
-    of a backup of Consul, and counts as lost.
+    An epoch is recorded before any node has it. So a history that is behind any node was restored
+    from a Consul backup, and is treated as lost.
     """
     nodes, history, unreadable = {}, None, {}
     for key, value in records.items():
@@ -133,5 +133,5 @@ def situation(
 
 
 def listed(nodes: Iterable[str]) -> str:
-    """Names for people."""
+    """Join node names for a message."""
     return ", ".join(nodes)

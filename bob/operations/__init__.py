@@ -1,1 +1,1 @@
-"""The engine of operations: steps that are probed, done, and done again by the next leader."""
+"""The operation engine: idempotent steps that a new leader can probe and resume."""

@@ -1,7 +1,7 @@
-"""What the leader does of its own accord: each duty judges a view and answers with actions.
+"""Duties: reconciliation rules that turn a view of the cluster into actions for the leader.
 
-A duty lives in a file of its own in `bob/<subject>/duties` and is found there; the module offers it
-as `DUTY`.
+Each duty is a module in `bob/<subject>/duties` that exports `DUTY`, and is discovered
+automatically.
 """
 
 from __future__ import annotations
@@ -19,15 +19,16 @@ from bob.operations.step import LeaderContext
 from bob.state.view import ClusterView
 
 Memory = dict[str, Any]
-"""What a duty remembers between two looks ("since when is n3 lost"). A new leader starts empty."""
+"""A duty's state between polls, such as when n3 was lost. Empty after a leader change."""
 
 
 @dataclass(frozen=True)
 class Submit:
-    """Have an operation carried out.
+    """Request an operation.
 
-    It is recorded as a request of the robot, unless the same one is under way. A refusal (its scope
-    is held, a guard stands) is logged and told; the duty simply asks again at its next look.
+    The robot is recorded as the requester, unless the same operation is already in progress. A
+    refusal (locked scope, failed safety check) is logged and reported, and the duty asks again on
+    its next poll.
     """
 
     request: Request
@@ -36,17 +37,17 @@ class Submit:
 
 @dataclass(frozen=True)
 class Do:
-    """Do something small at once: safe to repeat, a few seconds at most. `title` says what."""
+    """Run a small action immediately. Must be idempotent and take a few seconds at most."""
 
     title: str
     act: Callable[[LeaderContext], None]
     notify: bool = False
-    """It repairs a fault, so the alert targets hear of it."""
+    """Whether to notify the alert targets, because the action repairs a fault."""
 
 
 @dataclass(frozen=True)
 class Say:
-    """Tell people something, as long as the duty says so ("n3 is lost for 12 s of 60 s")."""
+    """Show a status message while the duty keeps returning it ("n3 is lost for 12 s of 60 s")."""
 
     text: str
 
@@ -55,27 +56,27 @@ Action = Submit | Do | Say
 
 
 class Duty(Protocol):
-    """One duty. Only the leader attends to it, and not while the robot is paused."""
+    """A reconciliation rule. Runs only on the leader, and not while the robot is paused."""
 
     @property
     def name(self) -> str:
-        """One word: for logs and metrics."""
+        """A one-word name for logs and metrics."""
 
     @property
     def interval(self) -> float:
-        """Seconds between two looks; looks get fewer while no duty has anything to do or to say."""
+        """Seconds between polls. Polling slows down while no duty returns any action."""
 
     def decide(self, view: ClusterView, now: float, memory: Memory) -> Sequence[Action]:
-        """What to do now, the most important first. No I/O, no clock, no randomness.
+        """Return the actions to take, most important first. No I/O, clock or randomness.
 
-        `now` are seconds of a monotonic clock (`view.now` is Unix time). What is put into `memory`
-        is there at the next look. What `view` does not know must lead to no action.
+        `now` is in monotonic seconds (`view.now` is Unix time). `memory` persists until the next
+        poll. Information missing from `view` must never cause an action.
         """
 
 
 @cache
 def duties() -> tuple[Duty, ...]:
-    """All duties, by name. One that cannot be loaded must not stop the others: it is logged."""
+    """Load all duties, sorted by name. A duty that fails to load is logged and skipped."""
     found: list[Duty] = []
     for name, module in plugins("duties").items():
         if name.startswith("_"):

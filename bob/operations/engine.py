@@ -1,8 +1,7 @@
 """Runs the steps of an operation, retries them, and rolls them back.
 
-The engine trusts no memory: each step is probed before it is applied, also when the record says it
-was done, so a step that a dead engine left half done, or that the world has undone since, is seen
-and not guessed.
+Each step is probed before it is applied, even if the record says it is done. This detects steps
+that a crashed engine left half done, and steps whose effect has since been undone.
 """
 
 from __future__ import annotations
@@ -23,13 +22,13 @@ from bob.waiting import SYSTEM_CLOCK, Clock, Deadline, sleep, some_ended
 
 BACK_OFF_LIMIT = 30.0
 REPLAY_SECONDS = 3.0
-OUTAGE_BACK_OFF = 1 / 8  # of the time that an outage has lasted
+OUTAGE_BACK_OFF = 1 / 8  # fraction of the outage's duration so far
 TAKEN_UP = frozenset({State.PENDING, State.RUNNING, State.FAILED})
 TAKEN_BACK = frozenset({State.ABORTING, State.FAILED})
 
 
 class Observer(Protocol):
-    """Is told what happens, for progress output. `reason` says why the step is needed."""
+    """Callbacks for progress output. `reason` says why the step is needed."""
 
     def started(self, step: StepRecord, reason: str) -> None:
         """A step is about to be applied."""
@@ -42,10 +41,10 @@ class Observer(Protocol):
 
 
 class _Patience:
-    """How often a step may fail.
+    """The retry budget of a step.
 
-    Consul or Nomad not answering costs no attempt for `outage` seconds, counted from the first such
-    failure since the step last made progress.
+    An unreachable Consul or Nomad uses up no attempts for `outage` seconds, counted from the first
+    such failure since the step last made progress.
     """
 
     def __init__(self, attempts: int, outage: float, clock: Clock) -> None:
@@ -56,13 +55,13 @@ class _Patience:
         self._reasons: set[str] = set()
 
     def note(self, reason: str) -> None:
-        """A probe found the step needed. A reason that it never gave before is progress."""
+        """Record why a probe found the step needed. A new reason counts as progress."""
         if reason not in self._reasons:
             self._reasons.add(reason)
             self._outage = None
 
     def after(self, error: Temporary) -> float:
-        """Seconds until the next attempt. Raises `error` when there is none."""
+        """Return the seconds until the next attempt, or raise `error` if none is left."""
         if isinstance(error, Unreachable):
             outage = self._outage = self._outage or Deadline(self._seconds, self._clock)
             if left := outage.left():
@@ -87,7 +86,7 @@ def _retryable(error: Temporary | Refused) -> Temporary:
 
 
 def prerequisites(steps: Sequence[Step[Any]]) -> dict[str, frozenset[str]]:
-    """What each step waits for. A step that this operation does not have is not waited for."""
+    """Map each step to the steps that it waits for, ignoring any not in this operation."""
     names = [step.name for step in steps]
     return {
         step.name: frozenset(names[:place]).intersection(
@@ -114,7 +113,7 @@ class Engine(Generic[C]):
         utc: Callable[[], datetime.datetime] = lambda: datetime.datetime.now(datetime.UTC),
         outage: float = 0.0,
     ) -> None:
-        """`outage`: seconds for which a server that does not answer costs a step no attempt."""
+        """For `outage` seconds, an unreachable server uses up none of a step's attempts."""
         self._store = store
         self._steps = steps
         self._observer = observer
@@ -126,11 +125,12 @@ class Engine(Generic[C]):
         self._errors: dict[str, BobError] = {}
 
     def run(self, operation_id: str, context: C) -> Operation:
-        """Bring the operation to `done` and return its record.
+        """Run the operation to completion and return its record.
 
-        Raises the `BobError` of the step that could not be done; the operation is then `failed`
-        and can be run again. An interrupt leaves it `running`, to be taken up again. `LockLost`
-        and `Conflict` change nothing: somebody else has taken the operation over or changed it.
+        Raises the `BobError` of a step that fails; the operation is then `failed` and can be run
+        again, or `aborting` if it rolls back automatically. An interrupt leaves it `running`, ready
+        to be resumed. `LockLost` and `Conflict` leave the record untouched: another process has
+        taken over or changed the operation.
         """
         self._take_up(operation_id, TAKEN_UP, State.RUNNING)
         try:
@@ -147,9 +147,9 @@ class Engine(Generic[C]):
         return self._save(self._saved.with_state(State.DONE))
 
     def abort(self, operation_id: str, context: C) -> Operation:
-        """Take back what the steps did, the last one first, and return the `aborted` record.
+        """Roll back the steps in reverse order and return the `aborted` record.
 
-        Raises like `run`; a step that cannot be taken back leaves the operation `failed`.
+        Raises like `run`. A step that cannot be rolled back leaves the operation `failed`.
         """
         operation = self._take_up(operation_id, TAKEN_BACK, State.ABORTING)
         for step in reversed(self._steps):
@@ -173,7 +173,7 @@ class Engine(Generic[C]):
         return self._save(operation.with_state(State.ABORTED))
 
     def _take_up(self, operation_id: str, expected: Collection[State], state: State) -> Operation:
-        """Make the operation ours. Raises `Conflict` when it was changed since it was listed."""
+        """Claim the operation. Raises `Conflict` if it has changed since it was listed."""
         operation, self._version = self._store.read(operation_id)
         self._errors.clear()
         if operation.state not in expected:
@@ -181,10 +181,12 @@ class Engine(Generic[C]):
         return self._save(operation.with_state(state))
 
     def _run_in_parallel(self, context: C) -> None:
-        """After a failure no further step starts; those that run are waited for.
+        """Run the steps concurrently, in dependency order.
 
-        A new leader does not go through finished steps again: overload may be why the leader has
-        changed, and more work would add to it. A retry after a failure probes all of them.
+        After a failure, no further step starts and the running ones are awaited.
+
+        A new leader skips finished steps: overload may have caused the leader change, and more work
+        would add to it. A retry after a failure probes all of them.
         """
         stored = self._saved.steps
         failed = any(step.state is StepState.FAILED for step in stored)
@@ -207,7 +209,7 @@ class Engine(Generic[C]):
     def _run_step(self, step: Step[C], context: C) -> None:
         try:
             applied = self._apply(step, context)
-            finished = self._saved.step(step.name).finished or self._utc()  # of an earlier run
+            finished = self._saved.step(step.name).finished or self._utc()  # from an earlier run
             done = self._change(step, state=StepState.DONE, finished=finished, error="")
         except (LockLost, Conflict):
             raise
@@ -220,7 +222,7 @@ class Engine(Generic[C]):
         self._observer.finished(done, applied)
 
     def _apply(self, step: Step[C], context: C) -> bool:
-        """Apply the step until its probe says done; whether there was anything to do."""
+        """Apply the step until its probe reports done. Return whether it was needed."""
         applied, missed = False, self._saved.step(step.name).error
         patience = _Patience(step.attempts, self._outage, self._clock)
         while True:
@@ -268,7 +270,7 @@ class Engine(Generic[C]):
         self._change(step, **changes)
 
     def _change(self, step: Step[C], **changes: object) -> StepRecord:
-        """Write one step's record; any thread may."""
+        """Update one step's record. Thread-safe."""
         with self._writing:
             changed = self._saved.step(step.name).model_copy(update=changes)
             self._save(self._saved.with_step(changed))

@@ -1,10 +1,10 @@
-"""Operations on this machine: what `bob init` runs on before a cluster exists.
+"""A local operation store, used by `bob init` before a cluster exists.
 
-<folder>/<id>.json      {"version": 3, "operation": {…}}   written whole, then renamed
+<folder>/<id>.json      {"version": 3, "operation": {…}}   replaced atomically
 <folder>/active.json    {scope: id}
-<folder>/lock           held (flock) around each change; the kernel frees it when we die
+<folder>/lock           flock held during each change; released if the process dies
 
-`alone` keeps two commands of one machine from working on all hosts of a cluster at once.
+`alone` prevents two commands on one workstation from working on all hosts of a cluster at once.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from bob.paths import exclusive, locked, private_folder, write_private
 
 
 class FileStore:
-    """A `Store` in a folder, safe against crashes and against several processes."""
+    """A `Store` in a directory, safe against crashes and concurrent processes."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -71,13 +71,16 @@ class FileStore:
         write_private(self._path(operation.id), json.dumps(document, indent=2).encode())
 
     def _active(self) -> dict[str, str]:
-        """Scopes and holders."""
+        """Map each locked scope to the id of the operation that holds it."""
         path = self.folder / "active.json"
         found: dict[str, str] = json.loads(path.read_text()) if path.exists() else {}
         return {scope: holder for scope, holder in found.items() if self._holds(holder)}
 
     def _holds(self, holder: str) -> bool:
-        """Without a record it died before that was stored, with a finished one right after."""
+        """Return whether the operation still holds its scopes.
+
+        A crash can leave entries for an operation whose record is missing or finished.
+        """
         try:
             return self.read(holder)[0].state not in FINISHED
         except KeyError:
@@ -89,7 +92,10 @@ class FileStore:
 
 @contextmanager
 def alone(folder: Path, cluster: str) -> Iterator[None]:
-    """Raises `ScopeHeld` when another one is at work. The kernel ends the lock with the process."""
+    """Hold the workstation's lock for cluster-wide commands, or raise `ScopeHeld`.
+
+    The kernel releases the lock when the process exits.
+    """
     with exclusive(
         folder / "init.lock",
         seconds=0,

@@ -1,4 +1,4 @@
-"""What a kind of operation is, where kinds are found, and how a request for one is recorded.
+"""Kinds of operation: their base class, their discovery, and the submission of requests.
 
 Each kind is a module: `bob/<subject>/operations/<kind>.py`.
 """
@@ -22,14 +22,14 @@ from bob.operations.watch import failure
 from bob.state.view import ClusterView
 
 DATA_LOSS = "data-loss"
-"""The name of every guard that stands before a loss of data."""
+"""The name shared by all safety checks that protect against data loss."""
 
 
 @dataclass(frozen=True)
 class SafetyCheck:
-    """Something that would be at risk; the operator passes it by naming it.
+    """A risk that blocks a request unless the operator accepts it by name.
 
-    `may_pass`: it may be over by itself within seconds, so it is worth another look.
+    `may_pass`: the risk may clear by itself within seconds, so it is worth checking again.
     """
 
     name: str
@@ -39,42 +39,42 @@ class SafetyCheck:
 
 
 class Kind(ABC):
-    """One kind of operation: what it holds, when it is refused, and its steps.
+    """A kind of operation: what it locks, when it is refused, and its steps.
 
-    `check`, `guards` and `warnings` are pure: they judge a snapshot. The command line asks them
-    before the request is recorded, the leader once more before the first step.
+    `check`, `guards` and `warnings` are pure functions of a snapshot. The CLI calls them on
+    submission, and the leader repeats `check` and `guards` before the first step.
     """
 
     name: ClassVar[str]
     rolls_back: ClassVar[bool] = False
-    """A failure before the point of no return aborts it, without waiting for an operator."""
+    """Whether a failure before the point of no return aborts the operation automatically."""
 
     @abstractmethod
     def scopes(self, request: Request, view: ClusterView) -> tuple[str, ...]:
-        """What nobody else may work on meanwhile; the most telling one first."""
+        """Return the scopes to lock, the most descriptive first."""
 
     def check(self, request: Request, view: ClusterView) -> None:  # noqa: B027 - many need nothing
         """Raise a `BobError` when the request makes no sense in this cluster."""
 
     def done(self, request: Request, view: ClusterView) -> str:
-        """Why there is nothing to do ("n4 is a server already"), or "" when there is."""
+        """Return why there is nothing to do ("n4 is a server already"), or "" otherwise."""
         return ""
 
     def guards(self, request: Request, view: ClusterView) -> Iterable[SafetyCheck]:
-        """What would be at risk."""
+        """Return the safety checks that the request fails."""
         return ()
 
     def warnings(self, request: Request, view: ClusterView) -> Iterable[str]:
-        """What the operator should know, and which stops nothing."""
+        """Return warnings for the operator that do not block the request."""
         return ()
 
     @abstractmethod
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
-        """What is done, in order. The same request gives the same names."""
+        """Return the steps in order. The same request must yield the same step names."""
 
 
 def refuse_guarded(guards: Iterable[SafetyCheck], accepted: Collection[str]) -> None:
-    """Raise `GuardRefused` with every guard that was not passed by its name."""
+    """Raise `GuardRefused`, listing every safety check that was not accepted by name."""
     standing = [guard for guard in guards if guard.name not in accepted]
     if standing:
         names = " ".join(f"--accept {guard.name}" for guard in standing)
@@ -86,7 +86,7 @@ def refuse_guarded(guards: Iterable[SafetyCheck], accepted: Collection[str]) -> 
 
 
 def plugins(folder: str) -> Mapping[str, str]:
-    """What all subjects have in their `folder`: full names of modules by their short ones."""
+    """Find the modules in `bob/<subject>/<folder>` and map their short names to full names."""
     found = {}
     for subject in pkgutil.iter_modules(bob.__path__):
         places = [str(Path(root, subject.name, folder)) for root in bob.__path__]
@@ -96,7 +96,7 @@ def plugins(folder: str) -> Mapping[str, str]:
 
 
 class _Kinds(Mapping[str, Kind]):
-    """All kinds by name, which their modules have, too. Only what is asked for is loaded."""
+    """A lazily imported mapping of all kinds, keyed by names derived from their modules."""
 
     def __init__(self) -> None:
         self._modules = {name.replace("_", "-"): at for name, at in plugins("operations").items()}
@@ -114,12 +114,12 @@ class _Kinds(Mapping[str, Kind]):
 
 @cache
 def kinds() -> Mapping[str, Kind]:
-    """All kinds by name: each module of `bob/<subject>/operations` offers one as `KIND`."""
+    """Return all kinds by name. Each module in `bob/<subject>/operations` exports a `KIND`."""
     return _Kinds()
 
 
 def kind_of(name: str) -> Kind:
-    """The kind of that name. Raises `UsageError`: a newer Bob may have recorded it."""
+    """Return the named kind. Raises `UsageError` if unknown, as it may be from a newer Bob."""
     if name not in kinds():
         raise UsageError(
             f"this version of bob knows no operation {name!r}",
@@ -131,7 +131,7 @@ def kind_of(name: str) -> Kind:
 
 @dataclass(frozen=True)
 class Submitted:
-    """The operation, whether it was there before, and what the operator should know."""
+    """The result of `submit`: the operation, whether it already existed, and any warnings."""
 
     operation: Operation
     attached: bool
@@ -141,10 +141,10 @@ class Submitted:
 def submit(
     store: ConsulStore, request: Request, view: ClusterView, requested_by: str = ""
 ) -> Submitted:
-    """Record `request`. Nothing is recorded when it is refused.
+    """Record `request` as an operation, or return an unfinished one with the same request.
 
-    Raises what the kind's check raises, `GuardRefused`, and `ScopeHeld` when another operation
-    works on the same; an unfinished operation with the same request is returned instead.
+    Raises any error from the kind's `check`, `GuardRefused`, or `ScopeHeld` if another operation
+    holds one of the scopes. A refused request is not recorded.
     """
     kind = kind_of(request.kind)
     scopes = kind.scopes(request, view)
@@ -169,7 +169,7 @@ def submit(
     try:
         store.create(operation)
     except ScopeHeld:
-        if same := under_way(store, request, scopes):  # two operators requested the same at once
+        if same := under_way(store, request, scopes):  # an identical request won the race
             return Submitted(same, attached=True)
         refuse_held(store, scopes)
         raise
@@ -177,7 +177,7 @@ def submit(
 
 
 def under_way(store: ConsulStore, request: Request, scopes: tuple[str, ...]) -> Operation | None:
-    """The unfinished operation with the same request."""
+    """Return the unfinished operation with the same request, if any."""
     for scope in scopes:
         if holder := store.active(scope):
             try:
@@ -190,10 +190,10 @@ def under_way(store: ConsulStore, request: Request, scopes: tuple[str, ...]) -> 
 
 
 def refuse_held(store: ConsulStore, scopes: tuple[str, ...], target: str | None = None) -> None:
-    """Raise `ScopeHeld` that tells which operation works on one of `scopes`; `Stalled` when it
-    goes on only if a person says so.
+    """Raise `ScopeHeld`, naming the holder, if an operation holds one of `scopes`.
 
-    With `target` only one that is about the same node, service or cluster counts.
+    Raises `Stalled` instead if the holder cannot continue without an operator. With `target`, only
+    an operation on that node, service or cluster counts.
     """
     for scope in scopes:
         if holder := store.active(scope):
@@ -213,7 +213,7 @@ def refuse_held(store: ConsulStore, scopes: tuple[str, ...], target: str | None 
 
 
 def _way_on(operation: Operation) -> str:
-    """What a person has to do before the operation goes on; "" when the robot goes on with it."""
+    """Return what an operator must do to continue the operation, or "" if the robot will."""
     if operation.state is State.PAUSED:
         back = f"; or roll it back: bob op abort {operation.id}" if operation.abortable else ""
         return f"To continue it: bob op resume {operation.id}{back}."

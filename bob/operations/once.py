@@ -1,4 +1,4 @@
-"""Steps that no probe can judge, and what they have to remember for the next leader."""
+"""Steps whose completion cannot be probed, and notes that survive a leader change."""
 
 from __future__ import annotations
 
@@ -13,18 +13,18 @@ from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.waiting import Deadline
 
 INTERRUPTIONS = (LockLost, Conflict)
-"""The operation is no longer ours: never handle these as a failure."""
+"""Errors meaning that the operation is no longer ours. Never handle them as failures."""
 
 
 class Once(Step[OperationContext]):
-    """Done when the operation's record says so. An interrupted one runs again from its start."""
+    """A step that is done when the record says so. If interrupted, it reruns from the start."""
 
     timeout = 1800.0
     _over = False
 
     @abstractmethod
     def run(self, context: OperationContext, deadline: Deadline) -> None:
-        """Do it. Safe to repeat."""
+        """Perform the step. Must be idempotent."""
 
     def probe(self, context: OperationContext) -> Probe:
         done = self._over or context.operation.step(self.name).state is StepState.DONE
@@ -36,7 +36,7 @@ class Once(Step[OperationContext]):
 
 
 def recall(context: OperationContext, name: str) -> Any:
-    """What `note` has stored; None if nothing."""
+    """Return the value stored by `note`, or None."""
     entry = context.consul.kv.get(_key(context, name), consistent=True)
     return entry.json() if entry else None
 
@@ -47,14 +47,17 @@ def note(context: OperationContext, name: str, value: Any) -> None:
 
 
 def start_task(context: OperationContext, node: str, kind: str, **args: Any) -> None:
-    """Start a task anew, also if this operation has run the same one before."""
+    """Start a new task, even if this operation has already run an identical one."""
     context.tasks.start(node, kind, kind, args | {"nonce": new_id()})
 
 
 def run_task(
     context: OperationContext, node: str, kind: str, seconds: float, **args: Any
 ) -> dict[str, Any]:
-    """The same, and its result. One that times out is withdrawn, so that it cannot start later."""
+    """Start a new task and return its result.
+
+    A task that times out is withdrawn, so that it cannot start later.
+    """
     start_task(context, node, kind, seconds=seconds, **args)
     return await_task(context, node, kind, Deadline(seconds, context.clock))
 
@@ -62,7 +65,7 @@ def run_task(
 def await_task(
     context: OperationContext, node: str, kind: str, deadline: Deadline
 ) -> dict[str, Any]:
-    """The result of `start_task`."""
+    """Wait for the result of `start_task`, withdrawing the task on timeout."""
     try:
         return context.tasks.wait(node, kind, deadline)
     finally:

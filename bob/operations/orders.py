@@ -1,7 +1,7 @@
-"""What an operator may tell a recorded operation: pause, resume, retry, abort.
+"""Operator commands for a recorded operation: pause, resume, retry and abort.
 
-An order changes nothing but the state in the record, by compare-and-set. The leader sees that at
-its next write or wait, and does what the state says.
+An order only changes the state in the record, by compare-and-set. The leader notices at its next
+write or wait and acts on the new state.
 """
 
 from __future__ import annotations
@@ -13,11 +13,11 @@ from bob.errors import BobError, Conflict, GuardRefused, UsageError
 from bob.operations.record import FINISHED, Operation, State, StepState, Store
 
 LAST = "last"
-ATTEMPTS = 10  # a leader at work writes a few times in a second at most
+ATTEMPTS = 10  # a busy leader writes at most a few times per second
 
 
 class Order(enum.StrEnum):
-    """What an operator wants of an operation."""
+    """An operator's command to an operation."""
 
     PAUSE = "pause"
     RESUME = "resume"
@@ -46,10 +46,10 @@ DONE_ALREADY = {
 
 
 def ordered(operation: Operation, order: Order) -> Operation:
-    """The operation as the order leaves it; the same one when it is so already.
+    """Return the operation with `order` applied, or the same object if nothing changes.
 
-    Raises `UsageError` when the order makes no sense in its state, `GuardRefused` for an abort
-    after the point of no return.
+    Raises `UsageError` if the order is invalid in the current state, and `GuardRefused` for an
+    abort after the point of no return.
     """
     if operation.state in DONE_ALREADY[order]:
         return operation
@@ -68,9 +68,9 @@ def ordered(operation: Operation, order: Order) -> Operation:
 def give(
     store: Store, operation_id: str, order: Order, accepted: Collection[str] = ()
 ) -> tuple[Operation, bool]:
-    """Change the record; the record now, and whether it was changed. Raises like `ordered`.
+    """Apply an order to the stored record. Return the record and whether it changed.
 
-    `accepted` are guards that the operator passes from now on, besides those of before.
+    `accepted` adds to the safety checks already accepted. Raises like `ordered`.
     """
     for _ in range(ATTEMPTS):
         operation, version = store.read(operation_id)
@@ -87,9 +87,9 @@ def give(
 
 
 def find(operations: Sequence[Operation], text: str) -> Operation:
-    """The operation with this id, beginning or unique end of an id, or `last`.
+    """Find an operation by its id, a unique prefix or suffix of it, or `last`.
 
-    Raises `UsageError` when there is none or several.
+    Raises `UsageError` unless exactly one matches.
     """
     if text == LAST and operations:
         return max(operations, key=lambda operation: operation.id)
@@ -114,7 +114,7 @@ def _senseless(operation: Operation, order: Order) -> BobError:
 
 
 def _forward(operation: Operation) -> str:
-    """What can be done with the operation instead."""
+    """Suggest the command that fits the operation's current state."""
     if operation.state is State.FAILED:
         order = Order.ABORT if operation.taking_back else Order.RETRY
         return f"To continue it: bob op {order} {operation.id}"

@@ -1,4 +1,4 @@
-"""A request waits a moment for a refusal that may clear by itself."""
+"""A short wait for transient conditions that would cause a request to be refused."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from bob.operations.record import Request
 from bob.state.view import ClusterView
 from bob.waiting import Deadline, sleep
 
-# Autopilot judges a server anew every two seconds, and a late answer makes it unhealthy till then.
+# Autopilot checks each server every 2 s; one late response marks it unhealthy until the next check.
 MOMENT_SECONDS, LOOK_SECONDS = 15.0, 1.0
 
 
@@ -21,9 +21,10 @@ def once_fit(
     look: Callable[[], ClusterView],
     say: Callable[[str], object] = lambda text: None,
 ) -> ClusterView:
-    """The cluster when nothing speaks against the request that may be over by itself.
+    """Wait briefly for transient objections to the request to clear, and return the view.
 
-    Raises what always will, or still does after a while; guards are left to the caller.
+    Raises permanent errors at once, and `NotYet` if it outlasts the wait. The caller must still
+    enforce the safety checks.
     """
     limit, told = Deadline(MOMENT_SECONDS), ""
     while True:

@@ -1,15 +1,14 @@
-"""What is stored of an operation, its states, and how Consul keeps it.
+"""Operation records, their states, and their storage in Consul.
 
-The record is one small JSON document, readable by a person. It is for people, attempts and
-back-off. What is true of the world is asked from the world by each step's `probe`, so a record that
-lags behind a crash does no harm.
+A record is a small, human-readable JSON document used for display, attempt counts and back-off.
+Each step's `probe` checks the actual state, so a record left stale by a crash is harmless.
 
-bob/ops/<id>         the record of an operation that is not finished
+bob/ops/<id>         the record of an unfinished operation
 bob/active/<scope>   the id of the operation that holds the scope; a scope may contain "/"
-bob/history/<id>     the record of a finished operation; `trim` leaves the newest
+bob/history/<id>     the record of a finished operation; `trim` keeps the newest
 
-Each change is one transaction, so there is no state in between to clean up. The version of a record
-is its modify index.
+Each change is one transaction, so there is no intermediate state to clean up. A record's version is
+its modify index.
 """
 
 from __future__ import annotations
@@ -35,16 +34,16 @@ from bob.keys import ACTIVE, HISTORY, OPERATIONS
 from bob.waiting import SYSTEM_CLOCK, Clock, Deadline, sleep
 
 ROBOT = "robot"
-"""Who asked for an operation that the leader requested by itself (`Operation.requested_by`)."""
+"""The `Operation.requested_by` value of operations that the leader requests itself."""
 KEPT = 200
 TRIMMED_AT_ONCE = 100  # a transaction holds 128 operations
 KEY = re.compile(r"[A-Za-z0-9_.,-]+(/[A-Za-z0-9_.,-]+)*")  # what every release of Consul accepts
-PATIENCE_SECONDS = 10.0  # Consul's own change of leader takes 1.5 to 4 s
+PATIENCE_SECONDS = 10.0  # a Consul leader change takes 1.5 to 4 s
 RETRY_SECONDS = 0.25
 
 
 class State(enum.StrEnum):
-    """Where an operation is."""
+    """The state of an operation."""
 
     PENDING = "pending"
     RUNNING = "running"
@@ -56,7 +55,7 @@ class State(enum.StrEnum):
 
 
 class StepState(enum.StrEnum):
-    """Where a step is."""
+    """The state of a step."""
 
     PENDING = "pending"
     RUNNING = "running"
@@ -70,7 +69,7 @@ ALLOWED: frozenset[tuple[State, State]] = frozenset(
         (State.PENDING, State.RUNNING),
         (State.PENDING, State.PAUSED),
         (State.PENDING, State.ABORTING),
-        (State.RUNNING, State.RUNNING),  # taken up again after its engine died
+        (State.RUNNING, State.RUNNING),  # resumed after its engine died
         (State.RUNNING, State.PAUSED),
         (State.RUNNING, State.DONE),
         (State.RUNNING, State.FAILED),
@@ -79,7 +78,7 @@ ALLOWED: frozenset[tuple[State, State]] = frozenset(
         (State.PAUSED, State.ABORTING),
         (State.FAILED, State.RUNNING),  # retry
         (State.FAILED, State.ABORTING),
-        (State.ABORTING, State.ABORTING),  # taken up again after its engine died
+        (State.ABORTING, State.ABORTING),  # resumed after its engine died
         (State.ABORTING, State.ABORTED),
         (State.ABORTING, State.FAILED),
     }
@@ -96,7 +95,7 @@ def check_change(old: State, new: State) -> State:
 
 
 def requester() -> str:
-    """Whoever runs this, as records name people; a container may have no name for its user."""
+    """Return `user@host` for this process, using the uid if a container's user has no name."""
     try:
         name = getpass.getuser()
     except (KeyError, OSError):
@@ -106,7 +105,7 @@ def requester() -> str:
 
 @dataclass(frozen=True)
 class Request:
-    """What was asked for. `params` holds JSON values and nothing secret."""
+    """A request for an operation. `params` holds JSON values and no secrets."""
 
     kind: str
     target: str
@@ -135,14 +134,17 @@ class StepRecord(BaseModel):
 
 
 class Operation(BaseModel):
-    """One operation as stored.
+    """The stored record of an operation.
 
-    `scopes` are what it holds while it is active ("servers", "node/n4"). `epoch` is the epoch of
-    the leader that wrote last; 0 before a cluster exists. `inventory` is the digest of the
-    inventory it was asked for. `params` is what was asked for besides the target; nothing secret.
-    `accepted` names the guards that the operator passed. `said` is the last thing worth telling.
-    `failures` counts the runs that ended in `failed`. `taking_back`: the last one was an abort.
-    `rolls_back`: see `Kind`; `cause` is the failure that made it do so.
+    - `scopes`: what it locks while active ("servers", "node/n4").
+    - `epoch`: the epoch of the last leader to write it; 0 before a cluster exists.
+    - `inventory`: the digest of the inventory at the time of the request.
+    - `params`: the request's parameters other than the target; no secrets.
+    - `accepted`: the safety checks that the operator accepted.
+    - `said`: the latest progress message.
+    - `failures`: the number of failed runs.
+    - `taking_back`: whether the last run was a rollback.
+    - `rolls_back`: see `Kind`. `cause` is the failure that triggered the rollback.
     """
 
     model_config = ConfigDict(frozen=True, extra="ignore")
@@ -166,19 +168,19 @@ class Operation(BaseModel):
     steps: tuple[StepRecord, ...] = ()
 
     def with_state(self, state: State) -> Operation:
-        """The same operation in another state; the change is checked."""
+        """Return a copy in another state, validating the transition."""
         changes: dict[str, Any] = {"state": check_change(self.state, state)}
         if state in (State.RUNNING, State.ABORTING):
             changes["taking_back"] = state is State.ABORTING
         return self.model_copy(update=changes)
 
     def with_accepted(self, guards: Iterable[str]) -> Operation:
-        """The same operation with more guards that the operator has passed."""
+        """Return a copy with additional accepted safety checks."""
         return self.model_copy(update={"accepted": tuple(sorted({*self.accepted, *guards}))})
 
     @property
     def abortable(self) -> bool:
-        """No step beyond the point of no return has begun."""
+        """Whether no step past the point of no return has started."""
         return not any(step.final and step.attempts for step in self.steps)
 
     @property
@@ -187,54 +189,54 @@ class Operation(BaseModel):
         return next((step for step in self.steps if step.state is not StepState.DONE), None)
 
     def step(self, name: str) -> StepRecord:
-        """The record of one step."""
+        """Return the record of the named step."""
         return next(step for step in self.steps if step.name == name)
 
     def with_step(self, changed: StepRecord) -> Operation:
-        """The same operation with one step's record replaced."""
+        """Return a copy with one step's record replaced."""
         steps = tuple(changed if step.name == changed.name else step for step in self.steps)
         return self.model_copy(update={"steps": steps})
 
 
 def new_id() -> str:
-    """A ULID: sorts by time, unique without coordination, valid in a Consul key."""
+    """Return a ULID: sortable by time, unique without coordination, valid in a Consul key."""
     return str(ULID())
 
 
 class RecordStore(Protocol):
-    """Keeps records with a version each; a write names the version it replaces."""
+    """A store of versioned records with compare-and-set writes."""
 
     def read(self, operation_id: str) -> tuple[Operation, int]:
-        """The record and its version. Raises `KeyError` when there is none."""
+        """Return the record and its version. Raises `KeyError` if there is none."""
 
     def write(self, operation: Operation, version: int) -> int:
-        """Replace the record of that version; return the new version. Raises `Conflict`.
+        """Replace the record at `version` and return the new version, or raise `Conflict`.
 
-        A finished operation gives up its scopes in the same step.
+        Writing a finished operation also releases its scopes, atomically.
         """
 
 
 class Store(RecordStore, Protocol):
-    """A whole folder of records; one operation at a time is active in a scope."""
+    """A complete operation store, allowing one active operation per scope."""
 
     def create(self, operation: Operation) -> int:
-        """Store a new operation and make it the active one of its scopes; return its version.
+        """Store a new operation, lock its scopes, and return its version.
 
-        Raises `ScopeHeld` when one of them has another active operation.
+        Raises `ScopeHeld` if another operation holds one of them.
         """
 
     def active(self, scope: str) -> str | None:
-        """The id of the operation that holds the scope."""
+        """Return the id of the operation that holds the scope."""
 
     def list(self) -> list[Operation]:
-        """All records, oldest first."""
+        """Return all records, oldest first."""
 
 
 class Leader(Protocol):
-    """What the store needs of an `Elector`."""
+    """The part of `Elector` that the store needs."""
 
     def leadership(self) -> Leadership:
-        """Our leadership. Raises `LockLost`."""
+        """Return our leadership, or raise `LockLost`."""
 
     def commit(self, txn: Txn) -> TxnResult:
         """Commit, provided that we still lead. Raises `LockLost`."""
@@ -243,9 +245,9 @@ class Leader(Protocol):
 class ConsulStore:
     """A `Store` in Consul.
 
-    With `leader` every write also checks that we lead (else `LockLost`, and nothing was written)
-    and carries its epoch; operators write without. `Unreachable` is raised when Consul stayed
-    unusable for `PATIENCE_SECONDS`; a write may still have happened then.
+    With `leader`, every write carries its epoch and checks that we still lead; if not, it raises
+    `LockLost` and writes nothing. Operators write without `leader`. Raises `Unreachable` if Consul
+    stays unavailable for `PATIENCE_SECONDS`, in which case the write may still have happened.
     """
 
     def __init__(
@@ -267,7 +269,8 @@ class ConsulStore:
         value = self._document(operation)
 
         def change() -> Txn:
-            txn = self._consul.txn().check_absent(HISTORY + operation.id)  # a request long late
+            # Reject a delayed request.
+            txn = self._consul.txn().check_absent(HISTORY + operation.id)
             for scope in scopes:
                 txn.cas(scope, operation.id, 0)
             return txn.cas(record, value, 0)
@@ -301,7 +304,7 @@ class ConsulStore:
         return entry.value.decode() if entry else None
 
     def unfinished(self) -> list[Operation]:
-        """The records that are not finished, oldest first."""
+        """Return the unfinished records, oldest first."""
         return [_parse(entry) for entry in self._consul.kv.list(OPERATIONS)]
 
     def list(self) -> list[Operation]:
@@ -310,7 +313,10 @@ class ConsulStore:
         return [found[name] for name in sorted(found)]
 
     def trim(self) -> int:
-        """Delete all but the newest finished records; how many. For now and then, not each end."""
+        """Delete all but the newest finished records and return the number deleted.
+
+        Meant to run periodically, not after every operation.
+        """
         finished = self._consul.kv.keys(HISTORY)
         old = finished[: max(len(finished) - self._kept, 0)]
         for first in range(0, len(old), TRIMMED_AT_ONCE):
@@ -321,7 +327,7 @@ class ConsulStore:
         return len(old)
 
     def _held(self, operation: Operation) -> ScopeHeld:
-        """The error that names who is in the way."""
+        """Build the error that names the blocking operation."""
         for scope in operation.scopes:
             if holder := self.active(scope):
                 return ScopeHeld(
@@ -334,7 +340,7 @@ class ConsulStore:
         )
 
     def _finish(self, operation: Operation, value: str, version: int) -> Txn:
-        """Move the record into the history and free its scopes, all at once."""
+        """Build the transaction that moves the record to history and releases its scopes."""
         txn = self._consul.txn().check_index(OPERATIONS + operation.id, version)
         txn.delete(OPERATIONS + operation.id).set(HISTORY + operation.id, value)
         for scope in operation.scopes:
@@ -344,10 +350,10 @@ class ConsulStore:
         return txn
 
     def _settle(self, change: Callable[[], Txn], key: str, value: str) -> int | None:
-        """Commit until the outcome is known; the new version, or None when a check failed.
+        """Commit until the outcome is known. Return the new version, or None if a check fails.
 
-        After a lost answer the key tells what happened. A request that arrives late does no harm:
-        it fails on the index, or it is found to have done what we ask for.
+        After a lost response, the key shows what happened. A delayed request is harmless: either it
+        fails the index check, or we find that it wrote the value we wanted.
         """
         deadline = Deadline(PATIENCE_SECONDS, self._clock)
         asked = False
@@ -380,9 +386,9 @@ class ConsulStore:
 
 
 def find(consul: Consul, operation_id: str) -> KvEntry | None:
-    """An operation's record, wherever it is; None when there is none."""
-    for consistent in (False, True):  # seldom absent: only then the dearer question
-        for folder in (OPERATIONS, HISTORY):  # it moves from the first to the second
+    """Return an operation's KV entry, whether finished or not, or None."""
+    for consistent in (False, True):  # pay for a consistent read only after a rare miss
+        for folder in (OPERATIONS, HISTORY):  # records move from the first to the second
             if entry := consul.kv.get(folder + operation_id, consistent=consistent):
                 return entry
     return None

@@ -1,10 +1,9 @@
-"""The steps of an operation: what they promise, and what they may use. `engine` runs them.
+"""The contract of operation steps, and the context that they run in. `engine` runs them.
 
-A step can tell whether it is needed, and it can be applied twice.
+A step can detect whether it is needed, and is idempotent.
 
-Steps get clients with the robot's rights, and guarded writes. Nothing of these may be used by an
-agent that does not lead: every request that changes something is preceded by a look at our
-leadership, and every write to the KV is checked against the lock.
+Steps get clients with the robot's permissions, which only the leader may use: every mutating
+request is preceded by a leadership check, and every KV write is conditional on the lock.
 """
 
 from __future__ import annotations
@@ -45,7 +44,7 @@ class Need(enum.Enum):
 
 @dataclass(frozen=True)
 class Probe:
-    """The answer of a probe; `reason` completes "needed because …" for people."""
+    """The result of a probe. `reason` completes the message "needed because …"."""
 
     need: Need
     reason: str = ""
@@ -55,30 +54,28 @@ DONE = Probe(Need.DONE)
 
 
 def needed(reason: str) -> Probe:
-    """The step has to be applied."""
+    """Report that the step has to be applied."""
     return Probe(Need.NEEDED, reason)
 
 
 def impossible(reason: str) -> Probe:
-    """The step cannot be applied, now or later, without somebody changing something."""
+    """Report that the step cannot be applied, now or later, without outside intervention."""
     return Probe(Need.IMPOSSIBLE, reason)
 
 
 class Step(ABC, Generic[C]):
-    """One piece of an operation, over a context `C`.
+    """One step of an operation, running in a context `C`.
 
-    `probe` looks at the world and changes nothing. `apply` makes the probe say done; it may be
-    interrupted anywhere and is then simply applied again, so every effect in it is safe to repeat.
-    `undo` takes back what `apply` did, as far as that is possible, wherever it was interrupted.
+    `probe` inspects the actual state and changes nothing. `apply` makes the probe report done. It
+    may be interrupted anywhere and is then rerun, so all its effects must be idempotent. `undo`
+    rolls back `apply` as far as possible, wherever that was interrupted.
 
-    `timeout` is in seconds; where the operator chooses it, a step sets its own when it is made.
-    With `request_left_traces` that is also done when `apply` was never begun: whoever recorded the
-    operation had prepared something for it.
-
-    `final` marks the point of no return: once it has begun, the operation goes on to its end.
-
-    `after` names the earlier steps that this one waits for; None: the one before it. Steps that do
-    not wait for each other run in parallel.
+    - `timeout`: in seconds. If the operator chooses it, the step sets it on construction.
+    - `request_left_traces`: run `undo` even if `apply` never started, because the requester
+      prepared something for the step.
+    - `final`: the point of no return. Once this step has started, the operation cannot be aborted.
+    - `after`: the earlier steps that this one waits for; None means the previous step. Steps that
+      do not wait for each other run in parallel.
     """
 
     name: str
@@ -91,19 +88,19 @@ class Step(ABC, Generic[C]):
 
     @abstractmethod
     def probe(self, context: C) -> Probe:
-        """Say whether the step is done, needed or impossible."""
+        """Report whether the step is done, needed or impossible."""
 
     @abstractmethod
     def apply(self, context: C, deadline: Deadline) -> None:
-        """Do it. Raises `Temporary` when another attempt may help, else any other `BobError`."""
+        """Perform the step. Raises `Temporary` if a retry may help, else another `BobError`."""
 
     def undo(self, context: C, deadline: Deadline) -> None:
-        """Take it back, for an operation that is aborted. Safe to repeat."""
+        """Roll the step back when the operation is aborted. Must be idempotent."""
 
     def wait_until_done(
         self, context: C, deadline: Deadline, *, cure: str = "", interval: float = 0.1
     ) -> None:
-        """Probe until nothing is needed. Raises `DeadlinePassed` that says what was missing."""
+        """Poll the probe until it is done. Raises `DeadlinePassed` with the last reason."""
         found = self.probe(context)
         with awaiting(lambda: [found.reason]):
             while found.need is not Need.DONE:
@@ -128,7 +125,7 @@ class Phase(Step[C]):
         return next((probe for probe in found if probe.need is not Need.DONE), DONE)
 
     def apply(self, context: C, deadline: Deadline) -> None:
-        """Each part has its own timeout."""
+        """Apply the parts that are needed, each with its own timeout."""
         for part in self._parts:
             if possible(part, context).need is Need.NEEDED:
                 part.apply(context, Deadline(part.timeout, deadline.clock))
@@ -155,15 +152,15 @@ def confirm_done(step: Step[C], context: C) -> None:
 
 
 def records_of(steps: Iterable[Step[Any]]) -> tuple[StepRecord, ...]:
-    """The records of steps that have not begun."""
+    """Create the initial, pending records for `steps`."""
     return tuple(StepRecord(name=s.name, title=s.title, final=s.final) for s in steps)
 
 
 @dataclass(kw_only=True)
 class LeaderContext:
-    """What a leader may use. `networks` has a Consul client of each network.
+    """The clients available to the leader. `networks` has one Consul client per network.
 
-    `clock` is for every wait: its sleep raises `LockLost` when another agent leads.
+    Use `clock` for every wait: its sleep raises `LockLost` when leadership is lost.
     """
 
     networks: Mapping[NetworkName, Consul]
@@ -174,32 +171,33 @@ class LeaderContext:
 
     @property
     def consul(self) -> Consul:
-        """Consul of the mgmt network: catalog, KV, tokens."""
+        """The Consul client of the mgmt network, which has the catalog, KV and tokens."""
         return self.networks[NetworkName.MGMT]
 
     @property
     def records(self) -> ClusterRecords:
-        """The cluster's own description, to read and to write."""
+        """Read and write access to the cluster's stored description."""
         return ClusterRecords(self.consul, self.leader.commit)
 
     @property
     def operators(self) -> dict[str, Operator]:
-        """Whoever answers for each quorum: Consul of every network, and Nomad."""
+        """The operator API of each quorum: Consul on every network, and Nomad."""
         consul = {f"Consul {net.value}": one.operator for net, one in self.networks.items()}
         return {**consul, "Nomad": self.nomad.operator}
 
     def view(self) -> ClusterView:
-        """The cluster as it is now."""
+        """Take a fresh snapshot of the cluster."""
         return self.look(self.networks, self.nomad)
 
 
 @dataclass(kw_only=True)
 class OperationContext(LeaderContext):
-    """One run of one operation.
+    """The context of one run of an operation.
 
-    `operation` is the record as it was when the run began. `say` publishes one sentence ("waiting
-    for n4 to become a voter"). The sleep of `clock` also raises `Conflict` when the operation was
-    paused or aborted. `programs` gives what a bare host gets, found on this node.
+    `operation` is the record at the start of the run. `say` publishes a progress message ("waiting
+    for n4 to become a voter"). Sleeping on `clock` also raises `Conflict` if the operation is
+    paused or aborted. `programs` returns this node's copies of the binaries to install on a bare
+    host.
     """
 
     operation: Operation
@@ -208,7 +206,7 @@ class OperationContext(LeaderContext):
 
     @property
     def request(self) -> Request:
-        """What was asked for."""
+        """The request that created the operation."""
         made = self.operation
         return Request(made.kind, made.target, made.params, made.accepted)
 
@@ -218,12 +216,12 @@ class OperationContext(LeaderContext):
         return self.operation.target
 
     def about(self, target: str, params: Mapping[str, Any] | None = None) -> OperationContext:
-        """The same run, for a step of another kind of operation: that reads its own request."""
+        """Return a copy with another target and params, to reuse a step of another kind."""
         changes = {"target": target, "params": self.operation.params if params is None else params}
         return replace(self, operation=self.operation.model_copy(update=changes))
 
     @property
     def tasks(self) -> Tasks:
-        """Work for the agents of nodes."""
+        """The dispatcher for this operation's tasks on node agents."""
         epoch = self.leader.leadership().epoch
         return Tasks(self.consul, self.leader, self.operation.id, epoch, self.say)

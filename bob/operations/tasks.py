@@ -1,11 +1,10 @@
-"""Work for the agent of one node, handed over through Consul's KV.
+"""Tasks for node agents, dispatched through Consul's KV store.
 
-bob/tasks/<node>/<id>               what to do, and what came of it; nothing secret
-bob/secret/nodes/<node>/<id>        what goes along that others must not read
+bob/tasks/<node>/<id>               the task and its outcome; no secrets
+bob/secret/nodes/<node>/<id>        its payload, which other nodes must not read
 
-The robot writes a task, the agent of that node does it, writes the outcome, and the robot reads it.
-A task is done once for each `attempt`; doing it again after a crash is harmless, since each kind of
-task makes something so instead of changing it by a step.
+The robot writes a task; the node's agent runs it and writes back the outcome. A task runs once per
+`attempt`. Rerunning it after a crash is harmless, because every kind of task is idempotent.
 """
 
 from __future__ import annotations
@@ -25,12 +24,12 @@ from bob.waiting import Deadline, sleep
 
 COLLISIONS = 10
 LOOK_SECONDS = 0.2
-QUIET_SECONDS = 5.0  # a node that takes longer is told of
+QUIET_SECONDS = 5.0  # report a node that takes longer
 AT_WORK = frozenset({State.RUNNING, State.ABORTING})
 
 
 class TaskState(enum.StrEnum):
-    """Where a task is."""
+    """The state of a task."""
 
     PENDING = "pending"
     RUNNING = "running"
@@ -39,10 +38,10 @@ class TaskState(enum.StrEnum):
 
 
 class Task(BaseModel):
-    """One task as stored. `args` and `result` are JSON; `retry`: another attempt may help.
+    """A stored task. `args` and `result` are JSON; `retry` means another attempt may help.
 
-    `claims` is how often an agent has begun it. Each beginning is a new version by that: the
-    outcome of an earlier one, sent by a process that has died, cannot count for the next.
+    `claims` counts how often an agent has started the task. Each start thus creates a new version,
+    so a delayed outcome from a dead process cannot be mistaken for that of the next run.
     """
 
     model_config = ConfigDict(frozen=True, extra="ignore")
@@ -60,14 +59,14 @@ class Task(BaseModel):
 
 
 class Leader(Protocol):
-    """What is needed of an `Elector`."""
+    """The part of `Elector` that `Tasks` needs."""
 
     def commit(self, txn: Txn) -> TxnResult:
         """Commit, provided that we still lead. Raises `LockLost`."""
 
 
 class Tasks:
-    """The tasks of one operation, as the leader of `epoch` hands them out."""
+    """The tasks of one operation, dispatched by the leader of `epoch`."""
 
     def __init__(
         self,
@@ -93,11 +92,10 @@ class Tasks:
         args: Mapping[str, Any] | None = None,
         payload: bytes | None = None,
     ) -> dict[str, Any]:
-        """Have `node` do something and return its result.
+        """Run a task on `node` and return its result.
 
-        `step` makes the id together with the operation, so that another leader finds the task
-        again. Raises `Temporary` or `Permanent` with the agent's reason, `DeadlinePassed` when it
-        did not answer.
+        The task id is derived from the operation and `step`, so that a new leader finds the task.
+        Raises `Temporary` or `Permanent` with the agent's error, or `DeadlinePassed` on timeout.
         """
         self.start(node, step, kind, args, payload)
         return self.wait(node, step, deadline)
@@ -110,7 +108,7 @@ class Tasks:
         args: Mapping[str, Any] | None = None,
         payload: bytes | None = None,
     ) -> None:
-        """Hand a task out, unless the same one is under way or done already."""
+        """Dispatch a task, unless an identical one is in progress or done."""
         key, secret = self._key(node, step), self._payload(node, step)
         entry = self._consul.kv.get(key)
         before = self._read(entry) if entry else None
@@ -131,7 +129,7 @@ class Tasks:
             if payload is not None:
                 txn.set(secret, payload)
             txn.cas(key, wanted.model_dump_json(indent=2), entry.modify_index if entry else 0)
-            # A request that arrives late must not hand out what an abort has rolled back meanwhile.
+            # A delayed request must not dispatch work that an abort has since rolled back.
             if self._leader.commit(txn.check_index(self._record, index)).ok:
                 return
             new_state, new_index = self._record_now()
@@ -141,9 +139,9 @@ class Tasks:
         raise Temporary(f"{key} was changed concurrently", delay=LOOK_SECONDS)
 
     def wait(self, node: str, step: str, deadline: Deadline) -> dict[str, Any]:
-        """Wait until the task is over; its result. Raises like `run`.
+        """Wait for the task to finish and return its result. Raises like `run`.
 
-        The node may be the one we run on: its Consul agent may go away for a moment.
+        Tolerates a brief outage of the local Consul agent, since the task may run on this node.
         """
         key = self._key(node, step)
         quiet, told = Deadline(QUIET_SECONDS, deadline.clock), False
@@ -168,7 +166,7 @@ class Tasks:
             sleep(LOOK_SECONDS, deadline.clock)
 
     def give_up(self, node: str, step: str) -> None:
-        """Call the task failed unless it is over: what the node makes of it counts no more."""
+        """Mark an unfinished task as failed, so that a late outcome is ignored."""
         key = self._key(node, step)
         entry = self._consul.kv.get(key)
         task = self._read(entry) if entry else None
@@ -178,7 +176,7 @@ class Tasks:
             self._leader.commit(self._consul.txn().cas(key, failed, entry.modify_index))
 
     def of_step(self, step: str) -> dict[str, Task]:
-        """The tasks of one step, by node."""
+        """Return the tasks of one step, by node."""
         ending = f"/{self._operation}.{step}"
         return {
             entry.key.removeprefix(TASKS).removesuffix(ending): self._read(entry)
@@ -187,13 +185,13 @@ class Tasks:
         }
 
     def done_by(self, step: str) -> set[str]:
-        """The nodes that have finished their task of one step."""
+        """Return the nodes that have finished their task for one step."""
         return {node for node, task in self.of_step(step).items() if task.state is TaskState.DONE}
 
     def settle(self, deadline: Deadline) -> None:
-        """Take back what no agent has begun and wait for what runs, before anything is undone.
+        """Cancel pending tasks and wait for running ones, in preparation for a rollback.
 
-        A task that still runs at the deadline is left: its node is gone, or hangs.
+        A task still running at the deadline is abandoned: its node is down or hung.
         """
         while True:
             running = False
@@ -216,7 +214,7 @@ class Tasks:
             _delete(self._consul, self._leader, key)
 
     def _read(self, entry: KvEntry) -> Task:
-        """The task; one that its node has spoilt has failed, and is handed out again."""
+        """Parse a task. One that its node has corrupted counts as failed and is retried."""
         try:
             return Task.model_validate_json(entry.value)
         except ValidationError:

@@ -1,9 +1,9 @@
-"""Look on while the robot carries an operation out: a view that may end and begin at any time.
+"""Following and describing an operation's progress. A watcher may attach or detach at any time.
 
-The record is followed by blocking reads, so a watcher costs one request that waits. Changes of the
-robot's leader and of Consul's are survived: what was seen last stays until Consul answers again.
-Below that is what a view says in words. That is pure: from one record, or from two that follow each
-other.
+The record is followed with blocking reads, so a watcher costs one pending request. A watch survives
+leader changes of both the robot and Consul: it keeps the last state until Consul responds again.
+
+The functions that describe progress are pure and take one record or two consecutive ones.
 """
 
 from __future__ import annotations
@@ -23,19 +23,19 @@ from bob.waiting import Deadline, sleep
 
 AT_REST = FINISHED | {State.FAILED}
 LOOK_SECONDS = (
-    2.0  # so soon is a change of the leader or a pause seen that the record does not show
+    2.0  # maximum delay in noticing a leader change or pause, which the record does not show
 )
 RETRY_SECONDS = 0.5
 DETAILS_SECONDS = 120.0
 NOBODY = "there is no leader; it continues once one is elected"
-REFUSED_SECONDS = 5.0  # a new leader of Consul may not know a token for a moment
+REFUSED_SECONDS = 5.0  # a new Consul leader may briefly reject a valid token
 
 
 @dataclass(frozen=True)
 class Sight:
-    """What a watcher sees. `leader` is the node whose agent leads, "" for none.
+    """A snapshot of a watched operation. `leader` is the leading node, "" for none.
 
-    `trouble` says why Consul gives no answer at the moment; the rest is as it was seen last.
+    If `trouble` is set, it says why Consul is not responding, and the other fields are stale.
     """
 
     operation: Operation
@@ -45,14 +45,14 @@ class Sight:
 
     @property
     def over(self) -> bool:
-        """Nothing more happens by itself."""
+        """Whether the operation has finished or failed."""
         return self.operation.state in AT_REST
 
 
 def follow(consul: Consul, operation_id: str, deadline: Deadline) -> Iterator[Sight]:
-    """What is seen first, then each change; ends when nothing more happens by itself.
+    """Yield the current state and then each change, until the operation finishes or fails.
 
-    Raises `UsageError` when there is no such operation, `DeadlinePassed` when it still goes on.
+    Raises `UsageError` if there is no such operation, and `DeadlinePassed` on timeout.
     """
     index = 0
     seen: Sight | None = None
@@ -104,7 +104,7 @@ def _look(consul: Consul, operation_id: str, index: int, wait: float) -> tuple[S
 
 
 def note(sight: Sight, now: float) -> str:
-    """Why nothing may happen at the moment, else what the robot says; `now` is Unix time."""
+    """Return why the operation is stalled, or else its progress message. `now` is Unix time."""
     made = sight.operation
     if sight.over:
         return ""
@@ -120,10 +120,10 @@ def note(sight: Sight, now: float) -> str:
 
 
 class Repeats:
-    """Recognizes the messages of a wait that has been printed already.
+    """Suppresses repeated progress messages about the same wait.
 
-    Parallel steps report in turn. The details in parentheses keep changing while all goes well, so
-    they are news only when a wait has lasted.
+    Parallel steps report in turn. The details in parentheses change constantly during normal
+    progress, so they are printed again only once a wait has become long.
     """
 
     def __init__(self) -> None:
@@ -164,14 +164,14 @@ def lines(
 
 
 def seconds(step: StepRecord, now: datetime.datetime) -> float | None:
-    """How long a step took, or takes until now; None when it was not begun."""
+    """Return a step's duration so far, or None if it has not started."""
     if step.started is None:
         return None
     return max(0.0, ((step.finished or now) - step.started).total_seconds())
 
 
 def failure(operation: Operation) -> BobError | None:
-    """The error with which a watch ends; None after success, also that of taking it back."""
+    """Return the error to report for a failed or aborted operation, or None otherwise."""
     what = f"{operation.kind} {operation.target}"
     if operation.state is State.ABORTED and operation.cause:
         return Permanent(

@@ -1,1 +1,1 @@
-"""The leader's inside: it carries operations out and keeps the cluster as it should be."""
+"""The robot: the leader-elected controller that runs operations and reconciles the cluster."""

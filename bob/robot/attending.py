@@ -1,4 +1,4 @@
-"""Attends to the duties: each judges a view when it is due, and its actions are carried out."""
+"""The duty scheduler: evaluates each duty when it is due and executes its actions."""
 
 from __future__ import annotations
 
@@ -17,17 +17,17 @@ from bob.robot.decide import Figures
 from bob.robot.epoch import Interrupt, Means, working_clock
 from bob.state.view import ClusterView
 
-VIEW_SECONDS = 1.0  # how old the view may be that operations have just been judged by
-EARLY = 0.4  # so large a part of its interval may a duty be early, to share the view of another
-BUSY_SECONDS = 30.0  # after some duty had something to do or to say
-QUIET_INTERVAL = 20.0  # least interval after that: a view costs 30 ms of CPU, 0.15 % of a core
-ALERT_SECONDS = 4.0  # after an alarm: the networks miss a lost host one after another
-ALERT_SHARE = 0.25  # of a duty's interval is then its interval
+VIEW_SECONDS = 1.0  # maximum age of a view reused from the checks of operations
+EARLY = 0.4  # fraction of its interval by which a duty may run early to share a view
+BUSY_SECONDS = 30.0  # how long polling stays fast after a duty has returned an action
+QUIET_INTERVAL = 20.0  # minimum interval when idle: a view costs 30 ms of CPU, 0.15 % of a core
+ALERT_SECONDS = 4.0  # faster polling after an alarm: each network detects a failure separately
+ALERT_SHARE = 0.25  # factor applied to a duty's interval during that time
 NUMBER = re.compile(r"[0-9]+")
 
 
 def due_together(duties: Iterable[Duty], next_looks: Mapping[str, float], now: float) -> list[Duty]:
-    """The duties that are due; when some are, also those that will be soon."""
+    """Return the duties that are due and, if there are any, those that will be due soon."""
     known = list(duties)
     if all(next_looks[duty.name] > now for duty in known):
         return []
@@ -35,7 +35,7 @@ def due_together(duties: Iterable[Duty], next_looks: Mapping[str, float], now: f
 
 
 class Attendant:
-    """One term's part of all duties. `remarks` is where they are told, by duty."""
+    """Runs all duties for one term, storing each duty's status messages in `remarks`."""
 
     def __init__(
         self,
@@ -54,14 +54,14 @@ class Attendant:
         self._figures = figures
 
     def hurry(self) -> None:
-        """Every duty is due now: something has happened that none of them expects."""
+        """Make every duty due now, in response to an unexpected event."""
         self._next = dict.fromkeys(self._next, -inf)
         self._busy = self._alarmed = self._means.clock.now()
 
     def attend(self) -> float:
-        """Attend to what is due. Returns when something will be due again (seconds of the clock).
+        """Run the duties that are due, and return the clock time when the next one is.
 
-        Raises `LockLost`; whatever else goes wrong with a duty is logged and told.
+        Raises `LockLost`. Any other error in a duty is logged and shown in the status.
         """
         now = self._means.clock.now()
         due = due_together(self._duties, self._next, now)
@@ -76,7 +76,7 @@ class Attendant:
             except BobError as error:
                 logs.get().warning("no view", error=str(error))
                 again = now + VIEW_SECONDS
-                self._next.update({duty.name: again for duty in due})  # nobody has looked yet
+                self._next.update({duty.name: again for duty in due})  # they have not run yet
                 return again
             for duty in due:
                 self._attend_to(duty, view)
@@ -124,7 +124,7 @@ class Attendant:
         return []
 
     def _tell(self, duty: Duty, told: Sequence[str]) -> None:
-        """Each thing is logged once, not at each look; its numbers may change."""
+        """Publish a duty's messages and log the new ones, ignoring changes in numbers."""
         before = {NUMBER.sub("#", text) for text in self._remarks.get(duty.name, ())}
         for text in told:
             if NUMBER.sub("#", text) not in before:

@@ -1,8 +1,7 @@
-"""What the leader does with the operations, and what it tells of itself.
+"""The leader's scheduling of operations, its status line and its metrics.
 
-`decide` says which operations get a worker, which worker has to stop, and when a failed one is
-tried again. It is pure: it judges what was read of `bob/ops/` and what is known of our own workers.
-`StatusLine` makes one sentence of that, and `Figures` counts.
+`decide` chooses which operations get a worker, which workers must stop, and when a failed operation
+is retried. It is a pure function of the records in `bob/ops/` and the state of our own workers.
 """
 
 from __future__ import annotations
@@ -17,13 +16,13 @@ from math import inf
 from bob.operations.record import ROBOT, Operation, State
 from bob.state.pause import RUNS_WHILE_PAUSED, Pause
 
-WORKERS = 16  # operations carried out at the same time
-RESTART_SECONDS = 1.0  # after a worker ended and nobody has changed the record since
-RETRY_SECONDS = 10.0  # before the first retry of a failed operation; doubled for each more
+WORKERS = 16  # maximum number of concurrent operations
+RESTART_SECONDS = 1.0  # restart delay if the record is unchanged since its worker exited
+RETRY_SECONDS = 10.0  # before the first retry of a failed operation; doubles each time
 RETRY_LIMIT = 600.0
-FAILURES = 3  # an operation of the robot that failed so often is taken back, if it can be
+FAILURES = 3  # after this many, the robot rolls back its own operation if possible
 PREFIX = "bob_robot_"
-SENTENCE = 500  # characters: a check's output is read in one line
+SENTENCE = 500  # characters; a health check's output is shown on one line
 
 
 class Mode(enum.Enum):
@@ -44,9 +43,9 @@ class ObservedOperation:
 
 @dataclass(frozen=True, slots=True)
 class Ended:
-    """The last version that a worker knew when it ended, and when that was.
+    """When a worker exited, and the last record version that it knew.
 
-    A record of a lower version was read before the worker wrote, so it says nothing.
+    A lower version was read before the worker's last write and is therefore stale.
     """
 
     version: int
@@ -55,7 +54,7 @@ class Ended:
 
 @dataclass(frozen=True)
 class Look:
-    """What the leader knows. `workers` are those at work, by operation."""
+    """The input to `decide`. `workers` maps operation ids to the modes of active workers."""
 
     operations: Sequence[ObservedOperation]
     workers: Mapping[str, Mode] = field(default_factory=dict)
@@ -65,10 +64,10 @@ class Look:
 
 @dataclass(frozen=True)
 class Plan:
-    """What to do now.
+    """The output of `decide`.
 
-    `start` is everything that may begin, the most urgent first: it is begun as workers get free.
-    `interrupt` are the workers that have to stop. `again` is when a delay of this plan ends.
+    `start` lists the runnable operations, most urgent first, to be started as workers become free.
+    `interrupt` lists the workers to stop. `again` is when the earliest delay expires.
     """
 
     start: tuple[tuple[str, Mode], ...] = ()
@@ -77,7 +76,10 @@ class Plan:
 
 
 def decide(look: Look, now: float) -> Plan:
-    """Judge all operations; `now` is on the clock of `ObservedOperation.since` and `Ended.at`."""
+    """Plan which workers to start and stop.
+
+    `now` is on the same clock as `ObservedOperation.since` and `Ended.at`.
+    """
     if look.paused:
         exempt = [seen for seen in look.operations if seen.operation.kind == RUNS_WHILE_PAUSED]
         ids = {seen.operation.id for seen in exempt}
@@ -111,13 +113,13 @@ def decide(look: Look, now: float) -> Plan:
 
 
 def outdated(ended: Mapping[str, Ended], index: int, present: Iterable[str]) -> tuple[str, ...]:
-    """Whose end needs no memory any more, after a read at `index` that found `present`."""
+    """Return the keys of `ended` that are obsolete after a read at `index` found `present`."""
     known = set(present)
     return tuple(n for n, end in ended.items() if n not in known and index >= end.version)
 
 
 def _turn(seen: ObservedOperation) -> tuple[bool, str]:
-    """What heals the cluster does not wait for what people want of it; then the oldest."""
+    """Sort the robot's own repairs before operators' requests, then oldest first."""
     return seen.operation.requested_by != ROBOT, seen.operation.id
 
 
@@ -130,7 +132,7 @@ def _mode(operation: Operation) -> Mode | None:
         case State.FAILED if operation.requested_by == ROBOT:
             hopeless = operation.failures >= FAILURES and operation.abortable
             return Mode.ABORT if hopeless or operation.taking_back else Mode.RUN
-    return None  # it waits for a person
+    return None  # waiting for an operator
 
 
 def _due(seen: ObservedOperation, ended: Ended | None) -> float:
@@ -142,15 +144,16 @@ def _due(seen: ObservedOperation, ended: Ended | None) -> float:
 
 
 def retry_delay(failures: int) -> float:
-    """Seconds between a failure and the next attempt, after so many failures."""
+    """Return the seconds to wait before retrying after this many failures."""
     return min(RETRY_SECONDS * 2.0 ** min(max(failures - 1, 0), 10), RETRY_LIMIT)
 
 
 @dataclass
 class StatusLine:
-    """The present of one term; `Robot` reads it. `trouble` and `pause` outdo everything else.
+    """The leader's current status, read by `Robot`. `trouble` and `pause` override the rest.
 
-    `working` are the operations at work with what they say; `remarks` what each duty says.
+    `working` has the running operations with their progress messages, `remarks` each duty's
+    messages.
     """
 
     epoch: int = 0
@@ -161,7 +164,7 @@ class StatusLine:
     remarks: dict[str, tuple[str, ...]] = field(default_factory=dict)
 
     def sentence(self) -> str:
-        """What is done now and why."""
+        """Summarize in one line what the leader is doing and why."""
         if self.trouble:
             return self._cut(self.trouble)
         if self.pause and self.pause.in_force(time.time()):
@@ -182,7 +185,7 @@ class StatusLine:
 
 
 class Figures:
-    """Counters that go on over all terms of this process."""
+    """Counters that accumulate across all terms of this process."""
 
     def __init__(self) -> None:
         self.ended: Counter[str] = Counter()
@@ -191,18 +194,18 @@ class Figures:
         self.cycle_seconds = 0.0
         self.duty_seconds: dict[str, float] = {}
         self.repairs: deque[str] = deque(maxlen=100)
-        """What duties have repaired, until alerting takes it."""
+        """Repairs made by duties, queued for alerting."""
 
     def cycled(self, seconds: float) -> None:
-        """A look at the operations was judged."""
+        """Record one scheduling cycle and its duration."""
         self.cycles += 1
         self.cycle_seconds = seconds
 
     def metrics(self, status_line: StatusLine | None) -> dict[str, float]:
-        """All figures by name. `epoch` is 0 when we do not lead.
+        """Return all metrics by name. `epoch` is 0 when we do not lead.
 
-        `cycle_seconds` and `duty_<name>_seconds` are how long the last judgement took. Those named
-        after a state count what is unfinished, those with `_total` what has ended.
+        `cycle_seconds` and `duty_<name>_seconds` time the last evaluation. Metrics named after a
+        state count unfinished operations or, with `_total`, runs that ended in that state.
         """
         records = status_line.records if status_line else ()
         states = Counter(seen.operation.state for seen in records)
@@ -218,7 +221,7 @@ class Figures:
         return {PREFIX + name: value for name, value in found.items()}
 
 
-WAITING = (State.PENDING, State.RUNNING, State.ABORTING)  # for a free worker, or a delay
+WAITING = (State.PENDING, State.RUNNING, State.ABORTING)  # for a free worker or a delay
 UNFINISHED = (State.PENDING, State.RUNNING, State.PAUSED, State.FAILED, State.ABORTING)
 ENDS = (State.DONE, State.ABORTED, State.FAILED)
 

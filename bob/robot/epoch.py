@@ -1,6 +1,6 @@
-"""One term of leadership: what all its work shares, and that nothing of it has an effect later.
+"""One term of leadership: its shared resources, and guards against writes after it ends.
 
-Shared are clients, views of the cluster, and what blocking reads tell of the operations.
+The shared resources are clients, views of the cluster, and watches on the operation records.
 """
 
 from __future__ import annotations
@@ -29,20 +29,19 @@ from inventory import NetworkName
 
 T = TypeVar("T")
 Records = tuple[ObservedOperation, ...]
-SLICE_SECONDS = 0.2  # so soon does a wait notice that it is over
-SHARED_SECONDS = 2.0  # how old a view may be that several use
-PAUSE_SECONDS = 0.1  # between two reads: a burst of writes becomes one look
-QUIET_SECONDS = 0.5  # after two reads that told nothing new
+SLICE_SECONDS = 0.2  # maximum delay before a wait notices an interrupt
+SHARED_SECONDS = 2.0  # maximum age of a shared view
+PAUSE_SECONDS = 0.1  # between reads, to coalesce bursts of writes
+QUIET_SECONDS = 0.5  # after two reads without a change
 SHARE = 20  # reading takes at most 1/20 of a core, however much there is to read
 RETRY_SECONDS = 0.5
 
 
 class LeaderEpoch:
-    """A `Leader` for as long as this agent leads without a break.
+    """A `Leader` that is valid for one uninterrupted term.
 
-    Raises `LockLost` if it does not lead now. After `end` it is over for ever, also when the same
-    agent leads again: a thread that was busy elsewhere meanwhile must not go on beside its
-    successor.
+    Construction raises `LockLost` if this agent does not lead. After `end` the object stays invalid
+    even if the same agent leads again, so that a delayed thread cannot run alongside its successor.
     """
 
     def __init__(self, elector: Elector) -> None:
@@ -51,7 +50,7 @@ class LeaderEpoch:
         self.epoch = elector.leadership().epoch
 
     def leadership(self) -> Leadership:
-        """Our leadership. Raises `LockLost`."""
+        """Return our leadership, or raise `LockLost`."""
         found = self._elector.leadership()
         if self._ended or found.epoch != self.epoch:
             raise LockLost(
@@ -66,12 +65,12 @@ class LeaderEpoch:
         return self._elector.commit(txn)
 
     def end(self) -> None:
-        """Nothing may be written in this term any more."""
+        """End the term, rejecting all further writes."""
         self._ended = True
 
     @property
     def over(self) -> bool:
-        """Whether nothing may be written in this term now."""
+        """Whether writes in this term are currently rejected."""
         try:
             self.leadership()
         except LockLost:
@@ -80,9 +79,9 @@ class LeaderEpoch:
 
 
 class WriteFence:
-    """Stops what a thread sends with the robot's rights once the term it works for is over.
+    """Blocks a thread's writes with the robot's permissions once its term is over.
 
-    A thread that works for no term (one that a step started) may write while this agent leads.
+    A thread not bound to a term, such as one started by a step, may write while this agent leads.
     """
 
     def __init__(self, elector: Elector) -> None:
@@ -90,7 +89,7 @@ class WriteFence:
         self._local = threading.local()
 
     def install(self, clients: Iterable[Api]) -> None:
-        """Guard each request of these clients that may change something."""
+        """Guard every mutating request of these clients."""
         for client in clients:
             client.http.before_write = self.check
 
@@ -101,7 +100,7 @@ class WriteFence:
 
     @contextmanager
     def working_for(self, term: LeaderEpoch) -> Iterator[None]:
-        """The calling thread works for this term."""
+        """Bind the calling thread to `term`."""
         self._local.term = term
         try:
             yield
@@ -110,28 +109,28 @@ class WriteFence:
 
 
 class Interrupt:
-    """Tells a worker to stop at its next wait, or before its next step."""
+    """A signal for a worker to stop at its next wait or before its next step."""
 
     def __init__(self) -> None:
         self._reason = ""
 
     def set(self, reason: str) -> None:
-        """Stop it; "it was paused" is a reason."""
+        """Request a stop, with a reason such as "it was paused"."""
         self._reason = reason
 
     @property
     def is_set(self) -> bool:
-        """Whether it has to stop."""
+        """Whether a stop has been requested."""
         return bool(self._reason)
 
     def check(self) -> None:
-        """Raise `Conflict` when it has to stop."""
+        """Raise `Conflict` if a stop has been requested."""
         if self._reason:
             raise Conflict(f"stopped: {self._reason}")
 
 
 def working_clock(clock: Clock, term: LeaderEpoch, interrupt: Interrupt) -> Clock:
-    """A clock whose sleep ends with `LockLost` or `Conflict` when the work has to end."""
+    """Return a clock whose sleep raises `LockLost` or `Conflict` when the work must stop."""
 
     def sleep(seconds: float) -> None:
         end = clock.now() + seconds
@@ -147,9 +146,9 @@ def working_clock(clock: Clock, term: LeaderEpoch, interrupt: Interrupt) -> Cloc
 
 
 class Source(Generic[T]):
-    """Something that is made when it is asked for first, and kept until it is outdated.
+    """A lazily created value, cached until invalidated. Thread-safe.
 
-    Used by several threads; what `make` raises is raised, and it is tried again next time.
+    Errors from `make` propagate, and the next call tries again.
     """
 
     def __init__(self, make: Callable[[], T]) -> None:
@@ -158,23 +157,20 @@ class Source(Generic[T]):
         self._made: T | None = None
 
     def get(self) -> T:
-        """The thing."""
+        """Return the value, creating it if needed."""
         with self._making:
             if self._made is None:
                 self._made = self._make()
             return self._made
 
     def forget(self) -> None:
-        """It is outdated: make another one when it is asked for next."""
+        """Invalidate the cached value."""
         with self._making:
             self._made = None
 
 
 class Views:
-    """Looks at the cluster when the last look is too old: hundreds of operations cost few looks.
-
-    Used by several threads.
-    """
+    """A thread-safe cache of the cluster view, so that hundreds of operations need few reads."""
 
     def __init__(self, look: Callable[[], ClusterView], clock: Clock) -> None:
         self._look = look
@@ -184,19 +180,19 @@ class Views:
         self._began = 0.0
 
     def get(self, age: float = SHARED_SECONDS) -> ClusterView:
-        """A view whose making began at most `age` seconds ago; 0: later than this call."""
+        """Return a view whose collection started at most `age` seconds before this call."""
         asked = self._clock.now()
         with self._looking:
             if self._view is None or self._began < asked - age:
                 began = self._clock.now()
                 self._view = self._look()
-                self._began = began  # not before: a look that fails makes no old view young
+                self._began = began  # only on success, or a stale view would seem fresh
             return self._view
 
 
 @dataclass(frozen=True)
 class Means:
-    """What all work of one term shares. `look` makes a view that nobody shares."""
+    """The resources shared within one term. `look` creates an uncached view."""
 
     networks: Mapping[NetworkName, Consul]
     nomad: Source[Nomad]
@@ -208,15 +204,15 @@ class Means:
 
     @property
     def consul(self) -> Consul:
-        """Consul of the mgmt network."""
+        """The Consul client of the mgmt network."""
         return self.networks[NetworkName.MGMT]
 
 
 class Watch(Generic[T]):
-    """Keeps `latest` up to date until `stop`; `wake` is called when it has changed.
+    """A background thread that keeps `latest` current and calls `wake` on each change.
 
-    `read` is a blocking read that takes an index. `trouble` says why nothing can be read, "" when
-    something can. `at` is when Consul last answered.
+    `read` is a blocking read that takes an index. `trouble` is the current read error, or "". `at`
+    is when Consul last responded.
     """
 
     def __init__(
@@ -232,11 +228,10 @@ class Watch(Generic[T]):
         self._thread = threading.Thread(target=self._run, name="watch", daemon=True)
 
     def start(self) -> None:
-        """Begin to read."""
         self._thread.start()
 
     def stop(self) -> None:
-        """Tell nothing any more. A read under way may take another half minute, unheard."""
+        """Stop watching. A pending read may take another 30 s; its result is discarded."""
         self._over = True
 
     def _run(self) -> None:
@@ -271,7 +266,7 @@ class Watch(Generic[T]):
 
 
 class Reader:
-    """Blocking reads of `bob/ops/`; remembers when each version was seen first."""
+    """Blocking reads of `bob/ops/` that track when each record version was first seen."""
 
     def __init__(self, consul: Consul, clock: Clock) -> None:
         self._consul = consul
@@ -280,7 +275,7 @@ class Reader:
         self._versions: dict[str, int] = {}
 
     def read(self, index: int) -> Indexed[Records]:
-        """The records once they differ from those at `index`. Unreadable ones are left out."""
+        """Block until the records change from `index` and return them, skipping invalid ones."""
         found = self._consul.kv.read_all(OPERATIONS, index=index)
         now = self._clock.now()
         known = {entry.key: self._seen(entry, now) for entry in found.value}

@@ -1,6 +1,6 @@
-"""The robot of one server leads while its agent is elected: it looks at operations, and decides.
+"""The robot's main loop, active on a server while its agent is the elected leader.
 
-Each term has a loop of its own, which starts and stops workers.
+Each term has its own loop, which watches the operations and starts and stops workers.
 """
 
 from __future__ import annotations
@@ -42,24 +42,24 @@ from bob.state.view import ClusterView
 from bob.waiting import SYSTEM_CLOCK, Clock
 from inventory import NetworkName
 
-TICK_SECONDS = 0.2  # between two looks at our own leadership and the end of a pause
-REST_SECONDS = 0.5  # the same while no operation is at work
+TICK_SECONDS = 0.2  # between checks of our leadership and of a pause's expiry
+REST_SECONDS = 0.5  # the same while no operation is running
 ATTEND_SECONDS = 0.5
-ATTEND_PATIENCE = 600.0  # a look at a cluster whose servers all hang takes two minutes
+ATTEND_PATIENCE = 600.0  # building a view takes two minutes if all servers hang
 WHOLE = "cluster"  # the scope of work on the whole cluster
 HOUSE_SECONDS = 60.0
 AT_ONCE = 100  # a transaction holds 128 operations
 OF_AN_OPERATION = re.compile(r".+/([0-9A-Z]{26})\.[^/]+")  # <node>/<ulid>.<step>
-LOOK_SECONDS = 0.02  # between two looks at whether we lead, when we were elected just now
-FOLLOW_SECONDS = 0.5  # between two looks at whether to stop
-RETRY_SECONDS = 5.0  # after a bug: each time it is logged with where it happened
-STOP_SECONDS = 5.0  # for jobs to come to a wait; what is still at work then has no effect any more
-SILENT_SECONDS = 60.0  # a blocking read takes 27 s, and may be answered late
-PATIENCE = 60.0  # no request that this thread makes itself takes longer than 10 s
+LOOK_SECONDS = 0.02  # between leadership checks just after an election
+FOLLOW_SECONDS = 0.5  # between a follower's checks of the stop flag
+RETRY_SECONDS = 5.0  # after a bug, since each attempt logs a traceback
+STOP_SECONDS = 5.0  # for jobs to reach a wait; any still running can no longer write
+SILENT_SECONDS = 60.0  # a blocking read takes 27 s, and its response may be late
+PATIENCE = 60.0  # none of this thread's own requests takes longer than 10 s
 
 
 class RobotLoop:
-    """Leads for one term. `wake` is set by whoever has news for it."""
+    """The leader's loop for one term. Watches and workers set `wake` to signal a change."""
 
     def __init__(
         self,
@@ -104,14 +104,14 @@ class RobotLoop:
 
     @property
     def answered(self) -> float:
-        """When Consul last told of the operations (seconds of the clock)."""
+        """The clock time of Consul's last response about the operations."""
         return self._operations.at
 
     def run(self, stop: threading.Event, alive: Callable[[], None]) -> None:
-        """Lead until `stop`, or until we do not lead. Jobs may still be ending then.
+        """Lead until `stop` is set or leadership is lost. Jobs may still be stopping on return.
 
-        `alive` is called as long as both this thread and that of the duties make progress: a
-        leader that hangs would keep all others from leading.
+        `alive` is called only while both this thread and the duty thread make progress, because a
+        hung leader would prevent any other agent from leading.
         """
         self._operations.start()
         self._pauses.start()
@@ -133,7 +133,7 @@ class RobotLoop:
             self._workers.interrupt_all("this agent is stepping down")
 
     def cycle(self) -> None:
-        """Take note of what ended, judge when something is new, start what may begin."""
+        """Collect finished jobs, replan if anything has changed, and start runnable jobs."""
         self._collect()
         records, paused = self._operations.latest, self._paused()
         trouble = self._operations.trouble or self._pauses.trouble
@@ -174,7 +174,7 @@ class RobotLoop:
         now = self._clock.now()
         for job in self._workers.collect():
             self._ended[job.operation] = Ended(job.writer.version, now)
-            # It may not be finished: what was interrupted has something else to do at once.
+            # The operation may be unfinished. After an interrupt, replan without delay.
             delay = 0.0 if job.interrupt.is_set else RESTART_SECONDS
             self._again = min(self._again, now + delay)
             last = job.writer.operation
@@ -184,7 +184,7 @@ class RobotLoop:
                 self._figures.ended[last.state.value] += 1
 
     def _paused(self) -> bool | None:
-        """Whether the robot rests; None when that is not known yet. Removes what is over."""
+        """Return whether the robot is paused, or None if unknown. Delete an expired pause."""
         found = self._pauses.latest
         if found is None:
             return None
@@ -198,11 +198,11 @@ class RobotLoop:
     def _end_pause(self, entry: KvEntry) -> None:
         try:
             self._term.commit(self._means.consul.txn().delete_cas(entry.key, entry.modify_index))
-        except BobError as error:  # tried again at the next look
+        except BobError as error:  # retried in the next cycle
             logs.get().warning("pause not removed", error=str(error))
 
     def _attend(self) -> None:
-        """The thread of the duties: whatever happens, it goes on to the end of the term."""
+        """Run duties and housekeeping until the term ends, surviving any error."""
         keep_house_at, attend_at = self._clock.now(), -inf
         with self._fence.working_for(self._term):
             while not self._over:
@@ -228,7 +228,7 @@ class RobotLoop:
 
     @property
     def _paused_or_unknown(self) -> bool:
-        """By what was read last: the other thread may not have put it into the status line yet."""
+        """Whether duties must wait. Reads the watch, since the status line may lag behind."""
         found = self._pauses.latest
         return found is None or _in_force(found.value) is not None
 
@@ -239,9 +239,10 @@ def _in_force(entry: KvEntry | None) -> Pause | None:
 
 
 def keep_house(consul: Consul, leader: Leader) -> None:
-    """Normally there is little to do: each operation cleans up at its end, unless its leader died.
+    """Delete orphaned tasks and trim the operation history.
 
-    The tasks are listed before the operations: a task without an operation has lost it then.
+    Orphans are rare: an operation cleans up when it finishes, unless its leader dies. Tasks are
+    listed before operations, so a task whose operation is missing is certain to be an orphan.
     """
     keys = [*consul.kv.keys(TASKS), *consul.kv.keys(PAYLOADS)]
     unfinished = {key.removeprefix(OPERATIONS) for key in consul.kv.keys(OPERATIONS)}
@@ -261,14 +262,15 @@ def keep_house(consul: Consul, leader: Leader) -> None:
 
 
 class Robot:
-    """Does nothing but wait while another one leads.
+    """One server's robot: runs operations and duties while elected, and idles otherwise.
 
-    `elector` is kept at work by the caller, also while `run` ends. `networks` has clients with the
-    robot's rights to the agents on this host; they must not be the elector's, since every write
-    through them is refused while this agent does not lead. `nomad` makes a client with management
-    rights and is called when leading. `programs` gives what a bare host gets.
-
-    `look` makes views of the cluster, `attends_to` finds the duties.
+    - `elector`: the caller keeps it running, including while `run` shuts down.
+    - `networks`: clients of the local Consul agents with the robot's permissions. They must not be
+      shared with the elector, since they reject every write while this agent does not lead.
+    - `nomad`: creates a client with management permissions; called only while leading.
+    - `programs`: returns the binaries to install on a bare host.
+    - `look`: builds a view of the cluster.
+    - `attends_to`: returns the duties.
     """
 
     def __init__(
@@ -302,10 +304,10 @@ class Robot:
         self._broken = ""
 
     def run(self, stop: threading.Event, beat: Callable[[float], None] = lambda _: None) -> None:
-        """Lead whenever we are elected, until `stop`. When it returns nothing is at work here.
+        """Lead whenever elected, until `stop` is set. After it returns, no job can write.
 
-        Then the elector may resign, so that another one leads at once. `beat` is called with the
-        seconds within which it will be called again, as long as there is progress.
+        The elector may then resign so that another agent leads at once. While there is progress,
+        `beat` is called with the maximum number of seconds until its next call.
         """
 
         def alive() -> None:
@@ -317,7 +319,7 @@ class Robot:
             try:
                 self._lead(LeaderEpoch(self._elector), stop, alive)
             except LockLost:
-                if self._elector.elected.wait(FOLLOW_SECONDS):  # or have we lost it just now?
+                if self._elector.elected.wait(FOLLOW_SECONDS):  # may be stale if we just lost it
                     stop.wait(LOOK_SECONDS)
             except Exception as error:
                 logs.get().error("BUG", error=repr(error), exc_info=True)
@@ -325,7 +327,7 @@ class Robot:
                 stop.wait(RETRY_SECONDS)
 
     def sentence(self) -> str:
-        """What the robot does now and why, or who leads."""
+        """Describe what the robot is doing and why, or which node leads."""
         if leading := self._leading:
             return leading.status_line.sentence()
         leader = leader_of(self._elector.lock)
@@ -334,13 +336,13 @@ class Robot:
         return f"{leader} is the leader" if leader else "no leader"
 
     def healthy(self) -> bool:
-        """It makes progress, and when it leads Consul has answered lately."""
+        """Return whether the loop makes progress and, if leading, Consul responded recently."""
         leading = self._leading
         last = leading.answered if leading else self._beat
         return not self._broken and last > self._clock.now() - SILENT_SECONDS
 
     def metrics(self) -> dict[str, float]:
-        """Figures by name; those ending in `_total` only rise while this process lives."""
+        """Return the metrics by name. `_total` counters are monotonic within this process."""
         leading = self._leading
         return self._figures.metrics(leading.status_line if leading else None)
 

@@ -1,6 +1,7 @@
-"""Carries operations out: judge each once more, run the engine, clean up, tell the others.
+"""Worker threads that each run one operation.
 
-Each has a thread of its own.
+A worker rechecks the request, runs the engine, cleans up, and announces the outcome in a Consul
+event.
 """
 
 from __future__ import annotations
@@ -32,15 +33,15 @@ from bob.waiting import Clock, Deadline, sleep
 
 EVENT = "bob-operation"
 OUTAGE_SECONDS = 600.0  # an election takes 4 s, but overloaded servers may stall for minutes
-SETTLE_SECONDS = 60.0  # a task that runs on a node when its operation is taken back
+SETTLE_SECONDS = 60.0  # how long a rollback waits for tasks still running on nodes
 GUARD_SECONDS = 30.0  # elections and restarts of a server take 4 to 15 s
 LOOK_SECONDS = 2.0
-ALONE = ("servers", "cluster")  # who holds these judges by a view that nobody shares
-IDLE_SECONDS = 30.0  # after that a thread without work ends
+ALONE = ("servers", "cluster")  # operations with these scopes are checked against a fresh view
+IDLE_SECONDS = 30.0  # an idle thread exits after this long
 
 
 class Job:
-    """One operation in the hands of one worker."""
+    """One worker's run or rollback of an operation."""
 
     def __init__(self, operation: str, mode: Mode, means: Means) -> None:
         self.operation = operation
@@ -52,13 +53,13 @@ class Job:
         self.writer = RecordWriter(store, self.interrupt, means.clock)
 
     def perform(self) -> None:
-        """Bring the operation as far as possible. Never raises: a robot outlives what it does."""
+        """Advance the operation as far as possible. Never raises, so the robot survives."""
         log = logs.get().bind(operation=self.operation, mode=self.mode.value)
         try:
             self._perform()
         except (LockLost, Conflict) as error:
             log.info("operation left", reason=str(error))
-        except Unreachable as error:  # not its fault: it stays as it is, and is taken up again
+        except Unreachable as error:  # an outage is no failure: the operation is resumed later
             log.warning("operation left", reason=str(error))
         except BobError as error:
             log.error("operation failed", error=str(error))
@@ -93,7 +94,7 @@ class Job:
     def _steps(
         self, operation: Operation
     ) -> tuple[Kind | None, tuple[Step[OperationContext], ...]]:
-        """The kind and its steps; what was not begun can be taken back without knowing them."""
+        """Return the kind and its steps. Aborting an unstarted operation needs neither."""
         try:
             kind = kind_of(operation.kind)
             return kind, kind.steps(_request(operation))
@@ -121,7 +122,7 @@ class Job:
         )
 
     def _judge(self, kind: Kind, context: OperationContext) -> None:
-        """Check once more what was checked when it was recorded."""
+        """Repeat the checks that were made when the operation was submitted."""
         operation = context.operation
         alone = any(scope in ALONE for scope in operation.scopes)
 
@@ -143,7 +144,7 @@ class Job:
     def _fail(self, error: BobError) -> None:
         try:
             self.writer.fail(self.operation, error)
-        except (BobError, KeyError) as other:  # it is left as it is, and taken up again
+        except (BobError, KeyError) as other:  # the record is unchanged and is picked up again
             logs.get().warning("not written", operation=self.operation, error=str(other))
 
 
@@ -156,7 +157,10 @@ def _untouched(operation: Operation) -> bool:
 
 
 def _afterwards(context: OperationContext, ended: Operation) -> None:
-    """What remains to be done once the record says the end. Housekeeping does it after a crash."""
+    """Delete the operation's tasks and announce its outcome.
+
+    After a crash, housekeeping deletes the tasks instead.
+    """
     try:
         context.tasks.forget()
         if ended.state in FINISHED:
@@ -170,9 +174,10 @@ def _note(ended: Operation) -> dict[str, str]:
 
 
 def judge_by(views: Views, judge: Callable[[ClusterView], None], alone: bool) -> None:
-    """Judge by a view that others use too, unless `alone`. What that refuses, a new one decides.
+    """Run `judge` on the cached view, and again on a fresh one if it refuses.
 
-    The operation before may just have made what this one needs: a service, or a host.
+    The previous operation may have only just created a service or host that this one needs. With
+    `alone`, the cached view is skipped.
     """
     if not alone:
         seen = views.get()
@@ -186,10 +191,10 @@ def judge_by(views: Views, judge: Callable[[ClusterView], None], alone: bool) ->
 
 
 def outlast(judge: Callable[[], None], say: Callable[[str], None], clock: Clock) -> None:
-    """Judge until nothing refuses, for `GUARD_SECONDS` at most; `say` tells what is waited for.
+    """Retry `judge` on transient refusals for up to `GUARD_SECONDS`, reporting through `say`.
 
-    No guard refused a moment ago, when it was recorded. What does so now may pass: a busy server is
-    not sound for some seconds. Raises what `judge` raises: at once, unless it may pass.
+    The safety checks passed moments ago on submission, so a refusal now may be transient: a busy
+    server can be unhealthy for a few seconds. Any other error from `judge` is raised at once.
     """
     deadline = Deadline(GUARD_SECONDS, clock)
     while True:
@@ -203,10 +208,10 @@ def outlast(judge: Callable[[], None], say: Callable[[str], None], clock: Clock)
 
 
 class Workers:
-    """Starts and interrupts jobs. One thread uses it; `on_end` is called by the others.
+    """A thread pool for jobs. Controlled from one thread; the workers call `on_end`.
 
-    It outlives a term: a job that does not end at once still counts, so that nobody works on its
-    operation beside it.
+    The pool outlives a term, so a job that is slow to stop is still tracked and its operation never
+    gets a second worker.
     """
 
     def __init__(self, on_end: Callable[[], None], limit: int = WORKERS) -> None:
@@ -222,21 +227,21 @@ class Workers:
 
     @property
     def modes(self) -> dict[str, Mode]:
-        """What is at work, by operation."""
+        """The mode of each running job, by operation id."""
         return {name: job.mode for name, job in self._jobs.items()}
 
     @property
     def jobs(self) -> tuple[Job, ...]:
-        """What is at work, oldest operation first. For any thread."""
+        """The running jobs, oldest operation first. Thread-safe."""
         return tuple(job for _, job in sorted(self._jobs.copy().items()))
 
     @property
     def free(self) -> int:
-        """How many more may be started."""
+        """The number of free worker slots."""
         return self._limit - len(self._jobs)
 
     def start(self, job: Job, surrounding: AbstractContextManager[None]) -> None:
-        """Carry a job out on a thread, inside of `surrounding`."""
+        """Run a job on a worker thread, inside the `surrounding` context manager."""
         self._jobs[job.operation] = job
         with self._changing:
             new = self._idle == 0
@@ -255,7 +260,7 @@ class Workers:
             job.interrupt.set(reason)
 
     def collect(self) -> list[Job]:
-        """The jobs that ended since the last call."""
+        """Remove and return the jobs that have finished since the last call."""
         found: list[Job] = []
         while not self._ended.empty():
             job = self._ended.get()
@@ -264,7 +269,7 @@ class Workers:
         return found
 
     def drain(self, seconds: float, clock: Clock) -> bool:
-        """Wait for all jobs to end; False when some have not within `seconds`."""
+        """Wait up to `seconds` for all jobs to finish, and return whether they did."""
         end = clock.now() + seconds
         while self._jobs and clock.now() < end:
             self.collect()
@@ -277,7 +282,7 @@ class Workers:
                 job, surrounding = self._work.get(timeout=IDLE_SECONDS)
             except queue.Empty:
                 with self._changing:
-                    if self._idle == 0:  # work for us is on its way
+                    if self._idle == 0:  # a job is about to be queued for this thread
                         continue
                     self._idle -= 1
                     return

@@ -1,7 +1,7 @@
-"""Writes the record of an operation that the robot runs: its steps, and its progress messages.
+"""Writes step states and progress messages to the record of a running operation.
 
-Both go through one place, since the engine knows the record by its version and a progress message
-makes a new version.
+Both go through one writer, because the engine's writes are conditional on the record's version and
+each progress message creates a new version.
 """
 
 from __future__ import annotations
@@ -15,19 +15,19 @@ from bob.operations.record import FINISHED, ConsulStore, Operation, State, StepR
 from bob.robot.epoch import Interrupt
 from bob.waiting import Clock
 
-SAY_SECONDS = 2.0  # between two writes of a message: each of them is a Raft commit
+SAY_SECONDS = 2.0  # between message writes, since each is a Raft commit
 
 
 class Telling:
-    """Tells what the engine does as sentences of the record."""
+    """An `Observer` that turns engine events into progress messages in the record."""
 
     def __init__(self, writer: RecordWriter) -> None:
         self._writer = writer
 
     def started(self, step: StepRecord, reason: str) -> None:
-        """See `Observer.started`. It is written together with the beginning of the step."""
+        """Set the progress message, to be written together with the step's start."""
         self._writer.enter(step.name)
-        if not self._writer.parallel:  # there the table of steps says it
+        if not self._writer.parallel:  # otherwise the table of steps shows it
             self._writer.said = f"{step.title}: {reason}" if reason else step.title
 
     def retrying(self, step: StepRecord, error: BobError, delay: float) -> None:
@@ -36,14 +36,14 @@ class Telling:
         self._writer.say(f"{step.title}: {waits}{error}; retrying in {delay:.0f} s")
 
     def finished(self, step: StepRecord, applied: bool) -> None:
-        """The engine writes it with the end of the step."""
+        """Do nothing: the engine records the end of the step itself."""
 
 
 class RecordWriter:
-    """What the engine reads and writes of `Store`, for one operation and one worker.
+    """The engine's `RecordStore` for one operation and one worker.
 
-    Raises `Conflict` before another step begins when the worker has to stop. `version` is the last
-    one that is known; `said` the last sentence, written or not.
+    If the worker must stop, raises `Conflict` before the next step starts. `version` is the last
+    known version; `said` is the latest progress message, whether written yet or not.
     """
 
     def __init__(self, store: ConsulStore, interrupt: Interrupt, clock: Clock) -> None:
@@ -62,18 +62,18 @@ class RecordWriter:
         self.said = ""
 
     def expect(self, steps: Sequence[StepRecord], *, parallel: bool = False) -> None:
-        """The steps of this version of Bob: those that a record of another version lacks.
+        """Set the steps of this version of Bob, which another version's record may lack.
 
-        With `parallel` each running step has a progress message of its own.
+        With `parallel`, each running step has its own progress message.
         """
         self._steps, self.parallel = tuple(steps), parallel
 
     def enter(self, step: str) -> None:
-        """What the calling thread says from now on is the progress of this step."""
+        """Attribute the calling thread's subsequent progress messages to this step."""
         self._local.step = step
 
     def read(self, operation_id: str) -> tuple[Operation, int]:
-        """See `Store.read`. Steps that are unknown by now are left out, new ones put in."""
+        """Read the record, dropping steps that this version lacks and adding new ones."""
         with self._changing:
             operation, self.version = self._store.read(operation_id)
             if self._steps is not None:
@@ -85,7 +85,7 @@ class RecordWriter:
             return operation, self.version
 
     def write(self, operation: Operation, version: int) -> int:
-        """See `Store.write`; `version` is that of the engine's last write, not of a sentence."""
+        """Write the record. Ignores `version`, which progress messages may have outdated."""
         with self._changing:
             if self._begins_a_step(operation):
                 self._interrupt.check()
@@ -98,7 +98,7 @@ class RecordWriter:
             return self.version
 
     def say(self, text: str) -> None:
-        """Tell a sentence; it is written at the latest when it was said, or flushed, later on."""
+        """Set the progress message. If rate-limited, a later `say` or `flush` writes it."""
         with self._changing:
             if not self.parallel:
                 self.said = text
@@ -107,7 +107,7 @@ class RecordWriter:
         self.flush()
 
     def flush(self) -> None:
-        """Write the last sentence if it is not written and the last write is a while ago."""
+        """Write a pending progress message, unless the last write was too recent."""
         with self._changing:
             made = self.operation
             due = made and self.said != self._written and self._clock.now() >= self._next
@@ -119,9 +119,9 @@ class RecordWriter:
                 self._next = self._clock.now() + SAY_SECONDS
 
     def fail(self, operation_id: str, error: BobError) -> None:
-        """Make the operation `failed` for a reason outside of its steps.
+        """Mark the operation `failed` for a reason outside its steps.
 
-        Raises `Conflict` when it is at rest already, or its state is not ours to change.
+        Raises `Conflict` if it is finished or paused.
         """
         with self._changing:
             operation, _ = self.read(operation_id)

@@ -1,7 +1,7 @@
-"""Asks the hosts' management controllers (BMCs), and switches hosts off and on.
+"""Power status and power control through the hosts' BMCs.
 
-power     what the leader sees: ask, read later what was answered, and whose BMC it was
-session   one login at one BMC: the end that has the deadlines
-child     the other end, a process of its own, since the library behind it may hang for ever
-redfish   the child's other protocol, beside IPMI
+power     the leader's asynchronous interface, and verification of each BMC's host
+session   the parent side of one BMC session, which enforces the timeouts
+child     the child side, a separate process because pyghmi may hang indefinitely
+redfish   the child's Redfish client, the alternative to IPMI
 """

@@ -1,10 +1,10 @@
-"""One login at one BMC, in a process of its own: the library behind it may hang for ever.
+"""One BMC session, in a separate process because pyghmi may hang indefinitely.
 
-Lines come in and go out in turn. The first is JSON: address, port, user, password, and for Redfish
-also fingerprint and system. Then come questions, as in `QUESTIONS`. Each answer is "ok" and what
-was asked for, "refused" and the reason, or "silent" when the BMC does not answer.
+Request and response lines alternate. The first request is JSON: address, port, user, password and,
+for Redfish, fingerprint and system. Later requests are keys of `QUESTIONS`. Each response is "ok"
+with the result, "refused" with the reason, or "silent" if the BMC does not respond.
 
-It may be started before it is needed, and waits for its first line as long as its parent lives.
+The process may be started in advance; it waits for its first line as long as its parent lives.
 """
 
 from __future__ import annotations
@@ -19,18 +19,18 @@ from typing import Any
 
 from pyghmi.exceptions import IpmiException
 
-# Not `pyghmi.ipmi.command`: that loads what vendors add, four times the time and twice the memory.
+# Not `pyghmi.ipmi.command`: its vendor extensions quadruple the load time and double the memory.
 from pyghmi.ipmi.private.constants import rmcp_codes
 from pyghmi.ipmi.private.session import Session
 
-IDLE_SECONDS = 30.0  # a BMC has few sessions, and ends them by itself only after a minute
-LAST_SECONDS = 60  # whoever is to end us when we hang has died
-IPMI_WORDS = 4  # of a login
-LONGEST = 400  # characters of an answer
-TIMEOUT = 0xFFFF  # the library's own code, where a BMC's is a byte
+IDLE_SECONDS = 30.0  # a BMC has few sessions, and expires them only after a minute
+LAST_SECONDS = 60  # self-destruct timer, in case we hang and the parent has died
+IPMI_WORDS = 4  # fields in an IPMI login line
+LONGEST = 400  # maximum characters in a response
+TIMEOUT = 0xFFFF  # pyghmi's own code; a BMC's completion code is one byte
 
-# The BMC lets us in later: packets of the login were lost, or others have its few sessions. A child
-# that had to be killed keeps its own for a minute.
+# Transient login errors: packets were lost, or the BMC's few sessions are in use. A killed child's
+# session stays occupied for a minute.
 LATER = (
     "timeout",
     "Session no longer connected",
@@ -51,9 +51,9 @@ QUESTIONS = {
 
 
 def main() -> None:
-    """Log in, answer until nobody asks any more, and log out."""
+    """Log in, serve requests until EOF or the idle timeout, and log out."""
     answers = os.fdopen(os.dup(1), "w", buffering=1)
-    os.dup2(2, 1)  # the library prints
+    os.dup2(2, 1)  # pyghmi prints to stdout
     login = sys.stdin.readline()
     if not login:
         return
@@ -65,7 +65,7 @@ def main() -> None:
 
 def _ipmi(address: str, port: int, user: str, password: str) -> Iterator[str]:
     try:
-        # Bytes: with text, a second login to the same BMC waits for ever.
+        # Pass bytes: with str, a second login to the same BMC hangs indefinitely.
         session = Session(address, user.encode(), password.encode(), port)
     except (IpmiException, OSError) as error:
         yield failure(str(error))
@@ -92,13 +92,13 @@ def _redfish(*login: Any) -> Iterator[str]:
 
 
 def failure(reason: str) -> str:
-    """The line for a login that the library gives up."""
+    """Return the response line for a failed login."""
     silent = reason in ("", "None") or reason.startswith(LATER)
     return "silent" if silent else f"refused {reason}"
 
 
 def questions() -> Iterator[str]:
-    """What our parent asks, until it is gone or has nothing more to ask."""
+    """Yield the parent's requests until EOF or the idle timeout."""
     while select.select([sys.stdin], [], [], IDLE_SECONDS)[0]:
         line = sys.stdin.readline()
         if not line:
@@ -108,7 +108,7 @@ def questions() -> Iterator[str]:
 
 
 def answer(session: Session, question: str) -> str:
-    """Ask the BMC."""
+    """Send one request over IPMI and return the response line."""
     netfn, command, data = QUESTIONS[question]
     try:
         found: dict[str, Any] = session.raw_command(netfn, command, data=data)

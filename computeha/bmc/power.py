@@ -1,10 +1,10 @@
-"""What the leader sees of the BMCs: it asks, goes on, and reads later what was answered.
+"""The leader's asynchronous interface to the BMCs: submit a request, read the result later.
 
-A host in trouble gets a thread and a session of its own, which last as long as somebody asks.
+Each failing host gets its own thread and session, which last as long as requests keep coming.
 
-A BMC counts only when it belongs to the host whose name its address goes by. A wrong address leads
-to another host's BMC: what that says proves nothing, and who switches a lost host off there kills
-one that is well.
+A BMC is trusted only once it is verified to belong to the host that it is configured for. A wrong
+address may lead to another host's BMC: its readings prove nothing, and a power-off there would kill
+a healthy host.
 """
 
 from __future__ import annotations
@@ -21,33 +21,33 @@ from bob.waiting import Deadline, sleep
 from computeha.bmc.session import Account, Session, program
 from computeha.fencing import NOT_ASKED, Power, Reading
 
-AT_ONCE = 8  # hosts that are only asked; each takes a process of 15 MB
-FRESH_SECONDS = 2.0  # an older request to switch a host is not obeyed: it may be over
-QUIET_SECONDS = 25.0  # a session that nobody needs for so long is ended
-SWITCH_SECONDS = 10.0  # a host that hangs takes six to go off
+AT_ONCE = 8  # session limit for status-only requests; each needs a 15 MB process
+FRESH_SECONDS = 2.0  # older power requests may be obsolete and are ignored
+QUIET_SECONDS = 25.0  # idle timeout of a session
+SWITCH_SECONDS = 10.0  # a hung host takes 6 s to power off
 POLL_SECONDS = 0.1
-LOOK_SECONDS = 10.0  # how often we see what has to be checked
+LOOK_SECONDS = 10.0  # between scans for BMCs that are due for a check
 GAP_SECONDS = 1.0  # between two checks
-SILENT_SECONDS = 3.0  # before a BMC that did not answer is tried again
-REFUSED_SECONDS = 30.0  # ... or one that refused: some lock out who fails three times a minute
-FAULTY_SECONDS = 600.0  # before one that nobody needs is looked at again, since it has a fault
-SOUND_SECONDS = 21600.0  # ... or has none: some write every login down
+SILENT_SECONDS = 3.0  # retry delay for an unresponsive BMC
+REFUSED_SECONDS = 30.0  # retry delay after a refusal: some lock out at three failures a minute
+FAULTY_SECONDS = 600.0  # background check interval for a faulty BMC
+SOUND_SECONDS = 21600.0  # the same for a healthy one; long because some log every login
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Want:
-    """What the leader wanted of a host, and when."""
+    """The leader's latest request for a host's BMC, and its time."""
 
     power: Power | None
     moment: float
 
 
 class PowerController:
-    """The BMCs, for one leader. Nothing that it calls waits.
+    """Non-blocking access to the BMCs for one leader.
 
-    `accounts` by host may change at any time. `guids(host)` is what a host itself calls its BMC (32
-    hex digits, "" when unknown), and is asked by several threads. `now` is the leader's clock.
-    `argv` starts the child of a session.
+    `accounts`, by host, may change at any time. `guids(host)` returns the BMC GUID that the host
+    itself reports (32 hex digits, "" if unknown) and must be thread-safe. `now` is the leader's
+    clock. `argv` starts a session's child process.
     """
 
     def __init__(
@@ -67,14 +67,14 @@ class PowerController:
         self._wants: dict[str, Want] = {}
 
     def want(self, host: str, power: Power | None) -> None:
-        """Ask a host's BMC how it is, and have it switched if `power` is given; may be repeated.
+        """Request a power reading and, if `power` is given, that power state. Idempotent.
 
-        Only a BMC that is known to be the host's own is told to switch it.
+        Power commands are sent only to a BMC verified to belong to the host.
         """
         with self._changed:
             self._wants[host] = Want(power, self._now())
             self._changed.notify_all()
-            full = len(self._visited) >= AT_ONCE and power is None  # who has to be switched is next
+            full = len(self._visited) >= AT_ONCE and power is None  # power commands are exempt
             busy = host in self._visited or full
             if self._closed or busy or not self._findings.ready(host):
                 return
@@ -82,22 +82,23 @@ class PowerController:
         self._begin(f"bmc {host}", lambda: self._help(host))
 
     def readings(self) -> Mapping[str, Reading]:
-        """The last answer of each BMC that has answered."""
+        """Return the latest reading from each BMC that has responded."""
         return self._findings.readings()
 
     def check(self) -> None:
-        """From now on look at each BMC now and then, in the background and one after the other.
+        """Start checking the BMCs periodically, one at a time, in the background.
 
-        What is wrong is then known before a host is lost, and its BMC is asked without delay.
+        This reveals faults before a host fails, and keeps a spare process ready so that its BMC can
+        be queried without delay.
         """
         self._begin("bmc check", self._check)
 
     def faults(self) -> Mapping[str, str]:
-        """What is known to be wrong with the BMCs of which hosts: a sentence for each."""
+        """Return a description of each known BMC fault, by host."""
         return self._findings.faults()
 
     def close(self) -> None:
-        """Have all sessions end soon; none begins any more."""
+        """Signal all sessions to close, and start no new ones."""
         with self._changed:
             self._closed = True
             self._changed.notify_all()
@@ -106,7 +107,7 @@ class PowerController:
         threading.Thread(target=work, name=name, daemon=True).start()
 
     def _help(self, host: str) -> None:
-        """The thread of a host in trouble."""
+        """Run the BMC session of a failing host, on its own thread."""
         try:
             self._findings.visit(host, self._session, partial(self._serve, host))
         finally:
@@ -114,7 +115,7 @@ class PowerController:
                 self._visited.discard(host)
 
     def _serve(self, host: str, session: Session, guid: str) -> None:
-        """Ask once each time that somebody wants to know, and switch the host if it has to be."""
+        """Read the power state once per request, and change it if requested."""
         want: Want | None = None
         while want := self._next(host, want):
             reading = self._findings.read(host, session, guid)
@@ -123,11 +124,11 @@ class PowerController:
                 self._switch(host, session, guid, want.power)
 
     def _switch(self, host: str, session: Session, guid: str, power: Power) -> None:
-        """Tell the BMC, and ask it until it is so."""
+        """Send the power command and poll until it takes effect or times out."""
         logs.get().warning("switching", host=host, power=power)
         try:
             session.ask(power)
-        except Permanent as error:  # it may be about to do so
+        except Permanent as error:  # the transition may already be in progress
             logs.get().warning("BMC", host=host, error=str(error))
         deadline = Deadline(SWITCH_SECONDS)
         while self._findings.read(host, session, guid).power is not power:
@@ -136,7 +137,7 @@ class PowerController:
             sleep(POLL_SECONDS)
 
     def _next(self, host: str, last: Want | None) -> Want | None:
-        """What is wanted after `last`; None when nothing is for long."""
+        """Wait for the request after `last`. Return None on idle timeout or close."""
         with self._changed:
             self._changed.wait_for(
                 lambda: self._closed or self._wants[host] is not last, QUIET_SECONDS
@@ -145,7 +146,7 @@ class PowerController:
             return None if self._closed or want is last else want
 
     def _session(self) -> Session:
-        """The spare one if there is one: it has loaded its library already."""
+        """Return a session, preferring the spare, which has already imported pyghmi."""
         spare = self._take_spare()
         return spare if spare and spare.alive else Session(self._argv)
 
@@ -157,7 +158,7 @@ class PowerController:
     def _check(self) -> None:
         while not self._closed:
             if not (self._spare and self._spare.alive):
-                with suppress(Temporary):  # the next look tries again
+                with suppress(Temporary):  # retried in the next round
                     self._spare = Session(self._argv)
             for host in self._findings.due():
                 self._findings.visit(host, lambda: Session(self._argv), lambda *_: None)
@@ -168,13 +169,13 @@ class PowerController:
             spare.close()
 
     def _ends(self, seconds: float) -> bool:
-        """Wait so long at most; whether we are closed."""
+        """Wait up to `seconds` for `close`, and return whether it was called."""
         with self._changed:
             return self._changed.wait_for(lambda: self._closed, seconds)
 
 
 class Findings:
-    """For all threads. Arguments as in `BmcDesk`."""
+    """Login results and power readings, shared by all threads. See `PowerController`."""
 
     def __init__(
         self,
@@ -191,7 +192,10 @@ class Findings:
     def visit(
         self, host: str, start: Callable[[], Session], talk: Callable[[Session, str], None]
     ) -> None:
-        """Log in, `talk` to the BMC of that GUID, and log out; what goes wrong is remembered."""
+        """Log in, call `talk` with the session and the BMC's GUID, and log out.
+
+        Errors are recorded instead of raised.
+        """
         account = self._accounts.get(host)
         if account is None:
             return
@@ -206,7 +210,7 @@ class Findings:
             self._note(host, Found(account, self._now(), error=str(error), refused=refused))
 
     def read(self, host: str, session: Session, guid: str) -> Reading:
-        """Ask whether the host is on. Raises as `Session.ask`."""
+        """Read and record the host's power state. Raises like `Session.ask`."""
         moment = self._now()
         power = Power(session.ask("status"))
         own = owners(guid, self._reported()) == [host]
@@ -214,22 +218,22 @@ class Findings:
         return reading
 
     def readings(self) -> dict[str, Reading]:
-        """The last answer of each BMC."""
+        """Return the latest reading from each BMC."""
         return dict(self._readings)
 
     def faults(self) -> dict[str, str]:
-        """What is wrong with the BMCs of which hosts."""
+        """Return a description of each BMC fault, by host."""
         return faults(dict(self._accounts), dict(self._found), self._reported())
 
     def ready(self, host: str) -> bool:
-        """Whether there is a BMC to log into now, and not too soon after it went wrong."""
+        """Return whether the host has a BMC account and no retry delay is pending."""
         account, found = self._accounts.get(host), self._found.get(host)
         if account is None or found is None or not found.error or found.account != account:
             return account is not None
         return self._now() - found.moment >= (REFUSED_SECONDS if found.refused else SILENT_SECONDS)
 
     def due(self) -> list[str]:
-        """Hosts whose BMCs have not been looked at for long."""
+        """Return the hosts whose BMCs are due for a background check."""
         faulty, now = self.faults(), self._now()
         return [
             host
@@ -251,9 +255,9 @@ class Findings:
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """What the last login of `account` showed: the GUID that the BMC gives, or why there is none.
+    """The result of the last login with `account`: the BMC's GUID, or an error.
 
-    `refused`: it answered, and let us not in. GUIDs are 32 hex digits, "" when unknown.
+    `refused`: the BMC responded but denied access. GUIDs are 32 hex digits, "" if unknown.
     """
 
     account: Account
@@ -264,10 +268,11 @@ class Found:
 
 
 def spellings(guid: str) -> frozenset[str]:
-    """The ways in which software writes the 16 bytes that a BMC sends.
+    """Return the byte orders in which software may report a BMC's 16-byte GUID.
 
-    As they come (RFC 4122), with the first three fields turned round (SMBIOS), or all of it turned
-    round (IPMI 2.0, table 20-10). One byte repeated is what a BMC says that was given no GUID.
+    These are: as sent (RFC 4122), with the first three fields byte-swapped (SMBIOS), and fully
+    reversed (IPMI 2.0, table 20-10). A single repeated byte means that the BMC has no GUID, and
+    matches nothing.
     """
     raw = bytes.fromhex(guid)
     if len(set(raw)) < 2:
@@ -277,7 +282,7 @@ def spellings(guid: str) -> frozenset[str]:
 
 
 def owners(guid: str, reported: Mapping[str, str]) -> list[str]:
-    """The hosts that call their own BMC so. More than one: boards that were never given a GUID."""
+    """Return the hosts that report this BMC GUID; several if their boards lack unique ones."""
     known = spellings(guid)
     return [host for host, own in reported.items() if own.lower() in known]
 
@@ -285,8 +290,7 @@ def owners(guid: str, reported: Mapping[str, str]) -> list[str]:
 def faults(
     accounts: Mapping[str, Account], found: Mapping[str, Found], reported: Mapping[str, str]
 ) -> dict[str, str]:
-    """What keeps each BMC from being of use, in one sentence, and what to do about it; `NOT_ASKED`
-    where nothing is known."""
+    """Return why each unusable BMC is unusable and how to fix it, or `NOT_ASKED` if unchecked."""
     sharing: dict[tuple[str, int, str], list[str]] = {}
     for host, account in accounts.items():
         sharing.setdefault((account.address, account.port, account.system), []).append(host)

@@ -1,4 +1,4 @@
-"""Answers the child's questions over Redfish."""
+"""The Redfish backend of the BMC child process."""
 
 from __future__ import annotations
 
@@ -20,16 +20,16 @@ CONNECT_SECONDS = 5.0
 
 
 class Failure(Exception):
-    """Its text is the child's answer."""
+    """An error whose message is the child's response line."""
 
 
 class _Command(Command):  # type: ignore[misc]
     def _get_session_token(self, _: Any) -> None:
-        """Keep to basic authentication: pyghmi never ends a session, and a BMC has few."""
+        """Force basic authentication: pyghmi never closes a session, and a BMC has few."""
 
 
 class Redfish:
-    """One system of a BMC. All calls raise `Failure`."""
+    """A client for one system managed by a BMC. All errors are raised as `Failure`."""
 
     def __init__(
         self, address: str, port: int, user: str, password: str, fingerprint: str, system: str
@@ -46,7 +46,7 @@ class Redfish:
             self._command = _Command(address, user, password, verify, self._url, port=port)
 
     def answer(self, question: str) -> str:
-        """The child's line for one of its questions."""
+        """Execute one request and return the response line."""
         with self._translated():
             if question == "status":  # PoweringOff proves nothing yet
                 return "ok off" if self._get(self._url)["PowerState"] == "Off" else "ok on"
@@ -64,7 +64,7 @@ class Redfish:
         return found[chosen]
 
     def _get(self, url: str) -> Any:
-        """pyghmi's own reads are cached, and hide the status code."""
+        """GET a resource directly, since pyghmi's reads are cached and hide the status code."""
         body, status = self._web.grab_json_response_with_status(url)
         if status in BUSY:
             raise Failure("silent")

@@ -1,4 +1,4 @@
-"""A login at a BMC, with a deadline for everything: a child that is late is killed."""
+"""A BMC session in a child process, which is killed if any request times out."""
 
 from __future__ import annotations
 
@@ -16,16 +16,16 @@ from bob.errors import Permanent, Temporary
 from bob.machine.programs import own_module
 from bob.waiting import Deadline
 
-LOGIN_SECONDS = 8.0  # a BMC may take two; and the child may have to be started first
-ANSWER_SECONDS = 4.0  # time for a lost packet to be sent again, twice
-REDFISH_SLOWER = 3  # times: TLS and the password are checked for each request
+LOGIN_SECONDS = 8.0  # a BMC may take 2 s, and the child may still be starting
+ANSWER_SECONDS = 4.0  # allows two retransmissions of a lost packet
+REDFISH_SLOWER = 3  # timeout factor: each request needs TLS and a password check
 LOGOUT_SECONDS = 1.0
 CHILD = "computeha.bmc.child"
 
 
 @dataclass(frozen=True, slots=True)
 class Account:
-    """How to log into a host's BMC."""
+    """The address and credentials of a host's BMC."""
 
     address: str
     user: str
@@ -37,24 +37,24 @@ class Account:
 
     @property
     def redfish(self) -> bool:
-        """Whether the BMC is spoken to over Redfish."""
+        """Whether the BMC is accessed over Redfish."""
         return self.protocol == "redfish"
 
     @property
     def requirement(self) -> str:
-        """What a silent BMC may lack."""
+        """A troubleshooting hint for an unresponsive BMC."""
         if self.redfish:
             return f"Redfish must be enabled, and TCP port {self.port} reachable"
         return f"IPMI over LAN must be enabled, and UDP port {self.port} reachable"
 
 
 def program(home: Path = Path(bob.__file__).parents[1]) -> tuple[str, ...]:
-    """How the child is started."""
+    """Return the command line of the child process."""
     return own_module(CHILD, home)
 
 
 class Session:
-    """Starts the child at once; `login` comes when it is needed. For one thread at a time."""
+    """A BMC session whose child process starts at once, ahead of `login`. Not thread-safe."""
 
     def __init__(self, argv: Sequence[str]) -> None:
         self._where = "a BMC"
@@ -72,11 +72,11 @@ class Session:
 
     @property
     def alive(self) -> bool:
-        """The child has not ended."""
+        """Whether the child process is still running."""
         return self._child.poll() is None
 
     def login(self, account: Account) -> None:
-        """Raises `Temporary` when the BMC does not answer, `Permanent` when it lets nobody in."""
+        """Log in. Raises `Temporary` if the BMC does not respond, `Permanent` if it refuses."""
         self._where = f"the BMC at {account.address}"
         self._account = account
         words = [account.address, account.port, account.user, account.password]
@@ -84,11 +84,11 @@ class Session:
         self._exchange(json.dumps(words), LOGIN_SECONDS)
 
     def ask(self, question: str) -> str:
-        """The answer to one of the child's `QUESTIONS`. Raises as `login`."""
+        """Send one of the child's `QUESTIONS` and return the result. Raises like `login`."""
         return self._exchange(question, ANSWER_SECONDS)
 
     def close(self) -> None:
-        """Log out, and see to it that the child is gone."""
+        """Log out, killing the child if it does not exit."""
         for pipe in (self._child.stdin, self._child.stdout):
             if pipe is not None:
                 pipe.close()
@@ -116,7 +116,7 @@ class Session:
         )
 
     def _reply(self, line: bytes, seconds: float) -> str:
-        """The child's line; "" when it has none in time, and then it is gone."""
+        """Send a line and return the response. On timeout, kill the child and return ""."""
         stdin, stdout = self._child.stdin, self._child.stdout
         if stdin is None or stdout is None:
             raise RuntimeError("a child without pipes")

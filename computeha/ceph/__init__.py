@@ -1,11 +1,11 @@
-"""On the leader: tell Ceph to refuse what a lost host writes, and see that it does.
+"""Fencing through Ceph: the leader blocklists a failed host and verifies enforcement.
 
-blocklist   what Ceph was told and has answered
-child       one question, asked by the Python of the host: Ceph's library belongs to that
+blocklist   the asynchronous interface, and the known state of the blocklist
+child       one request, run by the host's Python, which has the Ceph bindings
 
-The user may do nothing else: it can read the map of the cluster and the list, change the list, mark
-OSDs down, and look for objects where there are none. `CAPS` are the rights to create it with, its
-key belongs into `KEYRING` (root, 0600) on every server.
+The Ceph user has minimal capabilities (`CAPS`): it can only read the cluster map, read and change
+the blocklist, mark OSDs down, and look up objects in an empty namespace. Its key must be in
+`KEYRING` (root, 0600) on every server.
 """
 
 USER = "client.computeha"

@@ -1,4 +1,4 @@
-"""What Ceph was told about lost hosts, and what came of it: it is told, and read later."""
+"""The leader's asynchronous interface to Ceph's blocklist: submit a request, read it later."""
 
 from __future__ import annotations
 
@@ -15,18 +15,21 @@ from computeha.ceph import NAMESPACE, USER
 from computeha.fencing import LASTING_SECONDS, Blocklist, Shutout
 
 CHILD = ("/usr/bin/python3", "-I", str(Path(__file__).with_name("child.py")))
-WAIT_SECONDS = 5  # for each of its answers
+WAIT_SECONDS = 5  # for each response from Ceph
 ANSWER_SECONDS = 30.0
-FRESH_SECONDS = 2.0  # an older request is not carried out: it may be over
-AGAIN_SECONDS = 2.0  # between two questions while a host is in trouble
-CALM_SECONDS = 300.0  # a key that does not work shall be known before a host is lost
-REST_SECONDS = 1.0  # between two looks at whether something is due; who wants something wakes us
+FRESH_SECONDS = 2.0  # older requests may be obsolete and are ignored
+AGAIN_SECONDS = 2.0  # poll interval while a host is failing
+CALM_SECONDS = 300.0  # idle poll interval, to detect a broken key before a host fails
+REST_SECONDS = 1.0  # between checks for due work; a new request wakes the thread
 
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """`addresses` are on the list. Of those that had to be blocked `told` were taken; `refused`:
-    every placement group goes by that."""
+    """The child's response.
+
+    `addresses` is the current blocklist. `told` are the addresses whose block commands Ceph
+    accepted. `refused`: every placement group enforces them.
+    """
 
     addresses: frozenset[str]
     told: frozenset[str] = frozenset()
@@ -34,9 +37,9 @@ class Answer:
 
 
 def noted(before: Blocklist, wish: Shutout, answer: Answer, asked: float) -> Blocklist:
-    """What is known after an answer to a question of the moment `asked`. Pure.
+    """Merge the response to a request sent at `asked` into the known blocklist. Pure.
 
-    A command that came to nothing is not believed in: only what the list itself shows counts.
+    A command may have had no effect, so only what the blocklist itself shows counts.
     """
     refused = {
         address: asked if address in answer.told else before.refused[address]
@@ -53,9 +56,9 @@ def noted(before: Blocklist, wish: Shutout, answer: Answer, asked: float) -> Blo
 
 
 class CephStorage:
-    """Ceph, as far as it can shut hosts out. Nothing that the leader calls waits.
+    """Non-blocking access to Ceph's blocklist for the leader.
 
-    `now` is the leader's clock; `argv` starts the child.
+    `now` is the leader's clock; `argv` starts the child process.
     """
 
     def __init__(
@@ -74,29 +77,29 @@ class CephStorage:
         self._fault = logs.Fault("Ceph")
         self._known = Blocklist()
         self.trouble = ""
-        """Why Ceph cannot shut out a host, "" when it can."""
+        """Why Ceph cannot blocklist a host, or "" if it can."""
 
     def want(self, host: str, shutout: Shutout) -> None:
-        """Tell Ceph, and ask it whether it is so; may be repeated, and ends when it is not."""
+        """Request and verify a blocklist change. The request expires unless repeated."""
         with self._changed:
             self._wants[host] = self._now(), shutout
             self._changed.notify_all()
 
     def blocklist(self) -> Blocklist:
-        """What it answered last."""
+        """Return the last known state of the blocklist."""
         return self._known
 
     @property
     def ready(self) -> bool:
-        """It has answered, and does what it is told as far as we know."""
+        """Whether Ceph has responded and the last request succeeded."""
         return self._known.moment > float("-inf") and not self.trouble
 
     def start(self) -> None:
-        """Work in the background from now on, until `close`."""
+        """Start the background thread, which runs until `close`."""
         threading.Thread(target=self._run, name="ceph", daemon=True).start()
 
     def close(self) -> None:
-        """Tell Ceph nothing more."""
+        """Stop sending requests to Ceph."""
         with self._changed:
             self._closed = True
             self._changed.notify_all()
@@ -114,11 +117,13 @@ class CephStorage:
             looked = self._now()
             self.ask(wish)
             with self._changed:
-                self._wants.clear()  # who wanted it did not know the answer yet
+                self._wants.clear()  # these requests predate the response
 
     def due(self, looked: float) -> Shutout | None:
-        """What all hosts need together, when Ceph was asked last at `looked`. None when nothing is
-        due, or there is no key."""
+        """Merge all hosts' fresh requests, given that Ceph was last queried at `looked`.
+
+        Returns None if nothing is due, or if the configuration or keyring is missing.
+        """
         if not all(file.exists() for file in self._files):
             return None
         now = self._now()
@@ -130,7 +135,7 @@ class CephStorage:
         return Shutout(block, free, down) if block or free or now - looked >= again else None
 
     def ask(self, wish: Shutout) -> None:
-        """Tell Ceph and note what it answers. What goes wrong is told in `trouble`."""
+        """Send the request to Ceph and record the response. Errors go to `trouble`."""
         asked = self._now()
         try:
             answer, said = self._answer(wish)
@@ -145,7 +150,7 @@ class CephStorage:
         self.trouble = ""
 
     def _answer(self, wish: Shutout) -> tuple[Answer, str]:
-        """The answer, and what was said besides."""
+        """Run the child, and return its response and the last line of its stderr."""
         question = {
             "config": str(self._files[0]),
             "keyring": str(self._files[1]),

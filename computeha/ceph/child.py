@@ -1,13 +1,13 @@
-"""Changes Ceph's blocklist, and finds out whether all of Ceph goes by it.
+"""Changes Ceph's blocklist and verifies that every placement group enforces it.
 
-Started with the Python of the host and nothing of ours. Reads one JSON object: `config`, `keyring`,
-`user` and `namespace`, the addresses to `block` for `seconds` and those to `free`, those whose OSDs
-are `down`, and for how long to `wait` for an answer. Writes one: the `addresses` on the list, those
-that it was `told` to block, and whether they are `refused` everywhere.
+Runs under the host's Python and imports nothing from Bob. Reads one JSON object: `config`,
+`keyring`, `user`, `namespace`, the addresses to `block` for `seconds`, those to `free`, those whose
+OSDs to mark `down`, and how long to `wait` for a response. Writes one: the `addresses` on the
+blocklist, those that Ceph agreed to block (`told`), and whether they are `refused` everywhere.
 
-Placement groups learn of a change one after the other, and a client of the new map is answered by
-none that has an older one. So we look for an object in each of them: whoever was put on the list
-before that can write nothing any more, to none of them.
+Placement groups learn of a new OSD map one by one, and none responds to a client whose map is newer
+than its own. So we stat an object in each of them: once all have responded, a client blocklisted
+before that can no longer write to any.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ from typing import Any
 
 MASK = 0xFFFFFFFF
 GOLDEN = 0x9E3779B9
-WHOLE = ":0/0"  # an entry with it is for all clients of an address
+WHOLE = ":0/0"  # suffix of an entry that covers all clients at an address
 SHIFTS = ((13, 8, 13), (12, 16, 5), (3, 10, 15))
 
 
 def main() -> None:
-    """Do as we are told. Exit code 3 when Ceph does not answer."""
-    import rados  # of the host's packages
+    """Execute the request on stdin. Exit with code 3 if Ceph does not respond."""
+    import rados  # from the host's packages
 
     asked = json.load(sys.stdin)
     seconds = str(asked["wait"])
@@ -47,11 +47,11 @@ def main() -> None:
         os._exit(3)
     json.dump(answer, sys.stdout)
     sys.stdout.flush()
-    os._exit(0)  # what the library does at its end takes longer than all the rest
+    os._exit(0)  # librados takes longer to shut down than all the rest
 
 
 def carry_out(cluster: Any, asked: dict[str, Any]) -> dict[str, Any]:
-    """Change the list, read it, and see who goes by it."""
+    """Change the blocklist, read it back, and verify that it is enforced."""
     told = []
     if asked["down"]:
         mark_down(cluster, asked["down"])
@@ -76,7 +76,7 @@ def carry_out(cluster: Any, asked: dict[str, Any]) -> dict[str, Any]:
 def mark_down(cluster: Any, addresses: list[str]) -> None:
     """Mark the OSDs at these addresses down, without waiting for their heartbeat grace.
 
-    One that lives marks itself up again. If Ceph refuses, the grace applies.
+    A live OSD marks itself up again. If Ceph refuses, the grace period applies.
     """
     code, text, _ = command(cluster, "osd dump", format="json")
     if not code and (ids := osds_at(json.loads(text)["osds"], addresses)):
@@ -93,7 +93,7 @@ def osds_at(osds: list[dict[str, Any]], addresses: list[str]) -> list[str]:
 
 
 def command(cluster: Any, prefix: str, **words: Any) -> tuple[int, bytes, str]:
-    """Its error number, what it printed, and what it said."""
+    """Run a monitor command and return its error code, output and status message."""
     found: tuple[int, bytes, str] = cluster.mon_command(
         json.dumps({"prefix": prefix, **words}), b""
     )
@@ -101,12 +101,12 @@ def command(cluster: Any, prefix: str, **words: Any) -> tuple[int, bytes, str]:
 
 
 def spelled(address: str) -> str:
-    """The entry for all clients of an address."""
+    """Return the blocklist entry that covers all clients at an address."""
     return (f"[{address}]" if ":" in address else address) + WHOLE
 
 
 def everybody_knows(cluster: Any, pools: list[dict[str, Any]], asked: dict[str, Any]) -> bool:
-    """Whether every placement group answers a client that has the newest map."""
+    """Return whether every placement group responds to a client with the latest OSD map."""
     cluster.wait_for_latest_osdmap()
     ends, answers = time.monotonic() + asked["wait"], []
     for pool in pools:
@@ -116,13 +116,13 @@ def everybody_knows(cluster: Any, pools: list[dict[str, Any]], asked: dict[str, 
             answers.append(objects.aio_stat(name, lambda *_: None))
     while time.monotonic() < ends:
         if all(answer.is_complete() for answer in answers):
-            return all(answer.get_return_value() in (0, -2) for answer in answers)  # 2: not there
+            return all(answer.get_return_value() in (0, -2) for answer in answers)  # -2: ENOENT
         time.sleep(0.01)
     return False
 
 
 def names(namespace: str, count: int) -> list[str]:
-    """Names of objects, one for each of a pool's `count` placement groups."""
+    """Return one object name for each of a pool's `count` placement groups."""
     mask, found, number = (1 << (count - 1).bit_length()) - 1, dict[int, str](), 0
     while len(found) < count:
         place = hashed(f"{namespace}\x1f{number}".encode())
@@ -133,7 +133,7 @@ def names(namespace: str, count: int) -> list[str]:
 
 
 def hashed(text: bytes) -> int:
-    """Robert Jenkins' hash of 1997, by which Ceph places objects."""
+    """Compute Robert Jenkins' 1997 hash, which Ceph uses to place objects."""
     a, b, c = GOLDEN, GOLDEN, 0
     whole = len(text) // 12 * 12
     for start in range(0, whole, 12):
@@ -143,13 +143,13 @@ def hashed(text: bytes) -> int:
 
 
 def parts(text: bytes) -> tuple[int, int, int]:
-    """Three words of it."""
+    """Decode the first 12 bytes as three little-endian 32-bit words."""
     x, y, z = (int.from_bytes(text[start : start + 4], "little") for start in (0, 4, 8))
     return x, y, z
 
 
 def mixed(a: int, b: int, c: int) -> tuple[int, int, int]:
-    """Each bit of the three words changes many of the others."""
+    """Apply the mixing step of the Jenkins hash to three 32-bit words."""
     a, b, c = a & MASK, b & MASK, c & MASK
     for first, second, third in SHIFTS:
         a = (a - b - c & MASK) ^ c >> first

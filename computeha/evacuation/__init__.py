@@ -1,6 +1,6 @@
-"""What Nova has to do for a host: start its VMs elsewhere, move them away alive, take it back.
+"""The Nova side of recovery: evacuate or live-migrate a host's VMs, and return it to service.
 
-Nova forgives little (measured with 33.0): a second evacuation of a VM wrecks the first, `completed`
-does not mean that it moved, and a host that starts too early destroys what it should keep. So each
-call is written down before it is made, and Nova's own records are read before one is repeated.
+Nova is unforgiving (measured with 33.0): a second evacuation of a VM breaks the first, `completed`
+does not mean that the VM moved, and a host that starts too early destroys VMs that it should keep.
+So each call is recorded before it is made, and Nova's own records are checked before any retry.
 """

@@ -1,4 +1,4 @@
-"""What Nova knows of one host, the calls that change it, and what we have asked for so far."""
+"""Data types for Nova's view of a host, the calls that change it, and our progress."""
 
 from __future__ import annotations
 
@@ -24,9 +24,11 @@ class VmState(enum.StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Vm:
-    """A VM that Nova places on the host. `unfit`: why it would not survive an evacuation, "" if it
-    would. The higher its `priority`, the earlier it moves. `lock`: why its owner cannot start it,
-    "" when he can."""
+    """A VM that Nova has assigned to the host.
+
+    `unfit`: why it cannot be evacuated, or "". VMs with a higher `priority` move first. `lock`: the
+    reason for the lock that stops its owner from starting it, or "".
+    """
 
     id: str
     name: str
@@ -39,7 +41,7 @@ class Vm:
 
 @dataclass(frozen=True, slots=True)
 class Instance:
-    """A VM as Nova has it. `stopped_by_user`: it is stopped, and not because Nova found it dead."""
+    """A VM and its host. `stopped_by_user`: it is stopped, but not because Nova found it dead."""
 
     vm: Vm
     host: str
@@ -48,19 +50,19 @@ class Instance:
 
 
 class MoveState(enum.StrEnum):
-    """How far a migration record of Nova is."""
+    """The state of a Nova migration record."""
 
     UNDER_WAY = "under way"
     DONE = "done"
     """An evacuation whose source has not cleaned up yet."""
     OVER = "over"
-    """Completed. Not: the VM has moved."""
+    """Nova's `completed`, which does not imply that the VM has moved."""
     FAILED = "failed"
 
 
 @dataclass(frozen=True, slots=True)
 class Move:
-    """A migration record of a VM away from the host. Of two moves the later has the greater id."""
+    """Nova's record of a VM's migration off the host. Later records have greater ids."""
 
     id: int
     vm: str
@@ -71,7 +73,7 @@ class Move:
 
 @dataclass(frozen=True, slots=True)
 class Service:
-    """The nova-compute of the host. `beat` changes with each sign of life."""
+    """The host's nova-compute service. `beat` changes with each heartbeat."""
 
     id: str
     host: str
@@ -84,14 +86,14 @@ class Service:
 
 @dataclass(frozen=True, slots=True)
 class HostFacts:
-    """`service` is None when Nova does not know the host."""
+    """Nova's view of one host. `service` is None if Nova does not know the host."""
 
     service: Service | None
     vms: tuple[Vm, ...] = ()
     moves: tuple[Move, ...] = ()
 
     def after(self, call: Call) -> HostFacts | None:
-        """The facts when Nova has carried a call out; None when one has to look again."""
+        """Predict the facts after a successful call, or return None if they must be reread."""
         if self.service is None:
             return None
         match call.verb:
@@ -129,8 +131,11 @@ OF_SERVICE = (Verb.FORCE_DOWN, Verb.FORCE_UP, Verb.DISABLE, Verb.ENABLE)
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """`subject` is the id of the service or VM; `target` the only host where it may go, if any.
-    `tried` has to be written down before the call: it must not be made twice."""
+    """A request to Nova.
+
+    `subject` is the id of the service or VM, and `target` the required destination, if any. `tried`
+    must be stored before the call, so that the call is never made twice.
+    """
 
     verb: Verb
     subject: str
@@ -141,11 +146,14 @@ class Call:
 
 @dataclass(frozen=True, slots=True)
 class Try:
-    """The last time a VM was asked to move: which try it was (0: not by us), and the latest move
-    before it. No move up to `over` can come to anything any more.
+    """The latest attempt to move a VM.
 
-    `target`: the host that has taken it, as soon as Nova says so, and `life` its nova-compute a
-    moment later (`Lease.compute`). `failed`: so Nova says.
+    - `count`: the attempt's number; 0 if we did not request it.
+    - `after`: the id of the latest migration record before the attempt.
+    - `over`: no migration up to this id can still take effect.
+    - `target`: the host that accepted the VM, as soon as Nova reports it.
+    - `life`: that host's nova-compute instance (`Lease.compute`) shortly afterwards.
+    - `failed`: Nova reports the attempt as failed.
     """
 
     count: int
@@ -158,13 +166,14 @@ class Try:
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """What was asked of Nova for one order of a host, written before it is asked. `boot_id` and
-    `number` are the order's: a host that was started anew may get the same number again.
+    """The write-ahead record of the Nova calls for one order to a host.
 
-    `unplaced`: all that are still to start elsewhere were refused before.
-    `left` are VMs that stay where they are, and why. `restart` are those that have to start with
-    the host, known once it is `listed`, and before that those that ran when they were asked to move
-    first, also alive; `beat` is the service's last sign of life at that time.
+    - `boot_id`, `number`: identify the order; a number may be reused after a reboot.
+    - `unplaced`: every VM still to be evacuated has been rejected before.
+    - `left`: the VMs that stay where they are, with the reasons.
+    - `restart`: once `listed`, the VMs that must start with the host. Before that, those that were
+      running when their evacuation or live migration was first requested.
+    - `beat`: the service's last heartbeat when the VMs were listed.
     """
 
     node: str
@@ -180,13 +189,13 @@ class Progress:
     boot_id: str = ""
 
     def is_for(self, record: Record) -> bool:
-        """Whether the host was given no other order since."""
+        """Return whether this progress belongs to the host's current order."""
         return (self.boot_id, self.number) == (record.boot_id, record.number)
 
 
 @dataclass(frozen=True, slots=True)
 class Next:
-    """What to write, and what to ask for then."""
+    """The progress to store, and the calls to make afterwards."""
 
     progress: Progress
     calls: tuple[Call, ...] = ()
@@ -194,14 +203,16 @@ class Next:
 
 @dataclass(frozen=True, slots=True)
 class Task:
-    """A host that Nova has to do something for.
+    """A host that needs work from Nova, and the evidence for planning that work.
 
-    `proven`: its VMs are dead at this moment. `is_open`: nova-compute may run there. `dead`: all
-    hosts whose VMs are proven dead. `leases`: those of all hosts that were heard just now.
-    `is_back`: the host is well, and is opened as soon as nothing moves away from it any more.
-    `cut_off`: of its VMs, those that cannot write any more, whether they are dead or not (see
-    `model.ending`). `silent`: hosts that are not heard, and of which Nova may not know it yet.
-    `ran`: all VMs that ran on it, once it is cut off from Ceph; else None.
+    - `proven`: its VMs are currently proven dead.
+    - `is_open`: nova-compute may run there.
+    - `dead`: all hosts whose VMs are proven dead.
+    - `leases`: the leases of all hosts with a recent heartbeat.
+    - `is_back`: the host is healthy, and is unfenced as soon as no VM is moving off it.
+    - `cut_off`: its VMs that can no longer write, dead or not (ids as in `model.ending`).
+    - `silent`: hosts without a heartbeat that Nova may still consider up.
+    - `ran`: all VMs that ran on it, once it is cut off from Ceph; otherwise None.
     """
 
     record: Record
@@ -215,7 +226,7 @@ class Task:
     ran: frozenset[str] | None = None
 
     def may_evacuate(self, vm: Vm) -> bool:
-        """Like `may_start`; a stopped VM has no process that could write anywhere."""
+        """Like `may_start`, but also allow a stopped VM with no process that could write."""
         stopped = vm.state is VmState.STOPPED and not vm.task
         idle = stopped and self.ran is not None and ending(vm.id) not in self.ran
         return idle or self.may_start(vm.id)

@@ -1,6 +1,6 @@
-"""Nova's API: what it knows of a host, and the calls that change it.
+"""A Nova API client that reads a host's state and executes planned calls.
 
-The meaning of its responses was measured with APIs 2.93 and 2.94.
+The meaning of the responses was measured with microversions 2.93 and 2.94.
 """
 
 from __future__ import annotations
@@ -24,16 +24,16 @@ from computeha.evacuation.facts import (
     VmState,
 )
 from computeha.evacuation.session import Entrance, Login
-from computeha.evacuation.session import Pass as Pass  # a released name of this module
+from computeha.evacuation.session import Pass as Pass  # re-exported: released under this module
 
-VERSION = "2.93"  # of Debian 12; from 2.95 on a VM that was evacuated stays off
-# Later ones sort, and then leave out what a database does not answer for, without a word.
+VERSION = "2.93"  # Debian 12's; from 2.95 on, an evacuated VM stays off
+# Later versions sort the list, and silently omit the records of an unresponsive database.
 MOVES_VERSION = "2.58"
 REASON = 255  # characters
 SOFT_DELETED = "soft-delete"
 Record = Mapping[str, Any]
 
-# Anything else is under way, also what a later Nova may add.
+# Any other status counts as in progress, including any that a later Nova adds.
 MOVE_STATES = {
     "done": MoveState.DONE,
     "completed": MoveState.OVER,
@@ -44,19 +44,19 @@ MOVE_STATES = {
 VM_STATES = {state.value: state for state in VmState}
 EVACUATION, LIVE = "evacuation", "live-migration"
 
-# What tenants or operators write into a VM's metadata; the second name is Masakari's.
+# VM metadata keys set by tenants or operators. `HA_Enabled` is Masakari's.
 WANTED, PRIORITY = ("ha", "HA_Enabled"), "ha_priority"
-TPM = "bob-tpm"  # Nova does not show that a VM has one from its image
+TPM = "bob-tpm"  # Nova does not show a TPM that a VM gets from its image
 LOCAL_DISK = "it has a local disk"
 NO = ("off", "false", "no", "0")
 NUMBER = re.compile(r"-?[0-9]{1,9}")
 
 
 class NovaApi:
-    """`leader.evacuator.Nova` for real. `login`: the fields of `Login`.
+    """The HTTP implementation of `leader.evacuator.Nova`.
 
-    `shared_disks`: all hosts reach the disks of the VMs of this one. `timeout` (seconds) limits a
-    request, with the login that it may need.
+    `login` has the fields of `Login`. `shared_disks(host)`: every host can reach the disks of that
+    host's VMs. `timeout` limits a request, in seconds, including any login that it needs.
     """
 
     def __init__(
@@ -93,7 +93,7 @@ class NovaApi:
         return HostFacts(service, vms, tuple(move for move in moves if move))
 
     def instance(self, vm: str) -> Instance | None:
-        """What Nova knows of a VM; None if there is no such VM."""
+        """Look up a VM, or return None if it does not exist."""
         answer = self._ask("GET", f"/servers/{vm}", accept=(HTTPStatus.NOT_FOUND,))
         if answer.status == HTTPStatus.NOT_FOUND:
             return None
@@ -107,8 +107,11 @@ class NovaApi:
         return Instance(found, host, opts_out(record), by_user)
 
     def _has_died(self, vm: str) -> bool:
-        """Whether a stopped VM's last action is a failed reboot, an evacuation, or a stop without
-        a user: that is nova-compute's, when it finds a VM dead."""
+        """Return whether a stopped VM has died, as opposed to being stopped by a user.
+
+        Its last action is then a failed reboot, an evacuation, or a stop without a user, which
+        nova-compute records when it finds a VM dead.
+        """
         answer = self._ask("GET", f"/servers/{vm}/os-instance-actions", params={"limit": 1})
         return any(
             each["action"] in ("reboot", "evacuate")
@@ -126,7 +129,7 @@ class NovaApi:
                 self._ask("PUT", service, {"status": "disabled", "disabled_reason": reason})
             case Verb.ENABLE:
                 self._ask("PUT", service, {"status": "enabled"})
-            case Verb.FORGET:  # refused while VMs are placed there
+            case Verb.FORGET:  # refused while the host has VMs
                 self._ask("DELETE", service, accept=(HTTPStatus.NOT_FOUND,))
             case Verb.EVACUATE:
                 only = {"host": self._hosts.get(call.target, call.target)} if call.target else {}
@@ -136,7 +139,7 @@ class NovaApi:
                 self._ask("POST", server, {"os-migrateLive": anywhere})
             case Verb.RESET:
                 self._ask("POST", server, {"os-resetState": {"state": "error"}})
-            case Verb.RESTART:  # also starts one that is off
+            case Verb.RESTART:  # also starts a stopped VM
                 self._ask("POST", server, {"reboot": {"type": "HARD"}})
             case Verb.LOCK:
                 self._ask("POST", server, {"lock": {"locked_reason": call.detail[:REASON]}})
@@ -152,17 +155,17 @@ class NovaApi:
         return read_service(found[host])
 
     def _services(self) -> dict[str, Mapping[str, Any]]:
-        """By our names of the hosts."""
+        """Return the nova-compute services, keyed by node name."""
         answer = self._ask("GET", "/os-services", params={"binary": "nova-compute"})
         found = {host_name(each["host"]): each for each in answer.json()["services"]}
         self._hosts = {name: each["host"] for name, each in found.items()}
         return found
 
     def _servers(self, host: str) -> list[Mapping[str, Any]]:
-        """Those that Nova places on the host.
+        """List the VMs that Nova has assigned to the host.
 
-        Its list leaves out what a database did not answer for, without a word: who believes it
-        leaves VMs dead. The list of a hypervisor fails instead.
+        Nova's server list silently omits the VMs of an unresponsive database, so trusting it would
+        leave them down. It is cross-checked against the hypervisor's list, which fails instead.
         """
         found = {each["id"]: each for each in self._listed(host)}
         for missing in self._placed(host) - found.keys():
@@ -186,7 +189,7 @@ class NovaApi:
             params["marker"] = found[-1]["id"]
 
     def _placed(self, host: str) -> set[str]:
-        """Ids of the VMs there, as far as its hypervisor has our name of the host, too."""
+        """Return the ids of the VMs on the hypervisor that has the host's name, if any."""
         name = host_name(host)
         answer = self._ask(
             "GET",
@@ -222,12 +225,12 @@ class NovaApi:
 
 
 def host_name(host: str | None) -> str:
-    """Our name of a host: Nova may know it with its domain."""
+    """Convert Nova's host name, which may include a domain, to the node name."""
     return (host or "").partition(".")[0]
 
 
 def read_service(record: Record) -> Service:
-    """A record of /os-services."""
+    """Parse a record from /os-services."""
     return Service(
         id=record["id"],
         host=record["host"],
@@ -240,7 +243,7 @@ def read_service(record: Record) -> Service:
 
 
 def read_vm(record: Record, *, shared_disks: bool) -> Vm:
-    """A record of /servers/detail. `shared_disks`: every host reaches the disks of all VMs."""
+    """Parse a record from /servers/detail. `shared_disks`: every host can reach all VM disks."""
     state = record["OS-EXT-STS:vm_state"]
     priority = record["metadata"].get(PRIORITY, "")
     return Vm(
@@ -255,13 +258,13 @@ def read_vm(record: Record, *, shared_disks: bool) -> Vm:
 
 
 def unfit(record: Record, *, shared_disks: bool) -> str:
-    """Why the VM would not survive an evacuation, or is not to have one."""
+    """Return why the VM cannot or should not be evacuated, or "" if it can."""
     flavor, metadata = record["flavor"], record["metadata"]
     if opts_out(record):
         return "its metadata opts out of HA"
     if TPM in metadata or any(n.startswith("hw:tpm_") for n in flavor.get("extra_specs") or ()):
         return "its TPM state is on the host"
-    # Nova would start it with an empty disk, or with that of its image, and say nothing.
+    # Nova would silently start it with an empty disk or a fresh copy of its image.
     if not shared_disks and (record["image"] or flavor["ephemeral"]):
         return LOCAL_DISK
     return ""
@@ -273,7 +276,7 @@ def opts_out(record: Record) -> bool:
 
 
 def read_move(record: Record) -> Move | None:
-    """A record of /os-migrations; None for one that an owner asked for."""
+    """Parse a record from /os-migrations. Return None unless an evacuation or live migration."""
     kind = record["migration_type"]
     if kind not in (EVACUATION, LIVE):
         return None

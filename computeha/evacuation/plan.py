@@ -1,7 +1,4 @@
-"""What Nova has to do for a host now: start its VMs elsewhere, move them away, or start them there.
-
-Pure.
-"""
+"""Plans the next Nova calls to evacuate, live-migrate or restart a host's VMs. Pure."""
 
 from __future__ import annotations
 
@@ -31,14 +28,14 @@ from computeha.evacuation.vm_evacuation import (
 from computeha.model import UNSEEN, Lease, Stage, ending
 
 WORKS = (Stage.MIGRATING, Stage.EVACUATING, Stage.FENCED, Stage.UNFENCING)
-OURS = "bob: "  # how a reason begins that we gave; what a person has disabled stays disabled
+OURS = "bob: "  # prefix of our own reasons; a service that an operator disabled stays disabled
 RESET_FIRST = (VmState.PAUSED, VmState.RESCUED)  # Nova evacuates them only from the state `error`
 MOVABLE = (VmState.ACTIVE, VmState.STOPPED, VmState.ERROR, *RESET_FIRST)
-# Nova sends these also to a dead host, which then starts the VM as soon as it is back, wherever it
-# runs by then: `start_instance` of Nova's manager starts it before it looks at its state.
+# Nova queues these tasks even for a dead host, which starts the VM as soon as it is back, wherever
+# the VM runs by then: the compute manager's `start_instance` starts it before checking its state.
 QUEUED = ("powering-on", "unrescuing")
 OFF = "it was shut off, and no other host accepts it"
-AT_ONCE = 4  # VMs of a host; Nova does not limit that by itself
+AT_ONCE = 4  # concurrent evacuations per host; Nova has no limit of its own
 ALIVE = (VmState.ACTIVE, VmState.PAUSED)
 STARTS_AT_ONCE = 8
 LEFT = (VmState.PAUSED, VmState.RESCUED, VmState.RESIZED)
@@ -47,14 +44,17 @@ OLD = (
     "Nova (VMs that have moved back are briefly down)"
 )
 LOST = "it is down, and its owner must decide how to recover it"
-REBOOTING = "reboot"  # the prefix of Nova's task states for it
-PATIENT_TRIES = 3  # 75 s for a restart that is only slow
-REFUSALS = 8  # within ten minutes: then a person has to see why it does not start
+REBOOTING = "reboot"  # prefix of Nova's reboot task states
+PATIENT_TRIES = 3  # allows 75 s for a restart that is merely slow
+REFUSALS = 8  # about ten minutes; then an operator must find out why the VM does not start
 MIGRATE_AGAIN_SECONDS = 120.0  # after `REFUSALS` failed migrations: Nova keeps a record of each
 
 
 def plan(task: Task, progress: Progress, facts: HostFacts, waited: Mapping[str, float]) -> Next:
-    """The next calls for the host. `waited`: seconds since we saw each VM's last try first."""
+    """Plan the next calls for the host.
+
+    `waited` has the seconds since we first saw each VM's latest attempt.
+    """
     record = task.record
     home = record.stage is Stage.EVACUATING and task.is_back
     leases = {host: lease for host, lease in task.leases.items() if host != record.node}
@@ -94,9 +94,9 @@ def evacuate(
     reason: str,
     may_start: Callable[[str], bool] = lambda vm: True,
 ) -> Next:
-    """The VMs of a dead host start elsewhere: the next calls, for the first that are not under way.
+    """Plan the next batch of evacuations from a dead host.
 
-    Only called while it is proven that their old copies are dead, or that some cannot write.
+    Only called while there is proof that the old copies are dead, or that some cannot write.
     """
     if service is None:
         return unknown(progress)
@@ -140,12 +140,12 @@ def evacuate(
 
 
 def unknown(progress: Progress) -> Next:
-    """Nova places no VM on a host that it does not know, so there is nothing to wait for."""
+    """Finish at once for a host unknown to Nova, since it has no VMs to wait for."""
     return Next(replace(progress, done=True, said=f"Nova knows no compute host {progress.node}"))
 
 
 def stays(evacuation: VmEvacuation) -> str:
-    """Why the VM is left where it is, "" when it is not."""
+    """Return why the VM is not evacuated, or "" if it is."""
     vm = evacuation.vm
     if vm.unfit or vm.state not in MOVABLE:
         return vm.unfit or "Nova cannot evacuate it in its current state"
@@ -163,8 +163,10 @@ def stays(evacuation: VmEvacuation) -> str:
 
 
 def shut(service: Service, reason: str) -> tuple[Call, ...]:
-    """Nova takes the host for dead, and puts nothing on it. In this order: to disable a service
-    that is not yet forced down waits for its answer (a minute)."""
+    """Return the calls that force the service down and then disable it.
+
+    The order matters: disabling a service that is not forced down waits a minute for its response.
+    """
     down = () if service.forced_down else (Call(Verb.FORCE_DOWN, service.id),)
     shut = (Call(Verb.DISABLE, service.id, OURS + reason),) if service.enabled else ()
     return down + shut
@@ -178,7 +180,10 @@ def _calls(evacuation: VmEvacuation) -> tuple[Call, ...]:
 
 
 def _was_off(evacuation: VmEvacuation, progress: Progress) -> str:
-    """Nova sets a VM that finds no place to `error`, and would start it from there."""
+    """Return `OFF` for a stopped VM whose evacuation found no host, or "" otherwise.
+
+    Nova sets such a VM to `error`, and evacuating it from that state would start it.
+    """
     vm = evacuation.vm
     if vm.state is not VmState.ERROR or evacuation.waits or evacuation.has_got_away:
         return ""
@@ -186,7 +191,7 @@ def _was_off(evacuation: VmEvacuation, progress: Progress) -> str:
 
 
 def unlock(vm: Vm) -> tuple[Call, ...]:
-    """We locked it while it ran where Nova did not know."""
+    """Return the call that removes our lock, set while the VM ran without Nova's knowledge."""
     return (Call(Verb.UNLOCK, vm.id),) if vm.lock.startswith(OURS) else ()
 
 
@@ -199,9 +204,9 @@ def leave(
 ) -> Next:
     """Return the next call to live-migrate the VMs of a host that has a fault.
 
-    The host must stay in service for Nova meanwhile: one that is forced down cannot be emptied. One
-    VM moves at a time, as Nova itself does it, and one that failed has its turn again. `lease` is
-    the host's own: a VM that Nova has in the state `error` may run on.
+    The host must not be forced down in Nova, or it cannot be drained. VMs move one at a time, as in
+    Nova itself, and failed ones are retried in turn. `lease` is the host's own, needed because a VM
+    in Nova's `error` state may still be running.
     """
     if service is None:
         return unknown(progress)
@@ -227,7 +232,7 @@ def leave(
 
 
 def _is_moving(evacuation: VmEvacuation) -> bool:
-    """A call that has left no trace yet may still be on its way."""
+    """Return whether the VM is migrating, or a call without a record may still be in flight."""
     tried, moves = evacuation.tried, evacuation.moves
     if any(move.state is MoveState.UNDER_WAY for move in moves):
         return True
@@ -238,11 +243,11 @@ def _is_moving(evacuation: VmEvacuation) -> bool:
 def take_back(
     task: Task, progress: Progress, facts: HostFacts, evacuations: Sequence[VmEvacuation]
 ) -> Next:
-    """A host that is well serves again, and the VMs that are still its own start there.
+    """Plan a healthy host's return to service and the restart of its remaining VMs.
 
-    First it is noted which VMs these are; only then the host is opened and nova-compute starts.
-    Nova lifts a force-down only after nova-compute has cleaned up what was evacuated. `evacuations`
-    are those of all VMs that Nova places on the host.
+    Those VMs are recorded first; only then is the host unfenced and nova-compute started. Nova
+    lifts a force-down only after nova-compute has cleaned up the evacuated VMs. `evacuations`
+    covers all VMs that Nova has assigned to the host.
     """
     service = facts.service
     if not progress.listed:
@@ -272,7 +277,7 @@ def take_back(
 
 
 def _await_starts(found: Next, there: Iterable[VmEvacuation]) -> Next:
-    """Keep the VMs whose restart Nova has not finished: their QEMU may still die."""
+    """Keep tracking the VMs whose restart Nova has not finished: their QEMU may still die."""
     starting = [
         each.vm.id
         for each in there
@@ -292,9 +297,9 @@ def _await_starts(found: Next, there: Iterable[VmEvacuation]) -> Next:
 def _list(
     task: Task, progress: Progress, service: Service | None, evacuations: Sequence[VmEvacuation]
 ) -> Next:
-    """Note the VMs that ran when the host died or killed them.
+    """Record the VMs that were running when the host died or killed them.
 
-    One that was on its way meanwhile may run where it was going: it starts there or nowhere.
+    A VM that was moving may be running on its destination, so it starts there or nowhere.
     """
     dead = [] if task.is_open else list(evacuations)
     away = [each for each in dead if each.may_be_away]
@@ -315,19 +320,26 @@ def _list(
 
 
 def _is_due(evacuation: VmEvacuation, progress: Progress) -> bool:
-    """The host was opened before, and lost again, before this VM had started."""
+    """Return whether the VM still awaits a restart from an earlier, interrupted unfencing."""
     return evacuation.vm.id in progress.restart and not evacuation.may_be_away
 
 
 def _ran(vm: Vm, progress: Progress) -> bool:
-    """`error` is the state of a VM that could not move away alive, and ran on; also of one that was
-    off, and found no other place."""
+    """Return whether the VM was running before the host failed.
+
+    `error` is ambiguous: it is the state of a VM that kept running after a failed live migration,
+    and also of a stopped VM whose evacuation found no host.
+    """
     known = vm.id in progress.restart or vm.id not in progress.tries
     return vm.state is VmState.ACTIVE or (vm.state is VmState.ERROR and known)
 
 
 def _start(progress: Progress, due: Sequence[VmEvacuation]) -> Next:
-    """Start these VMs here. Nova may agree and fail later: each is asked for until it runs."""
+    """Plan the restart of these VMs on their own host.
+
+    Nova may accept a call and fail later, so each VM is retried until it runs, up to `REFUSALS`
+    times.
+    """
     hopeless = [each for each in due if each.tried and each.tried.count >= REFUSALS]
     left = {each.vm.id: f"{each.vm.name}: Nova failed to start it" for each in hopeless}
     due = [each for each in due if each not in hopeless]
@@ -357,11 +369,13 @@ def _starting(evacuation: VmEvacuation) -> tuple[Call, ...]:
 
 
 def _outlast(found: Next, old: Collection[str], there: Iterable[VmEvacuation]) -> Next:
-    """nova-compute closes one record for each VM when it starts. If another one is left (`old`),
-    the next start destroys the VM, if it is `there` again by then: it has to start once more.
+    """Keep VMs on the restart list while a stale evacuation record threatens them.
 
-    Such a VM is noted with its own host as target, and as failed once the record is closed: its
-    host may go on to tell for a moment that it runs.
+    On startup, nova-compute closes one record per VM. If another remains (`old`), its next startup
+    destroys the VM if that is back on the host (`there`), and the VM must be started again.
+
+    Such a VM is recorded with its own host as the target, and as failed once the record is closed,
+    because the host may briefly keep reporting it as running.
     """
     progress, tries = found.progress, dict(found.progress.tries)
     kept = []
@@ -384,12 +398,12 @@ def _outlast(found: Next, old: Collection[str], there: Iterable[VmEvacuation]) -
 
 
 def _cleans_up(facts: HostFacts) -> bool:
-    """Nova refuses to lift the force-down while a record of an evacuation waits for that."""
+    """Return whether an evacuation awaits cleanup, which blocks lifting the force-down."""
     return any(not move.live and move.state is MoveState.DONE for move in facts.moves)
 
 
 def _serve(service: Service) -> tuple[Call, ...]:
-    """What is missing until Nova uses the host. What a person has disabled stays disabled."""
+    """Return the next call that lets Nova use the host, never undoing an operator's disable."""
     if service.forced_down:
         return (Call(Verb.FORCE_UP, service.id),)
     ours = not service.enabled and service.reason.startswith(OURS)

@@ -19,17 +19,17 @@ from bob.errors import Permanent
 from bob.waiting import Deadline
 
 TOKEN_HEADER = "X-Subject-Token"  # noqa: S105 (its name, not a token)
-LOCKOUT_SECONDS = 300.0  # Keystone may lock an account whose logins fail again and again
-SLOW_SECONDS = 60.0  # after a power cut every API starts at once: asking anew only adds to its work
-USED = 0.8  # of a token's life; the rest pays for calls under way
+LOCKOUT_SECONDS = 300.0  # Keystone may lock an account after repeated failed logins
+SLOW_SECONDS = 60.0  # after a power cut all APIs start at once, and retries only add load
+USED = 0.8  # fraction of a token's lifetime; the rest is a margin for calls in flight
 ID = re.compile(r"default|[0-9a-f]{32}")  # anything else is the name of a domain
 
 
 @dataclass(frozen=True)
 class Login:
-    """A user with the role `admin`, and which endpoint of Nova to ask.
+    """The credentials of a user with the `admin` role, and the choice of endpoint.
 
-    Domains by id or name. `ca`: the authority's certificates as text, "" for those of the system.
+    Domains are given by id or name. `ca` has the CA certificates as text; "" uses the system's.
     """
 
     auth_url: str
@@ -54,7 +54,7 @@ class Pass:
 
 @dataclass(slots=True)
 class SharedToken:
-    """A token for the clients of several services, and Keystone's document about it."""
+    """A token shared by the clients of several services, with Keystone's token document."""
 
     id: str = field(default="", repr=False)
     document: dict[str, Any] = field(default_factory=dict)
@@ -87,7 +87,7 @@ class Entrance:
         self._refusal: Refused | None = None
         self._refused = float("-inf")
         self._authority: Path | None = None
-        if login.ca:  # in a file that nobody can remove, and that ends with us
+        if login.ca:  # a memfd cannot be deleted, and disappears with the process
             self._memory = os.fdopen(os.memfd_create("authority"), "w")
             self._memory.write(login.ca)
             self._memory.flush()
@@ -102,8 +102,11 @@ class Entrance:
         params: Mapping[str, str | int] | None = None,
         accept: Collection[int] = (),
     ) -> Answer:
-        """Ask the service by a version of its API. Raises as `bob.clients.http.Http.request`, and
-        `Permanent` when Keystone knows no such service."""
+        """Send a request to the service, using the given API microversion.
+
+        Raises like `bob.clients.http.Http.request`, or `Permanent` if the service is not in
+        Keystone's catalog.
+        """
 
         def send(entry: Pass, deadline: Deadline) -> Answer:
             headers = {"X-Auth-Token": entry.token}
@@ -121,7 +124,7 @@ class Entrance:
             except Refused as error:
                 if error.status != HTTPStatus.UNAUTHORIZED or self._pass is None:
                     raise
-            self._pass = None  # revoked, or Keystone has other keys now
+            self._pass = None  # revoked, or Keystone's keys have changed
             self._shared.until = float("-inf")
             return send(self._enter(deadline), deadline)
 
@@ -165,7 +168,7 @@ class Entrance:
         }
         scope = {"project": {"name": login.project, "domain": _domain(login.project_domain)}}
         identity = {"methods": ["password"], "password": {"user": user}}
-        base = login.auth_url.rstrip("/").removesuffix("/v3")  # other clients find the version
+        base = login.auth_url.rstrip("/").removesuffix("/v3")  # other clients accept both forms
         url = urlsplit(f"{base}/v3/auth/tokens")
         http = self._http(url.scheme, url.netloc, {}, deadline)
         try:

@@ -1,7 +1,8 @@
-"""One VM that has to start elsewhere: what we asked for, and where it may be by now. Pure.
+"""The evacuation state of one VM: what we requested, and where it may be running. Pure.
 
-Nova's records tell what it is about to do, the hosts themselves what they run. Both are needed: a
-start may fail for Nova while the VM runs, and may wait in a queue while nobody runs it yet.
+Nova's records show what is about to happen, and the hosts' leases show what is running. Both are
+needed: Nova may report a start as failed although the VM runs, and a start may be queued while no
+host runs the VM yet.
 """
 
 from __future__ import annotations
@@ -12,14 +13,14 @@ from dataclasses import dataclass, replace
 from computeha.evacuation.facts import HostFacts, Move, MoveState, Progress, Try, Vm, VmState
 from computeha.model import UNSEEN, Lease, ending
 
-ANSWER_SECONDS = 300.0  # a call without an answer may be carried out when a database is free again
-AGAIN_SECONDS = 5.0  # before a VM that was refused is tried again, doubled each time
+ANSWER_SECONDS = 300.0  # an unanswered call may still execute once a database unblocks
+AGAIN_SECONDS = 5.0  # retry delay for a rejected VM; doubles each time
 LONGEST_SECONDS = 300.0
-STUCK_SECONDS = 600.0  # what is under way for longer never ends: its nova-compute hangs
-ARRIVAL_SECONDS = 30.0  # libvirt ends what was arriving alive when its source is silent for so long
-LATE_SECONDS = 8.0  # until then a lease may tell of what was before: 4 old, 3 late, 1 read
-UNTAKEN_SECONDS = 60.0  # Nova sends VMs to a dead host for so long, where nobody takes them
-BUSY_SECONDS = 300.0  # where every host lives, Nova is only slow: it has lost services, too
+STUCK_SECONDS = 600.0  # a longer evacuation never finishes: its nova-compute is hung
+ARRIVAL_SECONDS = 30.0  # libvirt aborts an incoming live migration whose source is silent this long
+LATE_SECONDS = 8.0  # maximum staleness of a lease: 4 s data age, 3 s late, 1 s to read
+UNTAKEN_SECONDS = 60.0  # how long Nova keeps scheduling VMs onto a dead host
+BUSY_SECONDS = 300.0  # if all hosts are alive, Nova is merely slow, having lost services too
 REFUSALS = 4
 REPEATED = 2  # failures on one host, after which another one is tried
 OPEN = (MoveState.UNDER_WAY, MoveState.DONE)
@@ -27,9 +28,13 @@ OPEN = (MoveState.UNDER_WAY, MoveState.DONE)
 
 @dataclass(frozen=True, slots=True)
 class Others:
-    """The other hosts. `dead`: their VMs are proven dead. `leases`: of those that were heard just
-    now. `home`: the VMs' own host is back, and takes those that find no other place. `silent`:
-    those to which Nova may have sent a VM that nobody takes there."""
+    """The state of the other hosts.
+
+    - `dead`: hosts whose VMs are proven dead.
+    - `leases`: the leases of hosts with a recent heartbeat.
+    - `home`: the VMs' own host is back, and takes those that fit nowhere else.
+    - `silent`: unresponsive hosts to which Nova may still have sent a VM.
+    """
 
     dead: frozenset[str]
     leases: Mapping[str, Lease]
@@ -37,15 +42,18 @@ class Others:
     silent: frozenset[str] = frozenset()
 
     def quiet(self, host: str) -> bool:
-        """Nobody knows what runs there."""
+        """Return whether it is unknown which VMs run on the host."""
         lease = self.leases.get(host)
         return host not in self.dead and (lease is None or UNSEEN in lease.vms)
 
 
 @dataclass(frozen=True)
 class VmEvacuation:
-    """`moves` are the VM's own, the latest first. `waited`: seconds since we saw `tried` first,
-    with its target."""
+    """One VM's evacuation state.
+
+    `moves` are its migration records, newest first. `waited` is the number of seconds since we
+    first saw `tried` with its current target.
+    """
 
     vm: Vm
     tried: Try | None
@@ -55,16 +63,19 @@ class VmEvacuation:
 
     @property
     def waits(self) -> bool:
-        """It is on its way, or nobody knows yet whether it has arrived."""
+        """Whether the VM is in transit, or its arrival is still uncertain."""
         if self.is_under_way or (self.place != "" and self.waited < ARRIVAL_SECONDS):
             return True
         if self._has_failed and (not self._knows_it or self.waited < LATE_SECONDS):
-            return True  # for Nova; its host tells soon whether it runs
+            return True  # failed according to Nova; the target soon reports if it runs
         return self.unheard != "" and self.waited < STUCK_SECONDS
 
     @property
     def is_under_way(self) -> bool:
-        """An evacuation may still come to something: a second one would wreck it, or run twice."""
+        """Whether an evacuation may still take effect.
+
+        A second one would then break the first, or make the VM run twice.
+        """
         if self._taken:
             return self.waited < STUCK_SECONDS
         if self._pending:
@@ -75,18 +86,18 @@ class VmEvacuation:
         last = self._last
         if self.tried is None or self.tried.count == 0 or self.tried.failed:
             return False
-        unsure = last is None or last.state is MoveState.OVER  # completed: not that it has moved
+        unsure = last is None or last.state is MoveState.OVER  # completed does not imply moved
         return unsure and self.waited < ANSWER_SECONDS
 
     @property
     def place(self) -> str:
-        """The host that says that it runs the VM; "" when none does."""
+        """The host that reports running the VM, or "" if none does."""
         name = ending(self.vm.id)
         return next((host for host, each in self.others.leases.items() if name in each.vms), "")
 
     @property
     def unheard(self) -> str:
-        """A host where it may have arrived, and that nobody hears; "" without any."""
+        """A destination where the VM may have arrived and whose VMs are unknown, or ""."""
         for move in self.moves:
             if move.state is MoveState.OVER:
                 break
@@ -102,18 +113,20 @@ class VmEvacuation:
 
     @property
     def may_be_away(self) -> bool:
-        """It may run on another host, or start there soon."""
+        """Whether the VM may be running, or about to start, on another host."""
         return self.waits or self.has_got_away or self.only_target != ""
 
     @property
     def has_got_away(self) -> bool:
-        """Another host runs it, or may run it, and Nova does not know."""
+        """Whether another host runs or may run the VM without Nova's knowledge."""
         return self.place != "" or self.unheard != ""
 
     @property
     def only_target(self) -> str:
-        """Where the VM has to go since its start there may still come to something; "" for
-        anywhere. Nova does one thing after the other there, and starts no VM a second time."""
+        """The host that a retry must use because a start there may still succeed, or "".
+
+        Nova serializes the requests on that host, and does not start a VM twice there.
+        """
         return self._taken.target if self._taken else ""
 
     @property
@@ -138,7 +151,7 @@ class VmEvacuation:
 
     @property
     def hangs(self) -> str:
-        """Why nothing more can be asked for, "" when it can."""
+        """Why no further attempt is possible, or "" if one is."""
         if self.unheard:
             return f"it may be running on {self.unheard}, which sends no heartbeat"
         if self._taken and self.tried is not None and self.tried.count >= REFUSALS:
@@ -147,33 +160,36 @@ class VmEvacuation:
 
     @property
     def finds_no_place(self) -> bool:
-        """It was asked to move and could not: the others are full, or may not have it."""
+        """Whether an attempt has failed because the other hosts are full or ineligible."""
         return self.tried is not None and self.tried.count > 0 and not self._pending
 
     @property
     def was_refused(self) -> bool:
-        """No host took it at least once; it may be asked for again by now."""
+        """Whether at least one attempt found no host. A retry may already be running."""
         repeated = self.tried is not None and self.tried.count > 1
         return repeated or (self.finds_no_place and not self.waits)
 
     @property
     def rests(self) -> bool:
-        """It was refused a moment ago."""
+        """Whether the back-off after the last attempt is still running."""
         tried = self.tried
         if tried is None or tried.count == 0:
             return False
         return self.waited < min(AGAIN_SECONDS * 2.0 ** (tried.count - 1), LONGEST_SECONDS)
 
     def next_try(self) -> Try:
-        """To be written down before Nova is asked."""
+        """Return the next attempt's record, which must be stored before calling Nova."""
         tried = self.tried or Try(0, 0)
         if self._taken:
             return replace(tried, count=tried.count + 1, after=self._latest, failed=False)
         return Try(tried.count + 1, self._latest, self._over)
 
     def noted(self) -> Try:
-        """The last try with what has become of it; one that is not in our books was asked for by
-        others, or before an old backup was put back."""
+        """Return the latest attempt, updated with its outcome.
+
+        An evacuation missing from our records was requested externally, or before an old backup was
+        restored.
+        """
         tried = self.tried or Try(1 if self._pending else 0, self._latest, self._over)
         if self._taken and tried.target != self._taken.target:
             tried = replace(tried, target=self._taken.target, life="")
@@ -181,7 +197,7 @@ class VmEvacuation:
             lease = self.others.leases.get(self._taken.target)
             if lease is not None and UNSEEN not in lease.vms:
                 tried = replace(tried, life=lease.compute)
-        if self.place and self.waited >= STUCK_SECONDS:  # it has arrived; Nova will never note it
+        if self.place and self.waited >= STUCK_SECONDS:  # arrived, but Nova will never record it
             tried = replace(tried, over=self._latest, target=self.place)
         return replace(tried, failed=tried.failed or self._has_failed)
 
@@ -191,7 +207,7 @@ class VmEvacuation:
 
     @property
     def _over(self) -> int:
-        """No move up to this one can come to anything any more."""
+        """The highest migration id up to which none can still take effect."""
         return min((move.id for move in self._pending), default=self._latest + 1) - 1
 
     @property
@@ -208,13 +224,13 @@ class VmEvacuation:
 
     @property
     def _last(self) -> Move | None:
-        """The evacuation that was asked for last, if Nova has a record of it."""
+        """The most recently requested evacuation, if Nova has a record of it."""
         after = self.tried.after if self.tried else 0
         return next((move for move in self.moves if not move.live and move.id > after), None)
 
     @property
     def _pending(self) -> list[Move]:
-        """Evacuations that may still come to something."""
+        """The evacuations that may still take effect."""
         over = self.tried.over if self.tried else 0
         return [
             move
@@ -224,11 +240,11 @@ class VmEvacuation:
 
     @property
     def _taken(self) -> Move | None:
-        """The one that a host is working on."""
+        """The pending evacuation that a destination host has accepted."""
         return next((move for move in self._pending if move.target), None)
 
     def _is_lost(self, move: Move) -> bool:
-        """The host that took it has ended since, or its nova-compute."""
+        """Return whether the destination or its nova-compute has died since accepting it."""
         if move.target in self.others.dead:
             return True
         tried, lease = self.tried, self.others.leases.get(move.target)
@@ -240,7 +256,7 @@ class VmEvacuation:
 def evacuations(
     progress: Progress, facts: HostFacts, waited: Mapping[str, float], others: Others
 ) -> Iterator[VmEvacuation]:
-    """Those of all VMs of a host: running VMs first, the more important ones before others."""
+    """Yield the evacuation state of each of a host's VMs: running first, then by priority."""
     first = sorted(facts.vms, key=lambda vm: (vm.state is not VmState.ACTIVE, -vm.priority, vm.id))
     for vm in first:
         own = sorted((m for m in facts.moves if m.vm == vm.id), key=lambda move: -move.id)

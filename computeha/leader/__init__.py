@@ -1,13 +1,11 @@
-"""The part of one server, elected by a lock: who is lost, fence, proof, and the way back.
+"""The elected leader, which detects failed hosts, fences them, proves it, and readmits them.
 
-loop        its thread, which starts a term at each election
-term        the cycle of one term: sense, decide, store, act
-
-network_state  who was heard when, and what is said of a host on each network -> up, down or unknown
-situation      all that is known of a host: also what proves its VMs dead, and how many are lost
-evaluate       everything that was read -> the situation of each host
-decide         one host's situation -> its next record, and what a record wants done
-
-evacuator   carries out the plans of `computeha.evacuation`, on a thread of its own
-store       the KV as the leader uses it: hosts, records, orders, logins to Nova and BMCs
+loop           the leader's thread, which starts a term after each election
+term           the cycle of one term: sense, decide, store, act
+network_state  heartbeats and gossip -> up, down or unknown, per host and network
+situation      all that is known about a host, including fencing proofs and storm limits
+evaluate       a snapshot -> the situation of each host
+decide         one host's situation -> its next record, and the actions that a record requires
+evacuator      executes the plans of `computeha.evacuation` on its own thread
+store          the leader's KV access: hosts, records, orders, Nova and BMC credentials
 """

@@ -1,10 +1,11 @@
-"""One host: from its record and what is known now to its next record. No I/O, no clock.
+"""The per-host state machine, from the current situation to the next record. No I/O or clock.
 
+Stages:
     in service -> fencing -> evacuating -> fenced -> unfencing -> in service
-             \\-> migrating -> unfencing, or fencing when its VMs cannot move away alive
+    in service -> migrating -> unfencing, or fencing if live migration fails
 
-A record is written before anything is done about it; `effects` says what it wants done. A host that
-has obeyed an order is never left half way: each stage ends by itself when its condition holds.
+A record is stored before it is acted on; `effects` derives the actions. A host that has obeyed an
+order is never left halfway: each stage ends automatically once its condition holds.
 """
 
 from __future__ import annotations
@@ -23,11 +24,11 @@ SILENT_SECONDS = 30.0  # longer than a restart takes
 SILENT = "its computeha sends no heartbeat: see journalctl -u computeha on the host"
 RETURN_SECONDS = 900.0  # a large host takes minutes to boot
 FAULT_SECONDS = 20.0  # hosts report a shared fault one after another
-FORGOTTEN_SECONDS = 60.0  # who is silent for so long needs no haste any more
+FORGOTTEN_SECONDS = 60.0  # a host silent for this long no longer needs fast polling
 
 
 def decide(situation: Situation, now: float, at: float, epoch: int, patience: Patience) -> Record:
-    """The next record; the same one when nothing is to change. `at` is the time for people."""
+    """Return the host's next record, or the same one if nothing changes. `at` is Unix time."""
     if situation.is_outdated:
         found = _open(situation, "a later order has unfenced it: the record is stale")
         return replace(found, at=at, epoch=epoch, held="", blocked=(), cut_off=False)
@@ -46,7 +47,7 @@ def decide(situation: Situation, now: float, at: float, epoch: int, patience: Pa
     found = steps[situation.record.stage](situation, now, patience)
     if found.stage is situation.record.stage and found.number == situation.record.number:
         return found
-    fences = tuple(moment for moment in found.fences if abs(at - moment) < HOUR)  # clocks are set
+    fences = tuple(moment for moment in found.fences if abs(at - moment) < HOUR)  # clocks can jump
     newly = found.stage in LOST and situation.record.stage not in LOST
     if newly and not found.manual:
         fences = (*fences, at)
@@ -54,7 +55,7 @@ def decide(situation: Situation, now: float, at: float, epoch: int, patience: Pa
 
 
 def _noted(situation: Situation) -> Record:
-    """What has become of a host that Ceph shuts out, whatever stage it is in."""
+    """Update the record's Ceph blocklist state, regardless of its stage."""
     record = situation.record
     if record.cut_off and situation.proof:
         record = replace(record, cut_off=False, proof=situation.proof)
@@ -71,7 +72,7 @@ def _noted(situation: Situation) -> Record:
 
 
 def _blocked(situation: Situation) -> tuple[str, ...]:
-    """Also what the host has got since: addresses move."""
+    """Return the addresses to blocklist, including any that the host has gained since."""
     return tuple(sorted({*situation.record.blocked, *situation.ceph_addresses}))
 
 
@@ -88,7 +89,8 @@ def _in_service(situation: Situation, now: float, patience: Patience) -> Record:
 def _migrating(situation: Situation, now: float, patience: Patience) -> Record:
     if record := _lost(situation, now, patience):
         return record
-    # Longer each time that it failed within the hour: its VMs do not move for a loose plug.
+    # Hold longer with each failure in the past hour, so that a flapping link does not keep moving
+    # VMs.
     hold = patience.hold * max(len(situation.record.fences), 1)
     well = situation.host_state.well and not situation.host_state.faults
     if well and now - situation.host_state.since >= hold:
@@ -113,10 +115,11 @@ def _fencing(situation: Situation, now: float, patience: Patience) -> Record:
             return replace(found, fences=record.fences[:-1])
         if situation.cut_off and not situation.hands_off:
             return replace(record, stage=Stage.EVACUATING, proof=situation.cut_off, cut_off=True)
-        # Nothing follows from a proof then, and who is off cannot come back by itself.
+        # While fencing is suspended a proof is useless, and a powered-off host cannot recover by
+        # itself.
         may = record.manual or not situation.hands_off
         due = may and now - situation.entered >= patience.kill
-        # A silent host cannot obey, so Ceph need not wait for that.
+        # A silent host cannot obey the order, so blocklist it without waiting.
         early = may and situation.is_silent(now) and not record.unheard
         blocked = _blocked(situation) if due or early else record.blocked
         return replace(
@@ -143,7 +146,7 @@ def _evacuating(situation: Situation, now: float, patience: Patience) -> Record:
 def _fenced(situation: Situation, now: float, patience: Patience) -> Record:
     record, lease = situation.record, situation.lease
     if lease and lease.boot_id == record.boot_id and lease.number > record.number:
-        # It has obeyed an order that a restore lost, and would ignore ours to reboot.
+        # The host has obeyed an order lost in a restore, and would ignore our reboot order.
         return replace(record, number=lease.number + 1)
     if why := stays_closed(situation, now, patience):
         return _held(situation.record, why)
@@ -157,7 +160,7 @@ def _fenced(situation: Situation, now: float, patience: Patience) -> Record:
 
 
 def stays_closed(situation: Situation, now: float, patience: Patience) -> str:
-    """Why a fenced host cannot be opened yet, "" when it can."""
+    """Return why a fenced host cannot be unfenced yet, or "" if it can."""
     record = situation.record
     asked = situation.asked is not None and not situation.asked.fence
     if record.manual and not asked:
@@ -174,9 +177,9 @@ def stays_closed(situation: Situation, now: float, patience: Patience) -> str:
 
 
 def restarts(situation: Situation, now: float, patience: Patience) -> bool:
-    """Whether a fenced host has to start anew: nothing else keeps it closed.
+    """Return whether to reboot a fenced host because only the blocklist keeps it fenced.
 
-    Its disks and its server are needed while others are lost.
+    The reboot waits while other hosts are down, since its disks and its server are needed then.
     """
     if situation.record.stage is not Stage.FENCED or not situation.evacuated:
         return False
@@ -196,14 +199,14 @@ def _unfencing(situation: Situation, now: float, patience: Patience) -> Record:
 
 
 def _held(record: Record, why: str) -> Record:
-    """Nothing goes on with the host, or it does again when `why` is empty."""
+    """Return the record with the reason why the host is on hold; "" clears it."""
     return record if record.held == why else replace(record, held=why)
 
 
 def _fallen(situation: Situation, now: float, patience: Patience) -> Record:
-    """The record of a host that has just started, or has fenced itself: its VMs are down.
+    """Return the next record of a host whose VMs are down after a boot or self-fencing.
 
-    While a network is dead for everybody, they would not run elsewhere either.
+    While a network is down for all hosts, the VMs would not run elsewhere either.
     """
     if situation.shut_out:  # its VMs could not write
         if situation.storm or situation.away:
@@ -223,7 +226,7 @@ def _fallen(situation: Situation, now: float, patience: Patience) -> Record:
 
 
 def _lost(situation: Situation, now: float, patience: Patience) -> Record | None:
-    """The record of a host that has to be fenced or emptied; None when it has not."""
+    """Return the next record of a host that must be fenced or drained, or None otherwise."""
     if situation.asked is not None and situation.asked.fence:
         return _by_hand(
             _fence(situation, f"requested by {situation.asked.by}", now), situation.asked
@@ -243,7 +246,7 @@ def _lost(situation: Situation, now: float, patience: Patience) -> Record | None
         return _held(situation.record, situation.storm)
     if (
         host_state.action is Action.FENCE or situation.waits_for_us
-    ):  # the dead do not move away alive
+    ):  # dead VMs cannot be live-migrated
         return _fence(situation, host_state.why, now)
     if situation.record.stage is Stage.IN_SERVICE:
         return _order(situation, Stage.MIGRATING, host_state.why)
@@ -251,7 +254,7 @@ def _lost(situation: Situation, now: float, patience: Patience) -> Record | None
 
 
 def _drained(situation: Situation) -> Record | None:
-    """The record of a host whose VMs still work, but should leave; None when they cannot yet."""
+    """Start draining a host whose VMs still work, or return None if that must wait."""
     if situation.record.stage is not Stage.IN_SERVICE or situation.waits_for_us or situation.storm:
         return None
     return _order(situation, Stage.MIGRATING, situation.host_state.why)
@@ -262,8 +265,11 @@ def _still_refused(situation: Situation) -> str:
 
 
 def _fence_blocklisted(situation: Situation, now: float) -> Record:
-    """A host is blocklisted together with its power-off, so a record that has lost the one (a
-    restore) has lost the other: nobody would power it on again."""
+    """Fence a host that Ceph blocklists without a record of it, and mark it as powered off.
+
+    Blocklisting and power-off are recorded together, so a restore that lost one has lost both.
+    Without the mark, the host would never be powered on again.
+    """
     return replace(_fence(situation, _still_refused(situation), now), switched_off=True)
 
 
@@ -284,10 +290,10 @@ def _open(situation: Situation, reason: str) -> Record:
 
 
 def _order(situation: Situation, stage: Stage, reason: str) -> Record:
-    """A new order has a number above all that the host and the cluster remember.
+    """Return a record with a new order, numbered above any known to the host or the cluster.
 
-    A KV that was restored from a backup remembers less than the host. `switched_off` stays until it
-    serves: its BMC may obey late, and then nobody else switches it on.
+    A KV restored from a backup may be behind the host. `switched_off` is kept until the host is in
+    service: its BMC may execute the power-off late, and nothing else would power it on again.
     """
     record, lease = situation.record, situation.lease
     number = 1 + max(record.number, lease.number if lease else 0)
@@ -306,8 +312,11 @@ def _order(situation: Situation, stage: Stage, reason: str) -> Record:
 
 @dataclass(frozen=True, slots=True)
 class Effects:
-    """`order` has to stand in the KV of every network. `power` is what to tell the BMC: None asks
-    nothing of it. `ask`: whether to ask it how the host is."""
+    """The actions that a host's record requires.
+
+    `order` must be stored in the KV of every network. `power` is the state to request from the BMC,
+    or None. `ask`: whether to query the BMC for the power state.
+    """
 
     order: Order | None = None
     power: Power | None = None
@@ -322,14 +331,17 @@ def effects(
     kill: float,
     restart: bool = False,
 ) -> Effects:
-    """For one host. `listed`: it is known which VMs have to start with it, so it may be opened.
-    `kill` as in `Patience`: also who was switched off before may obey first. `restart`: it has to
-    start anew."""
+    """Derive the order and the BMC requests for one host.
+
+    - `listed`: the VMs to restart with the host are recorded, so it may be unfenced.
+    - `kill`: as in `Patience`. Even a host that was powered off earlier gets this long to obey.
+    - `restart`: the host must reboot.
+    """
     record = situation.record
     power = None
     may = now - situation.entered >= kill and (record.manual or not situation.hands_off)
-    # Its VMs find no other place, so it has to return. One that does not is switched off again: by
-    # now others may have room, and its VMs may start there.
+    # If its VMs fit nowhere else, the host has to come back. If it does not, power it off again:
+    # other hosts may have room by now, and its VMs may then start there.
     needed = record.stage is Stage.EVACUATING and situation.unplaced and not record.cut_off
     stays_away = needed and (now - situation.entered) // RETURN_SECONDS % 2 == 1
     alive = record.stage is Stage.FENCING or record.cut_off or stays_away
@@ -337,7 +349,7 @@ def effects(
         power = Power.OFF
     done = record.stage in (Stage.FENCED, Stage.UNFENCING) and not record.cut_off
     back = done or (needed and not stays_away)
-    if record.switched_off and back and not situation.away:  # somebody may have it open
+    if record.switched_off and back and not situation.away:  # it may be open for repair
         power = None if reading is not None and reading.power is Power.ON else Power.ON
     silent = situation.heard is not None and situation.heard.is_late(now)
     settled = record.stage is Stage.FENCED and reading is not None and not record.switched_off
@@ -349,9 +361,9 @@ def effects(
 
 
 def shutout(situation: Situation, blocklist: Blocklist, now: float) -> Shutout | None:
-    """What Ceph has to be told about the host; None when it need not even be asked.
+    """Return the blocklist request for the host, or None if not even a query is needed.
 
-    What it does not say itself was not done, whatever became of a command.
+    A change counts only once Ceph reports it, whatever the outcome of the command.
     """
     record = situation.record
     if record.blocked and situation.started_anew:
@@ -370,7 +382,7 @@ def shutout(situation: Situation, blocklist: Blocklist, now: float) -> Shutout |
 
 
 def order(record: Record, listed: bool) -> Order | None:
-    """What the host has to read; None while nothing was ever ordered."""
+    """Return the order to publish for the host, or None if there is none to give yet."""
     if record.number == 0 or record.stage is Stage.MIGRATING:
         return None
     opening = record.stage in (Stage.UNFENCING, Stage.IN_SERVICE)
@@ -389,7 +401,7 @@ def order(record: Record, listed: bool) -> Order | None:
 
 
 def waits(situation: Situation, now: float) -> bool:
-    """The leader has to look more often: something is under way with this host, or may be."""
+    """Return whether to poll faster because the host is, or may soon be, changing stage."""
     heard = situation.heard
     if situation.record.stage not in (Stage.IN_SERVICE, Stage.FENCED) and not situation.is_drained:
         return True

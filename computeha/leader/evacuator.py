@@ -27,34 +27,37 @@ from computeha.model import Record, Stage, ending
 from computeha.restart import restarter
 from computeha.restart.restarter import Restarter
 
-AGAIN_SECONDS = 1.0  # between two looks at Nova for the same host
+AGAIN_SECONDS = 1.0  # between Nova polls for the same host
 DRAIN_SECONDS = 5.0  # the same while its VMs are in no danger
-REST_SECONDS = 10.0  # at most, after a slow look that led to no call
-NEXT_SECONDS = 0.05  # when something was asked for: the next thing may be due
+REST_SECONDS = 10.0  # maximum pause after a slow poll that led to no call
+NEXT_SECONDS = 0.05  # after a call, since the next may already be due
 IDLE_SECONDS = 0.05
-CALM_SECONDS = 1.0  # while no host needs anything of Nova; ends at once when one does
-TRY_SECONDS = 60.0  # a login that works no more shall be known before a host is lost
+CALM_SECONDS = 1.0  # idle wait, interrupted as soon as a host needs Nova
+TRY_SECONDS = 60.0  # between login checks, to detect bad credentials before a host fails
 AGAIN_TRYING_SECONDS = 5.0
 TOKEN_SECONDS = 300.0  # between two checks that the token outlasts the next one
 PREFETCHED_SECONDS = 3.0  # an older VM list is read again
 NAMED = 5
-LATER_SECONDS = 60.0  # Nova may still find VMs on a host that is done with: some arrived as it died
+LATER_SECONDS = 60.0  # poll interval for a finished host: VMs may have arrived just as it died
 PATIENCE = 600.0
 NO_LOGIN = "cannot call Nova: no credentials are stored (bob ha nova)"
 STARTS = (Verb.EVACUATE, Verb.RESTART)
 
 TryKey = tuple[str, int, str, int, str, bool]
-"""An order, a VM, and what was known of its last try."""
+"""Identifies an order, a VM, and the state of its latest attempt."""
 
 
 class Nova(restarter.Nova, Protocol):
-    """Calls raise `bob.clients.http.Unreachable` (nobody knows) or `Refused` (nothing was done)."""
+    """The Nova calls that evacuation needs.
+
+    Calls raise `bob.clients.http.Unreachable` (outcome unknown) or `Refused` (nothing was done).
+    """
 
     def hosts(self) -> frozenset[str]:
-        """Those whose nova-compute it knows."""
+        """Return the hosts whose nova-compute is registered."""
 
     def look(self, host: str) -> HostFacts:
-        """What it knows of a host."""
+        """Read a host's service, VMs and migration records."""
 
     def renew_token(self, within: float) -> None:
         """Log in, unless the token lasts for that many more seconds."""
@@ -62,7 +65,7 @@ class Nova(restarter.Nova, Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Prefetched:
-    """What Nova said about a host while it was being fenced, and when it answered."""
+    """A host's facts read from Nova during fencing, and the time of the response."""
 
     order: tuple[str, int]
     moment: float
@@ -70,8 +73,11 @@ class Prefetched:
 
 
 class Evacuator:
-    """`save` writes as leader and `confirm` asks whether we lead: both raise `LockLost` when not.
-    `now` is a clock that nobody sets."""
+    """Plans, records and executes the Nova calls for each host.
+
+    `save` writes as the leader and `confirm` verifies leadership; both raise `LockLost` if it is
+    lost. `now` is a monotonic clock.
+    """
 
     def __init__(
         self,
@@ -88,14 +94,14 @@ class Evacuator:
         self._first_seen: dict[str, dict[TryKey, float]] = {}
         self._prefetched: dict[str, Prefetched] = {}
         self.facts: dict[str, HostFacts] = {}
-        """What Nova said of each host last."""
+        """The latest facts from Nova, by host."""
 
     def step(self, stored: Progress | None, look: Callable[[], Task | None]) -> bool:
-        """Do what is next for a host. `stored` may lag behind what we wrote ourselves.
+        """Execute the next calls for a host. Return True if more may be due immediately.
 
-        `look` gives what holds right now, and None when we may not act: it is asked again before
-        each call. True when something was asked for: what follows may be due at once.
-        Raises `BobError`; the next step goes on.
+        `stored` may lag behind our own writes. `look` returns the current task, or None if we may
+        not act, and is consulted again before each call. Raises `BobError`, after which the next
+        step resumes.
         """
         task = look()
         if task is None:
@@ -109,13 +115,13 @@ class Evacuator:
             order = record.boot_id, record.number
             self._prefetched[record.node] = Prefetched(order, self._now(), facts)
             return False
-        task = look()  # what hosts say has to be newer: Nova may take its time to answer
+        task = look()  # the leases must be newer than Nova's possibly slow response
         if task is None or task.record.stage is Stage.FENCING:
             return False
         return self._go_on(task, stored, facts, look, plan)
 
     def _take_prefetched(self, record: Record) -> HostFacts | None:
-        """The prefetched facts, once, if the host's evacuation has just begun."""
+        """Consume the prefetched facts if the host's evacuation has just begun."""
         found = self._prefetched.pop(record.node, None)
         if found is None or record.stage is not Stage.EVACUATING:
             return None
@@ -149,13 +155,15 @@ class Evacuator:
                 return False
             self._ask(record.node, call)
             known = known.after(call) if known else None
-        if chosen.calls and known is not None and latest is not None:  # this saves a look
+        if chosen.calls and known is not None and latest is not None:  # saves a Nova poll
             self._go_on(latest, chosen.progress, known, look, planner)
         return bool(chosen.calls)
 
     def _begun(self, record: Record, stored: Progress | None, facts: HostFacts) -> Progress:
-        """What was asked for this order. A new one begins with the VMs that had to start before,
-        and with what is known of their moves."""
+        """Return the progress of the current order.
+
+        A new order inherits the VMs that await a restart and what is known about their moves.
+        """
         known = [each for each in (self._saved.get(record.node), stored) if each]
         if found := next((each for each in known if each.is_for(record)), None):
             return found
@@ -174,7 +182,7 @@ class Evacuator:
 
     def _ask(self, node: str, call: Call) -> None:
         self._note(node, call, call.tried)
-        self._confirm()  # the last thing before what nobody can take back
+        self._confirm()  # check leadership immediately before the irreversible call
         logs.get().info(
             "querying Nova", host=node, verb=call.verb, subject=call.detail or call.subject
         )
@@ -183,7 +191,7 @@ class Evacuator:
         except Refused as error:
             if call.verb in OF_SERVICE:
                 raise
-            # One VM that cannot move holds no other up.
+            # A VM that cannot move must not block the others.
             logs.get().warning("Nova refused", host=node, verb=call.verb, reason=str(error))
             self._fail(node, call)
         except Unreachable as error:
@@ -192,7 +200,7 @@ class Evacuator:
             raise
 
     def _fail(self, node: str, call: Call) -> None:
-        """Nothing was done: it need not be waited for."""
+        """Record that the call had no effect, so that its outcome is not awaited."""
         if call.tried is not None:
             self._note(node, call, replace(call.tried, failed=True))
 
@@ -202,7 +210,7 @@ class Evacuator:
             self._keep(replace(progress, tries={**progress.tries, call.subject: tried}))
 
     def _waited(self, progress: Progress) -> Mapping[str, float]:
-        """Seconds since we saw the last try of each VM first, that a host took it, or its end."""
+        """Return, per VM, the seconds since we saw its attempt start, get a target, or fail."""
         now, before = self._now(), self._first_seen.get(progress.node, {})
         keys = {
             vm: (progress.boot_id, progress.number, vm, tried.count, tried.target, tried.failed)
@@ -214,13 +222,13 @@ class Evacuator:
 
 
 def runs(vm: str, task: Task) -> bool:
-    """Whether a host says that it runs a VM."""
+    """Return whether any host reports running the VM."""
     return any(ending(vm) in lease.vms for lease in task.leases.values())
 
 
 @dataclass(frozen=True, slots=True)
 class Turn:
-    """When a host is due again, unless it is in another stage by then."""
+    """When a host is next due. A change of stage makes it due immediately."""
 
     stage: Stage
     moment: float
@@ -230,7 +238,7 @@ NEVER = Turn(Stage.IN_SERVICE, float("-inf"))
 
 
 def _pause(situation: Situation) -> float:
-    """Seconds until the next look at Nova for a host. A drain may last for days."""
+    """Return the seconds until the next Nova poll for a host. A drain may last for days."""
     stage = situation.record.stage
     if stage is Stage.FENCED or (stage is Stage.MIGRATING and situation.evacuated):
         return LATER_SECONDS
@@ -238,10 +246,12 @@ def _pause(situation: Situation) -> float:
 
 
 class Evacuating:
-    """`nova` gives None while no login is stored: then hosts are opened, and no VM is moved. It
-    raises `BobError` when that is not known yet.
+    """The thread that schedules all Nova work for hosts and crashed VMs.
 
-    `step` belongs to one thread, `facts` and `trouble` may be read by any.
+    `nova` returns None while no credentials are stored; hosts are then still unfenced, but no VM is
+    moved. It raises `BobError` while it is unknown whether any are stored.
+
+    Call `step` from one thread; any thread may read `facts` and `trouble`.
     """
 
     def __init__(
@@ -258,12 +268,12 @@ class Evacuating:
         self._tried = self._renewed = float("-inf")
         self._faults: dict[str, logs.Fault] = {}
         self.facts: Mapping[str, HostFacts] = {}
-        """What Nova said of each host last."""
+        """The latest facts from Nova, by host."""
         self.trouble = ""
-        """Why no VM could be moved if a host was lost now, "" when they could."""
+        """Why evacuation would fail if a host were lost now, or ""."""
 
     def run(self, stop: threading.Event, beat: Beat) -> None:
-        """Do what is due until `stop` is set."""
+        """Process due work until `stop` is set."""
         while not stop.is_set():
             beat(PATIENCE)
             if not self.step():
@@ -271,7 +281,7 @@ class Evacuating:
                 stop.wait(IDLE_SECONDS)
 
     def step(self) -> bool:
-        """Serve the host whose turn it is, or else a crashed VM. False when none is due."""
+        """Handle the next due host, or else a crashed VM. Return False if none is due."""
         held = self._leading.held_epoch
         if held is None:
             self._renew_token()
@@ -314,7 +324,7 @@ class Evacuating:
                     nova.renew_token(2 * TOKEN_SECONDS)
 
     def _restart_crashed(self, held: HeldEpoch, nova: Nova) -> bool:
-        """Whether more may be due at once."""
+        """Run one step of crash recovery, and return whether more may be due immediately."""
         if self._restarter is None or self._restarter[0] is not held:
             self._restarter = held, Restarter(held.store, held.loop.hosts, self._now, time.time)
         try:
@@ -329,12 +339,12 @@ class Evacuating:
         return served
 
     def _serve(self, held: HeldEpoch, nova: Nova | None, host: str) -> bool:
-        """Whether more may be due for the host at once."""
+        """Run one step for the host, and return whether more may be due immediately."""
         look = partial(held.loop.task, host)
         if nova is not None:
             return self._prepared(held, nova).step(held.loop.progress.get(host), look)
         if (task := look()) and task.record.stage is not Stage.FENCING:
-            # A login may be stored while the VMs of a dead host are still down.
+            # Credentials may yet be stored while a dead host's VMs are still down.
             ends = {Stage.UNFENCING: task.is_open, Stage.EVACUATING: task.is_back}
             done = ends.get(task.record.stage, True)
             order = task.record
@@ -345,7 +355,7 @@ class Evacuating:
         return False
 
     def _prepared(self, held: HeldEpoch, nova: Nova) -> Evacuator:
-        """What it remembers ends with the epoch, and with the login."""
+        """Return the evacuator, recreating it when the epoch or the credentials change."""
         if self._evacuator is None or self._served != (held, nova):
             store = held.store
             self._evacuator = Evacuator(nova, store.save_progress, store.confirm, self._now)
@@ -353,9 +363,9 @@ class Evacuating:
         return self._evacuator
 
     def _try(self, nova: Nova | None) -> None:
-        """Ask which hosts it knows, now and then; sooner while something is wrong."""
+        """Check periodically that Nova responds and knows all hosts; more often on failure."""
         again = AGAIN_TRYING_SECONDS if self.trouble else TRY_SECONDS
-        if nova is None:  # which is no trouble before there is a cloud
+        if nova is None:  # not a problem until a cloud exists
             held = self._leading.held_epoch
             leases = [held.store.lease(host) for host in self._leading.hosts] if held else []
             runs = any(lease and lease.running for lease in leases)
@@ -372,7 +382,7 @@ class Evacuating:
                 self.trouble = f"Nova knows no compute host {names}" if unknown else ""
 
     def _next(self, loop: LeaderLoop) -> str | None:
-        """VMs that are down go first; of equals who has waited longest."""
+        """Pick the next due host: evacuations first, then the one that has waited longest."""
         now, due = self._now(), list[tuple[bool, float, str]]()
         for host, situation in list(loop.situations.items()):
             stage = situation.record.stage

@@ -1,4 +1,4 @@
-"""From everything that was read, and what was remembered, to one case for each host. Pure."""
+"""Derives each host's `Situation` from a snapshot and the leader's memory. Pure."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from computeha.leader.situation import (
 )
 from computeha.model import UPLINK_CUT, Isolation, Link, Phase, Record, Sighting, Stage
 
-MISSING_SECONDS = 300.0  # others boot faster than one whose firmware looks at much memory
+MISSING_SECONDS = 300.0  # a host whose firmware tests a lot of memory boots later than the others
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +46,7 @@ class Entered:
 
     @classmethod
     def of(cls, record: Record, before: Entered | None, now: float) -> Entered:
-        """What follows `before` when the record is seen `now`."""
+        """Update `before` with the record as seen at `now`."""
         place = record.boot_id, record.number
         if before is None or before.place != place:
             return cls(record.stage, place, now, now)
@@ -57,10 +57,11 @@ class Entered:
 
 @dataclass(frozen=True)
 class Memory:
-    """What one leader remembers from look to look: since when each host is judged as it is, and
-    when it saw each record's stage and number first. Lost with the lead: then all counts anew.
+    """The leader's state between polls. A new leader starts empty, restarting all timers.
 
-    `pools` follow from `basis` alone, which stays the same for hours."""
+    Tracks since when each host has been in its state, and when each record's stage and number were
+    first seen. `network_states` is a cache that depends only on `basis`, which is stable for hours.
+    """
 
     network_states: Mapping[str, NetworkState] = field(default_factory=dict)
     basis: tuple[object, ...] = ()
@@ -71,7 +72,7 @@ class Memory:
 def evaluate(
     snapshot: Snapshot, rules: Rules, memory: Memory
 ) -> tuple[dict[str, Situation], Memory]:
-    """The case of every host that needs a second look, and what to remember."""
+    """Return the situation of every host that needs attention, and the updated memory."""
     network_states, basis = memory.network_states, _basis(snapshot)
     if basis != memory.basis:
         seen = tuple(snapshot.seen.values())
@@ -95,7 +96,7 @@ def evaluate(
             faults.get(host, ()),
         )
         entered[host] = Entered.of(record, memory.entered.get(host), snapshot.now)
-    lost = dict.fromkeys(  # in an order that stays the same, and quick to look into
+    lost = dict.fromkeys(  # an ordered set: stable order and fast lookup
         host
         for host in sorted(records)
         if is_lost(records[host], snapshot, host_states[host], rules, entered[host])
@@ -128,7 +129,7 @@ def evaluate(
 
 
 def _faults(hosts: Iterable[str], snapshot: Snapshot) -> Mapping[str, tuple[str, ...]]:
-    """See `blamed`. Only `hosts` can have any."""
+    """Return the faults attributed to each host by `blamed`. Only `hosts` can have any."""
     if not any(host in snapshot.heard and snapshot.heard[host].lease.faults for host in hosts):
         return {}
     out = {host for host, each in snapshot.records.items() if each.stage is not Stage.IN_SERVICE}
@@ -136,10 +137,10 @@ def _faults(hosts: Iterable[str], snapshot: Snapshot) -> Mapping[str, tuple[str,
 
 
 def ceph_addresses(host: str, snapshot: Snapshot, since: float) -> tuple[str, ...]:
-    """What Ceph would have to refuse so that no VM of the host can write; () when it cannot help.
+    """Return the addresses to blocklist so that the host's VMs cannot write, or () if unusable.
 
-    It has to answer (since `since`), the VMs have to have their disks there, and nobody else may
-    use the address by now: his VMs would lose their disks.
+    Ceph must have responded since `since`, and the host must have VMs with their disks on Ceph. No
+    other host may now be using any of the addresses, or its VMs would lose their disks.
     """
     heard = snapshot.heard.get(host)
     if snapshot.blocklist.moment < since or heard is None or not heard.lease.ceph_vms:
@@ -151,31 +152,34 @@ def ceph_addresses(host: str, snapshot: Snapshot, since: float) -> tuple[str, ..
 
 
 def _freed(record: Record, ordered: float, snapshot: Snapshot) -> bool:
-    """Ceph was told so after the order, and has none of the addresses on its list any more."""
+    """Return whether all blocked addresses were removed by a request made after the order."""
     freed = snapshot.blocklist.freed
     return all(freed.get(address, float("-inf")) >= ordered for address in record.blocked)
 
 
 def _all_speak(snapshot: Snapshot) -> bool:
-    """Every server has said something just now."""
+    """Return whether every server has a fresh sighting."""
     return _speaking(snapshot).keys() >= set(snapshot.observers)
 
 
 def _speaking(snapshot: Snapshot) -> dict[str, Sighting]:
-    """What each server has said just now."""
+    """Return the fresh sightings, by server."""
     since = snapshot.now - SIGHTING_SECONDS
     return {name: each.sighting for name, each in snapshot.seen.items() if each.moment >= since}
 
 
 def _shut_out(record: Record, heard: Heard | None, snapshot: Snapshot) -> tuple[str, ...]:
-    """Like after an old backup was put back, or when a new host has the address of a dead one."""
+    """Return the host's addresses that Ceph blocklists although its record lists none.
+
+    This happens after restoring an old backup, or when a new host has a dead host's address.
+    """
     if heard is None or record.blocked or not snapshot.blocklist.addresses:
         return ()
     return tuple(snapshot.blocklist.addresses.intersection(heard.lease.ceph_addresses))
 
 
 def in_question(snapshot: Snapshot, network_states: Mapping[str, NetworkState]) -> list[str]:
-    """All hosts but those that are in service, were heard just now, and are well for everybody."""
+    """Return all hosts except those in service, on time, and healthy by every account."""
     calm = frozenset(snapshot.hosts).intersection(*(each.alive for each in network_states.values()))
     calm -= snapshot.asked.keys() | {
         host
@@ -196,20 +200,20 @@ def in_question(snapshot: Snapshot, network_states: Mapping[str, NetworkState]) 
 def is_lost(
     record: Record, snapshot: Snapshot, found: HostState, rules: Rules, entered: Entered
 ) -> bool:
-    """Whether the host counts when we ask how much is lost at once.
+    """Return whether the host counts towards the storm limits.
 
-    Not one that nobody wants to help, and not one that was dealt with some time ago.
+    Hosts that compute HA leaves alone, and those fenced some time ago, do not count.
     """
     heard = snapshot.heard.get(record.node)
     if record.node in snapshot.away or heard is None:
         return False
     if record.stage in SHUT:
         ago = snapshot.at - record.at
-        if ago < 0:  # a clock was set since: from when we saw it on
+        if ago < 0:  # the clock was set back: count from when we first saw the record
             ago = snapshot.now - entered.moment
         return ago < rules.limits.window and not record.manual
     if found.well and snapshot.now - heard.moment >= rules.limits.window:
-        return False  # somebody has stopped its computeha
+        return False  # its computeha was stopped
     being_opened = record.stage is Stage.UNFENCING  # such a host is silent or fenced at first
     if not being_opened and (heard.is_late(snapshot.now) or heard.lease.phase is not Phase.OPEN):
         return True
@@ -217,7 +221,7 @@ def is_lost(
 
 
 def _basis(snapshot: Snapshot) -> tuple[object, ...]:
-    """All that the pools depend on."""
+    """Return the cache key of the network states: everything that they depend on."""
     since = snapshot.now - SIGHTING_SECONDS
     seen = tuple(
         (each.sighting.own, each.alive, each.failed, each.moment >= since)
@@ -229,7 +233,7 @@ def _basis(snapshot: Snapshot) -> tuple[object, ...]:
 def links_of(
     host: str, snapshot: Snapshot, network_states: Mapping[str, NetworkState]
 ) -> tuple[LinkState, ...]:
-    """A host on every network, in the order of the matrix."""
+    """Return the host's link state on every network, in the order of the matrix."""
     heard = snapshot.heard.get(host)
     if heard is not None and (why := _gone(host, heard, snapshot, network_states)):
         return (LinkState(Link.DOWN, why, certain=True),) * len(network_states)
@@ -242,7 +246,7 @@ def links_of(
 
 
 def _gone(host: str, heard: Heard, snapshot: Snapshot, networks: Mapping[str, NetworkState]) -> str:
-    """Why a host is down on every network, whatever gossip says of it; "" when it need not be."""
+    """Return why the host counts as down on every network regardless of gossip, or ""."""
     if _found_off(snapshot.readings.get(host), heard):
         return "its BMC reports power off"
     if _has_fallen_silent(heard, snapshot, networks):
@@ -253,7 +257,7 @@ def _gone(host: str, heard: Heard, snapshot: Snapshot, networks: Mapping[str, Ne
 
 
 def _uplink(host: str, snapshot: Snapshot) -> str:
-    """See `Lease.uplink`. That a NIC is cut counts only while the host keeps saying so."""
+    """Return `Lease.uplink`, ignoring a reported link loss once the lease is stale."""
     heard = snapshot.heard.get(host)
     if heard is None:
         return ""
@@ -269,7 +273,10 @@ def host_state(
     uplink: str = "",
     faults: tuple[str, ...] = (),
 ) -> HostState:
-    """What follows from networks and faults: since `since`, if it was not the same `before`."""
+    """Derive the host's state from its links and faults.
+
+    The state dates from `since`, unless the verdict is the same as `before`.
+    """
     links = tuple(each.link for each in link_states)
     action = matrix.action(dict(zip(matrix.networks, links, strict=True)), uplink)
     telling = [each for each in link_states if each.link is not Link.UP]
@@ -295,7 +302,7 @@ def _verdict(state: HostState) -> tuple[object, ...]:
 
 
 def _why(link_states: tuple[LinkState, ...], matrix: Matrix) -> str:
-    """What is said of each network that is not up; the same thing of several is said once."""
+    """Describe the networks that are not up, grouping those with the same reason."""
     places: dict[str, list[str]] = {}
     for name, each in zip(matrix.networks, link_states, strict=True):
         if each.link is not Link.UP:
@@ -306,7 +313,10 @@ def _why(link_states: tuple[LinkState, ...], matrix: Matrix) -> str:
 
 
 def _has_fallen_silent(heard: Heard, snapshot: Snapshot, networks: Iterable[str]) -> bool:
-    """Gossip may go on while no server takes its leases, like when its token is gone."""
+    """Return whether the lease of an open, armed, self-fencing host has run out for certain.
+
+    Gossip may continue while no server accepts its renewals, for example if its token is gone.
+    """
     lease = heard.lease
     if not lease.armed or lease.isolation is not Isolation.FENCE or lease.phase is not Phase.OPEN:
         return False
@@ -316,8 +326,11 @@ def _has_fallen_silent(heard: Heard, snapshot: Snapshot, networks: Iterable[str]
 def _is_missing(
     host: str, heard: Heard, snapshot: Snapshot, networks: Mapping[str, NetworkState]
 ) -> bool:
-    """After a power cut of all hosts gossip does not count one that never returns as failed: the
-    others have forgotten it. One that has left in order they still know."""
+    """Return whether the host never came back after a site-wide power cut.
+
+    Gossip does not report such a host as failed, because the others have forgotten it. They do
+    still know a host that left gracefully.
+    """
     if snapshot.now - heard.moment < MISSING_SECONDS or not _all_read(snapshot, networks):
         return False
     said = _speaking(snapshot).values()
@@ -326,16 +339,17 @@ def _is_missing(
 
 
 def _all_read(snapshot: Snapshot, networks: Iterable[str]) -> bool:
-    """A host may have renewed its lease on any network."""
+    """Return whether all networks' leases were read recently; a host may renew on any."""
     since = snapshot.now - READ_SECONDS
     return all(snapshot.read.get(name, float("-inf")) >= since for name in networks)
 
 
 def began(host: str, snapshot: Snapshot) -> float:
-    """When a judgement that is new began to hold.
+    """Return the time from which a new verdict on the host counts.
 
-    A host that is off was so before its BMC said it. It counts from when all that lost their power
-    with it are late, too, had one of them been heard a moment before: then we know how many.
+    A host is off before its BMC reports it, so the verdict is backdated, but only to when all hosts
+    that lost power with it would be overdue too, even one that had just renewed. By then we know
+    how many have failed.
     """
     heard = snapshot.heard.get(host)
     if heard is None or not _found_off(snapshot.readings.get(host), heard):
@@ -344,7 +358,7 @@ def began(host: str, snapshot: Snapshot) -> float:
 
 
 def _found_off(reading: Reading | None, heard: Heard | None) -> bool:
-    """Read after the host was heard last: it can say nothing against it any more."""
+    """Return whether the host's own BMC reported power off after its last heartbeat."""
     if reading is None or heard is None or not reading.own or reading.power is not Power.OFF:
         return False
     return reading.moment > heard.moment

@@ -1,6 +1,6 @@
-"""Decides which hosts are to blame for the faults that they report of themselves. Pure.
+"""Decides which self-reported faults are specific to their hosts. Pure.
 
-A fault that most hosts share has a common cause, and no other host would be a better place.
+A fault that most hosts share has a common cause, so moving VMs would not help.
 """
 
 from __future__ import annotations
@@ -22,9 +22,9 @@ ACTIONS = {STORAGE: Action.FENCE, SWITCH: Action.MIGRATE}
 def blamed(
     heard: Mapping[str, Heard], out_of_service: Collection[str], now: float
 ) -> dict[str, tuple[str, ...]]:
-    """Return the faults of each host that more hosts are free of than have them.
+    """Return each host's faults, keeping only those where healthy hosts outnumber affected ones.
 
-    One witness is enough to keep a host out of service.
+    For a host already out of service, one healthy host is enough to keep it there.
     """
     leases = {
         host: each.lease for host, each in heard.items() if now - each.moment <= LEASE_SECONDS
@@ -47,7 +47,7 @@ def blamed(
 
 
 def with_faults(state: HostState, faults: tuple[str, ...]) -> HostState:
-    """Add a host's faults to its state. A failed network explains them, and goes first."""
+    """Add a host's faults to its state, unless a failed network already explains them."""
     if not faults or not state.well or state.action is not Action.NONE:
         return state
     action = next((action for fault, action in ACTIONS.items() if fault in faults), Action.NONE)

@@ -1,4 +1,4 @@
-"""The leader's thread: it starts a term when this server is elected, and ends it afterwards."""
+"""The leader's thread, which starts a term on election and ends it on loss of leadership."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ PATIENCE = 60.0
 
 @dataclass(frozen=True)
 class HeldEpoch:
-    """All that belongs to one epoch of ours."""
+    """The resources of one term of leadership."""
 
     store: ConsulLeaderStore
     loop: LeaderLoop
@@ -39,10 +39,12 @@ class HeldEpoch:
 
 
 class LeaderThread:
-    """`run` belongs to one thread, the attributes may be read by any.
+    """Runs the leader's loop whenever this server is elected.
 
-    `bmcs` opens the BMCs to us; it gets what tells how a host itself calls its BMC. `storage` opens
-    Ceph. `over` is set when nothing more is done as leader.
+    `bmcs` creates the BMC controller, given a lookup of each host's self-reported BMC GUID.
+    `storage` creates the Ceph client. `over` is set once all leader work has stopped.
+
+    Call `run` from one thread; any thread may read the attributes.
     """
 
     def __init__(
@@ -65,11 +67,11 @@ class LeaderThread:
         self._reader = SiteReader(agents[MGMT], now)
         self._fault = logs.Fault("leader")
         self.held_epoch: HeldEpoch | None = None
-        """None while another one leads."""
+        """None while this server is not the leader."""
         self.hosts: tuple[str, ...] = ()
-        """Those that were judged last."""
+        """The hosts evaluated in the last cycle."""
         self.took = 0.0
-        """Seconds that the last look took."""
+        """The duration of the last cycle, in seconds."""
         self._guids: dict[str, str] = {}
         self._crashed: frozenset[str] = frozenset()
         self.nova_is_due = threading.Event()
@@ -77,11 +79,11 @@ class LeaderThread:
 
     @property
     def paused(self) -> str:
-        """Who paused compute HA, and why; "" when nobody has."""
+        """Who paused compute HA and why, or "" if it is not paused."""
         return self._reader.paused
 
     def run(self, stop: threading.Event, beat: Beat) -> None:
-        """Lead whenever we may, until `stop` is set."""
+        """Lead whenever elected, until `stop` is set."""
         try:
             while not stop.is_set():
                 beat(PATIENCE)
@@ -91,7 +93,7 @@ class LeaderThread:
             self._over.set()
 
     def step(self) -> float:
-        """Look and act once, if we lead. Seconds until the next step."""
+        """Run one cycle if we lead, and return the seconds until the next."""
         began = self._now()
         try:
             epoch = self._elector.leadership().epoch
@@ -103,7 +105,7 @@ class LeaderThread:
         except LockLost:
             self._end()
             return FOLLOWING_SECONDS
-        except BobError as error:  # Consul does not answer, or somebody else has written
+        except BobError as error:  # Consul is unreachable, or a write conflicted
             self._fault.failed(error)
             return BUSY_SECONDS
         self._fault.passed()
@@ -136,12 +138,12 @@ class LeaderThread:
         self.held_epoch, self.hosts = None, ()
 
     def _guid(self, host: str) -> str:
-        """How the host itself calls its BMC.
+        """Return the BMC GUID that the host last reported.
 
-        Right after a boot it does not know it yet. If it is switched off at that moment, nobody but
-        its BMC can tell that it is off: what the host said before holds until it says otherwise.
+        Just after a boot, the host does not know the GUID yet. If it is powered off then, only its
+        BMC can prove that, so the previous value is kept until the host reports another.
         """
-        held = self.held_epoch  # it may end while we look
+        held = self.held_epoch  # the term may end concurrently
         lease = held.store.lease(host) if held else None
         if lease and lease.bmc_guid:
             self._guids[host] = lease.bmc_guid

@@ -1,11 +1,12 @@
-"""Who was heard when, and whether each host is up or down on each network. Pure.
+"""Tracks heartbeats, and determines whether each host is up or down on each network. Pure.
 
-Gossip alone is hearsay: an observer that lost its own NIC sees everybody else as failed. So only
-observers count that are well on a network themselves and see each other and most hosts there, and
-most of all observers have to agree. What a host says of itself over another network goes first.
+Gossip alone is unreliable: an observer that has lost its own NIC sees all other hosts as failed. So
+an observer counts on a network only if it is healthy there and sees a majority of both observers
+and hosts, and a majority of all observers must agree. A host's own report over another network
+takes precedence.
 
-A new leader counts from its own first look: a host that is silent for long is silent anew for it.
-What is derived from a lease or a sighting is derived once: there may be thousands of them.
+A new leader measures silence from its own first poll, however long a host was silent before. Values
+derived from a lease or sighting are computed once, since there may be thousands of them.
 """
 
 from __future__ import annotations
@@ -17,18 +18,18 @@ from itertools import combinations
 
 from computeha.model import UPLINK_CUT, Lease, Link, Member, Own, Phase, Sighting
 
-SIGHTING_SECONDS = 6.0  # an observer speaks every two seconds
-LEASE_SECONDS = 3.0  # a host speaks every second
+SIGHTING_SECONDS = 6.0  # an observer publishes every two seconds
+LEASE_SECONDS = 3.0  # a host renews every second
 NOBODY: frozenset[str] = frozenset()
 Sets = Mapping[str, frozenset[str]]
 
-POLL_SECONDS = 0.3  # between two looks of the leader, at most
+POLL_SECONDS = 0.3  # maximum interval between the leader's polls
 LATE_SECONDS = 1.0 + POLL_SECONDS + 0.1  # a host renews each second: one was missed
 
 
 @dataclass(frozen=True, slots=True)
 class NetworkState:
-    """A network as most observers see it; neither set has anybody when too few of them are well."""
+    """The majority view of a network. Both sets are empty if too few observers are healthy."""
 
     sound: bool
     alive: frozenset[str] = NOBODY
@@ -37,8 +38,11 @@ class NetworkState:
 
 @dataclass(frozen=True, slots=True)
 class LinkState:
-    """A host on one network, and why: `why` tells it of one network or of several. `certain`: it
-    needs no patience. `blind`: nothing is known of anybody there."""
+    """A host's state on one network.
+
+    `why` is worded to fit one network or several. `certain`: needs no confirmation period. `blind`:
+    nothing is known about any host on that network.
+    """
 
     link: Link
     why: str
@@ -49,7 +53,7 @@ class LinkState:
 def network_state(
     network: str, seen: Collection[ObservedSighting], observers: Sequence[str], now: float
 ) -> NetworkState:
-    """What most of all observers say of a network. Only those have a say that are well there."""
+    """Compute the majority view of a network. Only observers that are healthy there vote."""
     sound = [
         each
         for each in seen
@@ -75,7 +79,7 @@ def _is_sound(seen: ObservedSighting, network: str, observers: Sequence[str]) ->
 
 
 def agreed(sets: Sequence[frozenset[str]], enough: int) -> frozenset[str]:
-    """Whoever is in at least `enough` of the sets."""
+    """Return the names that are in at least `enough` of the sets."""
     groups = combinations(sets, enough)
     return NOBODY.union(*(reduce(frozenset.intersection, group) for group in groups))
 
@@ -83,7 +87,7 @@ def agreed(sets: Sequence[frozenset[str]], enough: int) -> frozenset[str]:
 def link_state(
     host: str, network: str, network_state: NetworkState, heard: Heard | None, now: float
 ) -> LinkState:
-    """A host on a network."""
+    """Combine the observers' view and the host's own report into its state on a network."""
     if not network_state.sound:
         return LinkState(Link.UNKNOWN, "too few servers are healthy there", blind=True)
     own = Own.UNSURE
@@ -105,28 +109,32 @@ def link_state(
 
 
 def most(count: int, total: int) -> bool:
-    """More than half."""
+    """Return whether `count` is a strict majority of `total`."""
     return 2 * count > total
 
 
 @dataclass(frozen=True, slots=True)
 class Heard:
-    """The newest lease of a host, and when we saw it first. `calm`: it is open, finds itself
-    well on every network, and reports no fault."""
+    """A host's newest lease, and when we first saw it.
+
+    `calm`: the host is open, reports every network as healthy, and reports no fault.
+    """
 
     lease: Lease
     moment: float
     calm: bool = False
 
     def is_late(self, now: float) -> bool:
-        """It may be lost."""
+        """Return whether the next renewal is overdue."""
         return now - self.moment > LATE_SECONDS
 
 
 @dataclass(frozen=True, slots=True)
 class ObservedSighting:
-    """The newest sighting of an observer, and when we saw it first. By network: who is alive, who
-    has failed, and of how many it knows."""
+    """An observer's newest sighting, and when we first saw it.
+
+    `alive`, `failed` and the member count `known` are keyed by network.
+    """
 
     sighting: Sighting
     moment: float
@@ -136,9 +144,9 @@ class ObservedSighting:
 
 
 def hear(before: Heard | None, found: Iterable[Lease], now: float) -> Heard | None:
-    """What is known of a host after its leases were read on every network.
+    """Update a host's newest lease from those read on each network.
 
-    A write that was late on its way shows an older lease again, which is no news.
+    A delayed write can bring back an older lease, which does not count as a heartbeat.
     """
     newest = known = before.lease if before else None
     for lease in found:
@@ -151,7 +159,7 @@ def hear(before: Heard | None, found: Iterable[Lease], now: float) -> Heard | No
 
 
 def see(before: ObservedSighting | None, found: Sighting, now: float) -> ObservedSighting:
-    """What is known of an observer. A restarted one counts from the start again."""
+    """Update an observer's sighting. Any change of `seq` counts, as a restart resets it."""
     if before is not None and found.seq == before.sighting.seq:
         return before
     if before is not None and found.members == before.sighting.members:

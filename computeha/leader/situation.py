@@ -1,10 +1,10 @@
-"""All that is known when the leader decides: of one host, and of all. Pure.
+"""The inputs to the leader's decisions, including the proofs of fencing. Pure.
 
-Above all whether the VMs of a host are proven dead; that it is silent is no proof. Each proof is
-bound to the order that was given: a statement from before it proves nothing.
+Silence alone does not prove that a host's VMs are dead. Each proof is bound to the order that was
+given: evidence from before the order proves nothing.
 
-`cannot_write` shows less: VMs with all their disks on Ceph may start elsewhere, though they may
-still run where they were.
+`cannot_write` is weaker: VMs with all their disks on Ceph may start elsewhere, although the old
+copies may still be running.
 """
 
 from __future__ import annotations
@@ -19,17 +19,17 @@ from computeha.leader.network_state import Heard, ObservedSighting
 from computeha.model import Isolation, Lease, Link, Phase, Record, Stage, Times
 
 SHUT = (Stage.FENCING, Stage.EVACUATING, Stage.FENCED)  # no VM may run on the host
-NAMED = 3  # of thousands, the first ones tell enough
-READ_SECONDS = 2.0  # how old a look at a network's leases may be
-RENEW_SECONDS = 3600.0  # ... unless it is put there again
-SLACK_SECONDS = 600.0  # the clocks of Ceph's monitors are not ours
+NAMED = 3  # hosts named in a storm message; there may be thousands
+READ_SECONDS = 2.0  # maximum age of a read of a network's leases
+RENEW_SECONDS = 3600.0  # between renewals of a blocklist entry, which would otherwise expire
+SLACK_SECONDS = 600.0  # margin for clock skew between us and Ceph's monitors
 
 
 @dataclass(frozen=True, slots=True)
 class Evidence:
-    """What is known of a host since `ordered`, when we first saw the order written.
+    """The evidence about a host. `ordered` is when we first saw its order stored.
 
-    `read` are the moments when the leases of each network were last read whole.
+    `read` has the time of the last complete read of each network's leases.
     """
 
     ordered: float
@@ -40,12 +40,12 @@ class Evidence:
 
     @property
     def lease(self) -> Lease | None:
-        """What the host said last."""
+        """The host's newest lease."""
         return self.heard.lease if self.heard else None
 
 
 def proof(record: Record, evidence: Evidence, times: Times, now: float) -> str:
-    """How it is shown that all that ran before `record`'s order is dead; "" when it is not."""
+    """Return the proof that all VMs running before `record`'s order are dead, or ""."""
     for shows in (is_confirmed, says_so, has_rebooted, is_off, was_reset):
         if found := shows(record, evidence, times, now):
             return found
@@ -53,12 +53,12 @@ def proof(record: Record, evidence: Evidence, times: Times, now: float) -> str:
 
 
 def is_confirmed(record: Record, evidence: Evidence, times: Times, now: float) -> str:
-    """A person has looked: the only way out when no machine is left that could tell."""
+    """Prove by an operator's confirmation, the last resort when no device can report."""
     return f"{record.confirmed} has confirmed that the host is dead" if record.confirmed else ""
 
 
 def says_so(record: Record, evidence: Evidence, times: Times, now: float) -> str:
-    """The host has obeyed this order: it stays fenced until a later one opens it."""
+    """Prove by the host having obeyed this order; it stays fenced until a later one."""
     lease = evidence.lease
     if lease is None or lease.boot_id != record.boot_id or lease.phase is not Phase.FENCED:
         return ""
@@ -66,7 +66,7 @@ def says_so(record: Record, evidence: Evidence, times: Times, now: float) -> str
 
 
 def has_rebooted(record: Record, evidence: Evidence, times: Times, now: float) -> str:
-    """No VM outlives a boot, and none starts in a new one before it is opened."""
+    """Prove by a reboot: no VM survives one, and none starts until the host is unfenced."""
     lease = evidence.lease
     if lease is None or lease.boot_id <= record.boot_id or lease.phase is not Phase.FENCED:
         return ""
@@ -74,7 +74,10 @@ def has_rebooted(record: Record, evidence: Evidence, times: Times, now: float) -
 
 
 def is_off(record: Record, evidence: Evidence, times: Times, now: float) -> str:
-    """Its own BMC was asked after the order was given. One that does not answer says nothing."""
+    """Prove by the host's own BMC reporting power off to a query sent after the order.
+
+    An unresponsive BMC proves nothing.
+    """
     reading = evidence.reading
     if reading is None or not reading.own or reading.moment < evidence.ordered:
         return ""
@@ -82,9 +85,9 @@ def is_off(record: Record, evidence: Evidence, times: Times, now: float) -> str:
 
 
 def was_reset(record: Record, evidence: Evidence, times: Times, now: float) -> str:
-    """It promised to kill them when it is not heard, and its watchdog stands in for it.
+    """Prove by lease expiry: the host promised to self-fence, backed by its watchdog.
 
-    It may have renewed on any network, so all of them have to be read.
+    The host may have renewed on any network, so all of them must have been read recently.
     """
     if evidence.heard is None:
         return ""
@@ -99,10 +102,10 @@ def was_reset(record: Record, evidence: Evidence, times: Times, now: float) -> s
 
 
 def cannot_write(record: Record, evidence: Evidence, now: float) -> str:
-    """Ceph refuses whatever the VMs of the host may still write to it, "" when that is not shown.
+    """Return the proof that Ceph rejects all writes from the host's VMs, or "".
 
-    They reach it from an address that they had when they started: all of this boot have to be shut
-    out. An entry that is about to end, or that somebody has removed, shows nothing.
+    A VM keeps using the source address that it started with, so every address of this boot must be
+    blocklisted. An entry that is about to expire or has been removed proves nothing.
     """
     lease, blocklist = evidence.lease, evidence.blocklist
     if not record.blocked or lease is None or lease.boot_id != record.boot_id:
@@ -119,11 +122,12 @@ def cannot_write(record: Record, evidence: Evidence, now: float) -> str:
 
 @dataclass(frozen=True, slots=True)
 class HostState:
-    """What follows for a host from its networks; `since` when it has been so on our clock.
+    """The verdict on a host's networks and faults, and `since` when it has held on our clock.
 
-    `blind`: on one of them nothing is known of any host. `uplink_cut`: the guests' own NIC has no
-    link. `faults`: those that it reports and is to blame for. Without an `action` they only drain
-    the host, which does not count as lost then.
+    - `blind`: on at least one network, nothing is known about any host.
+    - `uplink_cut`: the guests' dedicated NIC has no link.
+    - `faults`: reported faults that are specific to this host. Without an `action` they only drain
+      the host, which then does not count as lost.
     """
 
     action: Action
@@ -137,16 +141,16 @@ class HostState:
 
     @property
     def well(self) -> bool:
-        """It is up on every network, and its guests work and can be reached."""
+        """Whether the host is up on every network and its guests work and are reachable."""
         useless = self.uplink_cut or (bool(self.faults) and self.action is not Action.NONE)
         return not useless and all(link is Link.UP for link in self.links)
 
 
 @dataclass(frozen=True, slots=True)
 class Asked:
-    """What an operator asks for: to fence a host, or to open one that waits for a person.
+    """An operator's request to fence a host, or to unfence one that is waiting for that.
 
-    `dead`: he has made sure himself that it is dead, like when it burned down.
+    `dead`: the operator has verified that the host is dead, for example after a fire.
     """
 
     fence: bool
@@ -156,7 +160,7 @@ class Asked:
 
 @dataclass(frozen=True, slots=True)
 class Situation:
-    """All that is known of one host now."""
+    """Everything currently known about one host."""
 
     record: Record
     host_state: HostState
@@ -164,39 +168,39 @@ class Situation:
     """When we first saw the record in its stage."""
     heard: Heard | None = None
     proof: str = ""
-    """How it is shown that its VMs are dead, see `proof`; "" when it is not."""
+    """The proof that its VMs are dead (see `proof`), or ""."""
     lost: bool = False
-    """It counts when we ask how much is lost at once."""
+    """Whether the host counts towards the storm limits."""
     storm: str = ""
-    """Why hands are off since so much is lost, "" when they are not."""
+    """Why fencing is suspended because too many hosts are down, or ""."""
     evacuated: bool = False
     """Nova has nothing left to do for this record's stage."""
     unplaced: bool = False
-    """Of its VMs only those are left that no other host takes: they need this one."""
+    """No other host accepts any of its remaining VMs, so they need this one."""
     away: bool = False
-    """It is in maintenance, or all of it is paused."""
+    """The host is in maintenance, or compute HA is paused."""
     asked: Asked | None = None
     ordered: float = 0.0
     """When we first saw its order."""
     cut_off: str = ""
-    """How it is shown that its VMs cannot write to Ceph, see `cannot_write`."""
+    """The proof that its VMs cannot write to Ceph (see `cannot_write`), or ""."""
     ceph_addresses: tuple[str, ...] = ()
-    """What Ceph would have to refuse for that; empty while it does not answer."""
+    """The addresses to blocklist for that proof; empty while Ceph is unresponsive."""
     freed: bool = False
-    """Ceph has taken all addresses of the record off its list, as it was told."""
+    """Ceph has removed all the record's addresses from its blocklist, as requested."""
     shut_out: tuple[str, ...] = ()
-    """Addresses of the host that Ceph refuses, and nobody has written down why."""
+    """The host's addresses that Ceph blocklists without any record of why."""
     spared: bool = False
-    """The host may be restarted: nothing else is lost, and every server speaks."""
+    """The host may be rebooted: no other host is lost, and every server is reporting."""
 
     @property
     def lease(self) -> Lease | None:
-        """What the host said last."""
+        """The host's newest lease."""
         return self.heard.lease if self.heard else None
 
     @property
     def hands_off(self) -> str:
-        """Why nothing is done that nobody can take back, "" when it may be."""
+        """Why irreversible actions are suspended, or "" if they are allowed."""
         rests = self.away and not self.record.manual
         return self.storm or ("it is in maintenance, or compute HA is paused" if rests else "")
 
@@ -210,24 +214,27 @@ class Situation:
 
     @property
     def is_drained(self) -> bool:
-        """Its VMs are live-migrated although they still work, so nothing is urgent."""
+        """Whether its VMs are being live-migrated while still working, so without urgency."""
         return self.record.stage is Stage.MIGRATING and self.host_state.well
 
     @property
     def waits_for_us(self) -> bool:
-        """The host keeps itself fenced: only we can open it."""
+        """Whether the host reports being fenced, which only our order can end."""
         return self.lease is not None and self.lease.phase is Phase.FENCED
 
     @property
     def started_anew(self) -> bool:
-        """It was, since the order, and has not been opened: nothing from before can write."""
+        """Whether the host has rebooted since the order and is still fenced.
+
+        No process from before the order can write then.
+        """
         lease = self.lease
         fenced = lease is not None and lease.phase is Phase.FENCED
         return fenced and lease is not None and lease.boot_id > self.record.boot_id
 
     @property
     def fell_again(self) -> bool:
-        """It was opened and has fenced itself since, or was started anew."""
+        """Whether the host has self-fenced or rebooted since it was unfenced."""
         record, lease = self.record, self.lease
         if lease is None or lease.phase is not Phase.FENCED:
             return False
@@ -235,7 +242,7 @@ class Situation:
 
     @property
     def is_back(self) -> bool:
-        """It was fenced while nobody heard it, and has gone on all the time."""
+        """Whether a host that was fenced while unreachable is back without having stopped."""
         heard = self.heard
         if not self.record.unheard or heard is None or heard.moment <= self.entered:
             return False
@@ -243,9 +250,9 @@ class Situation:
 
     @property
     def is_outdated(self) -> bool:
-        """The host is open by a later order than ours: our record comes from a backup.
+        """Whether a later order has unfenced the host, so our record is from a backup.
 
-        What it wants done was done long ago, and would now start VMs twice.
+        The record's actions were completed long ago, and repeating them would start VMs twice.
         """
         record, lease = self.record, self.lease
         if lease is None or lease.phase is not Phase.OPEN:
@@ -255,7 +262,7 @@ class Situation:
 
 
 def storm(host: str, lost: Collection[str], total: int, limits: Limits) -> str:
-    """Why nothing may be done about `host`, "" when it may. `lost` are all that are lost now."""
+    """Return why a storm forbids acting on `host`, or "". `lost` has all currently lost hosts."""
     count = len(lost) + (host not in lost)
     if count <= limits.of(total) and 100 * count <= limits.percent * total:
         return ""
@@ -267,7 +274,7 @@ def storm(host: str, lost: Collection[str], total: int, limits: Limits) -> str:
 
 @dataclass(frozen=True)
 class Site:
-    """Who there is: compute hosts, observers (the servers), and hosts in maintenance."""
+    """The cluster's compute hosts, observers (the servers), and hosts in maintenance."""
 
     hosts: tuple[str, ...]
     observers: tuple[str, ...]
@@ -276,11 +283,13 @@ class Site:
 
 @dataclass(frozen=True)
 class Snapshot:
-    """What is known at `now`, of our clock; `at` is the time for people.
+    """The inputs to one cycle. `now` is on our monotonic clock; `at` is Unix time.
 
-    `read`: when the leases of each network were read whole. `evacuated`: hosts for which Nova has
-    nothing left to do. `unplaced`: those whose VMs no other host takes. `away`: hosts in
-    maintenance. `blocklist`: what Ceph said last.
+    - `read`: the time of the last complete read of each network's leases.
+    - `evacuated`: hosts for which Nova has nothing left to do.
+    - `unplaced`: hosts whose VMs no other host accepts.
+    - `away`: hosts in maintenance.
+    - `blocklist`: Ceph's latest response.
     """
 
     now: float

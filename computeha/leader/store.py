@@ -1,4 +1,4 @@
-"""The KV of each network as the leader uses it. What it decides is written under its lock."""
+"""The leader's access to each network's KV. Decisions are written under the leader lock."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ from computeha.restart.facts import Crash, Recovery
 LOOKED_AT = (HA_SIGHTINGS, HA_HOSTS, HA_DECISION_KEY, HA_EVACUATIONS, HA_ASKED, HA_LEASES)
 KEPT_HISTORY = 200
 TRIMMED_AT_ONCE = 50  # a transaction has 128 operations at most
-ATTEMPTS = 3  # another writer of orders is met only while a former leader is not quite gone
+ATTEMPTS = 3  # order writes conflict only while a former leader is still shutting down
 COMPUTE = "compute"
 SERVER = "server"
 AWAY = ("maintenance", "leaving")
@@ -51,12 +51,13 @@ REST_SECONDS = 3.0
 
 
 class ConsulLeaderStore:
-    """For one epoch; the next one needs a new store. What cannot be done now raises `BobError`.
+    """The leader's store, valid for one epoch. Failed calls raise `BobError`.
 
-    What is saved is written as leader only, and only over what was read or written last: a write
-    that arrives late must not undo a newer one of the same leader.
+    Saves require the leader lock and compare-and-set against the version last read or written, so
+    that a delayed write cannot overwrite a newer one by the same leader.
 
-    What reads the KV, `save_record` and `give` belong to one thread; the rest may be called by any.
+    Call the methods that read the KV, `save_record` and `give` from one thread; the rest are
+    thread-safe.
     """
 
     def __init__(
@@ -86,7 +87,7 @@ class ConsulLeaderStore:
         self.epoch = elector.leadership().epoch
 
     def leadership(self) -> Leadership:
-        """Our leadership in this epoch. Raises `LockLost`, also when we lead in a later one."""
+        """Return our leadership in this epoch. Raises `LockLost` even if we lead a later one."""
         held = self._elector.leadership()
         if held.epoch != self.epoch:
             raise LockLost(
@@ -96,7 +97,7 @@ class ConsulLeaderStore:
         return held
 
     def leases(self, network: str) -> Mapping[str, Lease]:
-        """Every host's lease as it was last written on that network; on mgmt: until `look`."""
+        """Return every host's lease on a network; for mgmt, as of the last `look`."""
         if network == MGMT:
             entries = self._entries[HA_LEASES]
         else:
@@ -106,35 +107,37 @@ class ConsulLeaderStore:
         return found
 
     def lease(self, host: str) -> Lease | None:
-        """What a host said last, wherever that was."""
+        """Return a host's newest lease across all networks."""
         found = [leases[host] for leases in self._heard.values() if host in leases]
         return max(found, key=lambda lease: lease.place, default=None)
 
     def record(self, host: str) -> Record:
-        """What was decided about a host."""
+        """Return a host's last known record, or a default one."""
         return self._known.get(host) or Record(host)
 
     def look(self) -> None:
-        """Read the leases on mgmt, and all that the next four calls tell, at one moment."""
+        """Read the mgmt leases, sightings, records, progress and requests atomically."""
         self._entries = self._mgmt.kv.lists(LOOKED_AT)
 
     def sightings(self) -> Mapping[str, Sighting]:
-        """What each observer said last."""
+        """Return each observer's latest sighting."""
         return self._sightings.read(self._entries[HA_SIGHTINGS])
 
     def records(self) -> Mapping[str, Record]:
-        """What was decided about each host so far."""
+        """Return each host's record."""
         self._list(HA_DECISION_KEY)
         self._known = self._records.read(self._list(HA_HOSTS))
         return self._known
 
     def progress(self) -> Mapping[str, Progress]:
-        """What was asked of Nova for each host so far."""
+        """Return the progress of each host's Nova calls."""
         return self._progress.read(self._list(HA_EVACUATIONS))
 
     def asked(self) -> Mapping[str, Asked]:
-        """What operators ask for. What one has got already is forgotten here, or it would come true
-        once more when nobody thinks of it."""
+        """Return the operators' pending requests.
+
+        Fulfilled requests are deleted here, or they would unexpectedly take effect again later.
+        """
         requests = self._asked.read(self._list(HA_ASKED))
         for host, request in list(requests.items()):
             if is_done(request, self.record(host)):
@@ -144,14 +147,14 @@ class ConsulLeaderStore:
         return requests
 
     def confirm(self) -> None:
-        """Ask the servers whether we lead at this moment. Raises `LockLost` when we do not."""
+        """Verify with the servers that we lead right now, or raise `LockLost`."""
         self._commit(self._mgmt.txn())
-        self.leadership()  # we may have been stopped while the answer was on its way
+        self.leadership()  # we may have been suspended while the response was in flight
 
     def save_record(self, record: Record) -> None:
-        """Write a decision. A new stage also makes an entry of the history.
+        """Store a decision, and add a history entry if the stage has changed.
 
-        It fails if a restore has changed any host's record: the storm limits rest on all of them.
+        Fails if a restore has changed any host's record, since the storm limits depend on them all.
         """
         txn, host = self._mgmt.txn(), record.node
         if record.stage is not self.record(host).stage:
@@ -160,17 +163,17 @@ class ConsulLeaderStore:
         self._known = {**self._known, host: record}
 
     def save_progress(self, progress: Progress) -> None:
-        """Write what is about to be asked of Nova."""
+        """Store a host's progress ahead of the Nova calls that it describes."""
         self._replace({HA_EVACUATIONS: progress.node}, progress, self._mgmt.txn())
 
     def crashes(self) -> Mapping[str, Crash]:
-        """The latest crash of each VM."""
+        """Return the latest crash of each VM."""
         return Shelf(Crash, HA_CRASHES).read(self._mgmt.kv.list(HA_CRASHES))
 
     def save_crash(self, vm: str, crash: Crash | None) -> None:
-        """Replace or delete a VM's record; one that has ended also enters the history.
+        """Replace or delete a VM's crash record, adding a finished recovery to the history.
 
-        A write that arrives late can only cost a count, so none is compared and set.
+        No compare-and-set is needed: a delayed write can at worst lose a count.
         """
         txn, key = self._mgmt.txn(), HA_CRASHES + vm
         if crash and crash.recovery is not Recovery.DOWN:
@@ -178,14 +181,14 @@ class ConsulLeaderStore:
         self._commit(txn.set(key, dump(crash)) if crash else txn.delete(key))
 
     def save_report(self, content: bytes) -> None:
-        """Let everybody read what we say of the hosts."""
+        """Publish the leader's status report."""
         self._commit(self._mgmt.txn().set(HA_REPORT_KEY, content))
 
     def give(self, network: str, order: Order) -> None:
-        """Let an order stand on a network, and wake the host there.
+        """Store an order on a network and wake the host there.
 
-        One with a higher number that stands there already stays; an order for a later boot counts
-        as higher than all before it.
+        An existing order with a higher number is kept. An order for a later boot outranks all
+        orders for earlier ones.
         """
         key, host = HA_ORDERS + order.node, order.node
         with self._wires[network].open() as consul:
@@ -207,7 +210,7 @@ class ConsulLeaderStore:
         txn.set(f"{history}{round(at * 1000)}-{name}", dump(value))
 
     def _list(self, prefix: str) -> Iterable[KvEntry]:
-        """The entries, whose places in time are noted: only what we know is replaced."""
+        """Return the entries under `prefix`, recording their indexes for compare-and-set."""
         before, entries = self._places.get(prefix, {}), self._entries[prefix]
         self._places[prefix] = {
             each.key: max(each.modify_index, before.get(each.key, 0)) for each in entries
@@ -235,14 +238,14 @@ class ConsulLeaderStore:
 
 
 def is_done(request: Asked, record: Record) -> bool:
-    """Whether an operator has got what he asked for."""
+    """Return whether an operator's request has been fulfilled."""
     if request.fence:
         return record.manual and (bool(record.confirmed) or not request.dead)
     return record.stage not in (Stage.FENCING, Stage.EVACUATING, Stage.FENCED)
 
 
 class SiteReader:
-    """Reads it when it is asked for, but not again within `every` seconds. For one thread."""
+    """Reads the `Site` from Consul, cached for `every` seconds. Not thread-safe."""
 
     def __init__(
         self, consul: Consul, now: Callable[[], float], every: float = LOOK_SECONDS
@@ -254,10 +257,10 @@ class SiteReader:
         self._site = Site((), ())
         self._found: Mapping[str, tuple[KvEntry, ...]] = {}
         self.paused = ""
-        """Who paused compute HA, and why; "" when nobody has."""
+        """Who paused compute HA and why, or "" if it is not paused."""
 
     def read(self) -> Site:
-        """Raises `BobError` when Consul does not answer, or does not know the cluster."""
+        """Return the site. Raises `BobError` if Consul is unreachable or its data is damaged."""
         if self._now() - self._read < self._every:
             return self._site
         found = self._consul.kv.lists((CLUSTER_KEY, HA_PAUSE_KEY, NODES))
@@ -286,8 +289,10 @@ class SiteReader:
 def site(
     inventory: Mapping[str, Any], specs: Mapping[str, Mapping[str, Any]], *, paused: bool
 ) -> Site:
-    """The hosts and observers of an inventory; `specs` is what each node should be. While all of
-    it is paused every host counts as away."""
+    """Build the `Site` from the inventory and each node's desired state in `specs`.
+
+    While compute HA is paused, every host counts as away.
+    """
     known = [node for node in inventory["nodes"] if node["name"] in specs]
     hosts = tuple(node["name"] for node in known if COMPUTE in node["roles"])
     return Site(
@@ -300,7 +305,7 @@ def site(
 
 
 def reason(pause: bytes) -> str:
-    """Who paused it and why; a pause that cannot be read is one, too: somebody wanted it."""
+    """Describe who paused compute HA and why. An unreadable pause still counts as one."""
     try:
         body = json.loads(pause)
         who, why = str(body["who"]), str(body["why"])
@@ -310,8 +315,7 @@ def reason(pause: bytes) -> str:
 
 
 class Stored(Generic[T]):
-    """What `make` makes of the JSON document in `key`; anew only when that is another one. For one
-    thread."""
+    """A value built by `make` from the JSON at `key`, and rebuilt on change. Not thread-safe."""
 
     def __init__(
         self, consul: Consul, key: str, make: Callable[[Any], T], now: Callable[[], float]
@@ -326,8 +330,11 @@ class Stored(Generic[T]):
         self._fault = logs.Fault(f"secret {key}")
 
     def get(self) -> T | None:
-        """None while nothing is stored that can be used. Raises `BobError` until it could be looked
-        at once: whoever took that for nothing would give up what only waits for it."""
+        """Return the value, or None if nothing usable is stored.
+
+        Raises `BobError` until the first successful read. A caller that mistook that for an absent
+        value would abandon work that only needs to wait.
+        """
         if self._now() - self._looked >= SECRET_SECONDS:
             try:
                 entry = self._consul.kv.get(self._key)
@@ -349,15 +356,15 @@ class Stored(Generic[T]):
             return None
         try:
             return self._make(json.loads(content))
-        except (KeyError, TypeError, ValueError) as error:  # its text may show the secret
+        except (KeyError, TypeError, ValueError) as error:  # the message may contain the secret
             logs.get().error("unusable", key=self._key, error=type(error).__name__)
             return None
 
 
 class Wire:
-    """After a call that got no answer the next ones fail at once, for `rest` seconds.
+    """A circuit breaker: after an unanswered call, calls fail fast for `rest` seconds.
 
-    Each of them would cost the length of a timeout, while other networks have news.
+    Otherwise each would cost a full timeout and delay reading the other networks.
     """
 
     def __init__(
@@ -371,7 +378,7 @@ class Wire:
 
     @contextmanager
     def open(self) -> Iterator[Consul]:
-        """The client. Raises `Unreachable` while the way rests."""
+        """Yield the client. Raises `Unreachable` while the breaker is tripped."""
         if self._now() < self._until:
             raise self._error
         try:

@@ -33,16 +33,16 @@ if TYPE_CHECKING:
     from computeha.bmc.power import PowerController
     from computeha.ceph.blocklist import CephStorage
 
-JUDGEMENT_SECONDS = 2.0  # a judgement that is older is none: nothing irreversible rests on it
-PREFETCH_SECONDS = 60.0  # of fencing: a proof that takes longer may take days
-REPEAT_SECONDS = 5.0  # an order that was not obeyed is given again: events get lost
+JUDGEMENT_SECONDS = 2.0  # no irreversible action may rely on an older evaluation
+PREFETCH_SECONDS = 60.0  # into fencing; a proof that takes longer may take days
+REPEAT_SECONDS = 5.0  # resend an order that was not obeyed, since events get lost
 
 
 class LeaderLoop:
-    """From taking the lead to losing it: what one leader remembers ends with it.
+    """The leader's control loop and in-memory state for one term.
 
-    `leadership` raises `LockLost`. `acts`: False only says what it would do. `step` belongs to one
-    thread, `task` and `hosts` to any.
+    `leadership` raises `LockLost`. With `acts` False, it only logs what it would do. Call `step`
+    from one thread; `task` and `hosts` are thread-safe.
     """
 
     def __init__(
@@ -65,7 +65,7 @@ class LeaderLoop:
         self._acts = acts
         self._storage = storage
         self._memory = Memory()
-        self._heard: Mapping[str, Heard] = {}  # never changed, only replaced: threads read it
+        self._heard: Mapping[str, Heard] = {}  # replaced, never mutated: other threads read it
         self._seen: dict[str, ObservedSighting] = {}
         self._read: dict[str, float] = {}
         self._turn = 0
@@ -79,9 +79,9 @@ class LeaderLoop:
         self.progress: Mapping[str, Progress] = {}
 
     def step(self, site: Site) -> bool:
-        """One look and what follows. True when something is under way: look again soon.
+        """Run one cycle. Return True if work is in progress and the next should follow soon.
 
-        Raises `LockLost` when we do not lead any more, `BobError` when mgmt does not answer.
+        Raises `LockLost` if we no longer lead, and `BobError` if mgmt does not respond.
         """
         epoch = self._leadership().epoch
         snapshot = self._sense(site)
@@ -119,11 +119,11 @@ class LeaderLoop:
         return situation.record.stage in WORKS
 
     def task(self, host: str) -> Task | None:
-        """What Nova has to do for a host; None when nothing, or when we cannot be sure to lead."""
+        """Return a host's Nova task, or None if it has none or our leadership is uncertain."""
         judged, situation = (
             self._judged,
             self.situations.get(host),
-        )  # in this order: they are replaced so
+        )  # read in the reverse of the order in which `step` writes them
         if situation is None or not self.needs_nova(situation):
             return None
         if situation.shut_out and situation.record.stage is Stage.UNFENCING:
@@ -144,7 +144,7 @@ class LeaderLoop:
         return Task(situation.record, proven, is_open, dead, leases, is_back, cut_off, silent, ran)
 
     def hosts(self) -> Hosts | None:
-        """What the restart of a single VM rests on; None when we cannot be sure to lead."""
+        """Return the host state for restarting crashed VMs; None if leadership is uncertain."""
         judged, situations = self._judged, self.situations
         if not self._may_act(judged):
             return None
@@ -174,11 +174,11 @@ class LeaderLoop:
         return self._now() - judged <= JUDGEMENT_SECONDS
 
     def _fresh_leases(self) -> dict[str, Lease]:
-        since = self._now() - LEASE_SECONDS  # by now: we may have heard nobody for some seconds
+        since = self._now() - LEASE_SECONDS  # our last read may itself be seconds old
         return {name: each.lease for name, each in self._heard.items() if each.moment >= since}
 
     def _is_shut(self, host: str) -> bool:
-        """Nova was told long ago that the host is dead."""
+        """Return whether Nova was told long ago that the host is dead."""
         entered = self._memory.entered.get(host)
         if entered is None or entered.stage is not Stage.FENCED:
             return False
@@ -193,7 +193,7 @@ class LeaderLoop:
         self._hear(site.hosts, looked)
         records = self._store.records()
         self.progress = self._store.progress()
-        latest = {  # what was done for the latest order of each host
+        latest = {  # the progress of each host's latest order
             host: found
             for host, record in records.items()
             if (found := self.progress.get(host)) and found.is_for(record)
@@ -216,7 +216,7 @@ class LeaderLoop:
         )
 
     def _tell_only(self, before: Record, after: Record) -> None:
-        """Say once what would be done if we acted."""
+        """Log once what would be done outside observe mode."""
         wanted = after.stage, after.reason
         if after.number == before.number:
             self._would.pop(after.node, None)
@@ -225,7 +225,7 @@ class LeaderLoop:
             logs.get().warning("would", host=after.node, stage=after.stage, reason=after.reason)
 
     def _settle(self, records: Mapping[str, Record]) -> None:
-        """A write that was not answered may still arrive: one that is done now keeps it out."""
+        """Rewrite each record with an unanswered write, so that write cannot land later."""
         for host in list(self._unsure):
             record = records.get(host) or Record(host)
             self._save(replace(record, again=record.again + 1))
@@ -236,14 +236,15 @@ class LeaderLoop:
         self._unsure.discard(record.node)
 
     def _hear(self, hosts: Sequence[str], looked: float) -> None:
-        """Read the leases; those on mgmt came with the look that began at `looked`.
+        """Read the leases. Those on mgmt come from the read that started at `looked`.
 
-        A healthy host renews its lease on one network, an unhealthy one on all. So while all are
-        healthy and on time on mgmt, it is enough to read one of the others, each in turn.
+        A healthy host renews its lease on one network, an unhealthy one on all. So while all hosts
+        are healthy and on time on mgmt, it is enough to read one other network per cycle, in
+        rotation.
         """
         mgmt, *others = self._rules.matrix.networks
         self._take_note(hosts, {mgmt: self._leases(mgmt, looked)})
-        soon = self._now() + POLL_SECONDS  # who would be late then is looked for everywhere now
+        soon = self._now() + POLL_SECONDS  # read all networks if a host would be late by then
         if others and all(
             (last := self._heard.get(host)) and last.calm and not last.is_late(soon)
             for host in hosts
@@ -253,7 +254,7 @@ class LeaderLoop:
         self._take_note(hosts, {name: self._leases(name, self._now()) for name in others})
 
     def _leases(self, network: str, asked: float) -> Mapping[str, Lease]:
-        """The leases of a network. One that cannot be read proves no silence."""
+        """Read a network's leases. A failed read does not count as evidence of silence."""
         try:
             found = self._store.leases(network)
         except BobError as error:
@@ -264,7 +265,7 @@ class LeaderLoop:
         return found
 
     def _take_note(self, hosts: Sequence[str], leases: Mapping[str, Mapping[str, Lease]]) -> None:
-        """A host that was removed is forgotten: another one may come by its name."""
+        """Update the newest leases, dropping removed hosts since their names may be reused."""
         now = self._now()
         found = {}
         for host in hosts:
@@ -292,7 +293,10 @@ class LeaderLoop:
             self._give(wanted.order, obeyed=_obeyed(situation, wanted.order))
 
     def _give(self, order: Order, *, obeyed: bool) -> None:
-        """Needs no lock: an order of a former leader has a lower number, and changes nothing."""
+        """Publish an order on every network.
+
+        No lock is needed: a former leader's order has a lower number and has no effect.
+        """
         for network in self._rules.matrix.networks:
             given, moment = self._given.get((order.node, network), (None, float("-inf")))
             if given == order and (obeyed or self._now() - moment < REPEAT_SECONDS):

@@ -1,2 +1,4 @@
-"""The part of compute nodes: a lease that is renewed, a watchdog that is fed, and the power to
-kill every VM of this host within seconds, whatever else hangs."""
+"""The compute node's side: lease renewal, watchdog feeding and self-fencing.
+
+The node can kill all its VMs within seconds, whatever else hangs.
+"""

@@ -21,7 +21,7 @@ from computeha.node.disks import RUNNING
 SHUTOFF, CRASHED = 5, 3  # libvirt's virDomainState and virDomainShutoffReason
 VIRSH_SECONDS = 20.0
 FIRST_RETRY, CALM_SECONDS = 0.25, 30.0
-LISTED = 64  # in a lease; the others follow as these are restarted
+LISTED = 64  # maximum per lease; the rest follow as these are restarted
 DOMAIN = re.compile(r"^([0-9a-f-]{36}) +(\S+) *$", re.MULTILINE)
 STATE = re.compile(r"Domain: '(.+)'\s+state\.state=(\d+)\s+state\.reason=(\d+)")
 
@@ -30,7 +30,7 @@ States = Mapping[str, tuple[int, int]]
 
 
 def domain_states() -> States:
-    """Ask libvirt. Raises `BobError`."""
+    """Query libvirt for the state of every domain. Raises `BobError`."""
     if not RUNNING.is_dir():  # libvirt has not run since the boot
         return {}
     commands = "list --all --uuid --name; domstats --state --nowait"
@@ -46,8 +46,11 @@ def parse(output: str) -> States:
 
 
 class Crashes:
-    """`running` returns `Lease.vms`, and `is_open` whether the host may run VMs: those that fencing
-    kills have not crashed. `run` belongs to one thread, `seen` and `wake` to any."""
+    """A tracker of this host's crashed VMs.
+
+    `running` returns `Lease.vms`. `is_open` returns whether the host may run VMs, since VMs killed
+    by fencing have not crashed. Call `run` from one thread; `seen` and `wake` are thread-safe.
+    """
 
     def __init__(
         self,
@@ -65,21 +68,21 @@ class Crashes:
         self._woken = threading.Event()
         self._fault = logs.Fault("states of the VMs")
         self._before: set[str] = set()
-        self._ended: set[str] | None = None  # None: any may have ended while we did not run
+        self._ended: set[str] | None = None  # None: any VM may have exited before we started
         self._crashed: tuple[str, ...] = ()
         self._due, self._pause = -inf, FIRST_RETRY
 
     @property
     def seen(self) -> tuple[str, ...]:
-        """`Lease.crashed`."""
+        """The value for `Lease.crashed`."""
         return self._crashed[:LISTED]
 
     def wake(self) -> None:
-        """The running VMs have changed."""
+        """Signal that the set of running VMs has changed."""
         self._woken.set()
 
     def run(self, stop: threading.Event, beat: Beat) -> None:
-        """Look until `stop` is set."""
+        """Poll until `stop` is set."""
         while not stop.is_set():
             beat(inf)
             self._woken.clear()
@@ -87,7 +90,7 @@ class Crashes:
             self._woken.wait(min(max(self._due - self._now(), FIRST_RETRY), 2.0))
 
     def look(self) -> None:
-        """Note which VMs have ended, and ask libvirt why if that is due."""
+        """Record which VMs have exited and, when due, ask libvirt why."""
         running, before = set(self._running()), self._crashed
         ended, self._before = self._before - running - {UNNAMED, UNSEEN}, running
         if not self._is_open():

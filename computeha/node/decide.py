@@ -1,8 +1,8 @@
-"""All judgement of a compute node: obey, fence itself, and for how long to feed. No I/O, no clock.
+"""A compute node's decisions on orders, self-fencing and the watchdog. No I/O or clock.
 
-The host kills its VMs when it is told to, and by itself when no server has heard it for as long as
-its lease lasts. It then stays fenced, over restarts of this daemon and of the host, until an order
-opens it. Moments are seconds since boot on this host, sleep included.
+The host kills its VMs when ordered to, or when its lease expires without contact to any server. It
+then stays fenced, across daemon restarts and reboots, until an order unfences it. Times are seconds
+since this host booted, including suspend.
 """
 
 from __future__ import annotations
@@ -11,16 +11,17 @@ from dataclasses import dataclass, field, replace
 
 from computeha.model import Command, Isolation, Order, Phase, Times
 
-PROGRESS_SECONDS = 3.0  # each decision lets the watchdog be fed for so long
+PROGRESS_SECONDS = 3.0  # each decision permits feeding the watchdog for this long
 
 
 @dataclass(frozen=True, slots=True)
 class State:
-    """What this host is at; kept below /run, so a reboot begins anew and a restart does not.
+    """The host's fencing state. Stored under /run: survives a daemon restart, not a reboot.
 
-    `number` is of the order that was obeyed last, `since` the moment when the phase began, `kills`
-    how often everything was found dead after it was killed.
-    `renewed` is when the last renewal that was answered was *sent*, and `times` what it promised.
+    - `number`: the last order obeyed.
+    - `since`: when the phase began.
+    - `kills`: how many kills were verified as complete.
+    - `renewed`: when the last acknowledged renewal was *sent*; `times` is what it promised.
     """
 
     phase: Phase
@@ -34,7 +35,10 @@ class State:
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """`dead`: looks since the phase began found neither a VM nor nova-compute for long enough."""
+    """The observations that a decision is based on.
+
+    `dead`: since the phase began, checks have found no VM and no nova-compute for long enough.
+    """
 
     boot_id: str
     orders: tuple[Order, ...] = ()
@@ -43,9 +47,11 @@ class Found:
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """The next state; whether VMs and nova-compute are to be killed now; the moment up to which the
-    watchdog may be fed, if this decision is not followed by another one; and whether the host has
-    to start anew."""
+    """The next state and the actions to take.
+
+    `kill`: kill the VMs and nova-compute now. `feed_until`: the time up to which the watchdog may
+    be fed if no further decision follows. `restart`: reboot the host.
+    """
 
     state: State
     kill: bool
@@ -54,7 +60,7 @@ class Decision:
 
 
 def decide(state: State, found: Found, now: float, wanted: Times, isolation: Isolation) -> Decision:
-    """What this host does next. `wanted` are the times it is configured with."""
+    """Decide what this host does next. `wanted` has its configured timeouts."""
     times = state.times.shorter(wanted)
     state = obey(state, found, now)
     if lease_is_over(state, now, times, isolation):
@@ -62,7 +68,7 @@ def decide(state: State, found: Found, now: float, wanted: Times, isolation: Iso
         state = replace(state, phase=Phase.FENCING, since=now, reason=reason)
     if state.phase is Phase.FENCING and found.dead:
         state = replace(state, phase=Phase.FENCED, since=now, kills=state.kills + 1)
-    elif state.phase is Phase.FENCED and not found.dead:  # somebody has started one all the same
+    elif state.phase is Phase.FENCED and not found.dead:  # something was started despite the fence
         state = replace(state, phase=Phase.FENCING, since=now)
     return Decision(
         state=state,
@@ -73,10 +79,10 @@ def decide(state: State, found: Found, now: float, wanted: Times, isolation: Iso
 
 
 def obey(state: State, found: Found, now: float) -> State:
-    """Take the newest order, if it is newer than what was obeyed and meant for this boot.
+    """Apply the newest order, if it is for this boot and newer than the last one obeyed.
 
-    An event that is late, doubled or forged, and an order of a former leader or boot, change
-    nothing: orders come from the KV, and only their number counts.
+    Late, duplicate or forged events, and orders from a former leader or boot, have no effect:
+    orders come from the KV, and only their number counts.
     """
     fresh = [o for o in found.orders if o.boot_id == found.boot_id and o.number > state.number]
     if not fresh:
@@ -86,13 +92,13 @@ def obey(state: State, found: Found, now: float) -> State:
     if order.wish is Command.FENCE:
         phase = Phase.FENCING if state.phase is Phase.OPEN else state.phase
     elif state.phase is Phase.FENCING:
-        return state  # what is being killed is finished first; the order is there to be read again
+        return state  # finish the kill first; the order will be read again
     since = state.since if phase is state.phase else now
     return replace(state, phase=phase, number=order.number, since=since, reason=order.reason)
 
 
 def has_to_restart(state: State, found: Found) -> bool:
-    """The order that we have obeyed wants it, and no VM is left."""
+    """Return whether the last order obeyed requests a reboot and no VM is left."""
     wanted = any(
         order.restart and order.boot_id == found.boot_id and order.number == state.number
         for order in found.orders
@@ -101,14 +107,21 @@ def has_to_restart(state: State, found: Found) -> bool:
 
 
 def lease_is_over(state: State, now: float, times: Times, isolation: Isolation) -> bool:
-    """The servers may take our VMs for dead soon: from the moment of *sending* on."""
+    """Return whether the lease has expired, counted from when the renewal was *sent*.
+
+    The servers may then soon assume that our VMs are dead.
+    """
     if state.phase is not Phase.OPEN or isolation is Isolation.KEEP:
         return False
     return now - state.renewed >= times.lease
 
 
 def feed_until(state: State, now: float, times: Times, isolation: Isolation) -> float:
-    """The watchdog is fed while the lease lives or the VMs are dead, and `kill` seconds longer."""
+    """Return the time up to which the watchdog may be fed.
+
+    Feeding continues while the lease is valid or the VMs are dead, plus `kill` seconds to kill
+    them.
+    """
     if state.phase is Phase.FENCED:
         return now + PROGRESS_SECONDS
     limits = [now + PROGRESS_SECONDS]

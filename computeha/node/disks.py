@@ -1,7 +1,7 @@
-"""What Ceph has to refuse so that none of our VMs can write: told to the leader while all is well.
+"""Finds the VMs and addresses for fencing through Ceph, to report them before any failure.
 
-libvirt keeps a description of each VM that runs below /run, which no dead disk can hold up, and
-changes it with every disk that comes or goes.
+libvirt keeps each running VM's XML under /run, where a dead disk cannot block reads, and updates it
+whenever a disk is attached or detached.
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ from computeha.node.kept import Kept
 
 RUNNING = Path("/run/libvirt/qemu")
 LOOK_SECONDS = 1.0
-OLD_SECONDS = 4.0  # what was seen before may have changed
+OLD_SECONDS = 4.0  # older results may be stale
 PATIENCE = 30.0
 MONS = re.compile(r"^[ \t]*mon[ _]host[ \t]*=(.*)$", re.MULTILINE)
 ADDRESS = re.compile(r"\[([0-9a-fA-F:]*:[0-9a-fA-F:]*)\]|\b(\d+\.\d+\.\d+\.\d+)\b")
 PORT = 3300  # nothing is sent there
-OTHER_WAYS = ("filesystem", "hostdev", "memory/source/path")  # to write to what is not on Ceph
+OTHER_WAYS = ("filesystem", "hostdev", "memory/source/path")  # ways to write outside Ceph
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,9 +39,10 @@ class Used:
 
 
 class Disks:
-    """`file` keeps the addresses over a restart of ours. `run` belongs to one thread.
+    """A tracker of the VMs that write only to Ceph, and of the host's Ceph client addresses.
 
-    A VM of which we know too little is none of those that only write to Ceph.
+    When in doubt, a VM does not count as Ceph-only. `file` preserves the addresses across daemon
+    restarts. Call `run` from one thread.
     """
 
     def __init__(
@@ -59,26 +60,26 @@ class Disks:
         self._running = running
         self._fault = logs.Fault("addresses for Ceph")
         self._used = Used()
-        with suppress(BobError):  # what is damaged is found out again
+        with suppress(BobError):  # if the file is damaged, rediscover the addresses
             self._used = file.load() or Used()
         self._known: dict[Path, tuple[int, str]] = {}
         self._seen: tuple[float, tuple[str, ...]] = float("-inf"), ()
 
     @property
     def seen(self) -> tuple[tuple[str, ...], tuple[str, ...]]:
-        """`Lease.ceph_vms` and `Lease.ceph_addresses`."""
+        """The values for `Lease.ceph_vms` and `Lease.ceph_addresses`."""
         moment, vms = self._seen
         return (vms if self._now() - moment <= OLD_SECONDS else ()), self._used.addresses
 
     def run(self, stop: threading.Event, beat: Beat) -> None:
-        """Look until `stop` is set."""
+        """Poll until `stop` is set."""
         while not stop.is_set():
             beat(PATIENCE)
             self.look()
             stop.wait(LOOK_SECONDS)
 
     def look(self) -> None:
-        """Look once."""
+        """Refresh the addresses and the list of Ceph-only VMs."""
         began, before = self._now(), self.seen
         try:
             found = {*self._used.addresses, *sources(self._config.read_text())}
@@ -89,7 +90,7 @@ class Disks:
             used = Used(tuple(sorted(found)))
             try:
                 self._file.save(used)
-            except BobError as error:  # then the next one of us might know too few of them
+            except BobError as error:  # a restarted daemon might then miss an address
                 self._fault.failed(error)
                 self._seen = began, ()
                 return
@@ -102,7 +103,7 @@ class Disks:
     def _on_ceph(self) -> Iterable[str]:
         known = {}
         for file in self._running.glob("*.xml"):
-            with suppress(OSError):  # the VM has just ended
+            with suppress(OSError):  # the VM has just exited
                 changed = file.stat().st_mtime_ns
                 same = self._known.get(file, (0, ""))
                 known[file] = same if same[0] == changed else (changed, on_ceph(file.read_text()))
@@ -111,7 +112,7 @@ class Disks:
 
 
 def on_ceph(description: str) -> str:
-    """The VM that is described, as in `Lease.vms`; "" if it can write to anything but Ceph."""
+    """Return the id suffix of the VM in this XML, or "" if it can write outside Ceph."""
     try:
         domain = ElementTree.fromstring(description).find("domain")  # noqa: S314  # by libvirt
     except ElementTree.ParseError:
@@ -132,8 +133,7 @@ def on_ceph(description: str) -> str:
 
 
 def sources(config: str) -> set[str]:
-    """Our own addresses on the way to each monitor that ceph.conf names, as the kernel chooses them
-    now."""
+    """Return the source address that the kernel now picks for each monitor in ceph.conf."""
     found = set()
     for line in MONS.findall(config):
         for six, four in ADDRESS.findall(line):

@@ -1,4 +1,4 @@
-"""The part of compute nodes, made of its pieces: they share nothing but what is handed on here."""
+"""The compute node's agent and decision loop. Its components share only what is wired here."""
 
 from __future__ import annotations
 
@@ -36,15 +36,15 @@ from computeha.node.vms import HostVms, Roster
 from computeha.node.watchdog import Feeder, Promise, timer
 
 CALM_SECONDS, BUSY_SECONDS, KILLING_SECONDS = 0.5, 0.25, 0.1  # between two decisions
-LOWEST = 1  # of the real-time priorities: above everything that has none
-GUID_SECONDS = 60.0  # between two attempts to ask the BMC for its name
+LOWEST = 1  # the lowest real-time priority, still above all normal threads
+GUID_SECONDS = 60.0  # between attempts to read the BMC's GUID
 PATIENCE = 10.0
 LONG_PATIENCE = 120.0
-QUIET_SECONDS = 0.3  # libvirt may just have been about to start one
+QUIET_SECONDS = 0.3  # libvirt may have been just about to start a VM
 
 
 class Onlooker:
-    """The board of a host that only observes: orders are not for it."""
+    """A `HostStore` for observe mode, which renews the lease but discards orders."""
 
     def __init__(self, store: HostStore) -> None:
         self._store = store
@@ -55,8 +55,11 @@ class Onlooker:
 
 
 class HostAgent:
-    """`own` is how this host finds each network itself. `run_dir` is lost at a reboot, `data_dir`
-    is not. Raises `BobError` when there is no room in `run_dir`."""
+    """All compute HA components of a compute node.
+
+    `own` returns the host's own assessment of each network. `data_dir` survives a reboot and
+    `run_dir` does not. Raises `BobError` if `run_dir` is full.
+    """
 
     def __init__(
         self,
@@ -122,7 +125,7 @@ class HostAgent:
 
     @property
     def works(self) -> Mapping[str, Callable[[threading.Event, Beat], None]]:
-        """What runs in a thread each, by name. "watchdog" ends after `leave` alone."""
+        """The thread functions, by name. "watchdog" exits only after `leave`."""
         listeners = {
             f"events on {network.name}": partial(
                 self._leasing.listen,
@@ -144,26 +147,26 @@ class HostAgent:
 
     @property
     def promised(self) -> bool:
-        """A watchdog resets this host unless one of us feeds it."""
+        """Whether a watchdog will reset the host unless this daemon or its successor feeds it."""
         return self._feeder.promised
 
     def tell(self) -> None:
-        """Something has changed that servers should hear at once."""
+        """Report a change to the servers immediately."""
         self._leasing.soon()
 
     def leave(self) -> None:
-        """The daemon is about to end: stop the watchdog, if servers hear of it in time."""
+        """Prepare for shutdown: disarm the watchdog, if the servers acknowledge that in time."""
         self._feeder.leave()
 
     def sentence(self) -> str:
-        """How this host is, for `systemctl status`."""
+        """Summarize the host's state for `systemctl status`."""
         state = self._keeper.state
         armed = "armed" if self._feeder.armed else "not armed"
         why = f" ({state.reason})" if state.reason else ""
         return f"{state.phase}{why}, {self._lease().running} VMs, watchdog {armed}"
 
     def samples(self) -> Iterator[Sample]:
-        """Numbers for Prometheus."""
+        """Yield the Prometheus samples."""
         state = self._keeper.state
         for phase in Phase:
             yield Sample("computeha_phase", float(phase is state.phase), {"phase": phase})
@@ -178,7 +181,7 @@ class HostAgent:
         self.tell()
 
     def _keep(self, stop: threading.Event, beat: Beat) -> None:
-        """Decide until `stop` is set."""
+        """Run the decision loop until `stop` is set."""
         go_first()
         while not stop.is_set():
             beat(PATIENCE)
@@ -199,7 +202,7 @@ class HostAgent:
         self._feeder.run(stop, beat)
 
     def _learn_guid(self, stop: threading.Event, beat: Beat) -> None:
-        """By its name the leader knows that a BMC is ours."""
+        """Read the BMC's GUID, which the leader uses to match the BMC to this host."""
         fault = logs.Fault("name of the BMC")
         while not stop.is_set():
             beat(LONG_PATIENCE)
@@ -249,25 +252,25 @@ class Vms(Protocol):
         """Kill both, and keep nova-compute from starting."""
 
     def open(self) -> None:
-        """Let nova-compute run, and start it unless it might run already."""
+        """Allow nova-compute to run, and start it unless it was already allowed to."""
 
     def restart(self) -> None:
-        """Have the whole host start anew; may be repeated."""
+        """Reboot the host. Idempotent."""
 
 
 class StateFile(Protocol):
-    """Keeps the state over a restart of the daemon, not over one of the host."""
+    """Storage for the state that survives a daemon restart but not a reboot."""
 
     def save(self, state: State) -> None:
-        """Replace what is kept."""
+        """Replace the stored state."""
 
 
 class Keeper:
-    """The decision loop: quick, and never in the way of anything that can hang.
+    """The decision loop, which is fast and never waits for anything that can hang.
 
-    It writes its state below /run before it opens the host, so that a restart goes on from there.
-    The feeder of the watchdog looks only at `feed_until`: a loop that stands still stops the
-    feeding. `step` belongs to one thread; `state` and `feed_until` may be read by any.
+    The state is written under /run before the host is unfenced, so a restarted daemon resumes from
+    it. The watchdog feeder reads only `feed_until`, so a stalled loop stops the feeding. Call
+    `step` from one thread; any thread may read `state` and `feed_until`.
     """
 
     def __init__(
@@ -289,12 +292,12 @@ class Keeper:
         self._times = times
         self._isolation = isolation
         self._clean_since: float | None = None
-        self._opened = False  # by this process: a restarted one makes sure
+        self._opened = False  # by this process; a restarted daemon opens again to be sure
         self.state = state
         self.feed_until = now()
 
     def step(self) -> bool:
-        """Decide once and act. True when the phase or the order changed: everybody should hear."""
+        """Decide and act once. Return True if a new phase or order should be reported."""
         before, answered = self.state, self._renewer.answered
         known = before
         if answered.sent != before.renewed:
@@ -321,7 +324,7 @@ class Keeper:
         return changed
 
     def _dead(self, state: State) -> bool:
-        """Whether nothing has been alive for a moment, and since the phase began."""
+        """Return whether no VM or nova-compute has been seen for `QUIET_SECONDS` while closed."""
         if state.phase is Phase.OPEN:
             self._clean_since = None
             return False
@@ -335,9 +338,9 @@ class Keeper:
 
 
 def go_first() -> None:
-    """Give this thread a processor before others; programs that it starts have to wait again.
+    """Give this thread real-time priority, which child processes do not inherit.
 
-    Some hosts, like containers, do not allow it: there it has its fair share.
+    Where that is not allowed, as in containers, the thread keeps its normal priority.
     """
     with suppress(OSError):
         os.sched_setscheduler(0, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(LOWEST))

@@ -1,6 +1,6 @@
-"""In-band requests to this host's own management controller (BMC), as IPMI 2.0 has them.
+"""In-band IPMI 2.0 requests to this host's own BMC.
 
-Through the driver of the kernel, or in an emulated host through the socket of its mainboard.
+Requests go through the kernel driver or, on an emulated host, through its mainboard's socket.
 """
 
 from __future__ import annotations
@@ -22,20 +22,20 @@ CONTAINER = Path("/run/systemd/container")
 ANSWER_SECONDS = 2.0
 APPLICATION = 0x06
 RESET_WATCHDOG, SET_WATCHDOG, GET_WATCHDOG, GET_GUID = 0x22, 0x24, 0x25, 0x37
-RUNS = 0x40  # in the first byte of what a BMC says of its watchdog
+RUNS = 0x40  # the running bit in the first byte of the Get Watchdog Timer response
 GUID_BYTES = 16
 
-# Calls of the kernel's IPMI driver, by linux/ipmi.h.
+# The kernel IPMI driver's interface, from linux/ipmi.h.
 SYSTEM_INTERFACE, BMC_CHANNEL = 0x0C, 0x0F
-SEND_COMMAND, RECEIVE = 0x8028690D, 0xC030690B  # numbers of the ioctls on 64 bits
+SEND_COMMAND, RECEIVE = 0x8028690D, 0xC030690B  # ioctl numbers on 64-bit platforms
 ANSWER_BYTES = 256
 
 Ask = Callable[[int, int, bytes], bytes]
-"""`ask(netfn, command, data)`: completion code and data of the answer. Raises `BobError`."""
+"""`ask(netfn, command, data)` returns the completion code and data. Raises `BobError`."""
 
 
 def ask(netfn: int, command: int, data: bytes = b"") -> bytes:
-    """One request by whichever way there is. Raises `Permanent` when there is none."""
+    """Send a request over the available interface. Raises `Permanent` if there is none."""
     if DEVICE.exists():
         return ask_device(DEVICE, netfn, command, data)
     if SOCKET.exists():
@@ -44,7 +44,7 @@ def ask(netfn: int, command: int, data: bytes = b"") -> bytes:
 
 
 def ask_socket(path: Path, netfn: int, command: int, data: bytes) -> bytes:
-    """A line of hex numbers, answered by another one or by `timeout`."""
+    """Send a request to an emulated BMC as a line of hex; it replies in hex or with `timeout`."""
     line = " ".join(f"{byte:x}" for byte in (netfn, command, *data))
     try:
         with socket.socket(socket.AF_UNIX) as way:
@@ -98,7 +98,7 @@ class Received(ctypes.Structure):
 
 
 def ask_device(path: Path, netfn: int, command: int, data: bytes) -> bytes:
-    """Through the driver of the kernel. Raises `Temporary`."""
+    """Send a request through the kernel driver. Raises `Temporary`."""
     number = time.monotonic_ns() & 0x7FFFFFFF
     try:
         device = os.open(path, os.O_RDWR | os.O_CLOEXEC)
@@ -132,7 +132,7 @@ def _receive(device: int) -> tuple[int, bytes]:
 
 
 def guid(ask: Ask = ask) -> str:
-    """What the BMC calls this host: 32 hex digits, as they are sent. Raises `BobError`."""
+    """Read the BMC's system GUID as 32 hex digits in wire order. Raises `BobError`."""
     try:
         return _data(ask(APPLICATION, GET_GUID, b""), GUID_BYTES).hex()
     except Permanent:
@@ -152,7 +152,7 @@ def _smbios_uuid() -> str:
 
 
 class BmcTimer:
-    """The BMC's own watchdog timer. Each call raises `BobError`."""
+    """The BMC's watchdog timer. Any call may raise `BobError`."""
 
     soft = False
 
@@ -161,32 +161,36 @@ class BmcTimer:
         self._ask = ask
 
     def arm(self, ours: bool = False) -> None:
-        """Start it: the host is reset unless `feed` is called within its time.
+        """Start the timer, which resets the host unless `feed` is called in time.
 
-        There is one timer, and anybody may feed it: then it would never reset a host that hangs.
+        Refuses if another process feeds the BMC's only timer, since it would then never reset a
+        hung host.
         """
         if not ours and self._is_fed():
             raise Temporary(
                 "another process feeds the BMC's watchdog",
                 cure="Stop it: systemd's RuntimeWatchdogSec, or sbd.",
             )
-        self._set(0x44, 1, self._seconds)  # for the operating system, and go on if it runs; reset
+        self._set(0x44, 1, self._seconds)  # use: OS, do not stop if running; action: reset
         try:
             self.feed()
-        except BobError:  # it may have begun all the same
+        except BobError:  # the timer may have started anyway
             self.disarm()
             raise
 
     def feed(self) -> None:
-        """Let it count from the start again."""
+        """Restart the countdown."""
         _data(self._ask(APPLICATION, RESET_WATCHDOG, b""), 0)
 
     def disarm(self) -> None:
-        """Stop it."""
+        """Stop the timer."""
         self._set(0x04, 0, 0.0)
 
     def _is_fed(self) -> bool:
-        """It runs, and has most of its time left: one that an earlier boot left behind runs out."""
+        """Return whether the timer is running with over a third of its time left.
+
+        A timer left over from an earlier boot runs down instead.
+        """
         use, *_, low, high, left_low, left_high = _data(
             self._ask(APPLICATION, GET_WATCHDOG, b""), 8
         )
@@ -194,7 +198,11 @@ class BmcTimer:
         return bool(use & RUNS) and 3 * left > whole
 
     def _set(self, use: int, action: int, seconds: float) -> None:
-        """IPMI 2.0, 27.6: use, action, no warning before, forget what was; tenths of a second."""
+        """Send Set Watchdog Timer (IPMI 2.0, 27.6).
+
+        The fields are: use, action, no pre-timeout, clear the expiration flag, and the count in
+        tenths of a second.
+        """
         count = int(seconds * 10).to_bytes(2, "little")
         _data(self._ask(APPLICATION, SET_WATCHDOG, bytes((use, action, 0, 0x10)) + count), 0)
 

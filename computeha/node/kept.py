@@ -1,6 +1,6 @@
-"""What a host remembers: over a restart of the daemon, and over one of the host.
+"""Host state that persists across daemon restarts or reboots.
 
-It is in small files that are allocated once, so they can be changed while a disk is full.
+The files are small and allocated once, so they can be updated while the disk is full.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from computeha.model import Phase
 from computeha.node.decide import State
 
 KERNEL_BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
-SIZE = 4096  # one page: it is written whole, or not at all
+SIZE = 4096  # one page, which is written atomically
 HEAD = struct.Struct("!II")  # length and checksum of what follows
 NOTHING = b"null"
 
@@ -31,14 +31,14 @@ T = TypeVar("T")
 
 
 class Damaged(Permanent):
-    """The file holds something else than what was written."""
+    """A state file is corrupt or unreadable."""
 
 
 class Kept(Generic[T]):
-    """A dataclass in the file `path`. `durable`: it outlives a power loss.
+    """A dataclass persisted in the file `path`. With `durable`, it survives a power loss.
 
-    The daemon may be upgraded or taken back to an older version meanwhile: what a file lacks is as
-    in `default`, and what is unknown is skipped.
+    To allow upgrades and downgrades of the daemon, missing fields are taken from `default` and
+    unknown ones are ignored.
     """
 
     def __init__(self, default: T, path: Path, *, durable: bool = False) -> None:
@@ -47,7 +47,7 @@ class Kept(Generic[T]):
         self._durable = durable
 
     def load(self) -> T | None:
-        """What is kept; None for nothing, or for what this version cannot read.
+        """Return the stored value, or None if there is none or this version cannot parse it.
 
         Raises `Damaged`.
         """
@@ -74,11 +74,11 @@ class Kept(Generic[T]):
             return None
 
     def save(self, value: T) -> None:
-        """Replace what is kept. Raises `Permanent` when there is no room for a new file."""
+        """Replace the stored value. Raises `Permanent` if there is no space for a new file."""
         self._replace(dump(value))
 
     def clear(self) -> None:
-        """Keep nothing. The file stays, or there might be no room when it is needed again."""
+        """Clear the value but keep the file, since there may be no space to recreate it."""
         if self._path.exists():
             self._replace(NOTHING)
 
@@ -96,7 +96,7 @@ class Kept(Generic[T]):
             ) from None
 
     def _make(self, content: bytes) -> None:
-        """Nobody ever finds a file that is not complete."""
+        """Create the file atomically."""
         self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         new = self._path.with_suffix(".new")
         self._write(new, content, os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
@@ -114,7 +114,7 @@ class Kept(Generic[T]):
 
 
 def _filled(found: dict[str, Any], default: dict[str, Any]) -> dict[str, Any]:
-    """`default` with all that `found` has of it."""
+    """Return `default`, recursively overridden by the matching keys of `found`."""
     return {
         key: _filled(found.get(key, {}), value)
         if isinstance(value, dict) and value  # a mapping is empty by default, and kept whole
@@ -124,15 +124,18 @@ def _filled(found: dict[str, Any], default: dict[str, Any]) -> dict[str, Any]:
 
 
 def since_boot() -> float:
-    """Seconds since the boot of the kernel, sleep included. Nobody sets this clock."""
+    """Return the seconds since boot, including suspend. This clock cannot be set."""
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
 @dataclass(frozen=True, slots=True)
 class Boot:
-    """`number`: when the daemon first started in it, in Unix seconds, or one more than the boot
-    before if the clock went back since. `kernel` is the kernel's own id of it. `starts` counts
-    those of the daemon."""
+    """The identity of one boot of the host.
+
+    `number` is the Unix time of the daemon's first start in this boot or, if the clock went back,
+    the previous boot's number plus one. `kernel` is the kernel's boot id. `starts` counts the
+    daemon's starts.
+    """
 
     number: int = 0
     kernel: str = ""
@@ -140,23 +143,23 @@ class Boot:
 
     @property
     def id(self) -> str:
-        """As it stands in leases: of two boots of a host the later one is greater."""
+        """The `boot_id` used in leases; a later boot of a host compares greater."""
         return f"{self.number:010}-{self.kernel}"
 
 
 @dataclass(frozen=True, slots=True)
 class Begun:
-    """`anew`: the host was started anew since the daemon ran here last."""
+    """The current boot. `anew`: the host has rebooted since the daemon last ran."""
 
     boot: Boot
     anew: bool
 
 
 def begin(run_dir: Path, data_dir: Path, kernel: str, unix: float) -> Begun:
-    """Find out which boot this is, and remember it. `unix` is the time now.
+    """Identify the current boot and record it. `unix` is the current time.
 
-    A full disk is no reason to fail: what is in `run_dir` holds for the rest of this boot. Raises
-    `Permanent` when there is no room there.
+    A full disk is tolerated, since the copy in `run_dir` lasts for the rest of this boot. Raises
+    `Permanent` if `run_dir` is full.
     """
     run, data = Kept(Boot(), run_dir / "boot"), Kept(Boot(), data_dir / "boot", durable=True)
     if (known := _read(run)) and known.kernel == kernel:
@@ -187,13 +190,14 @@ def _read(kept: Kept[Boot]) -> Boot | None:
 def first_state(
     kept: Kept[State], *, anew: bool, promised: bool, serves: Callable[[], bool], now: float
 ) -> State:
-    """What the host is at when the daemon starts.
+    """Return the host's state at daemon startup.
 
-    `promised`: servers may count on a watchdog that was armed before. `serves`: VMs or nova-compute
-    are running. Without a state they are left alone unless the host was started anew: the daemon is
-    new here, or somebody has emptied /run. Had they been fenced, they would not run.
+    `promised`: the servers may be relying on a previously armed watchdog. `serves`: VMs or
+    nova-compute are running. Without a stored state they are left alone unless the host has
+    rebooted: either the daemon is new here or /run was cleared, and had they been fenced, they
+    would not be running.
 
-    No boot begins as fenced: that proves its VMs dead, and nobody has looked yet.
+    A boot never starts as `fenced`, which would prove its VMs dead before any check.
     """
     fencing = State(Phase.FENCING, since=now, renewed=now, reason="it has just started")
     try:
@@ -201,7 +205,7 @@ def first_state(
     except Damaged as error:
         return replace(fencing, reason=error.message)
     if state is not None:
-        # Without a watchdog nobody takes silence for death, so its lease may begin anew.
+        # Without a watchdog, silence is not taken as proof of death, so the lease may restart.
         return state if promised else replace(state, renewed=now)
     if not anew and serves():
         return replace(
@@ -211,9 +215,9 @@ def first_state(
 
 
 def onlooking_state(kept: Kept[State], now: float) -> State:
-    """What a host is at that only observes: open.
+    """Return the initial state in observe mode, which is always open.
 
-    It remembers which order it obeyed last: when it acts again, that one may still stand there.
+    The last order obeyed is remembered, since it may still be in the KV when the host acts again.
     """
     try:
         known = kept.load()

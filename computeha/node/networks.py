@@ -1,6 +1,6 @@
-"""How this host finds each of its networks itself: it knows its NICs, and asks neighbours.
+"""The host's own assessment of its networks, from NIC state and probes of its neighbours.
 
-From its Consul agents it knows whom to ask, and whom to join again after a network was cut.
+The local Consul agents supply the neighbours to probe, and the peers to rejoin after a partition.
 """
 
 from __future__ import annotations
@@ -22,34 +22,34 @@ from bob.errors import BobError
 from computeha.model import UPLINK_CUT, Own
 from computeha.node.kept import Damaged, Kept
 
-ASKED = 3  # neighbours on each network
-MEMBERS_SECONDS = 3.0  # between two looks at the members of a network
-CALM_SECONDS = 30.0  # the same while it is well
+ASKED = 3  # neighbours probed on each network
+MEMBERS_SECONDS = 3.0  # between polls of a network's members
+CALM_SECONDS = 30.0  # the same while the network is healthy
 MEMBERS_PATIENCE = 60.0
 ROUND_SECONDS = 1.0
-ANSWER_SECONDS = 0.4  # a neighbour that has much to do answers within a tenth of it
-# A network that is slow is there: killing VMs would not make it faster. Both together are less than
-# SILENT_SECONDS, so one that is dead is found no later.
+ANSWER_SECONDS = 0.4  # even a busy neighbour responds within a tenth of this
+# A slow network counts as up: killing VMs would not make it faster. This and ANSWER_SECONDS add up
+# to less than SILENT_SECONDS, so detecting a dead network takes no longer.
 LATE_SECONDS = 1.2
 SILENT_SECONDS = 2.0
 SEVERAL = 2
-KERNEL_SECONDS = 5.0  # between two looks at the NICs, for what the kernel did not tell
+KERNEL_SECONDS = 5.0  # between NIC polls, for changes that the kernel did not announce
 PATIENCE = 30.0
-UPLINK = Path("/run/bob/compute/uplink")  # the service `compute` names the guests' NIC there
+UPLINK = Path("/run/bob/compute/uplink")  # the `compute` service names the guests' NIC here
 
 
 def choose(members: Sequence[Member], node: str) -> tuple[str, ...]:
-    """The addresses to ask: of servers if there are any, and not the same ones for every node."""
+    """Choose the addresses to probe, preferring servers and varying the choice by node."""
     others = [one for one in members if one.name != node and one.status is MemberStatus.ALIVE]
     order = sorted(others, key=lambda one: (not one.server, zlib.crc32((node + one.name).encode())))
     return tuple(one.address for one in order[:ASKED])
 
 
 def lost(members: Sequence[Member], node: str) -> tuple[str, ...]:
-    """Whom to join when the agent of this node has lost everybody: servers first. Else nobody.
+    """Return the peers to rejoin, servers first, if this node's agent sees no live peer.
 
-    Gossip tries one of them after the other by itself, which may take half a minute. bob-agent sees
-    to all pools, and looks every ten seconds: by then a host that was cut shortly counts as lost.
+    Gossip retries them one by one, which may take 30 s. bob-agent repairs all pools but polls every
+    10 s, and by then a briefly disconnected host already counts as lost.
     """
     others = [one for one in members if one.name != node]
     if any(one.status is MemberStatus.ALIVE for one in others):
@@ -60,14 +60,17 @@ def lost(members: Sequence[Member], node: str) -> tuple[str, ...]:
 
 @dataclass(frozen=True)
 class Known:
-    """Addresses by network, for the next start of the daemon: it may find an agent dead."""
+    """Neighbour addresses by network, saved in case a Consul agent is down at the next start."""
 
     addresses: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
 
 class Neighbours:
-    """`agents` are the Consul agents of this host by network, `own` how each network is. `kept`
-    outlives the daemon."""
+    """Tracks the neighbours to probe, and rejoins gossip pools after a partition.
+
+    `agents` are this host's Consul agents by network, and `own` returns each network's state.
+    `kept` persists across daemon restarts.
+    """
 
     def __init__(
         self,
@@ -86,17 +89,17 @@ class Neighbours:
         self._faults = {name: logs.Fault(f"neighbours on {name}") for name in agents}
         self._kept = kept
         self.addresses = self._load()
-        """By network. Those that were there last, while nobody is."""
+        """Neighbour addresses by network. The last known ones are kept while none is alive."""
 
     def run(self, stop: threading.Event, beat: Beat) -> None:
-        """Know them until `stop` is set."""
+        """Refresh the neighbours until `stop` is set."""
         while not stop.is_set():
             beat(MEMBERS_PATIENCE)
             self.step()
             stop.wait(MEMBERS_SECONDS)
 
     def step(self) -> None:
-        """Ask the agents whose answer is old, or may have changed."""
+        """Refresh each member list that is old or may have changed."""
         own, now = self._own(), self._now()
         for network, consul in self._agents.items():
             if own.get(network) is Own.WELL and now - self._looked[network] < CALM_SECONDS:
@@ -116,7 +119,7 @@ class Neighbours:
                 self.addresses[network] = chosen
                 self._kept.save(Known(self.addresses))
         elif own is Own.WELL and (missing := lost(members, self._node)):
-            self._joined += 1  # another one each time: the first may be gone for good
+            self._joined += 1  # rotate, since the first may be gone permanently
             consul.agent.join(missing[self._joined % len(missing)])
             logs.get().info("joined again", network=network)
 
@@ -130,10 +133,10 @@ class Neighbours:
 
 
 class Links:
-    """Whether the NIC of each network is there, on, and has a link: the kernel tells at once.
+    """Tracks, by kernel notifications, whether each network's NIC exists, is up and has a link.
 
-    `addresses` are our own, by network. `on_change` is called when one is cut or back. `uplink`
-    is as in `Lease`.
+    `addresses` are our own, by network. `on_change` is called when a link goes down or comes back.
+    `uplink` is as in `Lease`.
     """
 
     def __init__(
@@ -143,7 +146,7 @@ class Links:
         self.uplink = ""
         self._addresses = addresses
         self._on_change = on_change
-        self._places: dict[str, int] = {}  # where the address of each network was last
+        self._places: dict[str, int] = {}  # index of the NIC that last had each network's address
         self._indexes: frozenset[int] = frozenset()
         self._fault = logs.Fault("links")
         self.cut: frozenset[str] = frozenset()
@@ -161,10 +164,10 @@ class Links:
                     due = 0.0
 
     def look(self) -> None:
-        """See which networks are cut now.
+        """Refresh the set of networks without a link.
 
-        A NIC that has lost its address only may be about to get it back, as while the network is
-        configured anew: whether anybody answers tells more then.
+        A NIC that has only lost its address does not count: it may be about to get it back, as
+        during reconfiguration, so the neighbour probes are the better signal.
         """
         self._places |= places_of(self._addresses)
         guests = self._guests_nic()
@@ -182,7 +185,7 @@ class Links:
             self._on_change()
 
     def _guests_nic(self) -> int | None:
-        """Its index; 0 when it is gone, and None where Bob does not wire the guests."""
+        """Return the guest NIC's index: 0 if it is gone, None if Bob does not manage one."""
         try:
             name = self._named.read_text(encoding="utf-8")
         except OSError:
@@ -201,8 +204,11 @@ class Links:
 
 
 def judge(cut: bool, heard: bool, silent: float, asked: int) -> Own:
-    """A network, from whether its NIC is cut, whether a neighbour answered when one was asked last,
-    and for how many seconds none of `asked` has."""
+    """Classify a network from its link state and the neighbour probes.
+
+    `cut`: the NIC has no link. `heard`: a neighbour responded to the last probe. `silent`: the
+    seconds for which none of the `asked` neighbours has responded.
+    """
     if cut:
         return Own.CUT
     if heard:
@@ -213,10 +219,10 @@ def judge(cut: bool, heard: bool, silent: float, asked: int) -> Own:
 
 
 class Networks:
-    """`own` may be called by any thread; the rest belongs to one.
+    """Probes neighbours to assess each network. Only `own` is thread-safe.
 
-    `addresses` are our own by network, `cut` the networks without a link now, `neighbours` whom to
-    ask on each. `on_change` is called when a network is judged anew.
+    `addresses` are our own, by network. `cut` returns the networks without a link, and `neighbours`
+    the addresses to probe on each. `on_change` is called when an assessment changes.
     """
 
     def __init__(
@@ -235,11 +241,11 @@ class Networks:
         self._now = now
         self._on_change = on_change
         self._heard: frozenset[str] = frozenset()
-        self._silent: dict[str, float] = {}  # when the first question was not answered
+        self._silent: dict[str, float] = {}  # time of the first unanswered probe
         self._turn = 0
 
     def own(self) -> Mapping[str, Own]:
-        """Every network as it is now."""
+        """Return the current assessment of every network."""
         cut, neighbours, now = self._cut(), self._neighbours(), self._now()
         return {
             name: judge(
@@ -252,7 +258,7 @@ class Networks:
         }
 
     def run(self, stop: threading.Event, beat: Beat) -> None:
-        """Ask until `stop` is set; at once again where nobody answers."""
+        """Probe until `stop` is set, without pausing while a network is silent."""
         while not stop.is_set():
             beat(PATIENCE)
             began = self._now()
@@ -260,7 +266,7 @@ class Networks:
             stop.wait(began + ROUND_SECONDS - self._now())
 
     def step(self) -> None:
-        """One neighbour on each network, all of them where it is silent."""
+        """Probe one neighbour per network, then all of them where that one does not respond."""
         before, began, cut = self.own(), self._now(), self._cut()
         self._turn += 1
         asked = {n: found for n, found in self._neighbours().items() if found and n not in cut}

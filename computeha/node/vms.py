@@ -1,11 +1,11 @@
-"""The VMs and nova-compute of this host: are they alive, kill them, let them run.
+"""Detects, kills and re-enables this host's VMs and nova-compute.
 
-nova-compute starts only while the permit is there: its unit has it as a condition. So a host that
-was started anew, or that has killed its VMs, stays without it until it is opened.
+nova-compute's systemd unit is conditional on a permit file. So after a reboot or after killing its
+VMs, a host runs no nova-compute until it is unfenced.
 
-Which processes are VMs is read from `stat` alone: the command line and the program of a process can
-hang for as long as it hangs itself on a dead disk. libvirt is not asked at all: it may hang with
-them.
+VM processes are identified from /proc/PID/stat alone: reading a process's command line or
+executable can block for as long as the process hangs on a dead disk. libvirt is never asked, since
+it may hang with them.
 """
 
 from __future__ import annotations
@@ -25,29 +25,29 @@ from bob.machine.programs import run
 from bob.waiting import wait_for
 from computeha.model import UNSEEN, ending
 
-PERMIT = "open"  # in the run directory, so no boot begins with it
+PERMIT = "open"  # in the run directory, so it never survives a reboot
 FRESH_SECONDS = 0.1
 START_SECONDS = 30.0
-BUSY_SECONDS = 380.0  # for so long systemd is asked again: right after a boot it may be busy
+BUSY_SECONDS = 380.0  # how long to retry systemd, which may be busy just after boot
 PAUSE = 5.0
-AGAIN_SECONDS = 600.0  # other services may take their time to end
+AGAIN_SECONDS = 600.0  # between reboot requests; other services may be slow to stop
 PROC, CGROUPS = Path("/proc"), Path("/sys/fs/cgroup")
 HIERARCHIES = ("", "systemd", "unified")  # where systemd keeps its units: cgroup v2, v1, both
 VM_NAMES = (b"qemu-kvm", b"kvm")  # the kernel keeps 15 bytes of a name
 VM_PREFIXES = (b"qemu-system-", b"qemu:")  # the second with `set_process_name` in qemu.conf
 STAT_BYTES = 1024
-STATE, FLAGS, THREADS = 0, 6, 17  # places behind the name, see proc(5)
+STATE, FLAGS, THREADS = 0, 6, 17  # field indexes after the name; see proc(5)
 ENDED = (b"Z", b"X")
 KERNEL_THREAD = 0x00200000  # PF_KTHREAD of the kernel's sched.h
 UNITS = Path("/run/systemd/units")
 LOOK_SECONDS = 1.0
-OLD_SECONDS = 4.0  # what was seen before may have changed
+OLD_SECONDS = 4.0  # older results may be stale
 YOUNG_SECONDS = 60.0  # libvirt's child turns into a VM only when its disks and locks are ready
-ALL_SECONDS = 10.0  # a large host has thousands of processes: the others are looked at so often
+ALL_SECONDS = 10.0  # between full scans, since a large host has thousands of processes
 
 
 def start_unit(unit: str) -> None:
-    """Ask systemd for it, in a thread of its own: systemd may take its time."""
+    """Start a systemd unit from a background thread, since systemd may be slow."""
     threading.Thread(target=_start, args=(unit,), name="start", daemon=True).start()
 
 
@@ -69,7 +69,7 @@ def _start(unit: str) -> None:
 
 
 def restart_host() -> None:
-    """Ask systemd, which ends the other services of the host first; a later call asks again."""
+    """Request a clean reboot from systemd. A failure is logged, for a later call to retry."""
     try:
         run("systemctl", "reboot", "--no-block", seconds=START_SECONDS)
     except BobError as error:
@@ -77,7 +77,7 @@ def restart_host() -> None:
 
 
 class HostVms:
-    """See `host_agent.Vms`. `now` is a clock that nobody sets; `kill` and `start` act."""
+    """The real `host_agent.Vms`. `now` is monotonic; `kill` and `start` perform the actions."""
 
     def __init__(
         self,
@@ -101,7 +101,7 @@ class HostVms:
 
     def look(self) -> bool:
         """Whether a VM or nova-compute is alive."""
-        # Nova must not watch its VMs die, or it takes them for switched off: it is killed first.
+        # nova-compute is killed first: if it saw its VMs die, it would mark them as stopped.
         compute, vms = self._processes.of_unit(self._unit), self._processes.vms()
         self._seen = self._now(), [*compute, *vms]
         return bool(compute or vms)
@@ -119,13 +119,16 @@ class HostVms:
         self._seen = float("-inf"), []
 
     def open(self) -> None:
-        """Let nova-compute run. A restart of ours starts none that an operator has stopped."""
+        """Allow nova-compute to run, starting it only if the permit was missing.
+
+        Restarting this daemon therefore does not undo an operator's stop of nova-compute.
+        """
         if not self._permit.exists():
             self._permit.touch()
             self._start(self._unit)
 
     def restart(self) -> None:
-        """Have the whole host start anew; may be repeated."""
+        """Reboot the host. Idempotent."""
         if self._now() - self._restarted >= AGAIN_SECONDS:
             self._restarted = self._now()
             threading.Thread(target=self._restart, name="restart", daemon=True).start()
@@ -133,25 +136,25 @@ class HostVms:
 
 @dataclass(frozen=True)
 class Processes:
-    """Reads what is mounted at `proc` and `cgroups`. Nothing here waits for a disk."""
+    """Process inspection through the `proc` and `cgroups` mounts; non-blocking unless noted."""
 
     proc: Path = PROC
     cgroups: Path = CGROUPS
 
     def vms(self) -> list[int]:
-        """The ids of all VMs that are alive, whoever has started them."""
+        """Return the PIDs of all live VMs, however they were started."""
         return [pid for pid in self.pids() if self.is_vm(pid)]
 
     def pids(self) -> list[int]:
-        """The ids of all processes."""
+        """Return the PIDs of all processes."""
         return [int(entry.name) for entry in os.scandir(self.proc) if entry.name.isdigit()]
 
     def is_vm(self, pid: int) -> bool:
-        """Whether a process is a VM that is alive."""
+        """Whether the process is a live VM."""
         return self._lives(pid, only_vms=True)
 
     def vm_id(self, pid: int) -> str:
-        """The UUID that a VM was started with; "" when it has none. This may hang."""
+        """Return the UUID on a VM's command line, or "" if it has none. This may hang."""
         words = self._arguments(pid)
         try:
             return words[words.index(b"-uuid") + 1].decode()
@@ -174,24 +177,24 @@ class Processes:
             return []
 
     def of_unit(self, unit: str) -> list[int]:
-        """The ids of a service's living processes. One that runs in a container has none here."""
+        """Return a service's live PIDs. Finds none for a service that runs in a container."""
         return [pid for pid in set(self._listed(unit)) if self._lives(pid)]
 
     def _listed(self, unit: str) -> Iterator[int]:
         for folder in self._groups(f"{unit}.service"):
             try:
                 pids = [int(line) for line in Path(folder, "cgroup.procs").read_text().split()]
-            except OSError:  # the group has just ended
+            except OSError:  # the cgroup has just been removed
                 continue
-            yield from (pid for pid in pids if pid > 1)  # 0 is one that we cannot see
+            yield from (pid for pid in pids if pid > 1)  # 0 is a process that we cannot see
 
     def _groups(self, service: str) -> Iterator[str]:
-        """The group of a service and those within it. `os.walk` passes over what ends meanwhile."""
+        """Yield a service's cgroup and its descendants. `os.walk` skips any that vanish."""
         for hierarchy in HIERARCHIES:
             for folder, within, _ in os.walk(self.cgroups / hierarchy):
                 if service in folder.split("/"):
                     yield folder
-                else:  # slices may lie within slices; the rest would take long to look through
+                else:  # slices may be nested; searching the rest would be slow
                     within[:] = [n for n in within if n == service or n.endswith(".slice")]
 
     def _lives(self, pid: int, *, only_vms: bool = False) -> bool:
@@ -201,7 +204,7 @@ class Processes:
             return False
         try:
             content = os.read(descriptor, STAT_BYTES)
-        except OSError:  # it has ended meanwhile
+        except OSError:  # the process has just exited
             return False
         finally:
             os.close(descriptor)
@@ -209,9 +212,9 @@ class Processes:
 
 
 def lives(stat: bytes, *, only_vms: bool = False) -> bool:
-    """Whether this text of /proc/PID/stat is of a process that can still do something.
+    """Return whether this /proc/PID/stat content belongs to a process that can still act.
 
-    The first thread of a killed VM may have ended while another one still writes to a disk.
+    A killed VM's main thread may have exited while another thread is still writing to a disk.
     """
     begin, end = stat.find(b"("), stat.rfind(b")")
     if only_vms and not is_vm_name(stat[begin + 1 : end]):
@@ -228,11 +231,11 @@ def is_vm_name(name: bytes) -> bool:
 
 
 class Roster:
-    """Which VMs run here, by their ids, and which start of nova-compute: servers start no VM twice.
+    """Tracks the running VMs and the nova-compute instance, so that no VM is started twice.
 
-    The ids are in command lines, which can hang. So nobody waits for this, and what was not seen
-    lately is told as unseen. `now` is a clock that nobody sets; `tell` is called when something has
-    changed. `run` belongs to one thread, `seen` to any.
+    VM ids come from command lines, and reading those can hang. So nothing waits for this thread,
+    and a stale list is marked with `UNSEEN`. `now` is a monotonic clock; `tell` is called on each
+    change. Call `run` from one thread; `seen` is thread-safe.
     """
 
     def __init__(
@@ -254,23 +257,23 @@ class Roster:
 
     @property
     def seen(self) -> tuple[str, tuple[str, ...]]:
-        """`Lease.compute` and `Lease.vms`."""
+        """The values for `Lease.compute` and `Lease.vms`."""
         moment, compute, vms = self._seen
         if self._now() - moment > OLD_SECONDS:
             return compute, (*vms, UNSEEN)
         return compute, vms
 
     def run(self, stop: threading.Event, beat: Beat) -> None:
-        """Look until `stop` is set."""
+        """Poll until `stop` is set."""
         while not stop.is_set():
             beat(float("inf"))
             self.look()
             stop.wait(LOOK_SECONDS)
 
     def look(self) -> None:
-        """Look once."""
+        """Scan the processes once and update the list."""
         began = self._now()
-        compute = self._compute()  # first: what it started before it ended is seen then
+        compute = self._compute()  # read first, so the scan sees all VMs of an earlier instance
         pids = self._processes.pids()
         self._born = {pid: self._born.get(pid, began) for pid in pids}
         if began - self._all >= ALL_SECONDS:
@@ -298,7 +301,7 @@ class Roster:
             self._tell()
 
     def _compute(self) -> str:
-        """systemd has another name for each time that it starts a unit."""
+        """Return the suffix of nova-compute's systemd invocation id, new at every start."""
         try:
             return ending(str(self._invocation.readlink()))
         except OSError:

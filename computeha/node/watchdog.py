@@ -1,8 +1,8 @@
-"""Feeds the watchdog that resets this host when it cannot kill its VMs, or when nothing runs.
+"""Feeds the watchdog that resets this host if it cannot kill its VMs or the daemon hangs or dies.
 
-What a lease says of it is a promise: servers count on the reset once the host is silent. So it is
-said only while the watchdog runs, and the watchdog is stopped only after a server has heard that it
-will be. The feeder itself looks at nothing but the clock and the keeper's word.
+`armed` in a lease is a promise: once the host is silent, the servers rely on the reset. So it is
+reported only while the watchdog runs, and the watchdog is stopped only after a server has
+acknowledged a lease without it. Feeding depends only on the clock and the keeper's `feed_until`.
 """
 
 from __future__ import annotations
@@ -28,45 +28,45 @@ from computeha.node.ipmi import BmcTimer
 from computeha.node.kept import Damaged, Kept
 
 FEED_SECONDS = 1.0
-FIRST_SECONDS = 0.1  # the keeper has decided nothing yet when we start
-AGAIN_SECONDS = 10.0  # between two attempts to find a watchdog that is not there
-LEAVE_SECONDS = 4.0  # a restarted daemon can still go on feeding in time
+FIRST_SECONDS = 0.1  # poll interval at startup, until the keeper's first decision
+AGAIN_SECONDS = 10.0  # between attempts to arm a missing watchdog
+LEAVE_SECONDS = 4.0  # short enough for a restarted daemon to resume feeding in time
 PATIENCE = 10.0
 BMC = "ipmi"
 SUPPORT = 0x80285700  # WDIOC_GETSUPPORT of linux/watchdog.h
-SET_TIMEOUT = 0xC0045706  # WDIOC_SETTIMEOUT; it gives what the device made of it
-INFO = struct.Struct("II32s")  # what it can do, the version of its firmware, its name
+SET_TIMEOUT = 0xC0045706  # WDIOC_SETTIMEOUT; returns the timeout actually set
+INFO = struct.Struct("II32s")  # struct watchdog_info: options, firmware version, identity
 MAGIC_CLOSE, ONLY_WARNS = 0x0100, 0x0400  # WDIOF_MAGICCLOSE, WDIOF_ALARMONLY
 SOFTDOG = b"Software Watchdog"
-BMC_DRIVER = b"IPMI"  # ipmi_watchdog says nothing of what it can do
+BMC_DRIVER = b"IPMI"  # ipmi_watchdog reports no capabilities
 INTEGER = struct.Struct("i")
-FEED, GOODBYE = b"\0", b"V"  # closed after any other byte, it goes on running
+FEED, GOODBYE = b"\0", b"V"  # magic close: after any other byte, closing leaves it running
 SYS = Path("/sys")
 KEPT_OPEN = "watchdog"
 DRIVERS = "ipmi_watchdog, or softdog without a BMC"
 
 
 class Timer(Protocol):
-    """A watchdog. Every call may raise `BobError`, and takes seconds when a BMC does not answer.
+    """A watchdog. Any call may raise `BobError`, or take seconds if a BMC does not respond.
 
-    `soft`, once it is armed: a part of the kernel that it is to watch.
+    `soft`, valid once armed: the watchdog runs inside the kernel that it monitors.
     """
 
     soft: bool
 
     def arm(self, ours: bool = False) -> None:
-        """Start it. `ours`: we have done so in this boot, and it may run."""
+        """Start the timer. `ours`: we armed it earlier in this boot, so it may be running."""
 
     def feed(self) -> None:
-        """Let it count from the start again."""
+        """Restart the countdown."""
 
     def disarm(self) -> None:
-        """Stop it. One that cannot be stopped is fed, and raises."""
+        """Stop the timer. If it cannot be stopped, feed it and raise."""
 
 
 @dataclass(frozen=True, slots=True)
 class Promise:
-    """What leases of this boot have said: which watchdog runs, and what the host does alone."""
+    """The watchdog, its timeout and the isolation policy that this boot's leases promised."""
 
     watchdog: str = ""
     seconds: float = 0.0
@@ -74,11 +74,13 @@ class Promise:
 
 
 class Feeder:
-    """`make` gives the timer of a promise; `wanted` is what is configured, None for no watchdog.
+    """Arms, feeds and disarms the watchdog in step with what the leases promise.
 
-    `kept` remembers what was promised; `feed_until` is the keeper's. `armed` is for leases, `heard`
-    is called with what a lease said of it once a server has answered, and `tell` has one written
-    soon. All but these belongs to one thread.
+    `make` creates the timer for a promise. `wanted` is the configured promise, None for no
+    watchdog. `kept` persists the promise made, and `feed_until` comes from the keeper.
+
+    Leases report `armed`, `heard` receives the reported value once a server acknowledges it, and
+    `tell` triggers an early renewal. These are shared between threads; the rest runs on one.
     """
 
     def __init__(
@@ -98,7 +100,7 @@ class Feeder:
         self._tell = tell
         try:
             self._promised = kept.load()
-        except Damaged:  # something was promised, most likely the same
+        except Damaged:  # a promise was made, most likely the configured one
             self._promised = wanted
         self._timer: Timer | None = None
         self._tried = float("-inf")
@@ -109,20 +111,20 @@ class Feeder:
 
     @property
     def promised(self) -> bool:
-        """Servers may count on a watchdog of this boot."""
+        """Whether the servers may be relying on a watchdog armed in this boot."""
         return self._promised is not None
 
     def heard(self, armed: bool) -> None:
-        """A server has answered a lease that said this."""
+        """Record that a server has acknowledged a lease with this `armed` value."""
         if not armed and not self.armed:
             self._taken_back.set()
 
     def leave(self) -> None:
-        """Stop the watchdog if a server hears of it in time; `run` ends then."""
+        """Make `run` exit, disarming the watchdog if a server acknowledges that in time."""
         self._leaving.set()
 
     def run(self, _: threading.Event, beat: Beat) -> None:
-        """Feed until `leave` is called: while others stop, it is fed."""
+        """Feed until `leave` is called, including while the other threads shut down."""
         while not self._leaving.is_set():
             beat(PATIENCE)
             self.step()
@@ -131,7 +133,7 @@ class Feeder:
         self._leave()
 
     def step(self) -> None:
-        """Feed, or find the watchdog."""
+        """Feed the watchdog, arm it, or disarm one that is no longer configured."""
         if self.armed:
             self._feed()
         elif self._promised is not None and self._promised != self._wanted:
@@ -142,12 +144,12 @@ class Feeder:
             self._arm(self._wanted)
 
     def _hurries(self) -> bool:
-        """What an earlier process has armed runs on, and was not fed since."""
+        """Return whether a previous process left the watchdog running and we have not fed it."""
         untried = self._tried == float("-inf")
         return untried and self._promised is not None and self._promised == self._wanted
 
     def _is_due(self) -> bool:
-        """One that is promised runs, and has to be fed soon."""
+        """Return whether to try arming. A promised watchdog is running and cannot wait."""
         return self._promised is not None or self._now() - self._tried >= AGAIN_SECONDS
 
     def _may_feed(self) -> bool:
@@ -156,7 +158,7 @@ class Feeder:
     def _arm(self, wanted: Promise) -> None:
         self._timer = self._timer or self._make(wanted)
         try:
-            self._kept.save(wanted)  # before any lease says so
+            self._kept.save(wanted)  # before any lease reports it
             self._timer.arm(ours=self._promised is not None)
         except BobError as error:
             lost = "if this host hangs, its VMs stay down until its BMC reports power off"
@@ -175,13 +177,13 @@ class Feeder:
             return
         try:
             self._timer.feed()
-        except BobError as error:  # a BMC that was started anew has forgotten it
+        except BobError as error:  # a restarted BMC has lost its timer
             self._fault.failed(error)
             self.armed = False
             self._tell()
 
     def _leave(self) -> None:
-        """The last thing that is done."""
+        """Withdraw the promise, and disarm only once a server has acknowledged that."""
         if self._promised is None:
             return
         self._taken_back.clear()
@@ -197,7 +199,10 @@ class Feeder:
         self._stop()
 
     def _stop(self) -> None:
-        """Servers know that it will not run. Without our VMs dead in time it has to reset us."""
+        """Disarm the watchdog, which the servers no longer rely on.
+
+        If our VMs were not killed in time, it stays armed so that it resets the host.
+        """
         if self._promised is None or not self._may_feed():
             return
         self._timer = self._timer or self._make(self._promised)
@@ -211,14 +216,14 @@ class Feeder:
 
 
 def timer(promise: Promise) -> Timer:
-    """The watchdog that a promise is about; nothing is done with it yet."""
+    """Create the timer for a promise, without arming it."""
     if promise.watchdog == BMC:
         return BmcTimer(promise.seconds)
     return DeviceTimer(Path(promise.watchdog), promise.seconds)
 
 
 def unfit(does: int, name: bytes, *, endless: bool) -> str:
-    """Why a watchdog would not reset a host whose daemon is dead, "" when it would."""
+    """Return why a watchdog would not reset the host after the daemon dies, or ""."""
     if does & ONLY_WARNS:
         return "only warns"
     goes_on = does & MAGIC_CLOSE or name == BMC_DRIVER or endless
@@ -226,10 +231,11 @@ def unfit(does: int, name: bytes, *, endless: bool) -> str:
 
 
 class DeviceTimer:
-    """See Documentation/watchdog/watchdog-api.rst of the kernel. Only one process can open it.
+    """A kernel watchdog device, which only one process can open.
 
-    Closing it feeds it once more, and then the host might outlive what its leases have promised. So
-    systemd keeps it open when this process dies, and gives it to the next one.
+    Closing the device feeds it once more, which could keep the host alive longer than its leases
+    promised. So systemd holds it open when this process dies, and passes it to the next one. See
+    Documentation/watchdog/watchdog-api.rst in the kernel.
     """
 
     def __init__(self, path: Path, seconds: float) -> None:
@@ -239,7 +245,7 @@ class DeviceTimer:
         self.soft = False
 
     def arm(self, ours: bool = False) -> None:
-        """Open it, which starts it. Raises `Permanent` when it does not do what is promised."""
+        """Open the device to start it. Raises `Permanent` if it cannot keep the promise."""
         self._close()
         self._open()
         try:
@@ -261,11 +267,11 @@ class DeviceTimer:
         self._write(FEED)
 
     def disarm(self) -> None:
-        """See `Timer`; one that an earlier process has left running is opened for that."""
+        """Stop the watchdog, first opening it if a previous process left it running."""
         if self._device is None:
             self._open()
         self._write(GOODBYE)
-        if self._is_endless():  # this was a feed, and it stays open for the next one
+        if self._is_endless():  # that write fed it; keep it open for the next feed
             raise Permanent(
                 f"{self._path} cannot be stopped: it has nowayout",
                 cure="Load its driver without nowayout, and reboot the host.",
@@ -276,16 +282,16 @@ class DeviceTimer:
         self._device = take_over(KEPT_OPEN)
         if self._device is not None:
             return
-        try:  # without waiting: the reader of an emulated one may not be there yet
+        try:  # non-blocking: an emulated watchdog's reader may not exist yet
             self._device = os.open(self._path, os.O_WRONLY | os.O_NONBLOCK | os.O_CLOEXEC)
         except OSError as error:
             raise self._failed(error) from None
         keep_open(KEPT_OPEN, self._device)
 
     def _check(self) -> None:
-        """Set its time, and raise when the host would outlive a daemon that is dead or hangs."""
+        """Set the timeout, and raise if the host would survive a dead or hung daemon."""
         if self._is_emulated():
-            return  # it has no settings, and is made to fit
+            return  # it has no settings and is built to match
         try:
             does, name = self._kind()
             answer = fcntl.ioctl(self._opened(), SET_TIMEOUT, INTEGER.pack(int(self._seconds)))
@@ -302,24 +308,27 @@ class DeviceTimer:
             )
 
     def _is_emulated(self) -> bool:
-        """A plain file is what is left of writing to a device that was not there."""
+        """Return whether the device is a FIFO, as on an emulated host.
+
+        A regular file does not count: it is left over from a write to a missing device.
+        """
         return stat.S_ISFIFO(os.fstat(self._opened()).st_mode)
 
     def _is_endless(self) -> bool:
-        """Its driver never stops it, whatever we say."""
+        """Return whether the driver has `nowayout` set, so the watchdog cannot be stopped."""
         if self._is_emulated():
             return False
         name = self._path.name if self._path.name[-1].isdigit() else f"{self._path.name}0"
         folder = f"class/watchdog/{name}"
         with suppress(OSError):
-            # This driver takes /dev/watchdog, also when another watchdog is the first one there.
+            # This driver claims /dev/watchdog even if another driver has watchdog0.
             if self._kind()[1] == BMC_DRIVER:
                 folder = "module/ipmi_watchdog/parameters"
             return (SYS / folder / "nowayout").read_text().strip() in ("1", "Y")
         return False
 
     def _kind(self) -> tuple[int, bytes]:
-        """What it can do, and its name. Raises `OSError`."""
+        """Return the device's capability flags and name. Raises `OSError`."""
         does, _, name = INFO.unpack(fcntl.ioctl(self._opened(), SUPPORT, bytes(INFO.size)))
         return does, name.rstrip(b"\0")
 

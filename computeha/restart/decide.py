@@ -17,9 +17,9 @@ KEPT_SECONDS = 86400.0
 
 
 def observe(vm: str, known: Crash | None, hosts: Hosts, crashed_on: str, at: float) -> Crash | None:
-    """The record after what the hosts say; None if there is to be none."""
+    """Update a VM's crash record from the hosts' reports. None means keep no record."""
     if known and known.recovery is Recovery.DOWN:
-        # A process is no recovery yet: it may die before Nova's reboot ends.
+        # A process does not yet mean recovery: it may die before Nova's reboot finishes.
         return replace(known, back=(known.back or at) if hosts.running(vm) else 0.0)
     if hosts.running(vm):
         recent = known and known.recovery is Recovery.RUNNING and at - known.at < KEPT_SECONDS
@@ -42,10 +42,10 @@ def wants_move(crash: Crash, at: float) -> bool:
 def decide(
     crash: Crash, found: Instance | None, hosts: Hosts, idle: float, at: float
 ) -> tuple[Crash | None, Call | None]:
-    """The next record, and the call to make once it is saved.
+    """Return the next record, and the call to make once it is saved.
 
-    `found` is None if Nova knows no such VM. `hosts` must be newer than it. `idle`: for so many
-    seconds Nova has shown no task for the VM, since our last call.
+    `found` is None if Nova knows no such VM. `hosts` must be newer than `found`. `idle` is the
+    number of seconds, since our last call, for which Nova has shown no task for the VM.
     """
     if found is None:
         return None, None

@@ -1,4 +1,4 @@
-"""The record of a VM's crash, and what the hosts say of that VM."""
+"""The record of a VM's crash, and the hosts' reports about their VMs."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from computeha.model import Lease, ending
 
 
 class Recovery(enum.StrEnum):
-    """What has become of a VM since its crash."""
+    """A VM's recovery state since its crash."""
 
     DOWN = "down"
     RUNNING = "running"
     OFF = "off"
-    """It is meant to stay off."""
+    """The VM is meant to stay off."""
     FAILED = "failed"
-    """Compute HA has given up; it must be started manually."""
+    """Compute HA has given up; the VM must be started manually."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,22 +40,21 @@ class Crash:
 
     @property
     def at(self) -> float:
-        """When the leader learned of it."""
+        """When the leader learned of the crash."""
         return self.times[-1]
 
 
 @dataclass(frozen=True, slots=True)
 class Hosts:
-    """The `leases` that were heard just now, and the hosts that are `serving`: in service, open and
-    not in maintenance."""
+    """The fresh `leases`, and the `serving` hosts: in service, open and not in maintenance."""
 
     leases: Mapping[str, Lease]
     serving: frozenset[str]
 
     def running(self, vm: str) -> str:
-        """The host that runs a VM, or ""."""
+        """Return the host that runs the VM, or ""."""
         return next((host for host, each in self.leases.items() if ending(vm) in each.vms), "")
 
     def crashed(self) -> dict[str, str]:
-        """A serving host for each VM that has crashed there."""
+        """Map each crashed VM to the serving host that reports it."""
         return {vm: host for host in sorted(self.serving) for vm in self.leases[host].crashed}

@@ -1,4 +1,4 @@
-"""Carries out the restarts of crashed VMs: look, decide, save the record, then call Nova."""
+"""Restarts crashed VMs: observe, decide, save the record, then call Nova."""
 
 from __future__ import annotations
 
@@ -12,37 +12,40 @@ from computeha.evacuation.facts import Call, Instance, Verb
 from computeha.restart.decide import decide, observe, wants_move
 from computeha.restart.facts import Crash, Hosts, Recovery
 
-# Between two questions to Nova about one VM: a share of the crash's age, within these limits.
+# The Nova poll interval for one VM is a fraction of the crash's age, within these limits.
 FIRST_POLL_SECONDS, LAST_POLL_SECONDS, POLL_SHARE = 2.0, 60.0, 0.05
 
 
 class Nova(Protocol):
-    """Calls raise `bob.clients.http.Unreachable` (nobody knows) or `Refused` (nothing was done)."""
+    """The Nova calls that restarts need.
+
+    Calls raise `bob.clients.http.Unreachable` (outcome unknown) or `Refused` (nothing was done).
+    """
 
     def instance(self, vm: str) -> Instance | None:
-        """What it knows of a VM; None if there is no such VM."""
+        """Look up a VM, or return None if it does not exist."""
 
     def do(self, call: Call) -> None:
-        """Ask for something."""
+        """Execute a call."""
 
 
 class Store(Protocol):
-    """Writes and `confirm` raise `LockLost` unless we lead."""
+    """Storage for crash records. Writes and `confirm` raise `LockLost` unless we lead."""
 
     def crashes(self) -> Mapping[str, Crash]:
-        """The records by VM."""
+        """Return the crash records by VM."""
 
     def save_crash(self, vm: str, crash: Crash | None) -> None:
         """Replace or delete a record."""
 
     def confirm(self) -> None:
-        """Ask the servers whether we lead."""
+        """Verify with the servers that we still lead."""
 
 
 class Restarter:
-    """For one epoch and one thread. `look` returns None when we may not act.
+    """The crash recovery loop of one epoch. Not thread-safe.
 
-    `now` is a monotonic clock, and `at` Unix time.
+    `look` returns None when we may not act. `now` is a monotonic clock, and `at` Unix time.
     """
 
     def __init__(
@@ -62,9 +65,9 @@ class Restarter:
         self._idle_since: dict[str, float] = {}
 
     def step(self, nova: Nova) -> bool:
-        """Serve one VM, so that an evacuation waits for no more; whether one was due.
+        """Handle the next due VM, and return whether there was one.
 
-        Raises `BobError`; the next step retries.
+        One VM per step limits the delay to evacuations. Raises `BobError`; the next step retries.
         """
         if (hosts := self._look()) is None:
             return False

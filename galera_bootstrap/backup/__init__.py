@@ -1,4 +1,4 @@
-"""Backups of a database: the file that holds one, and the program that makes and tries them.
+"""Database backups: the archive format, and the program that creates and verifies them.
 
-It runs in containers of its own, as long as there is work. Nothing but Python's own library.
+The program runs in short-lived containers of its own and has no third-party dependencies.
 """

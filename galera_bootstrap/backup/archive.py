@@ -1,11 +1,11 @@
-"""A backup as one file, or as a stream: whoever reads it knows whether it is whole.
+"""The backup archive: a file or stream whose completeness any reader can verify.
 
-    line 1      bob-database/1
-    line 2      JSON: whose it is, when it was made, and by which server
-    then        pieces: 4 bytes length, then so many bytes, all of them one zlib stream
-    at the end  a length of 0, then JSON: the number of pieces, and a SHA-256 of all before it
+line 1      bob-database/1
+line 2      JSON label: what was backed up, when, and by which server
+body        chunks of a 4-byte length and that many bytes, together one zlib stream
+trailer     a length of 0, then JSON: the chunk count, and a SHA-256 of all preceding bytes
 
-The end is written last. What was cut short has none, and is no backup.
+The trailer is written last, so a truncated archive lacks it and is rejected.
 """
 
 from __future__ import annotations
@@ -26,23 +26,23 @@ ENDING = ".backup"
 
 
 class Broken(Exception):
-    """This is no backup, or not a whole one."""
+    """The input is not a backup, or is truncated or corrupt."""
 
 
 class Source(Protocol):
-    """What can be read: a file, or a connection."""
+    """A readable file or connection."""
 
     def read(self, size: int, /) -> bytes: ...
 
 
 class Sink(Protocol):
-    """What can be written."""
+    """A writable file or connection."""
 
     def write(self, data: bytes, /) -> object: ...
 
 
 def write(label: Mapping[str, Any], content: Source, sink: Sink, whole: Callable[[], None]) -> None:
-    """Write a backup of all that `content` gives. `whole` raises if that was not everything."""
+    """Write `content` as an archive. `whole` must raise if the content was incomplete."""
     digest = hashlib.sha256()
     count = 0
 
@@ -67,7 +67,7 @@ def write(label: Mapping[str, Any], content: Source, sink: Sink, whole: Callable
 
 
 def pieces(source: Source, label: Callable[[dict[str, Any]], None]) -> Iterator[bytes]:
-    """The stream as it is, in parts. Raises `Broken`, at the latest after the last one."""
+    """Yield the raw archive in chunks. Raises `Broken`, possibly only at the very end."""
     digest, count = hashlib.sha256(), 0
     first = _exactly(source, len(FORMAT))
     if first != FORMAT:
@@ -96,7 +96,7 @@ def pieces(source: Source, label: Callable[[dict[str, Any]], None]) -> Iterator[
 
 
 def content(source: Source) -> Iterator[bytes]:
-    """What was backed up. Raises `Broken`; what was given before that is worth nothing."""
+    """Yield the decompressed content. If `Broken` is raised, discard all earlier output."""
     unpacker = zlib.decompressobj()
     parts = pieces(source, lambda _: None)
     next(parts)
@@ -112,9 +112,9 @@ def content(source: Source) -> Iterator[bytes]:
 
 
 def receive(source: Source, file: Path, room: Callable[[], None] | None = None) -> dict[str, Any]:
-    """Write a whole backup into `file`, for its owner alone, or nothing; what its label says.
+    """Atomically save a verified archive to `file` with mode 0600, and return its label.
 
-    `room` is asked before each piece, and raises when the disk gets too full.
+    `room` is called before each chunk, and raises if the disk is getting too full.
     """
     label: dict[str, Any] = {}
     with replacing(file, 0o600) as sink:
@@ -126,7 +126,7 @@ def receive(source: Source, file: Path, room: Callable[[], None] | None = None) 
 
 
 def read_label(file: Path) -> dict[str, Any]:
-    """What a file says of itself, without reading all of it. Raises `Broken`."""
+    """Read only the label of an archive. Raises `Broken`."""
     found: dict[str, Any] = {}
     with file.open("rb") as source:
         next(pieces(source, found.update))
@@ -134,7 +134,7 @@ def read_label(file: Path) -> dict[str, Any]:
 
 
 def send(parts: Iterable[bytes], sink: Sink) -> None:
-    """Pass a stream on."""
+    """Write all chunks to `sink`."""
     for part in parts:
         sink.write(part)
 

@@ -1,16 +1,17 @@
-"""The program that makes backups, tries them, and brings one back: one piece of work each time.
+"""The program that creates, verifies and restores backups, one command per run.
 
-    program.py send {"to": "ADDRESS:PORT", "label": {...}}     of the server on this node
-    program.py send {"to": "ADDRESS:PORT", "backup": "ID"}     of a backup that is kept here
-    program.py hand {"at": "ADDRESS:PORT", "backup": "ID"}     to whoever fetches it
+Usage:
+    program.py send {"to": "ADDRESS:PORT", "label": {...}}     back up the local server
+    program.py send {"to": "ADDRESS:PORT", "backup": "ID"}     send a stored backup
+    program.py hand {"at": "ADDRESS:PORT", "backup": "ID"}     serve one for download
     program.py keep {"at": "ADDRESS:PORT", "backup": "ID", "others": ["ID", …]}
-    program.py unfold {"backup": "ID"}                         a database of it, in RESTORED
-    program.py clear {}                                        forget what is in RESTORED
-    program.py swap {"name": "WORD", "epoch": 7}               RESTORED becomes the data
-    program.py back {"name": "WORD"}                           what was the data is it again
+    program.py unfold {"backup": "ID"}                         restore one into RESTORED
+    program.py clear {}                                        empty RESTORED
+    program.py swap {"name": "WORD", "epoch": 7}               replace the data with RESTORED
+    program.py back {"name": "WORD"}                           roll back a swap
 
-Both ends of a connection show a certificate that was made for this one work. What was done is told
-in JSON on standard output, how far it is on standard error.
+Connections use mutual TLS with a certificate issued for this one transfer. The result goes to
+stdout as JSON, and progress to stderr.
 """
 
 from __future__ import annotations
@@ -37,28 +38,28 @@ from sidecars.runtime.settings import secrets_directory
 
 DATA, SOCKET = Path("/var/lib/mysql"), Path("/run/mysqld/mysqld.sock")
 BACKUPS, RESTORED = Path("/backups"), Path("/restored")
-HOST = Path("/host")  # where `swap` finds the folders of the host by their names there
+HOST = Path("/host")  # the mount where `swap` finds the host's directories
 UNTRIED = ".untried"
 OWNER = "mysql"
-RESERVE = 512 << 20  # bytes that stay free: a server on this disk must be able to write
+RESERVE = 512 << 20  # bytes kept free, so that a server on this disk can still write
 MEET_SECONDS = 900.0  # the other node may have to fetch the image first
-SILENT_SECONDS = 900.0  # a server may wait for long until its tables can be locked
+SILENT_SECONDS = 900.0  # a server may wait a long time for its table locks
 START_SECONDS = 1800.0
 STOP_SECONDS = 300.0
 PROGRESS_SECONDS = 5.0
 
 
 class Failed(Exception):
-    """It cannot be done; the text says why."""
+    """A command failed; the message says why."""
 
 
 # Connections
 
 
 def trust(folder: Path, *, server: bool) -> ssl.SSLContext:
-    """The certificate of this work, shown and demanded."""
+    """Create a mutual TLS context from this transfer's certificate."""
     made = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if server else ssl.PROTOCOL_TLS_CLIENT)
-    made.check_hostname = False  # only this work has such a certificate, wherever it runs
+    made.check_hostname = False  # the certificate identifies the transfer, not a host
     made.verify_mode = ssl.CERT_REQUIRED
     made.load_verify_locations(folder / "ca.pem")
     made.load_cert_chain(folder / "cert.pem", folder / "key.pem")
@@ -75,7 +76,7 @@ def connect(
     seconds: float = MEET_SECONDS,
     dial: Callable[[str, int, float], socket.socket] = _direct,
 ) -> ssl.SSLSocket:
-    """The other end, as soon as it is there. Raises `Failed`."""
+    """Connect to the peer, retrying until it listens. Raises `Failed` on timeout."""
     host, _, port = to.rpartition(":")
     deadline = time.monotonic() + seconds
     while True:
@@ -91,7 +92,7 @@ def connect(
 
 @contextlib.contextmanager
 def accept(at: str, tls: ssl.SSLContext) -> Iterator[ssl.SSLSocket]:
-    """The first that comes with the certificate of this work. Raises `Failed`."""
+    """Accept the first client that presents this transfer's certificate. Raises `Failed`."""
     host, _, port = at.rpartition(":")
     deadline = time.monotonic() + MEET_SECONDS
     try:
@@ -105,7 +106,7 @@ def accept(at: str, tls: ssl.SSLContext) -> Iterator[ssl.SSLSocket]:
                 plain, _ = listener.accept()
             except TimeoutError:
                 raise Failed("the peer did not connect") from None
-            plain.settimeout(10.0)  # a stranger must not keep the place
+            plain.settimeout(10.0)  # an unauthenticated client must not block the listener
             try:
                 connection = tls.wrap_socket(plain, server_side=True)
             except OSError:
@@ -118,14 +119,13 @@ def accept(at: str, tls: ssl.SSLContext) -> Iterator[ssl.SSLSocket]:
 
 
 class Progress:
-    """A sink that tells how much has passed."""
+    """A sink wrapper that periodically logs how much has been sent."""
 
     def __init__(self, sink: IO[bytes]) -> None:
         self._sink = sink
         self._size, self._told = 0, time.monotonic()
 
     def write(self, data: bytes) -> None:
-        """Pass it on."""
         self._sink.write(data)
         self._size += len(data)
         if time.monotonic() - self._told > PROGRESS_SECONDS:
@@ -133,11 +133,11 @@ class Progress:
             LOG.info(f"{self._size / 1000000.0:.0f} MB sent")
 
 
-# Work
+# Commands
 
 
 def send(work: dict[str, Any], tls: Path) -> dict[str, Any]:
-    """Give another node a backup: a new one of the server here, or one that is kept here."""
+    """Send another node a stored backup, or a new backup of the local server."""
     with connect(work["to"], trust(tls, server=False)) as connection:
         with connection.makefile("wb") as sink:
             if "backup" in work:
@@ -149,7 +149,7 @@ def send(work: dict[str, Any], tls: Path) -> dict[str, Any]:
 
 
 def hand(work: dict[str, Any], tls: Path) -> dict[str, Any]:
-    """Give a backup to the one who fetches it."""
+    """Serve a stored backup to one client for download."""
     file = _kept(work["backup"])
     with accept(work["at"], trust(tls, server=True)) as connection:
         with connection.makefile("wb") as sink:
@@ -159,7 +159,7 @@ def hand(work: dict[str, Any], tls: Path) -> dict[str, Any]:
 
 
 def keep(work: dict[str, Any], tls: Path) -> dict[str, Any]:
-    """Take a backup in, see that a server runs with it, and only then call it one."""
+    """Receive a backup, and store it only after verifying that a server starts on it."""
     BACKUPS.mkdir(parents=True, exist_ok=True)
     BACKUPS.chmod(0o700)
     for left in (*BACKUPS.glob(f"*{PART}"), *BACKUPS.glob(f"*{UNTRIED}")):
@@ -171,7 +171,7 @@ def keep(work: dict[str, Any], tls: Path) -> dict[str, Any]:
         LOG.info("receiving the backup")
         with connection.makefile("rb") as source:
             label = archive.receive(source, untried, lambda: _room(BACKUPS))
-        connection.sendall(b"\n")  # who sent it may go now
+        connection.sendall(b"\n")  # acknowledge, so that the sender can exit
     try:
         found = _unfold(untried)
     finally:
@@ -196,20 +196,20 @@ def prune(directory: Path, new: str, others: list[str]) -> None:
 
 
 def unfold(work: dict[str, Any], tls: Path) -> dict[str, Any]:
-    """Make a database of a backup that is kept here. It begins a cluster of its own."""
+    """Restore a stored backup into `RESTORED`, as the start of a new Galera cluster."""
     return _unfold(_kept(work["backup"]))
 
 
 def clear(work: dict[str, Any], tls: Path) -> dict[str, Any]:
-    """Make room again."""
+    """Empty `RESTORED` to free disk space."""
     _clear(RESTORED)
     return {}
 
 
 def swap(work: dict[str, Any], tls: Path) -> dict[str, Any]:
-    """Set the data aside under a name. With an epoch, what was restored takes its place.
+    """Set the current data aside under a name and, given an epoch, swap in the restored data.
 
-    Safe to repeat: each half is one renaming.
+    Idempotent: each half is a single rename.
     """
     data, restored = HOST / "mariadb", HOST / "mariadb-restored"
     aside = HOST / "mariadb-aside" / work["name"]
@@ -221,7 +221,7 @@ def swap(work: dict[str, Any], tls: Path) -> dict[str, Any]:
         (restored / "bob-epoch").write_text(f"{work['epoch']}\n")
         shutil.chown(restored / "bob-epoch", OWNER, OWNER)
         os.sync()
-        if data.exists():  # empty: who mounts a folder that is missing makes it
+        if data.exists():  # empty: mounting a missing directory creates it
             data.rmdir()
         restored.rename(data)
     sync_directory(HOST)
@@ -229,12 +229,12 @@ def swap(work: dict[str, Any], tls: Path) -> dict[str, Any]:
 
 
 def back(work: dict[str, Any], tls: Path) -> dict[str, Any]:
-    """Take a `swap` back, however far it came. Safe to repeat."""
+    """Roll back a complete or partial `swap`. Idempotent."""
     data, restored = HOST / "mariadb", HOST / "mariadb-restored"
     aside = HOST / "mariadb-aside" / work["name"]
     if aside.exists():
         if data.exists():
-            shutil.rmtree(restored, ignore_errors=True)  # empty: what was in it is the data now
+            shutil.rmtree(restored, ignore_errors=True)  # empty: its content was swapped in
             data.rename(restored)
         aside.rename(data)
         sync_directory(HOST)
@@ -242,7 +242,7 @@ def back(work: dict[str, Any], tls: Path) -> dict[str, Any]:
 
 
 def _kept(backup: str) -> Path:
-    """The file of a backup. Raises `Failed` when this node does not have it."""
+    """Return a stored backup's path. Raises `Failed` if this node does not have it."""
     file = BACKUPS / f"{backup}{archive.ENDING}"
     if not file.exists():
         raise Failed(f"the backup {backup} is no longer on this node")
@@ -250,7 +250,7 @@ def _kept(backup: str) -> Path:
 
 
 def _end(connection: ssl.SSLSocket) -> None:
-    """Wait until the other end has all of it."""
+    """Wait for the peer to acknowledge the whole transfer."""
     try:
         taken = connection.recv(1)
     except OSError as error:
@@ -281,7 +281,7 @@ def _back_up(label: dict[str, Any], sink: IO[bytes]) -> None:
 
 
 def _unfold(file: Path) -> dict[str, Any]:
-    """A database in RESTORED that has run; what it is."""
+    """Unpack, prepare and test a backup in `RESTORED`. Return the result of `_try`."""
     _clear(RESTORED)
     RESTORED.mkdir(parents=True, exist_ok=True)
     shutil.chown(RESTORED, OWNER, OWNER)
@@ -310,7 +310,7 @@ def _unfold(file: Path) -> dict[str, Any]:
 
 
 def _try() -> dict[str, Any]:
-    """Run a server with what is in RESTORED; the cluster that it has begun."""
+    """Run a test server on `RESTORED`. Return its new cluster id, seqno and table count."""
     where = RESTORED / "try.sock"
     provider = (
         "gcache.size=1M",
@@ -345,7 +345,7 @@ def _try() -> dict[str, Any]:
 
 
 def _ask(where: Path) -> int:
-    """How many tables a server has; 0 while it does not answer."""
+    """Return the server's table count, or 0 while it is not ready."""
     sql = (
         "SELECT COUNT(*) FROM information_schema.tables WHERE table_type = 'BASE TABLE'"
         " AND (SELECT variable_value FROM information_schema.global_status"
@@ -371,7 +371,7 @@ def _room(folder: Path) -> None:
 
 
 def _clear(folder: Path) -> None:
-    """Empty a folder that is mounted here."""
+    """Empty a directory without removing it, since it is a mount point."""
     if folder.exists():
         for path in folder.iterdir():
             shutil.rmtree(path) if path.is_dir() else path.unlink()
@@ -379,7 +379,7 @@ def _clear(folder: Path) -> None:
 
 @contextlib.contextmanager
 def _child(command: list[str], **how: Any) -> Iterator[subprocess.Popen[bytes]]:
-    """A program with the rights of the server; it ends with us."""
+    """Run a process as the database user, and kill it when the context exits."""
     process = subprocess.Popen(command, user=OWNER, group=OWNER, extra_groups=[], **how)
     try:
         yield process
@@ -396,7 +396,7 @@ def _log() -> Iterator[IO[bytes]]:
 
 
 def _last(log: IO[bytes]) -> str:
-    """The last words of a program."""
+    """Return the last error line of a log, or else its last line."""
     log.seek(0)
     lines = [line for line in log.read().decode(errors="replace").splitlines() if line.strip()]
     telling = [line for line in lines if "ERROR" in line.upper()] or lines
@@ -415,7 +415,7 @@ WORK: dict[str, Callable[[dict[str, Any], Path], dict[str, Any]]] = {
 
 
 def main() -> None:
-    """Do what the arguments say."""
+    """Run the command given on the command line."""
     log.start()
     try:
         done = WORK[sys.argv[1]](json.loads(sys.argv[2]), secrets_directory())
