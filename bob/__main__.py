@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 from bob import __version__
 from bob.errors import INTERRUPTED, BobError
+from bob.version import full as full_version
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -72,7 +73,7 @@ def build_app(arguments: Sequence[str] = ()) -> typer.Typer:
 
     def show_version(wanted: bool) -> None:
         if wanted:
-            typer.echo(__version__)
+            typer.echo(full_version())
             raise typer.Exit
 
     @app.callback()
@@ -103,7 +104,7 @@ def main(arguments: list[str] | None = None) -> None:
     """Run one command and exit with its code."""
     given = sys.argv[1:] if arguments is None else arguments
     if given[:1] == ["--version"]:  # fast path that skips the CLI libraries
-        sys.stdout.write(f"{__version__}\n")
+        sys.stdout.write(f"{full_version()}\n")
         sys.exit()
     os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")  # discovery scans every package
     gc.set_threshold(50_000)  # GC during imports costs 10% of a quick command's run time

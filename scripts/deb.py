@@ -12,7 +12,7 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from bob import __version__
+from bob import version
 from bob.toolchain.bundle import content
 
 PROJECT = Path(__file__).resolve().parents[1]
@@ -103,12 +103,12 @@ def pack(root: Path, target: Path) -> Path:
     size = sum(file.lstat().st_size for file in root.rglob("*")) // 1024
     (root / "DEBIAN").mkdir()
     (root / "DEBIAN/control").write_text(
-        CONTROL.format(version=__version__, architecture=architecture, kilobytes=size)
+        CONTROL.format(version=version.full(), architecture=architecture, kilobytes=size)
     )
     for name, text in SCRIPTS.items():
         (root / "DEBIAN" / name).write_text(text)
         (root / "DEBIAN" / name).chmod(0o755)
-    package = target / f"bob_{__version__}_{architecture}.deb"
+    package = target / f"bob_{version.full()}_{architecture}.deb"
     target.mkdir(parents=True, exist_ok=True)
     subprocess.run(
         ["dpkg-deb", "--root-owner-group", "-Zzstd", "--build", root, package],

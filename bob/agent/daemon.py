@@ -45,6 +45,7 @@ from bob.provision.agents import (
     WEB_CONFIG_FILE,
     consul_agent,
 )
+from bob.state.versions import own_tag
 from inventory import NetworkName
 
 if TYPE_CHECKING:
@@ -115,7 +116,9 @@ class Daemon:
         return UNASKED_END if ended else 0
 
     def _works(self) -> Works:
-        reporter = CheckReporter(self._consul, SERVICE, self._said, time.monotonic)
+        reporter = CheckReporter(
+            self._consul, SERVICE, self._said, time.monotonic, tags=[own_tag()]
+        )
         return {
             "tasks": self._executor.run,
             "check": reporter.run,

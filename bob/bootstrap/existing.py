@@ -10,6 +10,7 @@ from bob.errors import BobError, GuardRefused, Temporary
 from bob.operations.record import ConsulStore, Operation, State
 from bob.state.cluster_records import ClusterRecords
 from bob.state.operator_context import Context
+from bob.state.versions import by_node
 from bob.state.view import SERVER
 from bob.waiting import Deadline, sleep
 from inventory import Cluster, NetworkName
@@ -41,6 +42,7 @@ class Existing:
     inventory: Cluster
     servers: frozenset[str]
     operations: tuple[Operation, ...]
+    versions: tuple[str, ...] = ()
 
 
 def look(cluster: str, patience: float) -> Existing | None:
@@ -69,6 +71,7 @@ def _ask(context: Context) -> Existing:
         inventory=records.cluster(),
         servers=frozenset(name for name, spec in specs.items() if spec.role == SERVER),
         operations=tuple(ConsulStore(consul).list()),
+        versions=tuple(by_node(consul.catalog.checks()).values()),
     )
 
 

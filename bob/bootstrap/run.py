@@ -30,6 +30,7 @@ from bob.provision.host.packages import Offer
 from bob.provision.host_report import HostReport
 from bob.provision.install import Binary
 from bob.state.operator_context import INVENTORY_FILE, inventory_content, kept_inventory
+from bob.state.versions import refuse_downgrade
 from bob.upkeep.backup.keys import BEFORE
 from bob.waiting import Deadline
 from inventory import Cluster
@@ -166,6 +167,7 @@ def _looked_after(store: FileStore, cluster: Cluster) -> Operation | None:
     found = existing.look(cluster.name, BUSY_SECONDS if made else 0.0)
     if found is None:
         return None
+    refuse_downgrade(found.versions)
     existing.refuse_changed(cluster, found)
     reason = existing.reshaped(cluster, found)
     if not reason:

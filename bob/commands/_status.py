@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from bob import console
+from bob import console, version
 from bob.console import Format
 from bob.errors import Degraded
 from bob.state.status.view import AgentState, ClusterStatus, NodeStatus, NomadState
@@ -77,6 +77,7 @@ def render(status: ClusterStatus, screen: Console) -> None:
         + ", ".join(f"{part} {name or '[red]none[/]'}" for part, name in leaders.items())
     )
     screen.print(_robot(status))
+    screen.print(_versions(status), markup=False)
     if status.spare:
         screen.print(f"Hosts: {escape(status.spare.sentence)}")
     screen.print(_node_table(status))
@@ -84,6 +85,18 @@ def render(status: ClusterStatus, screen: Console) -> None:
         screen.print(_service_table(status))
     for reason in status.complaints:
         screen.print(f"[red]•[/] {escape(reason)}")
+
+
+def _versions(status: ClusterStatus) -> str:
+    """Describe the nodes' versions of Bob, and the workstation's if it differs."""
+    nodes: dict[str, list[str]] = {}
+    for node in status.nodes:
+        nodes.setdefault(node.version or "unknown", []).append(node.name)
+    usual, *others = sorted(nodes, key=lambda each: -len(nodes[each])) or ["unknown"]
+    parts = [usual, *(f"{each} on {', '.join(nodes[each])}" for each in others)]
+    if usual != version.full():
+        parts.append(f"{version.full()} on this workstation")
+    return f"Bob: {'; '.join(parts)}"
 
 
 def _robot(status: ClusterStatus) -> str:

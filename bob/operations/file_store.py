@@ -99,8 +99,8 @@ def alone(folder: Path, cluster: str) -> Iterator[None]:
     with exclusive(
         folder / "init.lock",
         seconds=0,
-        holder=f"another bob init, reset, restore or recover-quorum is running for {cluster} on "
-        "this workstation",
+        holder=f"another bob init, upgrade, reset, restore or recover-quorum is running for "
+        f"{cluster} on this workstation",
         cure="Wait for it; the same command then shows what is left to do.",
     ):
         yield

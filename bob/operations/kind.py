@@ -48,6 +48,8 @@ class Kind(ABC):
     name: ClassVar[str]
     rolls_back: ClassVar[bool] = False
     """Whether a failure before the point of no return aborts the operation automatically."""
+    installs_bob: ClassVar[bool] = False
+    """Whether it puts the requester's Bob on the nodes. The robot refuses an older one."""
 
     @abstractmethod
     def scopes(self, request: Request, view: ClusterView) -> tuple[str, ...]:

@@ -7,11 +7,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 from bob.errors import BobError
-from bob.waiting import wait_for
+from bob.waiting import Deadline, wait_for
 from computeha.bmc.session import Account, Session, program
 from inventory import Node, PasswordUnavailable
 
 AT_ONCE, SECONDS = 8, 30.0
+REPEAT_SECONDS = 15.0  # a BMC delays power-on by some seconds, and a new request restarts the delay
 
 
 def power_on(nodes: Sequence[Node]) -> dict[str, str]:
@@ -24,6 +25,13 @@ def _one(node: Node) -> str:
     def is_on() -> bool:
         return session.ask("status") == "on"
 
+    def switch_on() -> None:
+        nonlocal repeat
+        if repeat.passed():
+            session.ask("on")
+            repeat = Deadline(REPEAT_SECONDS)
+
+    repeat = Deadline(0.0)
     if (bmc := node.bmc) is None:
         return "the inventory has no BMC for it"
     try:
@@ -34,7 +42,7 @@ def _one(node: Node) -> str:
                 what="its power",
                 deadline=SECONDS,
                 interval=2.0,
-                meanwhile=lambda: session.ask("on"),
+                meanwhile=switch_on,
             )
     except (BobError, PasswordUnavailable) as error:
         return str(error)

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from dataclasses import replace
 
-from bob import logs
+from bob import __version__, logs
 from bob.clients.http import Unreachable
 from bob.errors import BobError, Conflict, GuardRefused, LockLost, NotYet, Permanent
 from bob.operations.engine import Engine, in_parallel
@@ -22,12 +22,14 @@ from bob.operations.record import (
     ConsulStore,
     Operation,
     Request,
+    State,
     StepState,
 )
 from bob.operations.step import OperationContext, Step, records_of
 from bob.robot.decide import WORKERS, Mode
 from bob.robot.epoch import Interrupt, Means, Views, working_clock
 from bob.robot.recording import RecordWriter, Telling
+from bob.state.versions import refuse_downgrade
 from bob.state.view import ClusterView
 from bob.waiting import Clock, Deadline, sleep
 
@@ -87,6 +89,8 @@ class Job:
             ended = engine.abort(self.operation, context)
         else:
             if kind and _untouched(operation):
+                if kind.installs_bob:
+                    self._refuse_downgrade()
                 self._judge(kind, context)
             ended = engine.run(self.operation, context)
         _afterwards(context, ended)
@@ -120,6 +124,19 @@ class Job:
             programs=means.programs,
             look=means.look,
         )
+
+    def _refuse_downgrade(self) -> None:
+        """Abort the operation if an older Bob requested it; before 0.4.0 the CLI does not check.
+
+        A failed operation would keep its scopes, and so block repairs.
+        """
+        operation, version = self.writer.read(self.operation)
+        try:
+            refuse_downgrade([__version__], operation.bob_version)
+        except BobError as error:
+            refused = operation.model_copy(update={"cause": f"{error}. {error.cure}"})
+            self.writer.write(refused.with_state(State.ABORTING), version)
+            raise
 
     def _judge(self, kind: Kind, context: OperationContext) -> None:
         """Repeat the checks that were made when the operation was submitted."""

@@ -17,6 +17,7 @@ from bob.storage.record import Host, Osd, Storage
 from bob.waiting import Deadline
 
 DISKS, ERASE = "disks", "erase"  # agent task kinds
+SAME_DISKS = "same_disks"  # a request parameter: add no disk, even if one is listed and empty
 WIPE = "wipe"
 
 
@@ -47,6 +48,8 @@ class PlanDisks(Step[OperationContext]):
             name: view.cluster.node(name).disks or ([disks.EMULATED] if one["emulated"] else [])
             for name, one in told.items()
         }
+        if context.request.params.get(SAME_DISKS):
+            wanted = {name: [] for name in wanted}
         known = record.find(context) or Storage()
         osds, refused = plan(known, found, wanted, wipe)
         reasons = "; ".join(f"{name}: {why}" for name, each in refused.items() for why in each)

@@ -9,7 +9,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from bob import __version__, keys
+from bob import keys, version
 from bob.clients.ssh import Fleet
 from bob.errors import BobError
 from bob.state.operator_context import SECRETS_FILE, Context
@@ -97,7 +97,7 @@ def _files(
         yield f"{node}/system.txt", text
         yield f"{node}/journal.log", "".join(f"{entry}\n" for entry in entries)
     missing += map(str, errors.values())
-    yield "about.txt", "\n".join((f"Bob {__version__}", *missing, ""))
+    yield "about.txt", "\n".join((f"Bob {version.full()}", *missing, ""))
 
 
 def _record(value: bytes) -> object:

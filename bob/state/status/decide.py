@@ -12,6 +12,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 
 from bob.clients.api import NO_VOTE, NOT_HEALTHY, majority
 from bob.clients.consul import Check, MemberStatus
+from bob.state import versions
 from bob.state.operator_context import Context
 from bob.state.status.snapshot import (
     FAILED,
@@ -108,6 +109,7 @@ def _nodes(context: Context, parts: Parts) -> Iterator[NodeStatus]:
     mgmt = parts.consul[NetworkName.MGMT].view
     members = {member.name: member for member in mgmt.members} if mgmt else {}
     known = {node.name: node for node in context.nodes}
+    running = versions.by_node(mgmt.checks if mgmt else ())
     joined = (m.name for m in members.values() if m.status is MemberStatus.ALIVE)
     for name in dict.fromkeys([*known, *sorted(joined)]):
         votes = {part.votes(name) for part in parts.consul.values()}
@@ -119,6 +121,7 @@ def _nodes(context: Context, parts: Parts) -> Iterator[NodeStatus]:
             consul_voter=None if None in votes else votes == {True},
             nomad_voter=parts.nomad.votes(name),
             nomad=_nomad_state(name, parts.nomad.view),
+            version=running.get(name),
         )
 
 

@@ -49,6 +49,7 @@ class NodeStatus:
     consul_voter: bool | None
     nomad_voter: bool | None
     nomad: NomadState
+    version: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -186,6 +187,7 @@ class ClusterStatus:
                     "consul_voter": node.consul_voter,
                     "nomad_voter": node.nomad_voter,
                     "nomad": node.nomad.value,
+                    "version": node.version,
                 }
                 for node in self.nodes
             ],

@@ -4,8 +4,10 @@ Cache layout:
     <cache>/toolchain/bob/<digest>/bob.deb        the archive
     <cache>/toolchain/bob/<digest>/sum            SHA-256 of the tar archive inside
     <cache>/toolchain/bob/libraries-<digest>.tar  reused when only Bob's code changes
+    <cache>/toolchain/bob/download-<digest>/      locked libraries that are not installed here
 
-The archive holds the sources, their bytecode and a launcher. On a node, where Bob itself runs from
+The archive holds the sources, a launcher, and bytecode if the host has this process's Python. Its
+digest covers the files' content, not where they came from. On a node, where Bob itself runs from
 an unpacked bundle, the archive is rebuilt from that directory.
 """
 
@@ -28,6 +30,7 @@ from importlib.metadata import Distribution
 from pathlib import Path, PurePosixPath
 
 import bob
+from bob import version
 from bob.errors import Permanent
 from bob.toolchain import cache
 from bob.toolchain.bundle import content
@@ -125,32 +128,39 @@ def _find(target: Target) -> Bundle:
     home = Path(bob.__file__).parents[1]
     if (home / ORIGIN).exists():
         return _from_folder(home, target)
-    own, names, installed = list(content.own_files()), content.locked(), content.libraries()
-    native = target == here()
-    at_hand = native and installed.keys() == names.keys()
-    if at_hand:
-        files = [e for library in installed.values() for e in content.library_files(library)]
-        pins = [*map(str, files), *_labels(installed.values())]
-    else:
-        pins = content.pins(names)
-    of_libraries = content.digest_of([RECIPE, repr(target), *pins])
-    starters = [str(text) for text in STARTERS.values()]
-    digest = content.digest_of([of_libraries, *starters, *map(str, own)])
+    own, libraries = list(content.own_files()), _libraries(target)
+    files = [entry for each in libraries for entry in content.library_files(each, target.python)]
+    labels, native = _labels(libraries), target == here()
+    of_libraries = content.digest_of([RECIPE, repr(target), *map(str, files), *labels])
+    extras = STARTERS | dict([content.metadata(NAME, version.full())])
+    digest = content.digest_of([of_libraries, *map(str, extras.values()), *map(str, own)])
 
     def make(work: Path) -> bytes:
         part = cache.home(NAME) / f"libraries-{of_libraries}.tar"
         if not part.exists():
-            entries = (
-                files if at_hand else content.download(work, pins, target.python, target.machine)
-            )
-            labels = _labels(installed.values() if at_hand else content.downloaded(work))
-            (work / part.name).write_bytes(members(entries, labels, compiled=native))
+            (work / part.name).write_bytes(members(files, labels, compiled=native))
             (work / part.name).rename(part)
         origin = {"digest": digest, "python": target.python, "machine": target.machine}
-        texts = {**STARTERS, ORIGIN: json.dumps(origin).encode() + b"\n"}
+        texts = {**extras, ORIGIN: json.dumps(origin).encode() + b"\n"}
         return part.read_bytes() + members(own, texts, compiled=native) + END
 
     return _packed(digest, make)
+
+
+def _libraries(target: Target) -> list[Distribution]:
+    """Return the locked libraries: the installed ones if they all match, else a cached download."""
+    names, installed = content.locked(), content.libraries()
+    if target == here() and installed.keys() == names.keys():
+        return list(installed.values())
+    pins = content.pins(names)
+    kept = cache.home(NAME) / f"download-{content.digest_of([repr(target), *pins])}"
+    with cache.locked(NAME), cache.workspace(NAME) as work:
+        if not kept.exists():
+            (new := work / kept.name).mkdir()
+            content.download(new, pins, target.python, target.machine)
+            new.rename(kept)
+        kept.touch()  # keeps it from `_sweep`
+    return list(content.downloaded(kept))
 
 
 def _labels(libraries: Iterable[Distribution]) -> dict[str, bytes]:

@@ -59,6 +59,8 @@ NOT_ON_NODES = (
     "bob/toolchain/bundle/requirements.lock",
     "bob/toolchain/display.py",
     "bob/toolchain/modules",
+    "bob/upkeep/upgrade/plan.py",
+    "bob/upkeep/upgrade/progress.py",
     "bob/verify/guest.py",
     "bob/verify/run.py",
     "bob/vms/ceph_upload.py",
@@ -103,6 +105,8 @@ GLIBC = [f"manylinux_2_{minor}" for minor in range(36, 16, -1)] + ["manylinux201
 SECONDS = 600.0
 REQUIREMENT = re.compile(r"^(?P<name>[a-z0-9-]+)==\S+(?: \\\n +--hash=\S+)+", re.MULTILINE)
 LOCKED = re.compile(r"^([a-z0-9-]+)==(\S+).*\n((?: .*\n)*)", re.MULTILINE)
+EXTENSION = re.compile(r"\.cpython-3([0-9]+)-[\w-]+\.so$")
+PORTABLE = re.compile(rf"^Tag: .*-(any|({'|'.join(GLIBC[:-1])})_\w+)$", re.MULTILINE)
 VIA = re.compile(r"# (?:via)? +([a-z0-9-]+)$", re.MULTILINE)
 CURE = (
     "Give pip access to a package index (https_proxy, PIP_INDEX_URL), or use an offline bundle "
@@ -154,11 +158,15 @@ def locked(root: str = "bob", unused: frozenset[str] = UNUSED_LIBRARIES) -> dict
 def libraries(
     root: str = "bob", unused: frozenset[str] = UNUSED_LIBRARIES
 ) -> dict[str, Distribution]:
-    """Return the `locked` libraries that are installed locally at the locked version."""
+    """Return the `locked` libraries that are installed locally at the locked version.
+
+    One that was compiled here, or for a newer glibc than the hosts', does not count.
+    """
     found = {}
     for name, version in locked(root, unused).items():
         with suppress(PackageNotFoundError):
-            if (library := distribution(name)).version == version:
+            library = distribution(name)
+            if library.version == version and PORTABLE.search(library.read_text("WHEEL") or ""):
                 found[name] = library
     return found
 
@@ -170,8 +178,11 @@ def _requirements(library: Distribution) -> Iterator[str]:
             yield re.sub(r"[-_.]+", "-", name[0]).lower()
 
 
-def library_files(library: Distribution) -> Iterator[Entry]:
-    """Yield a library's files that nodes use. Raises `Permanent` if it has no RECORD."""
+def library_files(library: Distribution, python: str = "") -> Iterator[Entry]:
+    """Yield a library's files that nodes use. Raises `Permanent` if it has no RECORD.
+
+    With `python`, skip extensions for other versions: the Debian package has several.
+    """
     if library.files is None:
         name = library.metadata["Name"]
         raise Permanent(
@@ -180,7 +191,8 @@ def library_files(library: Distribution) -> Iterator[Entry]:
         )
     for file in library.files:
         place = file.as_posix()
-        if not is_used(place):
+        built_for = EXTENSION.search(place)
+        if not is_used(place) or (python and built_for and f"3.{built_for[1]}" != python):
             continue
         source = Path(str(file.locate()))
         if file.hash is not None and file.hash.mode == "sha256":
@@ -192,12 +204,16 @@ def library_files(library: Distribution) -> Iterator[Entry]:
 
 def labels(library: Distribution) -> Iterator[tuple[str, bytes]]:
     """Yield path and content of the minimal dist-info files: version and entry points."""
-    name, version = library.metadata["Name"], library.version
-    folder = f"{re.sub(r'[-_.]+', '_', name)}-{version}.dist-info"
-    metadata = f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n"
-    yield f"{folder}/METADATA", metadata.encode()
+    place, text = metadata(library.metadata["Name"], library.version)
+    yield place, text
     if plugins := library.read_text("entry_points.txt"):
-        yield f"{folder}/entry_points.txt", plugins.encode()
+        yield str(PurePosixPath(place).with_name("entry_points.txt")), plugins.encode()
+
+
+def metadata(name: str, version: str) -> tuple[str, bytes]:
+    """Return path and content of a minimal METADATA file."""
+    text = f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n"
+    return f"{re.sub(r'[-_.]+', '_', name)}-{version}.dist-info/METADATA", text.encode()
 
 
 def is_used(place: str) -> bool:

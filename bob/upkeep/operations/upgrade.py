@@ -13,6 +13,7 @@ from bob.operations.step import OperationContext, Step
 from bob.provision.agents import BOB_UNIT
 from bob.state.view import ClusterView
 from bob.upkeep.upgrade.steps import ACTIVATE, NoteVersions, WriteFiles, has_programs
+from bob.version import numbers
 from inventory.model import Versions
 
 VERSION_SKEW = "version-skew"
@@ -30,6 +31,7 @@ class Upgrade(Kind):
     """
 
     name = "upgrade"
+    installs_bob = True
 
     def scopes(self, request: Request, view: ClusterView) -> tuple[str, ...]:
         """Lock the cluster and "servers", which must not change during an upgrade."""
@@ -68,7 +70,7 @@ def refuse_older(wanted: Mapping[str, str], running: Versions) -> None:
     """Raise `UsageError` for a downgrade. `wanted` is keyed by the field names of `running`."""
     for field, version in wanted.items():
         now = getattr(running, field)
-        if _numbers(version) < _numbers(now):
+        if numbers(version) < numbers(now):
             raise UsageError(
                 f"{field} {now} cannot be downgraded to {version}: an older version may not read "
                 "the data of a newer one",
@@ -80,7 +82,7 @@ def skews(wanted: Mapping[str, str], running: Versions) -> Iterator[SafetyCheck]
     """Object to each upgrade that skips a minor version, against upstream's advice."""
     for field, version in wanted.items():
         now = getattr(running, field)
-        (major, minor, *_), (old_major, old_minor, *_) = _numbers(version), _numbers(now)
+        (major, minor, *_), (old_major, old_minor, *_) = numbers(version), numbers(now)
         after = (old_major, old_minor + 1)
         if major > old_major and LAST_MINORS.get((field, old_major)) == old_minor:
             after = (old_major + 1, 0)
@@ -90,7 +92,3 @@ def skews(wanted: Mapping[str, str], running: Versions) -> Iterator[SafetyCheck]
                 f"{field} {version} is more than one minor version ahead of {now}",
                 f"Upgrade to {field} {after[0]}.{after[1]} first.",
             )
-
-
-def _numbers(version: str) -> tuple[int, ...]:
-    return tuple(int(part) for part in version.partition("-")[0].partition("+")[0].split("."))
