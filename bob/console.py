@@ -13,6 +13,7 @@ import sys
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Annotated, Any
 
+from bob import units
 from bob.errors import UsageError
 
 if TYPE_CHECKING:
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
 
 BAR = 24
 FEW = 5  # names that fit into a line
-UNITS = (("TB", 1e12), ("GB", 1e9), ("MB", 1e6), ("kB", 1e3))
+size = units.decimal  # released under this name
 
 
 class Format(enum.StrEnum):
@@ -115,19 +116,12 @@ def table(*titles: str, **column: Any) -> Table:
     return made
 
 
-def size(number: float) -> str:
-    """Format bytes in decimal units, to at least two digits: 1.9 TB, 41 GB, 305 MB."""
-    unit, one = next((each for each in UNITS if number >= each[1]), UNITS[-1])
-    scaled = number / one
-    return f"{scaled:.{int(scaled < 10)}f}".removesuffix(".0") + f" {unit}"
-
-
 def progress(what: str, done: int, total: int) -> str:
     """Format progress in bytes as a spinner line, with a bar unless `total` is 0."""
     if not total:
-        return f"{what}: {size(done)}"
+        return f"{what}: {units.binary(done)}"
     bar = "━" * (BAR * min(done, total) // total)
-    return f"{what} {bar:┄<{BAR}} {size(done)} of {size(total)}"
+    return f"{what} {bar:┄<{BAR}} {units.binary(done)} of {units.binary(total)}"
 
 
 def first_of(complaints: Sequence[str]) -> str:

@@ -60,4 +60,4 @@ def no_room(work: Work, names: Iterable[str]) -> str:
     needed = largest("/boot/vmlinuz-*") + 2 * largest("/boot/initrd.img-*")
     if not needed or (free := shutil.disk_usage(work.machine.path("/boot")).free) >= needed:
         return ""
-    return f"/boot has {free >> 20} MB free, and a new kernel needs {needed >> 20} MB"
+    return f"/boot has {free >> 20} MiB free, and a new kernel needs {needed >> 20} MiB"

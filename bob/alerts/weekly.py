@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable
 
+from bob import units
 from bob.alerts.facts import Facts
 from bob.alerts.findings import sentence
 from bob.alerts.lifecycle import message
@@ -33,7 +34,9 @@ def report(name: str, facts: Facts, history: Iterable[Message], ceph: Report | N
     if facts.ha.leases:
         lines.append(f"VMs: {vms} running")
     if ceph and ceph.size:
-        lines.append(f"Ceph: {ceph.used / ceph.size:.0%} used, {ceph.free / 1e9:.0f} GB available")
+        lines.append(
+            f"Ceph: {ceph.used / ceph.size:.0%} used, {units.decimal(ceph.free)} available"
+        )
     notes = [line for line in found.lines if line.finding.level is Level.NOTE]
     for line in (*found.bad, *notes)[:LISTED]:
         lines += [f"{line.finding.level.word}: {sentence(line)}", f"  {line.finding.cure}"]

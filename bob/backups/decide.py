@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from datetime import UTC, datetime, timedelta
+from datetime import UTC
 from typing import Any
 
 from bob.backups.catalog import IMAGE, VM, Backup, Catalog
 from bob.backups.records import Schedule, Status, busy, scope
 from bob.backups.retention import Rules
 from bob.cloud.naming import free_names
-from bob.durations import parse_seconds, timestamp
+from bob.durations import parse_at, time_zone, timestamp
 from bob.errors import UsageError
 from bob.operations.record import Request
-from bob.state.routines import DAY, HOUR, last_due, time_zone
+from bob.state.routines import DAY, HOUR, last_due
 from healthcheck.findings import Finding, Level
 
 ATTEMPTS, RETRY_SECONDS = 3, HOUR
@@ -216,24 +216,7 @@ def copy_findings(name: str, targets: Mapping[str, Status]) -> Iterator[Finding]
         yield Finding(Level.WARNING, subject, f"they lag behind {status.copy_of}", "See: bob op ls")
 
 
-def parse_time(text: str, now: float, zone: str = "") -> float:
-    """Parse `--at` into Unix time. Raises `UsageError`.
-
-    A day, minute or second resolves to its end. A duration such as "2d" means that long ago.
-    """
-    if not text:
-        return float("inf")
-    if text[-1] in "smhd" and text[:-1].isdigit():
-        return now - parse_seconds(text, "--at", "36500d")
-    try:
-        local = UTC if text.endswith(" UTC") else time_zone(zone)
-        moment = datetime.fromisoformat(text := text.removesuffix(" UTC"))
-        span = DAY if len(text) <= len("2026-01-31") else 1 if text[16:17] == ":" else 60
-        end = moment.replace(tzinfo=moment.tzinfo or local) + timedelta(seconds=span - 0.0005)
-    except (ValueError, OverflowError):
-        cure = "Write it like 2026-01-31, '2026-01-31 14:30' or 2d, or give a backup's id."
-        raise UsageError(f"--at {text!r} is not a time", cure=cure) from None
-    return end.timestamp()
+parse_time = parse_at  # released under this module
 
 
 def named(backups: Sequence[Backup], name: str) -> list[Backup]:
@@ -268,7 +251,7 @@ def choose(backups: Sequence[Backup], name: str, at: str, now: float, zone: str 
         return exact[0]
     if len({(each.kind, each.project) for each in found}) > 1:
         raise UsageError(f"the name {name} is ambiguous: give a backup's id", cure=cure)
-    until = parse_time(at, now, zone)
+    until = parse_at(at, now, zone)
     if earlier := [each for each in found if each.time <= until]:
         return earlier[-1]
     raise UsageError(f"the oldest backup of {name} is from {timestamp(found[0].time)}", cure=cure)

@@ -23,7 +23,7 @@ from bob.backups.store import Store
 from bob.backups.target import Target
 from bob.clients.consul import Consul
 from bob.clients.ssh import Host, make_fleet
-from bob.durations import timestamp
+from bob.durations import parse_at, timestamp
 from bob.errors import GuardRefused, UsageError
 from bob.keys import (
     ACTIVE,
@@ -145,7 +145,7 @@ def _begin(store: Store, catalog: Catalog, at: str) -> Recovery:
 def limit(catalog: Catalog, cloud: Backup, at: str, now: float, zone: str = "") -> float:
     """Return the cutoff time for disks, or 0 for none. A backup id means the end of its run."""
     if at != cloud.id:
-        return decide.parse_time(at, now, zone) if at else 0.0
+        return parse_at(at, now, zone) if at else 0.0
     taken = (b for known in catalog.history.values() for b in decide.in_run(known, cloud))
     return max(each.time for each in (cloud, *taken))
 

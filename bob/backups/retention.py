@@ -8,8 +8,9 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
 from bob.backups.catalog import Backup, Catalog, Part, Stream, time_of
+from bob.durations import time_zone
 from bob.errors import UsageError
-from bob.state.routines import DAY, time_zone
+from bob.state.routines import DAY
 
 PERIODS = {"h": "%Y%m%d%H", "d": "%Y%m%d", "w": "%G%V", "m": "%Y%m", "y": "%Y"}
 LONGEST_CHAIN = 60

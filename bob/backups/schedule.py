@@ -8,9 +8,9 @@ from typing import Any
 
 from bob.backups import retention
 from bob.backups.records import Policy, Schedule, Status
-from bob.durations import parse_seconds
+from bob.durations import parse_seconds, time_zone
 from bob.errors import UsageError
-from bob.state.routines import DAY, HOUR, WEEK, parse_offset, time_zone
+from bob.state.routines import DAY, HOUR, WEEK, parse_offset
 
 KEEP, KEEP_HOURLY, AT = "7d,4w,12m", {"h": 24}, "02:00"
 FOREVER = "forever"

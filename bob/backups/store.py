@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import IO, Any
 
+from bob import units
 from bob.backups import retention
 from bob.backups.catalog import BASE, CLOUD, Backup, Catalog, Part, Stream, stream_name
 from bob.backups.diffs import Framing
@@ -191,7 +192,7 @@ class Store:
 
         def report(total: int) -> None:
             check()
-            self.say(f"restoring {part.source}: {total / 1e6:,.0f} MB")
+            self.say(f"restoring {part.source}: {total / units.MIB:,.0f} MiB")
 
         length, runner = 0, self.repository.runner
         for stream in self.catalog.chain(part):
@@ -309,7 +310,7 @@ class Store:
 
     def _progress(self, doing: str, *, reading: bool = False) -> Progress:
         def report(total: int) -> None:
-            self.say(f"{doing}: {total / 1e6:,.0f} MB")
+            self.say(f"{doing}: {total / units.MIB:,.0f} MiB")
 
         return paced(self.repository.runner.clock, report, self.rate, self.throttles[reading])
 

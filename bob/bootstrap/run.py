@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import bob
-from bob import logs, paths
+from bob import logs, paths, units
 from bob.bootstrap import existing, revive
 from bob.bootstrap.context import InitContext, Look
 from bob.bootstrap.preflight import Preflight
@@ -120,7 +120,6 @@ def look(cluster: Cluster, bundle: Path | None = None) -> Look:
 
 def brought(reports: Mapping[str, HostReport], offers: Mapping[str, Offer]) -> Iterator[str]:
     """Describe the packages to install and their mirrors, grouping hosts that need the same."""
-    from bob import console  # nodes have no terminal
 
     alike: dict[tuple[str, ...], list[str]] = {}
     for name in offers:
@@ -129,7 +128,7 @@ def brought(reports: Mapping[str, HostReport], offers: Mapping[str, Offer]) -> I
         offer = max((offers[name] for name in names), key=lambda one: one.size)
         yield (
             f"{', '.join(names)}: Bob will install {', '.join(lacks)} with dependencies, "
-            f"{console.size(offer.size)} from {', '.join(offer.mirrors)}"
+            f"{units.decimal(offer.size)} from {', '.join(offer.mirrors)}"
         )
 
 

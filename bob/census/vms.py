@@ -11,6 +11,7 @@ from sys import intern
 
 from bob.cloud import machines
 from bob.cloud.failover import Load
+from bob.durations import iso
 from bob.errors import Temporary
 from bob.projects.api import COMPUTE, Client, Json
 from computeha.evacuation import facts, nova
@@ -148,7 +149,7 @@ class Tracker:
         if self._repeat and (repeat or time.monotonic() >= self._repeat[0]):
             earliest = self._repeat[1]
         before = dict(found)
-        moment = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(earliest))
+        moment = iso(earliest)
         for servers, _ in _pages(api, {"changes-since": moment}):
             _apply(servers, found)
         if self._repeat and time.monotonic() >= self._repeat[0]:

@@ -100,7 +100,7 @@ def _capacity(
     if facts.on_ceph and 0 < offered < given:
         yield (
             "disk",
-            f"the VMs' disks total {given} GB, but Ceph offers {offered} GB",
+            f"the VMs' disks total {given} GiB, but Ceph offers {offered} GiB",
             "Add disks, or raise disk_ratio of the compute service.",
         )
 

@@ -16,10 +16,11 @@ from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from bob import logs
+from bob import logs, units
 from bob.errors import Permanent, UsageError
 from bob.machine.caching import Say
 from bob.provision.agents import BIN_DIR, BOB_UNIT
+from bob.units import memory as memory
 from bob.waiting import wait_for
 
 if TYPE_CHECKING:
@@ -55,7 +56,7 @@ class Size:
 
     def __str__(self) -> str:
         cores = "1 core" if self.cores == 1 else f"{self.cores} cores"
-        return f"{cores}, {memory(self.memory)}, {self.disk} GB"
+        return f"{cores}, {memory(self.memory)}, {self.disk} GiB"
 
 
 SIZES = {
@@ -63,12 +64,6 @@ SIZES = {
     "medium": Size(2, 4 * MEGABYTES, 20),
     "large": Size(4, 8 * MEGABYTES, 40),
 }
-
-
-def memory(megabytes: int) -> str:
-    """Format a memory size, e.g. "512 MB" or "2 GB"."""
-    whole = megabytes % MEGABYTES == 0
-    return f"{megabytes // MEGABYTES} GB" if whole else f"{megabytes} MB"
 
 
 @dataclass(frozen=True)
@@ -340,7 +335,7 @@ def find_image(cloud: Cloud, name: str) -> Any:
 def send_image(cloud: Cloud, disk: Path, name: str, properties: Mapping[str, str], say: Say) -> Any:
     """Upload a qcow2 file that Bob has built."""
     remove_unfinished(cloud, name)
-    say(f"uploading the image {name}, {disk.stat().st_size / 1000000.0:.0f} MB")
+    say(f"uploading the image {name}, {units.binary(disk.stat().st_size)}")
     with disk.open("rb") as content:
         image = cloud.image.create_image(
             name,

@@ -6,10 +6,10 @@ from collections.abc import Iterator, Mapping
 
 from bob.clients.ssh import Fleet, Host
 from bob.operations.kind import SafetyCheck
+from bob.units import GB
 
 LOW_DISK = "low-disk"
 DOCKER, OWN = "/var/lib/docker", "/var/lib/bob"
-GB = 10**9
 # Docker's directory holds the unpacked images. Bob's holds the registry, the compute image, MariaDB
 # with Galera's cache, and the 2 GB that RabbitMQ requires to be free.
 NEEDS = {DOCKER: 3 * GB, OWN: 5 * GB}

@@ -92,7 +92,7 @@ def existing_image(cloud: Cloud, name: str, size: Size) -> Any:
         )
     needs = max(image.min_disk or 0, -(-(image.virtual_size or 0) // 2**30))
     if needs > size.disk:
-        raise UsageError(f"{image.name} needs a disk of {needs} GB", cure=f"Add --disk {needs}")
+        raise UsageError(f"{image.name} needs a disk of {needs} GiB", cure=f"Add --disk {needs}")
     if (image.min_ram or 0) > size.memory:
         least = defaults.memory(image.min_ram)
         raise UsageError(f"{image.name} needs {least} of memory", cure="Set it with --memory.")

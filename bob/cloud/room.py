@@ -105,7 +105,7 @@ def refuse_shared_disk(disk: int, rooms: Sequence[Room]) -> None:
     left = offered - sum(room.disk_used for room in rooms)
     if disk > left:
         raise Permanent(
-            f"Ceph has {max(left, 0)} GB left for VMs, and {disk} GB are requested",
+            f"Ceph has {max(left, 0)} GiB left for VMs, and {disk} GiB are requested",
             cure="Remove a VM, add disks, or overcommit: bob config set compute disk_ratio=N",
         )
 
@@ -129,7 +129,7 @@ def _load(size: Size) -> Load:
 _PARTS: tuple[tuple[Callable[[Size], int], str, Callable[[int], str]], ...] = (
     (lambda size: size.cores, "--cores", lambda number: f"{number} cores"),
     (lambda size: size.memory, "--memory", memory),
-    (lambda size: size.disk, "--disk", lambda number: f"{number} GB of disk"),
+    (lambda size: size.disk, "--disk", lambda number: f"{number} GiB of disk"),
 )
 
 
@@ -142,9 +142,9 @@ def _against(size: Size, room: Room) -> str:
         lacks.append(f"{max(room.free.cores, 0)} cores")
     if size.memory > room.free.memory:
         left = max(room.free.memory, 0)
-        lacks.append(f"{left / MEGABYTES:.1f} GB of memory")
+        lacks.append(f"{left / MEGABYTES:.1f} GiB of memory")
     if size.disk > room.free.disk:
-        lacks.append(f"{max(room.free.disk, 0)} GB of disk")
+        lacks.append(f"{max(room.free.disk, 0)} GiB of disk")
     return f"has {' and '.join(lacks)} left" if lacks else ""
 
 

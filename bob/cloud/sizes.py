@@ -44,12 +44,12 @@ def check_quota(cloud: Cloud, more: Size) -> None:
     nova = cloud.compute.get_limits().absolute
     limits = {
         "cores": (more.cores, nova.total_cores_used, nova.total_cores),
-        "MB of memory": (more.memory, nova.total_ram_used, nova.total_ram),
+        "MiB of memory": (more.memory, nova.total_ram_used, nova.total_ram),
     }
     if more.disk > 0 and access.has(cloud, access.VOLUMES):
         cinder = cloud.block_storage.get_limits().absolute
         used = cinder.total_gigabytes_used + root_disks(machines.servers(cloud))
-        limits["GB of disk"] = more.disk, used, cinder.max_total_volume_gigabytes
+        limits["GiB of disk"] = more.disk, used, cinder.max_total_volume_gigabytes
     for unit, (wanted, used, limit) in limits.items():
         if wanted > 0 and 0 <= limit < used + wanted:
             raise Permanent(

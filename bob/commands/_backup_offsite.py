@@ -13,7 +13,7 @@ from bob.commands._cloud import tell
 from bob.commands._cluster import load_context
 from bob.commands._operation import Options, operation
 from bob.console import Format, OutputOption, YesOption
-from bob.durations import parse_seconds
+from bob.durations import parse_at, parse_seconds
 from bob.errors import Temporary, UsageError
 
 Names = list[str] | None
@@ -34,7 +34,7 @@ def import_(
     options: Options,
 ) -> None:
     """Restore another cloud's projects, networks, VMs and volumes here. A rerun continues."""
-    from bob.backups import decide, records
+    from bob.backups import records
 
     pairs = [each.partition("=") for each in network or ()]
     networks = {old: new for old, _, new in pairs if old and new}
@@ -43,7 +43,7 @@ def import_(
     consul = load_context(options.cluster).consul()
     zone = records.read_all(consul)[records.chosen(consul, target)].zone
     params = {
-        "until": decide.parse_time(at, time.time(), zone) if at else 0,
+        "until": parse_at(at, time.time(), zone) if at else 0,
         "networks": networks,
         "projects": project or [],
         "first": first or [],

@@ -33,7 +33,10 @@ TargetOption = Annotated[
 ]
 AtOption = Annotated[
     str,
-    typer.Option(metavar="TIME", help="Like '2026-01-31 14:30', 2d, or a backup's id."),
+    typer.Option(
+        metavar="TIME",
+        help="Like '2026-01-31 14:30', 2d, or a backup's id. Default zone: the schedule's.",
+    ),
 ]
 UrlArgument = Annotated[
     str,

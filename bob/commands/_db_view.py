@@ -7,7 +7,7 @@ from typing import Any
 
 from rich.markup import escape
 
-from bob import console
+from bob import console, units
 from bob.database.backups import told as told_time
 from bob.database.state import SERVICE, Database
 from bob.state.backups import Backups
@@ -139,7 +139,7 @@ def draw_backups(view: dict[str, Any]) -> None:
             "BACKUP", "CREATED", "NODE", "SOURCE", "SIZE", "TABLES", overflow="fold"
         )
         for each in view["backups"]:
-            size = console.size(each["bytes"])
+            size = units.decimal(each["bytes"])
             table.add_row(
                 each["id"],
                 told_time(each["id"]),
@@ -217,4 +217,4 @@ def _history(history: dict[str, Any] | None) -> str:
 
 
 def _size(size: int | None) -> str:
-    return "-" if size is None else console.size(size)
+    return "-" if size is None else units.decimal(size)

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import typer
 from rich.markup import escape
 
-from bob import console, paths
+from bob import console, paths, units
 from bob.commands._cluster import load_cluster
 from bob.errors import UsageError
 
@@ -263,9 +263,9 @@ def _row(place: Place) -> tuple[str, ...]:
     from bob.discovery.decide import memory
 
     hardware = place.hardware
-    disks = ", ".join(f"{disk.name} {console.size(disk.size)}" for disk in place.disks)
+    disks = ", ".join(f"{disk.name} {units.decimal(disk.size)}" for disk in place.disks)
     if len(place.disks) > 2:
-        disks = f"{len(place.disks)} disks, {console.size(sum(disk.size for disk in place.disks))}"
+        disks = f"{len(place.disks)} disks, {units.decimal(sum(disk.size for disk in place.disks))}"
     return (
         place.name,
         str(hardware.cores),

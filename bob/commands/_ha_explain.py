@@ -6,7 +6,6 @@ which are still being updated. `chain` builds the view without I/O, and `draw_ch
 
 from __future__ import annotations
 
-import datetime
 import time
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
@@ -18,6 +17,7 @@ from rich.table import Table
 
 from bob import console
 from bob.commands._ha_status import COLOURS, HaState, below, host_view
+from bob.durations import rounded, timestamp
 from bob.errors import BobError
 from bob.keys import HA_LEASES, HA_ORDERS, HA_SIGHTINGS
 from bob.waiting import SYSTEM_CLOCK, Clock, Deadline, sleep
@@ -277,7 +277,8 @@ def _waits_for_a_person(record: Record, state: HaState) -> bool:
 
 def draw_chain(view: dict[str, Any]) -> None:
     """Print the view of `bob ha explain`."""
-    since = f" since {moment(view['since'])} ({ago(view['since'])})" if view["since"] else ""
+    at = view["since"]
+    since = f" since {timestamp(at)} ({rounded(time.time() - at)})" if at else ""
     console.out.print(f"[bold]{escape(view['host'])}[/]: {view['stage']}{since}")
     _head("seen")
     console.out.print(Padding(_seen(view), (0, 0, 0, 2), expand=False))
@@ -309,21 +310,7 @@ def draw_events(events: list[dict[str, Any]]) -> None:
     if not events:
         console.out.print("No action has been taken yet.")
     for each in events:
-        console.out.print(f"{moment(each['at'])}  {escape(each['host'])}: {_event(each)}")
-
-
-def moment(at: float) -> str:
-    """Format a Unix timestamp in UTC."""
-    return f"{datetime.datetime.fromtimestamp(at, datetime.UTC):%Y-%m-%d %H:%M:%S}"
-
-
-def ago(at: float) -> str:
-    """Format the time elapsed since `at` in a suitable unit."""
-    seconds = max(0.0, time.time() - at)
-    for unit, size in (("d", 86400), ("h", 3600), ("min", 60)):
-        if seconds >= 2 * size:
-            return f"{seconds // size:.0f} {unit}"
-    return f"{seconds:.0f} s"
+        console.out.print(f"{timestamp(each['at'])}  {escape(each['host'])}: {_event(each)}")
 
 
 def _event(event: dict[str, Any]) -> str:
@@ -381,7 +368,7 @@ def _lease(view: dict[str, Any]) -> str:
 def _done(view: dict[str, Any]) -> None:
     order, vms = view["order"], view["vms"]
     for each in view["events"]:
-        console.out.print(f"  {moment(each['at'])}  {_event(each)}")
+        console.out.print(f"  {timestamp(each['at'])}  {_event(each)}")
     obeyed = "obeyed" if order["obeyed"] else "not acknowledged yet"
     where = ", ".join(order["stands_on"]) or "no network"
     command = f" ({order['wish']})" if order["wish"] else ""

@@ -220,7 +220,7 @@ def draw_plans(plans: tuple[ServicePlan, ...], size: str) -> None:
         for each in sized:
             values = ", ".join(f"{name}={value}" for name, value in each.sized.items())
             console.out.print(f"  {each.service:12} {values}; reserves {each.memory} MiB in all")
-    console.out.print(f"Memory for all instances: {sum(p.memory for p in plans) / 1024:.1f} GB")
+    console.out.print(f"Memory for all instances: {sum(p.memory for p in plans) / 1024:.1f} GiB")
 
 
 def draw_parameters(view: dict[str, Any]) -> None:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from bob import console
+from bob import console, units
 from bob.commands._backup_targets import AtOption, TargetOption, chosen
 from bob.commands._cloud import connect, spinner, tell, vm_of
 from bob.commands._operation import Options, follow, operation
@@ -131,7 +131,7 @@ def _list(context: Context, target: str, backup: Backup, path: str, output: Form
     if not (found := files.ask(_open(context, target, backup)[0], "list", backup, path)):
         raise Temporary("the backup has just been closed", cure="Try again.")
     rows = (
-        (each["kind"], console.size(each["size"]), repr(each["name"])[1:-1])
+        (each["kind"], units.binary(each["size"]), repr(each["name"])[1:-1])
         for each in found["entries"]
     )
 

@@ -77,7 +77,7 @@ def rm(
 
     with vm_of(cluster, name) as (session, server):
         drive = volumes.find(session.cloud, server, disk)
-        which = f"{drive.name} of {name} ({drive.size} GB, serial {drive.volume[:20] or 'none'})"
+        which = f"{drive.name} of {name} ({drive.size} GiB, serial {drive.volume[:20] or 'none'})"
         console.confirm(f"Delete {which} with all its data?", yes=yes)
         volumes.remove(session, server, drive)
         _show(session, server, output)
@@ -87,6 +87,6 @@ def _show(session: Session, server: Any, output: Format) -> None:
     from bob.vms.volumes import drives
 
     found = drives(session.cloud, session.cloud.compute.get_server(server.id))
-    drawn = table(("DISK", "SIZE", "VOLUME"), ((d.name, f"{d.size} GB", d.volume) for d in found))
+    drawn = table(("DISK", "SIZE", "VOLUME"), ((d.name, f"{d.size} GiB", d.volume) for d in found))
     view = {"schema": SCHEMA, "disks": [asdict(each) for each in found]}
     console.emit(view, output, lambda: console.out.print(drawn))

@@ -7,7 +7,7 @@ from typing import Annotated, Any
 
 import typer
 
-from bob import console
+from bob import console, units
 from bob.commands import _vm_options as options
 from bob.commands._cloud import CloudOption, connect, spinner, tell, warn
 from bob.commands._tables import table
@@ -110,7 +110,7 @@ def listed_if_served(cluster: str | None) -> list[dict[str, Any]] | None:
 def draw(rows: list[dict[str, Any]]) -> None:
     """Print the VM images as a table."""
     cells = (
-        (r["name"], r["format"], console.size(r["size"]), r["firmware"], r["user"], r["status"])
+        (r["name"], r["format"], units.binary(r["size"]), r["firmware"], r["user"], r["status"])
         for r in rows
     )
     console.out.print(table(("VM IMAGE", "FORMAT", "SIZE", "FIRMWARE", "USER", "STATUS"), cells))

@@ -153,5 +153,7 @@ def _address(text: str) -> IPv4Address | None:
 def _list(entries: list[Entry], output: Format) -> None:
     fields = "kind", "path", "state", "cores", "memory"
     rows = [{field: getattr(each, field) for field in fields} for each in entries]
-    drawn = table(("KIND", "PATH", "STATE", "CORES", "MB"), (each.values() for each in rows))
+    drawn = table(
+        ("KIND", "PATH", "STATE", "CORES", "MEMORY MiB"), (each.values() for each in rows)
+    )
     console.emit({"schema": LIST_SCHEMA, "entries": rows}, output, lambda: console.out.print(drawn))

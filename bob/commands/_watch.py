@@ -14,6 +14,7 @@ from rich.table import Table
 
 from bob import console
 from bob.console import Format
+from bob.durations import timestamp
 from bob.errors import Unfinished
 
 if TYPE_CHECKING:
@@ -183,7 +184,7 @@ def draw_record(operation: Operation) -> None:
     """Print an operation's full record."""
     facts = {
         "requested by": operation.requested_by,
-        "begun": f"{_begun(operation):%Y-%m-%d %H:%M:%S} UTC",
+        "begun": timestamp(_begun(operation).timestamp()),
         "holds": ", ".join(operation.scopes),
         "with": ", ".join(f"{name}={value}" for name, value in operation.params.items()),
         "accepted": ", ".join(operation.accepted),

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 from rich.markup import escape
 
-from bob import console
+from bob import console, units
 from bob.commands._cluster import ClusterOption
 from bob.commands._passphrase import PassphraseOption
 from bob.console import Format, OutputOption
@@ -48,7 +48,7 @@ def backup(
         "bytes": size,
         "left_out": left_out,
     }
-    text = f"{escape(str(file))}: backup of {context.cluster}, {console.size(size)}, encrypted."
+    text = f"{escape(str(file))}: backup of {context.cluster}, {units.binary(size)}, encrypted."
     if left_out:
         text += f"\nNot included: the data of {', '.join(left_out)}."
     if DATABASE in left_out:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from bob import console
+from bob import console, units
 from bob.commands import _backup_offsite, _backup_recovery, _backup_targets
 from bob.commands._backup_schedule import Every as Every
 from bob.commands._backup_schedule import schedule
@@ -80,8 +80,8 @@ def ls(
             row["kind"],
             row["name"],
             in_zone(backup.time, status.zone),
-            console.size(row["size"]),
-            console.size(row["read"]),
+            units.binary(row["size"]),
+            units.binary(row["read"]),
             ", ".join(note for key, note in NOTES.items() if row[key]),
             row["id"],
         )

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from bob import console
+from bob import console, units
 from bob.commands._cluster import ClusterOption, catalogue_of, load_cluster, load_context
 from bob.commands.deploy import CINDER, CLOUD_SERVICES
 from bob.console import Format, OutputOption
@@ -68,7 +68,7 @@ def bundle(
     size, fields = file.stat().st_size, manifest.model_dump(mode="json", exclude={"files"})
     view = {"schema": "bob/bundle/1", "bytes": size, "digest": manifest.digest, **fields}
     lines = (
-        f"{file}: {console.size(size)} for Debian {' and '.join(manifest.debian)}, verified",
+        f"{file}: {units.binary(size)} for Debian {' and '.join(manifest.debian)}, verified",
         f"Digest: {manifest.digest}",
     )
     console.emit(view, output, lambda: console.out.print("\n".join(lines), markup=False))

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 from rich.markup import escape
 
-from bob import console
+from bob import console, units
 from bob.commands._cluster import ClusterOption, load_context
 from bob.commands._operation import Options, operation
 from bob.console import Format, OutputOption
@@ -118,7 +118,7 @@ def backup(
     with console.err.status("") as progress:
         size = fetch(context.nomad(), image, newest, where, file, progress.update)
     console.err.print(
-        f"{escape(str(file))}: {console.size(size)}. It is not encrypted: protect it like the "
+        f"{escape(str(file))}: {units.decimal(size)}. It is not encrypted: protect it like the "
         "database."
     )
 

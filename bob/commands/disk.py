@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 from rich.markup import escape
 
-from bob import console
+from bob import console, units
 from bob.commands._cluster import ClusterOption, load_context
 from bob.commands._operation import Options, operation
 from bob.console import Format, OutputOption
@@ -122,7 +122,7 @@ def _draw(rows: list[dict[str, Any]], silent: Collection[str]) -> None:
         state = f"{row['state']} ({row['osd']})" if row["osd"] else row["state"]
         if row["works"] is False:
             state += ", [red]failed[/]"
-        size = console.size(row["size"])
+        size = units.decimal(row["size"])
         table.add_row(row["host"], escape(row["name"]), size, state, escape(row["disk"]))
     console.out.print(table)
     failed = [r for r in rows if r["works"] is False and r["host"] not in silent]

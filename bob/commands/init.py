@@ -14,6 +14,7 @@ from bob.commands._cluster import DEFAULT_FILE, FileOption, load_cluster
 from bob.commands._operation import AcceptOption
 from bob.commands._vm_network import parse_network
 from bob.console import Format, OutputOption, YesOption
+from bob.durations import elapsed as duration
 from bob.errors import UsageError
 
 if TYPE_CHECKING:
@@ -165,12 +166,6 @@ def _draw(context: InitContext, *, changed: bool, seconds: float) -> None:
         f"[bold]{cluster.name}[/] is healthy: {hosts}{spare}.    {duration(seconds)}\nNext: bob "
         "deploy cloud (OpenStack), bob service ls (other services), bob status"
     )
-
-
-def duration(seconds: float) -> str:
-    """Format a duration like `3 min 05 s`."""
-    minutes, rest = divmod(round(seconds), 60)
-    return f"{minutes} min {rest:02} s" if minutes else f"{rest} s"
 
 
 class StepProgress:

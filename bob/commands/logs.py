@@ -14,6 +14,7 @@ import typer
 from bob import console
 from bob.commands._cluster import ClusterOption, load_context
 from bob.console import Format, OutputOption
+from bob.durations import parse_since
 from bob.errors import UsageError
 from bob.waiting import sleep
 
@@ -29,7 +30,7 @@ def logs(
     ] = "",
     node: Annotated[list[str] | None, typer.Option(metavar="NAME", help="Only this node.")] = None,
     since: Annotated[
-        str | None, typer.Option(metavar="TIME", help="Like 10m, or a date and time in UTC.")
+        str | None, typer.Option(metavar="TIME", help="Like 10m, or a time. Default zone: UTC.")
     ] = None,
     grep: Annotated[str, typer.Option(metavar="REGEX", help="Only messages that match.")] = "",
     lines: Annotated[
@@ -48,7 +49,7 @@ def logs(
 ) -> None:
     """Show the logs of all hosts in time order. JSON has one document per line."""
     from bob.clients.ssh import make_fleet
-    from bob.support.journals import Journals, parse_since
+    from bob.support.journals import Journals
 
     start = parse_since(since, time.time()) if since else 0.0
     limit, context = lines or (10_000 if since else 200), load_context(cluster)

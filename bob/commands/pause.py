@@ -15,10 +15,10 @@ SCHEMA = "bob/pause/1"
 
 
 def pause(
-    why: Annotated[str, typer.Option(help="The reason, shown in bob ha status.")] = "",
+    why: Annotated[str, typer.Option(help="The reason, shown in bob status.")] = "",
     until: Annotated[
         str | None,
-        typer.Option(help="Resume automatically: 30m, 2h, 14:30, 2026-01-31T14:30."),
+        typer.Option(help="Resume automatically: 30m, 14:30 (local time), '2026-01-31 14:30 UTC'."),
     ] = None,
     cluster: ClusterOption = None,
     output: OutputOption = Format.TEXT,
@@ -26,9 +26,10 @@ def pause(
     """Pause the robot until `bob resume`: no steps, no repairs."""
     import datetime
 
+    from bob.durations import parse_until
     from bob.keys import PAUSE_KEY
     from bob.operations.record import requester
-    from bob.state.pause import Pause, parse_until
+    from bob.state.pause import Pause
 
     now = datetime.datetime.now().astimezone()
     end = parse_until(until, now) if until else None

@@ -130,6 +130,6 @@ def _show(session: Session, projects: list[Any], output: Format) -> None:
         return found
 
     rows = [row(session.cloud, each) for each in projects]
-    titles = "PROJECT", "DEPARTMENT", "VMS", "CORES", "MEMORY GB", "DISK GB", "ADDRESSES"
+    titles = "PROJECT", "DEPARTMENT", "VMS", "CORES", "MEMORY GiB", "DISK GiB", "ADDRESSES"
     drawn = table(titles, map(cells, rows))
     console.emit({"schema": SCHEMA, "projects": rows}, output, lambda: console.out.print(drawn))

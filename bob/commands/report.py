@@ -25,8 +25,8 @@ def report(
 ) -> None:
     """Write the cluster's state and logs to an archive, without secrets."""
     from bob.clients.ssh import make_fleet
+    from bob.durations import parse_since
     from bob.support import bundle
-    from bob.support.journals import parse_since
 
     start = parse_since(since, time.time())
     path = file or Path(time.strftime("bob-report-%Y%m%dT%H%M%S.tar.gz", time.gmtime()))

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 from rich.markup import escape
 
-from bob import console
+from bob import console, units
 from bob.commands._cluster import ClusterOption, load_context
 from bob.commands._operation import Options, operation
 from bob.console import Format, OutputOption
@@ -160,7 +160,7 @@ def _draw_status(view: dict[str, Any]) -> None:
         console.out.print(f"Hosts: {escape(view['may_fail'])}")
         part = view["used"] / view["size"]
         console.out.print(
-            f"Used: {part:.0%} of {console.size(view['size'])}; {console.size(view['free'])} more "
+            f"Used: {part:.0%} of {units.decimal(view['size'])}; {units.decimal(view['free'])} more "
             "fit, with all replicas"
         )
         console.out.print(f"Recovery: {escape(view['repairs'] or 'none')}")
@@ -169,7 +169,7 @@ def _draw_status(view: dict[str, Any]) -> None:
             monitor = {None: "-", True: "up", False: "[red]down[/]"}[each["monitor"]]
             disks = f"{each['working']} of {each['disks']}"
             disks = f"[red]{disks}[/]" if each["working"] < each["disks"] else disks
-            sizes = [console.size(each[key]) for key in ("used", "size")]
+            sizes = [units.decimal(each[key]) for key in ("used", "size")]
             table.add_row(each["name"], monitor, "yes" if each["manager"] else "-", disks, *sizes)
         console.out.print(table)
     for each in view["troubles"]:
@@ -190,11 +190,11 @@ def _draw_explanation(report: Report) -> None:
     groups = ", ".join(f"{count} {state}" for state, count in report.states.items())
     console.out.print(f"Placement groups: {groups}")
     for pool, stored in report.pools.items():
-        console.out.print(f"Pool {pool}: {console.size(stored)}")
+        console.out.print(f"Pool {pool}: {units.decimal(stored)}")
     table = console.table("OSD", "HOST", "DISK", "CLASS", "UP", "IN", "USED", "SIZE")
     for disk in report.disks:
         works, taken = ("yes" if each else "[red]no[/]" for each in (disk.up, disk.taken))
-        sizes = (console.size(disk.used), console.size(disk.size))
+        sizes = (units.decimal(disk.used), units.decimal(disk.size))
         table.add_row(
             str(disk.id), disk.node, escape(disk.disk), disk.device_class, works, taken, *sizes
         )

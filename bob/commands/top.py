@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from bob import console
+from bob import console, units
 from bob.commands._cluster import ClusterOption, load_context
 from bob.commands._tables import table
 from bob.console import Format, OutputOption
@@ -75,5 +75,5 @@ def _cells(row: Mapping[str, Any]) -> list[str | None]:
     cpu, sizes = row.get("cpu_percent"), map(row.get, SIZES.values())
     return [
         "no data" if cpu is None else f"{cpu:.0f} %",
-        *(None if each is None else console.size(each) for each in sizes),
+        *(None if each is None else units.binary(each) for each in sizes),
     ]

@@ -13,6 +13,7 @@ from bob import console
 from bob.commands._cluster import ClusterOption, catalogue_of, load_context
 from bob.commands._tunnel_end import FOLDER, FolderOption, around, invite, remove, serve, take_over
 from bob.console import Format, OutputOption, YesOption
+from bob.durations import timestamp
 from bob.errors import Degraded, Permanent
 
 if TYPE_CHECKING:
@@ -168,7 +169,7 @@ def _draw(view: dict[str, Any]) -> None:
     if view["address"]:
         console.out.print(f"Clusters connect to {escape(view['address'])}:")
     if until := view.get("certificate_until"):
-        console.out.print(f"  certificate valid until {time.strftime('%F', time.gmtime(until))}")
+        console.out.print(f"  certificate valid until {timestamp(until, seconds=False)}")
     for row in view["clusters"]:
         state = row["broken"] or row["state"]
         console.out.print(f"  {row['name']:16} {row['public']:40} {escape(state)}")

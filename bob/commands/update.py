@@ -13,7 +13,7 @@ from bob.commands._cluster import load_context
 from bob.commands._operation import Options, operation, quietly
 from bob.commands._tables import table
 from bob.console import Format
-from bob.durations import parse_seconds, rounded
+from bob.durations import parse_seconds, rounded, split_zone
 from bob.errors import Permanent, UsageError
 from bob.keys import ACTIVE
 
@@ -28,7 +28,11 @@ def update(
     ] = None,
     check: Annotated[bool, typer.Option("--check", help="Only show what is pending.")] = False,
     window: Annotated[
-        str, typer.Option(metavar="WHEN", help="Instead, update weekly: 'sun 03:00' (UTC), or off.")
+        str,
+        typer.Option(
+            metavar="WHEN",
+            help="Instead, update weekly: 'sun 03:00' (UTC), 'sun 03:00 Asia/Tokyo' or off.",
+        ),
     ] = "",
     length: Annotated[
         str, typer.Option("--for", metavar="DURATION", help="The length of the window.")
@@ -104,11 +108,14 @@ def _set_window(window: str, length: str, options: Options) -> None:
     from bob.state.routines import WEEK, describe, parse_offset
     from bob.updates import settings
 
+    window, zone = split_zone(window)
     start = None if window == "off" else parse_offset(window, WEEK)
     seconds = parse_seconds(length, "--for", "6d")
     records = ClusterRecords(load_context(options.cluster).management())
-    settings.Settings.change(records, settings.NAME, lambda _: {"window": start, "length": seconds})
-    when = None if start is None else describe(WEEK, start)
+    settings.Settings.change(
+        records, settings.NAME, lambda _: {"window": start, "zone": zone, "length": seconds}
+    )
+    when = None if start is None else describe(WEEK, start, zone)
     line = f"Hosts are updated {f'{when}, for {rounded(seconds)}' if when else 'only on request'}."
     view = {"schema": "bob/update-window/1", "window": when, "seconds": seconds}
     console.emit(view, options.output, lambda: tell(line))

@@ -7,7 +7,9 @@ from datetime import UTC, datetime
 
 from ulid import ULID
 
+from bob import units
 from bob.database.state import Database
+from bob.durations import timestamp
 from bob.errors import PreflightRefused
 from bob.state.backups import Backups
 from galera_bootstrap.decide import LEAST_ROOM
@@ -26,7 +28,7 @@ def time_of(backup: str) -> float:
 
 def told(backup: str) -> str:
     """Format a backup's time for display."""
-    return f"{datetime.fromtimestamp(time_of(backup), UTC):%Y-%m-%d %H:%M} UTC"
+    return timestamp(time_of(backup), seconds=False)
 
 
 def choose(database: Database, ready: Collection[str], known: Backups) -> tuple[str, str]:
@@ -50,8 +52,7 @@ def choose(database: Database, ready: Collection[str], known: Backups) -> tuple[
     ]
     if not keepers:
         raise PreflightRefused(
-            f"no node has enough disk space for a backup: {need / 1000000000.0:.1f} GB must be "
-            "free",
+            f"no node has enough disk space for a backup: {units.decimal(need)} must be free",
             cure="Free some disk space, or add a disk. For the sizes: bob db status",
         )
     newest = {each.node: each.made for each in known.backups}

@@ -141,7 +141,7 @@ def memory(size: int) -> str:
     """Format RAM at its nominal size, rounding up because the kernel reserves a few percent."""
     gigabytes = size / 2**30
     step = 2 ** max(0, int(math.log2(max(gigabytes, 1))) - 4)
-    return f"{max(1, math.ceil(gigabytes / step) * step)} GB"
+    return f"{max(1, math.ceil(gigabytes / step) * step)} GiB"
 
 
 def is_empty(disk: Disk) -> bool:

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from bob import units
 from bob.discovery.decide import Proposal
 from bob.errors import UsageError
 from bob.storage.placement import COPIES
@@ -29,8 +30,6 @@ def render(
     """Render the inventory file. `versions` holds only those that differ from the defaults."""
     from jinja2 import Environment, StrictUndefined
 
-    from bob import console  # imported lazily: nodes have no terminal
-
     environment = Environment(
         undefined=StrictUndefined,
         autoescape=False,  # noqa: S701 - no HTML is made here
@@ -39,7 +38,7 @@ def render(
         keep_trailing_newline=True,
     )
     environment.filters["yaml"] = _scalar
-    environment.filters["size"] = console.size
+    environment.filters["size"] = units.decimal
     one_link = any(place.one_link for place in proposal.places)
     return environment.from_string(TEMPLATE.read_text(encoding="utf-8")).render(
         name=name,

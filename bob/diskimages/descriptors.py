@@ -65,5 +65,5 @@ def importing(descriptor: File) -> Iterator[None]:
 def descriptor_text(file: File) -> str:
     """Read and decode a descriptor. Raises `ValueError` if the file is too large."""
     if file.size > LARGEST:
-        raise ValueError(f"it is larger than {LARGEST >> 20} MB")
+        raise ValueError(f"it is larger than {LARGEST >> 20} MiB")
     return decoded(file.read(0, LARGEST))

@@ -81,8 +81,8 @@ def open_disk(file: File, beside: Beside, work: Workspace, kind: str = "", depth
     disk = Disk(file, kind, options, info["virtual-size"])
     if not 0 < disk.size <= LARGEST:
         raise UsageError(
-            f"{file.name} has a size of {disk.gigabytes} GB",
-            cure=f"Bob imports disks of up to {LARGEST >> 40} TB.",
+            f"{file.name} has a size of {disk.gigabytes} GiB",
+            cure=f"Bob imports disks of up to {LARGEST >> 40} TiB.",
         )
     _check_content(disk, single=opened is file)
     if parent:

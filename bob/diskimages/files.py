@@ -148,7 +148,7 @@ class Workspace:
         """Raise `UsageError` if `size` more bytes would exceed the limit."""
         if size > self._left:
             raise UsageError(
-                f"{name} unpacks to more than the limit of {self._limit / 2**30:g} GB",
+                f"{name} unpacks to more than the limit of {self._limit / 2**30:g} GiB",
                 cure="If you trust the file, raise the limit with --max-unpacked.",
             )
 

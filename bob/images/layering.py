@@ -14,6 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import IO
 
+from bob import units
 from bob.errors import Permanent
 from bob.images import archive, store
 from bob.images.model import Recipe
@@ -141,7 +142,7 @@ class Layering:
         archive.settle_times(diff, started_ns)
         packed = archive.pack(diff, folder / store.ARCHIVE)
         store.save(folder, packed, versions, release)
-        say(f"built in {time.monotonic() - began:.0f} s, {packed.size / 2**20:.0f} MiB")
+        say(f"built in {time.monotonic() - began:.0f} s, {units.binary(packed.size)}")
 
     def _lists(self, release: str, say: Say) -> Path:
         """Return the directory of apt's package lists for a release, updated once per run."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from bob import units
 from bob.images import store
 from bob.images.manifest import Image, digest_of, image_of
 from bob.images.model import Recipe
@@ -65,7 +66,7 @@ def _push_one(
         for layer in image.layers:
             digest = layer.packed.digest
             if not registry.has_blob(name, digest):
-                say(f"{name}: layer {layer.name}, {layer.packed.size / 2**20:.0f} MiB")
+                say(f"{name}: layer {layer.name}, {units.binary(layer.packed.size)}")
                 source = there.get(digest, f"{NAMESPACE}/{layer.name}")
                 if registry.send_blob(name, digest, layer.archive, source):
                     sent += layer.packed.size

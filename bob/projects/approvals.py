@@ -14,8 +14,8 @@ PENDING, GRANTED, REFUSED = "pending", "granted", "refused"
 KEPT = 200
 UNITS = {
     "cores": "cores",
-    "memory": "GB of memory",
-    "disk": "GB of disk",
+    "memory": "GiB of memory",
+    "disk": "GiB of disk",
     "addresses": "floating IPs",
 }
 
@@ -38,7 +38,7 @@ class QuotaRequest:
 
     @property
     def wanted(self) -> str:
-        """The requested limits as text, e.g. "8 cores, 16 GB of memory"."""
+        """The requested limits as text, e.g. "8 cores, 16 GiB of memory"."""
         limits = ((name, n / 1024 if name == "memory" else n) for name, n in self.quota.items())
         return ", ".join(f"{number:.12g} {UNITS[name]}" for name, number in limits)
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime
 from http import HTTPStatus
 from typing import Any
 
+from bob.durations import iso
 from computeha.evacuation.nova import VERSION, host_name
 from computeha.evacuation.session import Entrance, Login, SharedToken
 
@@ -58,7 +58,7 @@ class NovaReader:
 
     def changes(self, since: float) -> Iterator[Mapping[str, Any]]:
         """Yield Nova's records of the VMs changed since a Unix time, including deleted ones."""
-        moment = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(since))
+        moment = iso(since)
         return self._pages("servers", {"all_tenants": 1, "changes-since": moment, "limit": 200})
 
     def projects(self) -> dict[str, str]:

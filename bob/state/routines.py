@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
-from datetime import UTC, datetime, tzinfo
+from datetime import UTC, datetime
 from typing import Any, Self
-from zoneinfo import ZoneInfo
 
 from pydantic import BaseModel, ConfigDict
 
 from bob.clients.consul import Consul, KvEntry
-from bob.durations import timestamp
+from bob.durations import time_zone, timestamp
 from bob.errors import UsageError
 from bob.keys import ROUTINES
 from bob.state.cluster_records import ClusterRecords
@@ -56,14 +55,6 @@ def parse_offset(text: str, period: int) -> int:
         example = "'sun 02:00'" if period == WEEK else "02:00"
         raise UsageError(f"{text!r} is not a valid time", cure=f"Write it like {example}.")
     return (days[0] * DAY + int(found[2]) * HOUR + int(found[3]) * 60) % period
-
-
-def time_zone(name: str) -> tzinfo:
-    """Look up a zone like Europe/Berlin. An empty or unknown name gives UTC."""
-    try:
-        return ZoneInfo(name) if name else UTC
-    except (KeyError, ValueError, OSError):
-        return UTC
 
 
 def in_zone(unix: float, zone: str) -> str:

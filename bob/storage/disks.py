@@ -8,9 +8,10 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
+from bob import units
 from bob.storage.record import Osd
 
-GB = 10**9
+GB = units.GB
 LEAST_BYTES = 10 * GB
 EMULATED_BYTES = 10 * GB
 EMULATED = f"file:{EMULATED_BYTES // GB}GB"  # what a container without drives gets
@@ -187,11 +188,10 @@ def _is_free(disk: Disk) -> bool:
 
 def _fits(word: str, size: int) -> bool:
     """Return whether `size` satisfies a selector such as `empty>=1TB`."""
-    limit = re.fullmatch(r"empty([<>])=([0-9.]+)([GT])B", word)
+    limit = re.fullmatch(r"empty([<>])=([0-9.]+[GT]B)", word)
     if limit is None:
         return True
-    sign, number, unit = limit.groups()
-    edge = float(number) * GB * (1000 if unit == "T" else 1)
+    sign, edge = limit[1], units.parse(limit[2], base=1000)
     return size >= edge if sign == ">" else size <= edge
 
 

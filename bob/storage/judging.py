@@ -6,6 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from bob.durations import rounded
 from bob.storage import capacity
 from bob.storage.placement import COPIES
 from bob.storage.record import Storage
@@ -189,11 +190,7 @@ def _repairs(report: Report) -> str:
     what = f"{part:.1%} of all replicas are missing"
     if report.speed:
         size = sum(report.pools.values()) * COPIES * part
-        return f"{what}; recovering, about {_duration(size / report.speed)} left"
+        return f"{what}; recovering, about {rounded(size / report.speed)} left"
     if any("recover" in state or "backfill" in state for state in report.states):
         return f"{what}; recovering"
     return f"{what}; waiting for their host to return, or for another host to take them"
-
-
-def _duration(seconds: float) -> str:
-    return f"{seconds:.0f} s" if seconds < 100 else f"{seconds / 60:.0f} min"

@@ -6,12 +6,11 @@ import json
 import re
 import shlex
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from bob.clients.ssh import Fleet, Host
-from bob.durations import parse_seconds
+from bob.durations import parse_since as parse_since  # released under this module
 from bob.errors import BobError, Temporary, UsageError
 from bob.waiting import Deadline
 
@@ -55,18 +54,6 @@ class Entry:
     def __str__(self) -> str:
         text = f"{self.timestamp} {self.node} {self.source}: {self.message.rstrip()}"
         return re.sub(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]", "?", text).replace("\n", "\n  ")
-
-
-def parse_since(text: str, now: float) -> float:
-    """Parse a duration before `now`, or a date (UTC by default), into Unix time."""
-    with suppress(UsageError):
-        return now - parse_seconds(text, longest="3650d")
-    try:
-        moment = datetime.fromisoformat(text)
-    except ValueError:
-        cure = "Write it like 10m, 2d or '2026-03-01 14:00'."
-        raise UsageError(f"--since {text!r} is not a time", cure=cure) from None
-    return max(moment.replace(tzinfo=moment.tzinfo or UTC).timestamp(), 0.0)
 
 
 def parse(node: str, lines: Sequence[str]) -> Iterator[Entry]:

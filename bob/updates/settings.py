@@ -12,11 +12,12 @@ SCOPE = "hosts"
 class Settings(Routine):
     """The update schedule and balancing settings.
 
-    `window` is the start of the update window, in seconds into the week. `error` is why the last
-    update failed or skipped hosts.
+    `window` is the start of the update window, in seconds into the week in `zone`. `error` is why
+    the last update failed or skipped hosts.
     """
 
     window: int | None = None
+    zone: str = ""
     length: int = 4 * HOUR
     attempted: float = 0.0
     error: str = ""
@@ -27,5 +28,5 @@ class Settings(Routine):
         """Return the window's end if it is open and no update has been attempted in it."""
         if self.window is None:
             return None
-        start = last_due(now, WEEK, self.window)
+        start = last_due(now, WEEK, self.window, self.zone)
         return start + self.length if self.attempted < start and now < start + self.length else None

@@ -117,7 +117,7 @@ def resize(session: Session, server: Any, cores: int, memory: int, disk: int) ->
         raise UsageError(f"{server.name} boots from a volume", cure="Use: bob vm disk grow")
     if new.disk < old.disk:
         raise UsageError(
-            f"the disk of {server.name} has {old.disk} GB and cannot shrink",
+            f"the disk of {server.name} has {old.disk} GiB and cannot shrink",
             cure="Give a larger size.",
         )
     if server.flavor.get("ephemeral") or server.flavor.get("swap"):

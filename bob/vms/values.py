@@ -5,17 +5,15 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 
+from bob import units
 from bob.errors import UsageError
 
-SIZE = re.compile(r"([0-9]{1,9}(?:\.[0-9]{1,9})?) *(?:([MGT])i?B?)?", re.IGNORECASE)
-MEBIBYTES = {"M": 1, "G": 2**10, "T": 2**20}
 SURELY_MEGABYTES = 512
 PORTS = 32  # each is a rule, and part of the security group's name
 
 
 def _mebibytes(text: str) -> float:
-    found = SIZE.fullmatch(text.strip())
-    size = float(found[1]) * MEBIBYTES[(found[2] or "G").upper()] if found else 0
+    size = units.parse(text, base=1024) / units.MIB
     return size if size < 2**31 else 0
 
 
@@ -28,7 +26,7 @@ def parse_memory(text: str | None) -> int:
         raise UsageError(f"--memory {text!r} is not a size", cure="Write it like 4GB or 512MB.")
     if (number := text.strip()).isdecimal() and int(number) >= SURELY_MEGABYTES:
         raise UsageError(
-            f"--memory {number} would be {number} GB. Did you mean {number}MB?",
+            f"--memory {number} would be {number} GiB. Did you mean {number}MB?",
             cure="Add the unit.",
         )
     return int(size)
@@ -40,7 +38,9 @@ def parse_disk(text: str | None, option: str = "--disk") -> int:
         return 0
     size = _mebibytes(text) / 1024
     if size < 1 or size % 1:
-        raise UsageError(f"{option} {text!r} is not a size in whole GB", cure="Write it like 20GB.")
+        raise UsageError(
+            f"{option} {text!r} is not a size in whole GiB", cure="Write it like 20GB."
+        )
     return int(size)
 
 

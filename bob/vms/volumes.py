@@ -153,7 +153,7 @@ def grow(session: Session, server: Any, drive: Drive, size: int) -> None:
     """Grow a disk: a volume online, or the root disk by a resize, which restarts the VM."""
     if size < drive.size:
         raise UsageError(
-            f"{drive.name} has {drive.size} GB and cannot shrink", cure="Give the new total size."
+            f"{drive.name} has {drive.size} GiB and cannot shrink", cure="Give the new total size."
         )
     if not drive.volume:
         actions.resize(session, server, 0, 0, size)

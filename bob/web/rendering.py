@@ -14,6 +14,7 @@ from fastapi import Request, Response
 from fastapi.responses import HTMLResponse
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
+from bob import units
 from bob.actions.registry import ACTIONS
 from bob.durations import rounded, timestamp
 from bob.web import links
@@ -29,16 +30,8 @@ TONES = {
     "bad": "critical down failed firing refused no-room stops absent fencing evacuating fenced",
     "busy": "building working maintenance migrating unfencing joining leaving",
 }
+size = units.binary
 TONE_OF = {word: tone for tone, words in TONES.items() for word in words.split()}
-
-
-def size(number: float) -> str:
-    """Format bytes in binary units, the way users enter sizes: 2 GB is 2048 MB."""
-    for unit in ("B", "KB", "MB", "GB", "TB", "PB"):
-        if abs(number) < 1024 or unit == "PB":
-            break
-        number /= 1024
-    return f"{number:.{int(abs(number) < 100)}f}".removesuffix(".0") + f" {unit}"
 
 
 def age(at: float) -> str:
@@ -66,7 +59,8 @@ def _environment() -> Environment:
     )
     made.filters.update(
         size=size,
-        mib=lambda number: size(number * 2**20),
+        drive=units.decimal,
+        mib=lambda number: size(number * units.MIB),
         age=age,
         timestamp=timestamp,
         duration=rounded,

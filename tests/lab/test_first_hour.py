@@ -84,7 +84,7 @@ def test_from_bare_hosts_to_a_service(newcomer: Newcomer) -> None:
         [(FREE, "everything"), (FREE, f"{network}.5-{network}.20"), (FREE, ""), (BUILD, "y")]
     )
     assert code == 0, said
-    assert re.search(r"n1 +\d+ +\d+ GB .* watchdog", said), said
+    assert re.search(r"n1 +\d+ +\d+ GiB .* watchdog", said), said
     assert "'everything' is not a range" in said
     assert f"{first} is n1" in said
     assert "c1 is healthy: 3 hosts, any one may fail" in said

@@ -18,6 +18,7 @@ import shutil
 from pathlib import Path
 from typing import Any
 
+from bob import units
 from bob.agent import local_disks
 from bob.agent.guests import Guest
 from bob.agent.work import Work
@@ -75,7 +76,7 @@ def _receive(work: Work, file: Path) -> bool:
     file.unlink(missing_ok=True)
     if (needed := work.args["stored"] + KEPT_FREE) > (free := shutil.disk_usage(file.parent).free):
         raise Permanent(
-            f"the disk needs up to {needed / 1e9:.1f} GB, and {free / 1e9:.1f} are free"
+            f"the disk needs up to {units.decimal(needed)}, and {units.decimal(free)} are free"
         )
     work.check_output("qemu-img", "create", "-fqcow2", str(file), str(work.args["size"]))
     _serve(work, "--discard=unmap", "--format=qcow2", str(file))

@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from functools import partial
 
+from bob import units
 from bob.backups import decide, pool, records, steps
 from bob.backups.catalog import VM, Backup
 from bob.backups.repositories import Repositories
@@ -118,7 +119,7 @@ def _check_space(context: OperationContext, store: Store, backups: Sequence[Back
     needed = sum(min(each.length, each.size) for each in parts)
     if needed and needed > (free := steps.free_bytes(context)):
         raise PreflightRefused(
-            f"the disks need up to {needed / 1e9:,.0f} GB, and Ceph has {free / 1e9:,.0f} GB; add "
+            f"the disks need up to {units.decimal(needed)}, and Ceph has {units.decimal(free)}; add "
             "disks, leave VMs out with --skip, or try it with --accept ceph-space"
         )
 

@@ -379,7 +379,7 @@ class Txn(Calls):
             size := encoded(*(operation.value or b"" for operation in self.operations))
         ) > MAX_BYTES:
             raise Permanent(
-                f"{size // 1024} KB in one transaction; Consul's limit is {MAX_BYTES // 1024} KB",
+                f"{size // 1024} KiB in one transaction; Consul's limit is {MAX_BYTES // 1024} KiB",
                 cure="Split it into smaller changes.",
             )
         body = self._consul.txn.put([operation.document() for operation in self.operations])

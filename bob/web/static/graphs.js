@@ -6,7 +6,7 @@ const graphs = { charts: [], plots: [], path: "", fetched: 0 };
 function amount(value, unit) {
   if (value == null) return "–";
   const power = unit.startsWith("B") && value >= 1024 ? Math.floor(Math.log2(value) / 10) : 0;
-  return `${+(value / 1024 ** power).toPrecision(3)} ${" KMGTP"[power].trim()}${unit}`;
+  return `${+(value / 1024 ** power).toPrecision(3)} ${["", "Ki", "Mi", "Gi", "Ti", "Pi"][power]}${unit}`;
 }
 
 const utc = (time, from, to) => new Date(time * 1000).toISOString().slice(from, to).replace("T", " ");

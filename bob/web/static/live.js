@@ -47,7 +47,7 @@ async function watch() {
     link.href = `${link.origin}/login?${next}#${live.handover}`;
     link.hidden = link.origin === location.origin;
   }
-  $("#offline time").textContent = new Date(live.heard).toLocaleTimeString();
+  $("#offline time").textContent = new Date(live.heard).toLocaleTimeString([], { timeZoneName: "short" });
   $("#offline").hidden = false;
   if (live.moving || !live.handover || !links.some((link) => link.hidden)) return;
   live.moving = true;

@@ -48,7 +48,7 @@ def test_a_member_of_one_project_cannot_see_another(cloud, key, tmp_path):
     cloud.bob("vm", "disk", "add", "private", "1")
     first.bob("vm", "snapshot", "private", "first")
     assert "quota is 2 cores" in first.bob("launch", "--cores", "2", code=1)
-    assert "quota is 40 GB" in first.bob("vm", "disk", "add", "private", "37", code=1)
+    assert "quota is 40 GiB" in first.bob("vm", "disk", "add", "private", "37", code=1)
     assert "only the operator" in first.bob("vm", "move", "private", code=2)
     first.bob("vm", "stop", "private")
     first.bob("vm", "rollback", "private", "--yes")
