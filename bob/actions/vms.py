@@ -12,11 +12,11 @@ from bob.actions.model import Action, Call, Key, Plan, Scene, Text, command
 from bob.actions.users import Role
 from bob.alerts.model import one_line
 from bob.census.vms import Vm
-from bob.cloud import launch, public_keys, user_data
+from bob.clients.openstack import COMPUTE, Client
+from bob.cloud import user_data
 from bob.errors import UsageError
 from bob.operations.record import new_id
-from bob.projects.api import COMPUTE, Client
-from bob.vms import values
+from bob.vms import launch, public_keys, values
 
 EVERYONE = (Role.ADMIN, Role.MEMBER)
 REPEATABLE = ("start", "stop", "resize", "password")

@@ -14,17 +14,16 @@ from typing import Any
 
 from bob.alerts.model import one_line
 from bob.census import access
-from bob.cloud import launch
 from bob.cloud.connection import connected
 from bob.cloud.defaults import Size
-from bob.cloud.nics import Nic
-from bob.cloud.ssh_key import Key
 from bob.errors import BobError, UsageError
 from bob.projects import setup
 from bob.state.node_context import NodeContext
 from bob.storage.gate import check_storage
-from bob.vms import actions, cloning, launching, snapshots, volumes
+from bob.vms import actions, cloning, launch, launching, snapshots, volumes
+from bob.vms.nics import Nic
 from bob.vms.session import Session
+from bob.vms.ssh_key import Key
 
 LINE = 1000
 

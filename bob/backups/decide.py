@@ -9,11 +9,11 @@ from typing import Any
 from bob.backups.catalog import IMAGE, VM, Backup, Catalog
 from bob.backups.records import Schedule, Status, busy, scope
 from bob.backups.retention import Rules
-from bob.cloud.naming import free_names
 from bob.durations import parse_at, time_zone, timestamp
 from bob.errors import UsageError
 from bob.operations.record import Request
 from bob.state.routines import DAY, HOUR, last_due
+from bob.vms.naming import free_names
 from healthcheck.findings import Finding, Level
 
 ATTEMPTS, RETRY_SECONDS = 3, HOUR

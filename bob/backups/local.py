@@ -14,10 +14,10 @@ from bob.backups.catalog import Part
 from bob.backups.debian import PACKAGES
 from bob.backups.processes import Command
 from bob.backups.store import Store
+from bob.clients.openstack import Json
 from bob.errors import BobError, DeadlinePassed, Temporary
 from bob.operations.record import new_id
 from bob.operations.step import OperationContext
-from bob.projects.api import Json
 from bob.provision.agents import BIN_DIR, BOB_UNIT
 from bob.waiting import Deadline
 from inventory import NetworkName

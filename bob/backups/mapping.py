@@ -6,8 +6,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from ipaddress import ip_address, ip_network
 
 from bob.backups.catalog import VM, Backup
+from bob.clients.openstack import Json
 from bob.errors import UsageError
-from bob.projects.api import Json
 
 PHYSICAL = "provider:physical_network"
 

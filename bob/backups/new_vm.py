@@ -9,9 +9,10 @@ from dataclasses import dataclass
 from http import HTTPStatus
 
 from bob.backups.subjects import MISSING, OPT_OUT, attachments, opts_out
+from bob.clients.openstack import COMPUTE, IMAGE, NETWORK, VOLUME, Json
 from bob.cloud import site_dhcp
 from bob.errors import Permanent
-from bob.projects.api import COMPUTE, IMAGE, NETWORK, VOLUME, Api, Json
+from bob.projects.api import Api
 from bob.waiting import Deadline, wait_for
 
 TAKEN = (HTTPStatus.CONFLICT,)

@@ -10,7 +10,8 @@ from collections.abc import Mapping
 from http import HTTPStatus
 
 from bob.backups import tenancy
-from bob.projects.api import IDENTITY, NETWORK, Api, Json
+from bob.clients.openstack import IDENTITY, NETWORK, Json
+from bob.projects.api import Api
 
 UNFINISHED = "bob-new"  # tags a project until its quota is set
 SUBNET = (

@@ -16,10 +16,11 @@ from bob.backups.steps import StoreStep
 from bob.backups.store import Store
 from bob.backups.subjects import DOMAIN, HOST, MISSING, ROOT_DEVICE, TASK, volume_image
 from bob.backups.taking import GUEST
+from bob.clients.openstack import COMPUTE, Json
 from bob.errors import Permanent, UsageError
 from bob.operations.once import Once, note, recall, run_task
 from bob.operations.step import OperationContext
-from bob.projects.api import COMPUTE, Api, Json
+from bob.projects.api import Api
 from bob.waiting import Deadline, wait_for
 from computeha.evacuation.nova import host_name
 

@@ -17,12 +17,12 @@ from bob.backups.rbd import Rbd
 from bob.backups.records import Status
 from bob.backups.repositories import Repositories
 from bob.backups.store import Store
+from bob.clients.openstack import Json
 from bob.errors import Permanent, PreflightRefused, ScopeHeld, UsageError
 from bob.operations.kind import Kind
 from bob.operations.once import Once, run_task
 from bob.operations.record import Request
 from bob.operations.step import OperationContext
-from bob.projects.api import Json
 from bob.provision.agent_config import own_node
 from bob.provision.agents import BOB_DATA_DIR, BOB_RUN_DIR, BOB_UNIT
 from bob.state.routines import DAY

@@ -7,8 +7,9 @@ from dataclasses import dataclass, field
 from http import HTTPStatus
 
 from bob.backups import catalog
+from bob.clients.openstack import COMPUTE, IMAGE, NETWORK, VOLUME, Json
 from bob.errors import Permanent
-from bob.projects.api import COMPUTE, IMAGE, NETWORK, VOLUME, Api, Json
+from bob.projects.api import Api
 from computeha.evacuation.nova import NO
 
 OPT_OUT, DRILL = "backup", "drill"

@@ -13,11 +13,12 @@ from bob.backups.repositories import Repositories
 from bob.backups.restic import Locked, TargetFault
 from bob.backups.store import Export, Store
 from bob.backups.subjects import DOMAIN, HOST, TASK, Subject
+from bob.clients.openstack import Json
 from bob.errors import BobError, Permanent
 from bob.operations.once import INTERRUPTIONS
 from bob.operations.record import new_id
 from bob.operations.step import OperationContext
-from bob.projects.api import Api, Json
+from bob.projects.api import Api
 from bob.waiting import Deadline, wait_for
 from computeha.evacuation.nova import host_name
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from bob.projects.api import COMPUTE, IDENTITY, NETWORK, VOLUME, Api, Json
+from bob.clients.openstack import COMPUTE, IDENTITY, NETWORK, VOLUME, Json
+from bob.projects.api import Api
 
 QUOTAS = {
     COMPUTE: ("/os-quota-sets", "quota_set", ("cores", "instances", "ram")),

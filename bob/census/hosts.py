@@ -6,8 +6,8 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
 from bob.census.vms import Vms
+from bob.clients.openstack import COMPUTE, Client, Json
 from bob.cloud.failover import Load
-from bob.projects.api import COMPUTE, Client, Json
 from bob.services.nova import NovaReader
 from bob.updates.sensing import usable
 

@@ -6,7 +6,7 @@ from collections import defaultdict
 from dataclasses import dataclass
 
 from bob.census.vms import Vms
-from bob.projects.api import COMPUTE, IDENTITY, IMAGE, NETWORK, VOLUME, Client
+from bob.clients.openstack import COMPUTE, IDENTITY, IMAGE, NETWORK, VOLUME, Client
 from bob.projects.naming import DEFAULT
 
 

@@ -9,11 +9,11 @@ from dataclasses import dataclass
 from functools import cached_property
 from sys import intern
 
-from bob.cloud import machines
+from bob.clients.openstack import COMPUTE, Client, Json, Page, Query, pages
 from bob.cloud.failover import Load
 from bob.durations import iso
 from bob.errors import Temporary
-from bob.projects.api import COMPUTE, Client, Json
+from bob.vms import machines
 from computeha.evacuation import facts, nova
 
 STATES = {"ACTIVE": "running", "BUILD": "building", "SHUTOFF": "stopped", "ERROR": "failed"}
@@ -186,13 +186,7 @@ def _advance(api: Client, listing: _Listing, found: dict[str, Vm], *, to_the_end
     return True
 
 
-def _pages(api: Client, query: dict[str, str | int]) -> Iterator[tuple[list[Json], bool]]:
-    """Yield each page, and whether more follow. Holding 10,000 VMs at once would take 100 MB."""
-    query |= {"all_tenants": 1, "limit": PAGE}
-    while True:
-        page = api.ask(COMPUTE, "GET", "/servers/detail", query=query)
-        more = bool(page["servers"]) and "servers_links" in page
-        yield page["servers"], more
-        if not more:
-            return
-        query["marker"] = page["servers"][-1]["id"]
+def _pages(api: Client, query: Query) -> Iterator[Page]:
+    """List VMs page by page. Holding 10,000 of them at once would take 100 MB."""
+    first = {**query, "all_tenants": 1, "limit": PAGE}
+    return pages(lambda q: api.ask(COMPUTE, "GET", "/servers/detail", query=q), "servers", first)

@@ -7,6 +7,7 @@ from typing import Any
 from bob.cloud.defaults import Cloud
 from bob.errors import UsageError
 
+NOVA_VERSION = "2.87"  # the last microversion that reports the hosts' CPUs
 VOLUMES, KEYS = "volumev3", "key-manager"
 CURES = {
     VOLUMES: ("volumes", "With Ceph, the operator adds them by: bob deploy cloud"),

@@ -10,7 +10,7 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from threading import Thread
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 import openstack
 from keystoneauth1.exceptions import ClientException, ConnectFailure, DiscoveryFailure, Unauthorized
@@ -19,7 +19,8 @@ from openstack.exceptions import SDKException
 
 from bob import logs
 from bob.clients import routes
-from bob.cloud import listing, room, tokens
+from bob.cloud import room, tokens
+from bob.cloud.access import NOVA_VERSION
 from bob.cloud.defaults import Cloud
 from bob.waiting import Deadline, sleep
 
@@ -117,18 +118,6 @@ def token_of(cloud: Cloud) -> tokens.Token:
     )
 
 
-def reader(cloud: Cloud) -> listing.Reader:
-    """Return a reader of VMs whose requests are retried like those of the client."""
-
-    def get(url: str, query: listing.Query) -> listing.Json:
-        try:
-            return dict(cloud.session.get(url, params=query, headers={**listing.HEADERS}).json())
-        except ClientException as error:
-            raise room.explain(error) from error
-
-    return listing.Reader(token_of(cloud), get)
-
-
 def warm_up(cloud: Cloud) -> None:
     """Prime the services' token caches in the background while the caller starts on Neutron.
 
@@ -188,12 +177,12 @@ def _open(
         load_envvars=False,
         load_yaml_config=False,
         api_timeout=ANSWER_SECONDS,
-        compute_default_microversion=listing.NOVA_VERSION,
+        compute_default_microversion=NOVA_VERSION,
         app_name="bob",
         **options,
     )
     site.set_session_constructor(PatientSession)
-    cloud = openstack.connection.Connection(config=site)
+    cloud = cast(Cloud, openstack.connection.Connection(config=site))
     cloud.session.session.trust_env = proxied
     routes.follow(cloud.session.session)
     if token:

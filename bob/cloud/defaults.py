@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from bob import logs, units
+from bob.cloud.sdk import Cloud as Cloud
 from bob.errors import Permanent, UsageError
 from bob.machine.caching import Say
 from bob.provision.agents import BIN_DIR, BOB_UNIT
@@ -27,8 +28,6 @@ if TYPE_CHECKING:
     from bob.clients.ssh import Host
     from inventory import Cluster
 
-Cloud = Any
-"""An openstacksdk connection. Untyped, since the SDK's types are unions of all API versions."""
 
 NETWORK = "lan"
 PHYSICAL = "physnet1"  # the name of the users' physical network in Neutron's configuration

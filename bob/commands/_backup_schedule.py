@@ -13,6 +13,7 @@ from bob.commands._backup_targets import TargetOption, chosen
 from bob.commands._cloud import connect, tell, warn
 from bob.commands._cluster import ClusterOption
 from bob.console import Format, OutputOption
+from bob.durations import split_zone
 from bob.errors import UsageError
 
 if TYPE_CHECKING:
@@ -87,6 +88,9 @@ def schedule(
 
     if (vm and project) or (every is Every.DEFAULT and not (vm or project)):
         raise UsageError("give either --vm or --project")
+    at, zone = split_zone(at)
+    if zone and time_zone not in ("", zone):
+        raise UsageError("--at and --time-zone name different zones", cure="Give one of them.")
     change = Change(
         SECONDS.get(every, 0),
         keep,
@@ -97,7 +101,7 @@ def schedule(
         keep_deleted,
         SECONDS[verify] if verify else None,
         parallel,
-        time_zone,
+        time_zone or zone,
     )
     changed(records.Status(), change, 0.0)  # validate the input before contacting the cluster
     context, name = chosen(cluster, target)
@@ -125,8 +129,8 @@ def schedule(
 
 def _subject(context: Context, status: Status, vm: str, project: str) -> tuple[str, str]:
     """Return the key and name of a VM's or project's policy, even if its subject is deleted."""
-    from bob.cloud.machines import find
     from bob.projects import naming
+    from bob.vms.machines import find
 
     if not (vm or project):
         return "", ""

@@ -17,9 +17,9 @@ from bob.errors import BobError, UsageError
 from bob.storage import gate
 
 if TYPE_CHECKING:
-    from bob.cloud.listing import Reader
     from bob.machine.caching import Say
     from bob.state.operator_context import Context
+    from bob.vms.listing import Reader
     from bob.vms.session import Session
 
 T = TypeVar("T")
@@ -100,9 +100,10 @@ def connect(
 
 def read_vms(cluster: str | None, read: Callable[[Reader], T]) -> T:
     """Run `read` with the stored token. If that fails, log in, and run it with retries."""
-    from bob.cloud import listing, tokens
+    from bob.cloud import tokens
     from bob.projects import clouds_file
     from bob.state.operator_context import Context
+    from bob.vms import listing
 
     proxied = {"https_proxy", "http_proxy", "all_proxy"} & {name.lower() for name in os.environ}
     with suppress(BobError, OSError):
@@ -110,7 +111,7 @@ def read_vms(cluster: str | None, read: Callable[[Reader], T]) -> T:
         token = tokens.load(tokens.file_of(member or Context.load(cluster).cluster))
         if token and not (member and proxied):  # an operator always has a route to the cluster
             return read(listing.Reader(token, listing.direct(token)))
-    from bob.cloud.connection import reader
+    from bob.vms.session import reader
 
     with connect(cluster) as session:
         return read(reader(session.cloud))
@@ -119,7 +120,7 @@ def read_vms(cluster: str | None, read: Callable[[Reader], T]) -> T:
 @contextmanager
 def vm_of(cluster: str | None, name: str, *, writes: bool = True) -> Iterator[tuple[Session, Any]]:
     """Yield a session and the named VM. With `writes`, the session is in the VM's project."""
-    from bob.cloud.machines import find
+    from bob.vms.machines import find
 
     with connect(cluster, writes=writes) as session:
         server = find(session.cloud, name)

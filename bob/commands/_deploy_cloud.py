@@ -108,13 +108,13 @@ def run(context: Context, plan: CloudPlan, found: Found) -> str | None:
     Returns the operation's id, or None if there was nothing to do. Raises the operation's error, or
     `Unfinished` after Ctrl-C, in which case the robot continues.
     """
-    from bob.cloud.first_use import preparing
     from bob.cloud.upload import uploading
     from bob.commands._cloud import login
     from bob.commands._operation import record
     from bob.commands._watch import attend
     from bob.operations.record import Request
     from bob.operations.watch import failure
+    from bob.vms.first_use import preparing
 
     begun = _unfinished(context)
     params = (begun if begun and plan.continues(begun) else plan).params()
@@ -179,8 +179,8 @@ def _explained(context: Context, operation: str, error: BobError) -> BobError:
 
 def boot_test_vm(context: Context, say: Callable[[str], None]) -> None:
     """Verify the cloud by booting a VM, logging in to it and deleting it."""
-    from bob.cloud.first_use import try_one
     from bob.commands._cloud import login
+    from bob.vms.first_use import try_one
 
     seconds = try_one(context, partial(login, context), say)
     console.err.print(f"A test VM was booted, reached by SSH and deleted in {seconds:.0f} s.")
@@ -188,8 +188,8 @@ def boot_test_vm(context: Context, say: Callable[[str], None]) -> None:
 
 def prepare_for_vms(context: Context, say: Callable[[str], None]) -> None:
     """Run the setup of `boot_test_vm` without booting a VM."""
-    from bob.cloud.first_use import prepare
     from bob.commands._cloud import connect
+    from bob.vms.first_use import prepare
 
     with connect(context, say=say) as session:
         prepare(context, session.cloud, say)

@@ -76,8 +76,8 @@ def console_(
 
 def password(name: NameArgument, cluster: CloudOption = None) -> None:
     """Set the login user's password, for the console. Prompts, or reads a line from stdin."""
-    from bob.cloud.machines import described
     from bob.vms.actions import set_password
+    from bob.vms.machines import described
 
     with vm_of(cluster, name, writes=False) as (session, server):
         if not (new := ask_secret("New password")):
@@ -88,7 +88,7 @@ def password(name: NameArgument, cluster: CloudOption = None) -> None:
 
 
 def _reach(cluster: str | None, target: str, key: Path | None) -> tuple[list[str], str]:
-    from bob.cloud import guest_ssh, machines
+    from bob.vms import guest_ssh, machines
 
     user, _, name = target.rpartition("@")
     with vm_of(cluster, name, writes=False) as (session, server):

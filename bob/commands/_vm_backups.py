@@ -82,7 +82,7 @@ def restore(
 ) -> None:
     """Restore a VM from a backup: over its disks, as a new VM, one disk, or single files."""
     from bob.backups import decide
-    from bob.cloud.machines import servers
+    from bob.vms.machines import servers
 
     if (file or listed) and (new or disk or options.detach or (file and listed)):
         raise UsageError(

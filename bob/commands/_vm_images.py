@@ -36,9 +36,9 @@ def add(
     output: OutputOption = Format.TEXT,
 ) -> None:
     """Upload a VM image, for bob launch --image NAME."""
-    from bob.cloud.machines import user_of_name
     from bob.diskimages import download, files, sources
     from bob.vms import images
+    from bob.vms.machines import user_of_name
 
     name, chosen = name or sources.name_of(source), options.choices(firmware, secure_boot, tpm, bus)
     if download.is_url(source):  # check the name before downloading

@@ -20,9 +20,9 @@ from bob.errors import UsageError
 from bob.vms import values
 
 if TYPE_CHECKING:
-    from bob.cloud.machines import Machine
     from bob.diskimages.appliance import Appliance
     from bob.diskimages.vcenter import Entry
+    from bob.vms.machines import Machine
 
 VCENTER = "vcenter://"
 LIST_SCHEMA = "bob/vcenter/1"

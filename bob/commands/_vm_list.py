@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from bob import console
-from bob.cloud.listing import Reader
-from bob.cloud.machines import Machine
 from bob.commands import _vm_view
 from bob.commands._cloud import read_vms, tell
 from bob.console import Format
+from bob.vms.listing import Reader
+from bob.vms.machines import Machine
 
 
 def show(cluster: str | None, output: Format) -> None:

@@ -13,8 +13,8 @@ import typer
 from bob import console
 
 if TYPE_CHECKING:
-    from bob.cloud.ssh_key import Key
     from bob.diskimages.hardware import Choices
+    from bob.vms.ssh_key import Key
 
 MAX_UNPACKED = "128GB"
 
@@ -67,7 +67,7 @@ def choices(firmware: str | None, secure_boot: bool, tpm: bool, bus: str | None)
 
 def ssh_key(file: Path | None) -> Key:
     """Return the SSH key given by `--key`, or the user's default key, created if missing."""
-    from bob.cloud.ssh_key import own_key
+    from bob.vms.ssh_key import own_key
 
     return own_key(file, Path.home(), lambda text: console.err.print(text, markup=False))
 

@@ -65,8 +65,8 @@ def rollback(
     output: OutputOption = Format.TEXT,
 ) -> None:
     """Reset a VM's disks to a snapshot. A running VM reboots."""
-    from bob.cloud.machines import described
     from bob.vms import snapshots
+    from bob.vms.machines import described
 
     with vm_of(cluster, name) as (session, server):
         found = snapshots.find(session.cloud, server, label)

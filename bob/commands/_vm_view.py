@@ -12,7 +12,7 @@ from bob.commands._tables import table
 from bob.console import Format
 
 if TYPE_CHECKING:
-    from bob.cloud.machines import Machine
+    from bob.vms.machines import Machine
 
 SCHEMA = "bob/vm/1"
 STATES = {"runs": "running", "starts": "building", "is off": "stopped"}  # for text output only

@@ -20,8 +20,8 @@ from bob.errors import UsageError
 from bob.vms import values
 
 if TYPE_CHECKING:
-    from bob.cloud.machines import Machine
     from bob.environments.record import Environment
+    from bob.vms.machines import Machine
 
 SCHEMA, RUN_SCHEMA = "bob/env/1", "bob/env-run/1"
 NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="The environment.")]
@@ -57,13 +57,13 @@ def add(
     output: OutputOption = Format.TEXT,
 ) -> None:
     """Create an environment, and wait until SSH login works."""
-    from bob.cloud import guest_ssh
     from bob.cloud.defaults import Size
-    from bob.cloud.launch import LaunchRequest
-    from bob.cloud.nics import Nic
     from bob.cloud.user_data import read
     from bob.environments import record, workstation
     from bob.operations.record import Request
+    from bob.vms import guest_ssh
+    from bob.vms.launch import LaunchRequest
+    from bob.vms.nics import Nic
 
     workstation.check_name(name)
     images, seconds = (

@@ -16,8 +16,8 @@ from bob.errors import UsageError
 from bob.vms import values
 
 if TYPE_CHECKING:
-    from bob.cloud.ssh_key import Key
     from bob.vms.launching import Launched
+    from bob.vms.ssh_key import Key
 
 SCHEMA = "bob/launch/1"
 MOST = 50  # VMs per command
@@ -57,11 +57,11 @@ def launch(
     """Boot a VM and wait until SSH login works."""
     from bob.cloud import access
     from bob.cloud.defaults import Size
-    from bob.cloud.launch import LaunchRequest
-    from bob.cloud.nics import Nic
     from bob.cloud.user_data import read
     from bob.diskimages.files import workspace
     from bob.vms import installing, launching
+    from bob.vms.launch import LaunchRequest
+    from bob.vms.nics import Nic
 
     if iso and image:
         raise UsageError("--iso and --image exclude each other", cure="Give one of them.")
@@ -101,7 +101,7 @@ def launch(
 
 
 def _row(launched: Launched, key: Key, began: float) -> dict[str, Any]:
-    from bob.cloud.guest_ssh import ssh_line
+    from bob.vms.guest_ssh import ssh_line
 
     machine = launched.machine
     return {

@@ -160,8 +160,8 @@ def _draw_status(view: dict[str, Any]) -> None:
         console.out.print(f"Hosts: {escape(view['may_fail'])}")
         part = view["used"] / view["size"]
         console.out.print(
-            f"Used: {part:.0%} of {units.decimal(view['size'])}; {units.decimal(view['free'])} more "
-            "fit, with all replicas"
+            f"Used: {part:.0%} of {units.decimal(view['size'])}; {units.decimal(view['free'])} "
+            "more fit, with all replicas"
         )
         console.out.print(f"Recovery: {escape(view['repairs'] or 'none')}")
         table = console.table("HOST", "MONITOR", "MANAGER", "DISKS", "USED", "SIZE")

@@ -127,8 +127,8 @@ def move(
 
 def rm(names: NamesArgument, cluster: CloudOption = None, yes: YesOption = False) -> None:
     """Delete VMs with their disks, and the snapshots from `bob vm snapshot`."""
-    from bob.cloud.machines import find
     from bob.vms import snapshots
+    from bob.vms.machines import find
 
     with connect(cluster, writes=True) as session:
         found = [find(session.cloud, name) for name in dict.fromkeys(names)]
@@ -149,7 +149,7 @@ def _change(
     *,
     writes: bool = True,
 ) -> None:
-    from bob.cloud.machines import described, find
+    from bob.vms.machines import described, find
 
     with connect(cluster, writes=writes) as session:
         found = [find(session.cloud, name) for name in dict.fromkeys(names)]

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from http import HTTPStatus
 
+from bob.clients.openstack import COMPUTE, IDENTITY, NETWORK, Json
 from bob.cloud.defaults import SHIPPED_QUOTA
 from bob.cloud.room import in_words
 from bob.environments import decide
 from bob.environments.record import Environment
-from bob.projects.api import COMPUTE, IDENTITY, NETWORK, Api, Json
+from bob.projects.api import Api
 from bob.projects.purge import SERVERS, is_deleting
 from bob.waiting import Deadline, wait_for
 

@@ -11,9 +11,9 @@ from pathlib import Path
 from typing import IO
 
 from bob.clients.openssh import FAILED
-from bob.cloud import guest_ssh
-from bob.cloud.machines import Machine
 from bob.errors import UsageError
+from bob.vms import guest_ssh
+from bob.vms.machines import Machine
 from bob.waiting import Deadline
 
 TIMED_OUT = 124

@@ -9,9 +9,8 @@ from collections.abc import Sequence
 from typing import Any
 
 from bob.clients.consul import Consul
-from bob.cloud import launch, machines, networks
+from bob.cloud import networks
 from bob.cloud.defaults import Cloud
-from bob.cloud.machines import Machine
 from bob.durations import parse_seconds
 from bob.environments import record
 from bob.environments.record import Environment
@@ -19,6 +18,8 @@ from bob.errors import UsageError
 from bob.keys import ENVIRONMENTS
 from bob.operations.record import new_id
 from bob.state.cluster_records import ClusterRecords
+from bob.vms import launch, machines
+from bob.vms.machines import Machine
 from bob.vms.session import Session
 
 

@@ -12,11 +12,11 @@ from typing import Any
 
 from bob.clients.consul import Consul, MemberStatus
 from bob.clients.nomad import Nomad
+from bob.clients.openstack import Client
 from bob.cloud.plan import COMPUTE
 from bob.errors import BobError
 from bob.keys import EVACUATION_KEY, SERVICES
 from bob.monitoring import documents
-from bob.projects.api import Client
 from bob.services.catalogue import own_catalogue
 from bob.services.openstack import environment, login_of
 from computeha.evacuation.nova import host_name

@@ -22,6 +22,8 @@ def power_on(nodes: Sequence[Node]) -> dict[str, str]:
 
 
 def _one(node: Node) -> str:
+    repeat = Deadline(0.0)
+
     def is_on() -> bool:
         return session.ask("status") == "on"
 
@@ -31,7 +33,6 @@ def _one(node: Node) -> str:
             session.ask("on")
             repeat = Deadline(REPEAT_SECONDS)
 
-    repeat = Deadline(0.0)
     if (bmc := node.bmc) is None:
         return "the inventory has no BMC for it"
     try:

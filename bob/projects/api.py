@@ -1,77 +1,15 @@
-"""OpenStack's APIs for daemons, without the 30 MB that openstacksdk takes."""
+"""The robot's login to OpenStack."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
 from http import HTTPStatus
-from typing import Any
 
+from bob.clients.openstack import COMPUTE, IDENTITY, IMAGE, NETWORK, VOLUME, Client, Json
 from bob.operations.step import LeaderContext
 from bob.services.openstack import admin_login
-from computeha.evacuation.nova import VERSION
-from computeha.evacuation.session import Entrance, Login, SharedToken
 
-Json = dict[str, Any]
-COMPUTE, IDENTITY, IMAGE, NETWORK, VOLUME = "compute", "identity", "image", "network", "volumev3"
-ANSWER_SECONDS = 60.0
-PREFIXES = {NETWORK: "/v2.0", IMAGE: "/v2"}
-
-
-class Client:
-    """A minimal OpenStack client. `login` has `Login`'s fields; errors are `Entrance.ask`'s."""
-
-    def __init__(
-        self,
-        login: Mapping[str, str],
-        before_write: Callable[[], object] = lambda: None,
-        timeout: float = ANSWER_SECONDS,
-    ) -> None:
-        self.login = login
-        self.token = SharedToken()
-        self._before_write = before_write
-        self._timeout = timeout
-        self._services: dict[str, Entrance] = {}
-
-    def ask(
-        self,
-        service: str,
-        method: str,
-        path: str,
-        body: object = None,
-        *,
-        query: Mapping[str, str | int] | None = None,
-        accept: Collection[int] = (),
-        version: str = VERSION,
-    ) -> Json:
-        """Send a request and return its JSON, or {} for an empty body or a status in `accept`."""
-        if method != "GET":
-            self._before_write()
-        if service not in self._services:
-            self._services[service] = Entrance(
-                Login(**self.login), self._timeout, kind=service, shared=self.token
-            )
-        version, path = version if service == COMPUTE else "", PREFIXES.get(service, "") + path
-        answer = self._services[service].ask(method, path, version, body, query, accept)
-        return dict(answer.json()) if answer.status not in accept and answer.body else {}
-
-    def listed(self, service: str, path: str, key: str, **query: str | int) -> list[Json]:
-        """Return all items of a paginated list."""
-        found: list[Json] = []
-        while True:
-            page = self.ask(service, "GET", path, query=query)
-            found += page[key]
-            links = (link["rel"] for link in page.get(f"{key}_links", ()))
-            if not page[key] or ("next" not in page and "next" not in links):
-                return found
-            query["marker"] = found[-1]["id"]
-
-    def delete(self, service: str, path: str) -> None:
-        """Delete a resource, ignoring 404."""
-        self.ask(service, "DELETE", path, accept=(HTTPStatus.NOT_FOUND,))
-
-    def service_types(self) -> set[str]:
-        """Return the service types in Keystone's catalog."""
-        return {each["type"] for each in self.listed(IDENTITY, "/services", "services")}
+# All but `Api` were released under this module.
+__all__ = ["COMPUTE", "IDENTITY", "IMAGE", "NETWORK", "VOLUME", "Api", "Client", "Json"]
 
 
 class Api(Client):

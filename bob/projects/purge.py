@@ -7,8 +7,9 @@ from dataclasses import dataclass, field
 from http import HTTPStatus
 
 from bob.clients.http import Refused
+from bob.clients.openstack import COMPUTE, IDENTITY, IMAGE, NETWORK, VOLUME, Json
 from bob.errors import Temporary
-from bob.projects.api import COMPUTE, IDENTITY, IMAGE, NETWORK, VOLUME, Api, Json
+from bob.projects.api import Api
 from bob.waiting import Deadline, sleep
 
 LOOK_SECONDS = 2.0

@@ -6,13 +6,14 @@ from collections.abc import Mapping
 from ipaddress import IPv4Network
 from typing import Any
 
-from bob.cloud import access, defaults, guest, machines, networks, sizes
+from bob.cloud import access, defaults, guest, networks
 from bob.cloud.connection import in_project
 from bob.cloud.defaults import Cloud
 from bob.cloud.networks import PROJECT_TAG, Network
 from bob.errors import UsageError
 from bob.projects import naming
 from bob.projects.operations.remove_project import RESERVED
+from bob.vms import machines, sizes
 
 ENVIRONMENTS = "env-"
 UNFINISHED = "bob-new"  # tags a project until its quota is set

@@ -5,12 +5,21 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime
-from http import HTTPStatus
 from typing import Any
 
+from bob.clients.openstack import (
+    COMPUTE,
+    IDENTITY,
+    NOVA_VERSION,
+    PLACEMENT,
+    Client,
+    Json,
+    Query,
+    pages,
+)
+from bob.clients.openstack.session import SharedToken
 from bob.durations import iso
-from computeha.evacuation.nova import VERSION, host_name
-from computeha.evacuation.session import Entrance, Login, SharedToken
+from computeha.evacuation.nova import host_name
 
 # From 2.88 on, Nova asks each host for its uptime. A host that has just failed would block the API
 # for a minute, and its own evacuation with it.
@@ -34,9 +43,9 @@ class Server:
 
 
 class NovaReader:
-    """A read-only client for Nova, Placement and Keystone.
+    """Reads VMs, capacities and project names.
 
-    Errors of `Entrance.ask` propagate. `alive` is called before each Nova or Placement request.
+    Errors of `Client` propagate. `alive` is called before each Nova or Placement request.
     """
 
     def __init__(
@@ -45,11 +54,7 @@ class NovaReader:
         alive: Callable[[], None] = lambda: None,
         token: SharedToken | None = None,
     ) -> None:
-        shared = token or SharedToken()
-        self._nova, self._placement, self._keystone = (
-            Entrance(Login(**login), ANSWER_SECONDS, kind=kind, shared=shared)
-            for kind in ("compute", "placement", "identity")
-        )
+        self._api = Client(login, timeout=ANSWER_SECONDS, token=token)
         self._alive = alive
 
     def servers(self) -> list[Server]:
@@ -63,14 +68,14 @@ class NovaReader:
 
     def projects(self) -> dict[str, str]:
         """Return project names by id."""
-        found = self._keystone.ask("GET", "/projects").json()["projects"]
+        found = self._api.listed(IDENTITY, "/projects", "projects")
         return {each["id"]: each["name"] for each in found}
 
     def server(self, ident: str) -> Server | None:
         """Look up one VM. None proves that it is gone, whereas Nova's list may be incomplete."""
         self._alive()
-        answer = self._nova.ask("GET", f"/servers/{ident}", VERSION, accept=(HTTPStatus.NOT_FOUND,))
-        return _server(answer.json()["server"]) if answer.status == HTTPStatus.OK else None
+        found = self._api.find(COMPUTE, f"/servers/{ident}")
+        return None if found is None else _server(found["server"])
 
     def hosts_up(self) -> set[str]:
         """Return the hosts whose nova-compute is up."""
@@ -85,8 +90,8 @@ class NovaReader:
                 continue
             self._alive()
             path = f"/resource_providers/{each['id']}/inventories"
-            answer = self._placement.ask("GET", path, accept=(HTTPStatus.NOT_FOUND,))
-            units = answer.json()["inventories"] if answer.status == HTTPStatus.OK else {}
+            answer = self._api.find(PLACEMENT, path)
+            units = answer["inventories"] if answer else {}
             if "VCPU" in units:  # skip bare-metal nodes
                 found[host_name(each["service"]["host"])] = {
                     name: int((unit["total"] - unit["reserved"]) * unit["allocation_ratio"])
@@ -95,15 +100,14 @@ class NovaReader:
         return found
 
     def _pages(
-        self, kind: str, params: Mapping[str, str | int], path: str = "", version: str = VERSION
-    ) -> Iterator[Mapping[str, Any]]:
-        while True:
+        self, kind: str, params: Query, path: str = "", version: str = NOVA_VERSION
+    ) -> Iterator[Json]:
+        def get(query: Query) -> Json:
             self._alive()
-            page = self._nova.ask("GET", f"/{path or kind}/detail", version, params=params).json()
-            yield from page[kind]
-            if not page[kind] or f"{kind}_links" not in page:
-                return
-            params = {**params, "marker": page[kind][-1]["id"]}
+            url = f"/{path or kind}/detail"
+            return self._api.ask(COMPUTE, "GET", url, query=query, version=version)
+
+        return (item for page in pages(get, kind, params) for item in page.items)
 
 
 def _server(found: Mapping[str, Any]) -> Server:

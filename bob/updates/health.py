@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from bob.clients.openstack import COMPUTE
 from bob.database import state as database
 from bob.errors import BobError, DeadlinePassed
 from bob.operations.once import INTERRUPTIONS
 from bob.operations.step import OperationContext
-from bob.projects.api import COMPUTE, Api
+from bob.projects.api import Api
 from bob.services.places import short
 from bob.state.view import IN_SERVICE, MEMBER, ClusterView
 from bob.storage import record as storage

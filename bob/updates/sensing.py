@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from bob.clients.consul import Consul
+from bob.clients.openstack import COMPUTE, Json
 from bob.cloud.failover import Load
 from bob.errors import BobError
 from bob.keys import UPDATES
 from bob.operations.once import INTERRUPTIONS, Once, await_task, start_task
 from bob.operations.step import OperationContext
-from bob.projects.api import COMPUTE, Api, Json
+from bob.projects.api import Api
 from bob.services.nova import NovaReader
 from bob.services.openstack import admin_login
 from bob.updates import placement

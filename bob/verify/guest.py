@@ -13,13 +13,8 @@ from tempfile import TemporaryDirectory
 from bob.backups import decide as backups
 from bob.backups import records
 from bob.clients import openssh, routes
-from bob.cloud import guest_ssh, machines
 from bob.cloud.defaults import Size
-from bob.cloud.launch import LaunchRequest
-from bob.cloud.machines import Machine
 from bob.cloud.networks import Network
-from bob.cloud.nics import Nic
-from bob.cloud.ssh_key import Key, own_key
 from bob.environments import record, workstation
 from bob.errors import BobError, Permanent
 from bob.machine.programs import attempt
@@ -27,8 +22,12 @@ from bob.operations.record import Request
 from bob.state.cluster_records import ClusterRecords
 from bob.state.operator_context import Context
 from bob.verify.model import Check, Result, Status
-from bob.vms import actions
+from bob.vms import actions, guest_ssh, machines
+from bob.vms.launch import LaunchRequest
+from bob.vms.machines import Machine
+from bob.vms.nics import Nic
 from bob.vms.session import Session
+from bob.vms.ssh_key import Key, own_key
 from bob.waiting import wait_for
 
 Follow = Callable[[Request], object]

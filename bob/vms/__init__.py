@@ -1,1 +1,1 @@
-"""User actions on VMs. They need only OpenStack's APIs, so project members can use them too."""
+"""Launches and manages VMs through OpenStack's APIs, for operators and project members."""

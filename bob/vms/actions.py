@@ -11,9 +11,10 @@ from typing import Any
 
 from openstack.exceptions import HttpException, raise_from_response
 
-from bob.cloud import access, launch, machines, room, sizes
+from bob.cloud import access, room
 from bob.cloud.defaults import Size
 from bob.errors import Permanent, UsageError
+from bob.vms import launch, machines, sizes
 from bob.vms.session import Session
 from bob.waiting import wait_for
 

@@ -7,13 +7,13 @@ from contextlib import ExitStack
 from dataclasses import replace
 from typing import Any
 
-from bob.cloud import access, guest, launch, machines, networks
-from bob.cloud.machines import Machine
-from bob.cloud.nics import Nic
-from bob.cloud.ssh_key import Key
+from bob.cloud import access, guest, networks
 from bob.errors import UsageError
-from bob.vms import snapshots, volumes
+from bob.vms import launch, machines, snapshots, volumes
+from bob.vms.machines import Machine
+from bob.vms.nics import Nic
 from bob.vms.session import Session
+from bob.vms.ssh_key import Key
 
 INHERITED = (guest.FINISHED, machines.IMAGE, machines.USER, machines.TPM, "ha", "ha_priority")
 

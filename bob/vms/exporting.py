@@ -12,12 +12,11 @@ from pathlib import Path
 from typing import Any
 
 from bob import console
-from bob.cloud import machines
 from bob.diskimages import writing
 from bob.diskimages.appliance import Appliance
 from bob.diskimages.disk import has_qemu
 from bob.errors import Permanent, UsageError
-from bob.vms import snapshots, volumes
+from bob.vms import machines, snapshots, volumes
 from bob.vms.session import Session
 from bob.waiting import wait_for
 

@@ -10,14 +10,14 @@ from typing import Any
 from openstack.exceptions import SDKException, raise_from_response
 
 from bob import console
-from bob.cloud import access, defaults, machines
+from bob.cloud import access, defaults
 from bob.cloud.defaults import Cloud
 from bob.diskimages import formats, hardware, sources
 from bob.diskimages.disk import Disk, has_qemu
 from bob.diskimages.files import CHUNK, File, Workspace
 from bob.errors import UsageError
 from bob.machine.programs import attempt
-from bob.vms import ceph_upload
+from bob.vms import ceph_upload, machines
 from bob.vms.session import Session
 
 CONVERT_SECONDS = 86400.0

@@ -11,19 +11,19 @@ from dataclasses import dataclass, replace
 from ipaddress import IPv4Address
 from typing import Any
 
-from bob.cloud import access, launch, machines
+from bob.cloud import access
 from bob.cloud.defaults import SIZES, Size
-from bob.cloud.machines import Machine
 from bob.cloud.networks import Network
-from bob.cloud.nics import Nic
-from bob.cloud.ssh_key import Key
 from bob.diskimages import hardware
 from bob.diskimages.appliance import Appliance
 from bob.diskimages.disk import Disk
 from bob.diskimages.files import Workspace
 from bob.errors import UsageError
-from bob.vms import images, snapshots, volumes
+from bob.vms import images, launch, machines, snapshots, volumes
+from bob.vms.machines import Machine
+from bob.vms.nics import Nic
 from bob.vms.session import Session
+from bob.vms.ssh_key import Key
 
 # Letters that Unicode does not decompose.
 LATIN = str.maketrans(

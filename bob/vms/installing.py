@@ -8,11 +8,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from bob.cloud import access, defaults, launch, machines
+from bob.cloud import access, defaults
 from bob.diskimages import download, hardware, sources
 from bob.diskimages.files import Workspace
 from bob.errors import UsageError
-from bob.vms import images, snapshots, volumes
+from bob.vms import images, launch, machines, snapshots, volumes
 from bob.vms.launching import Launched
 from bob.vms.session import Session
 

@@ -9,9 +9,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
-from bob.cloud import guest_ssh, launch, machines
-from bob.cloud.machines import Machine
 from bob.errors import UsageError
+from bob.vms import guest_ssh, launch, machines
+from bob.vms.machines import Machine
 from bob.vms.session import Session
 
 if TYPE_CHECKING:

@@ -7,13 +7,17 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
-from bob.cloud import first_use, launch, machines, networks
-from bob.cloud.connection import in_project, warm_up
+from keystoneauth1.exceptions import ClientException
+
+from bob.clients.openstack import Json, Query
+from bob.cloud import networks, room
+from bob.cloud.connection import in_project, token_of, warm_up
 from bob.cloud.defaults import Cloud, Size
-from bob.cloud.machines import Machine
 from bob.cloud.networks import Network
 from bob.machine.caching import Say
 from bob.state.cluster_records import ClusterRecords
+from bob.vms import first_use, launch, listing, machines
+from bob.vms.machines import Machine
 
 if TYPE_CHECKING:
     from bob.state.operator_context import Context
@@ -66,3 +70,15 @@ class Session:
         except BaseException:
             machines.remove(self.cloud, started)
             raise
+
+
+def reader(cloud: Cloud) -> listing.Reader:
+    """Return a reader of VMs whose requests are retried like those of the client."""
+
+    def get(url: str, query: Query) -> Json:
+        try:
+            return dict(cloud.session.get(url, params=query, headers={**listing.HEADERS}).json())
+        except ClientException as error:
+            raise room.explain(error) from error
+
+    return listing.Reader(token_of(cloud), get)

@@ -17,10 +17,10 @@ from typing import Any
 
 from openstack.exceptions import ConflictException, SDKException
 
-from bob.cloud import access, machines
+from bob.cloud import access
 from bob.cloud.defaults import Cloud
 from bob.errors import BobError, Permanent, UsageError
-from bob.vms import actions, volumes
+from bob.vms import actions, machines, volumes
 from bob.vms.session import Session
 
 MARK, COUNT = "bob_snapshot", "bob_volumes"

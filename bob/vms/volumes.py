@@ -9,10 +9,10 @@ from typing import Any
 
 from openstack.exceptions import NotFoundException, raise_from_response
 
-from bob.cloud import access, machines, sizes
+from bob.cloud import access
 from bob.cloud.defaults import Cloud, Size
 from bob.errors import Permanent, UsageError
-from bob.vms import actions
+from bob.vms import actions, machines, sizes
 from bob.vms.session import Session
 from bob.waiting import wait_for
 

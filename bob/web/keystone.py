@@ -11,8 +11,8 @@ from urllib.parse import urlsplit
 
 from bob.actions.users import Role, User
 from bob.clients.http import Answer, Http
+from bob.clients.openstack.session import TOKEN_HEADER
 from bob.web.sessions import SESSION_SECONDS, NotLoggedIn, Session
-from computeha.evacuation.session import TOKEN_HEADER
 
 SECONDS = 30.0
 USED = 0.9  # share of the token's lifetime that a session uses; the rest lets a late task finish

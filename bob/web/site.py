@@ -22,6 +22,7 @@ from bob.census import access
 from bob.clients.consul import Consul
 from bob.clients.nomad import Nomad
 from bob.clients.nomad.state import Reservations
+from bob.clients.openstack import Client
 from bob.cloud import crashes
 from bob.daemon import vm_pauses
 from bob.daemon.codec import Shelf
@@ -32,7 +33,6 @@ from bob.monitoring.database import Database
 from bob.operations.record import ConsulStore, Operation, find
 from bob.paths import write_private
 from bob.projects import approvals
-from bob.projects.api import Client
 from bob.services.catalogue import own_catalogue
 from bob.services.nova import NovaReader
 from bob.services.tls import endpoint

@@ -17,17 +17,17 @@ from bob.census.hosts import Hosts
 from bob.census.vms import Tracker, Vms
 from bob.clients.consul import Consul
 from bob.clients.nomad.state import Reservations
+from bob.clients.openstack import Client
+from bob.clients.openstack.session import SharedToken
 from bob.cloud import tokens
 from bob.errors import BobError
 from bob.incidents.record import Failure, read_all
 from bob.monitoring import documents
-from bob.projects.api import Client
 from bob.services.nova import NovaReader
 from bob.state import cluster_records
 from bob.state.operator_context import Context
 from bob.state.pause import parse_pause
 from bob.state.view import ClusterView
-from computeha.evacuation.session import SharedToken
 from computeha.fencing import NOT_ASKED, OWN
 
 

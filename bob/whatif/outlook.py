@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from bob.clients.openstack import Json
 from bob.durations import rounded
-from bob.projects.api import Json
 from bob.state.status.view import Spare
 from bob.whatif import vms
 from bob.whatif.facts import Facts

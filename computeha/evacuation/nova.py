@@ -6,11 +6,13 @@ The meaning of the responses was measured with microversions 2.93 and 2.94.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Mapping
+from functools import partial
 from http import HTTPStatus
 from typing import Any
 
-from bob.clients.http import Answer, Unreachable
+from bob.clients.http import Unreachable
+from bob.clients.openstack import COMPUTE, NOVA_VERSION, Client, session
 from bob.errors import Permanent
 from computeha.evacuation.facts import (
     Call,
@@ -23,10 +25,10 @@ from computeha.evacuation.facts import (
     Vm,
     VmState,
 )
-from computeha.evacuation.session import Entrance, Login
-from computeha.evacuation.session import Pass as Pass  # re-exported: released under this module
 
-VERSION = "2.93"  # Debian 12's; from 2.95 on, an evacuated VM stays off
+# Released under these names.
+Entrance, Login, Pass, VERSION = session.ServiceClient, session.Login, session.Pass, NOVA_VERSION
+
 # Later versions sort the list, and silently omit the records of an unresponsive database.
 MOVES_VERSION = "2.58"
 REASON = 255  # characters
@@ -65,7 +67,9 @@ class NovaApi:
         shared_disks: Callable[[str], bool] = lambda host: False,
         timeout: float = 10.0,
     ) -> None:
-        self._entrance = Entrance(Login(**login), timeout)
+        self._api = Client(login, timeout=timeout)
+        self._nova = self._api.service(COMPUTE)
+        self._ask = partial(self._api.request, COMPUTE)
         self._shared_disks = shared_disks
         self._hosts: dict[str, str] = {}
 
@@ -73,7 +77,7 @@ class NovaApi:
         return frozenset(self._services())
 
     def renew_token(self, within: float) -> None:
-        self._entrance.renew(within)
+        self._nova.renew(within)
 
     def look(self, host: str) -> HostFacts:
         try:
@@ -112,7 +116,7 @@ class NovaApi:
         Its last action is then a failed reboot, an evacuation, or a stop without a user, which
         nova-compute records when it finds a VM dead.
         """
-        answer = self._ask("GET", f"/servers/{vm}/os-instance-actions", params={"limit": 1})
+        answer = self._ask("GET", f"/servers/{vm}/os-instance-actions", query={"limit": 1})
         return any(
             each["action"] in ("reboot", "evacuate")
             or (each["action"] == "stop" and not each["user_id"])
@@ -156,7 +160,7 @@ class NovaApi:
 
     def _services(self) -> dict[str, Mapping[str, Any]]:
         """Return the nova-compute services, keyed by node name."""
-        answer = self._ask("GET", "/os-services", params={"binary": "nova-compute"})
+        answer = self._ask("GET", "/os-services", query={"binary": "nova-compute"})
         found = {host_name(each["host"]): each for each in answer.json()["services"]}
         self._hosts = {name: each["host"] for name, each in found.items()}
         return found
@@ -167,26 +171,16 @@ class NovaApi:
         Nova's server list silently omits the VMs of an unresponsive database, so trusting it would
         leave them down. It is cross-checked against the hypervisor's list, which fails instead.
         """
-        found = {each["id"]: each for each in self._listed(host)}
+        listed = self._api.listed(COMPUTE, "/servers/detail", "servers", all_tenants=1, host=host)
+        found = {each["id"]: each for each in listed}
         for missing in self._placed(host) - found.keys():
-            answer = self._ask("GET", f"/servers/{missing}", accept=(HTTPStatus.NOT_FOUND,))
-            if answer.status == HTTPStatus.OK:
-                found[missing] = answer.json()["server"]
+            if (answer := self._api.find(COMPUTE, f"/servers/{missing}")) is not None:
+                found[missing] = answer["server"]
         return [
             each
             for each in found.values()
             if each["OS-EXT-SRV-ATTR:host"] == host and each["OS-EXT-STS:vm_state"] != SOFT_DELETED
         ]
-
-    def _listed(self, host: str) -> list[Mapping[str, Any]]:
-        found: list[Mapping[str, Any]] = []
-        params: dict[str, str | int] = {"all_tenants": 1, "host": host}
-        while True:
-            page = self._ask("GET", "/servers/detail", params=params).json()
-            found += page["servers"]
-            if not page["servers"] or "servers_links" not in page:
-                return found
-            params["marker"] = found[-1]["id"]
 
     def _placed(self, host: str) -> set[str]:
         """Return the ids of the VMs on the hypervisor that has the host's name, if any."""
@@ -195,7 +189,7 @@ class NovaApi:
             "GET",
             "/os-hypervisors",
             accept=(HTTPStatus.NOT_FOUND,),
-            params={"hypervisor_hostname_pattern": name, "with_servers": "true"},
+            query={"hypervisor_hostname_pattern": name, "with_servers": "true"},
         )
         if answer.status == HTTPStatus.NOT_FOUND:
             return set()
@@ -208,20 +202,9 @@ class NovaApi:
 
     def _migrations(self, host: str) -> list[Mapping[str, Any]]:
         params = {"source_compute": host}
-        answer = self._entrance.ask("GET", "/os-migrations", MOVES_VERSION, params=params)
+        answer = self._ask("GET", "/os-migrations", query=params, version=MOVES_VERSION)
         found: list[Mapping[str, Any]] = answer.json()["migrations"]
         return found
-
-    def _ask(
-        self,
-        method: str,
-        path: str,
-        body: object = None,
-        *,
-        params: Mapping[str, str | int] | None = None,
-        accept: Collection[int] = (),
-    ) -> Answer:
-        return self._entrance.ask(method, path, VERSION, body, params, accept)
 
 
 def host_name(host: str | None) -> str:

@@ -140,7 +140,8 @@ class OpenStack:
         if "changes-since" in query:
             return {"servers": self.changed}
         first = uuid.UUID(query["marker"]).int if "marker" in query else 0
-        return {"servers": self.servers[first : first + query["limit"]], "servers_links": []}
+        page = self.servers[first : first + query["limit"]]
+        return {"servers": page, "servers_links": [{"rel": "next"}]}
 
     def listed(self, service, path, key, **query):
         self._called(path)

@@ -16,11 +16,12 @@ from bob.backups import catalog, claims, decide, expiry, records, running, steps
 from bob.backups.records import DEFAULT, Schedule
 from bob.backups.steps import Shared, StoreStep
 from bob.backups.store import Store
+from bob.clients.openstack import COMPUTE
 from bob.errors import Permanent, PreflightRefused, UsageError
 from bob.operations.once import note, recall
 from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
-from bob.projects.api import COMPUTE, Api
+from bob.projects.api import Api
 from bob.state.view import ClusterView
 from bob.waiting import Deadline
 

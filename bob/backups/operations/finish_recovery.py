@@ -8,12 +8,13 @@ from bob.backups import records, steps, usage
 from bob.backups.restic import Damaged
 from bob.backups.steps import StoreStep
 from bob.backups.store import Store
+from bob.clients.openstack import VOLUME
 from bob.keys import ROUTINES
 from bob.operations.kind import Kind
 from bob.operations.once import Once
 from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
-from bob.projects.api import VOLUME, Api
+from bob.projects.api import Api
 from bob.state.view import RECOVERY, ClusterView
 from bob.updates.health import await_health
 from bob.waiting import Deadline

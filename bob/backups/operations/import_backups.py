@@ -16,14 +16,15 @@ from bob.backups.restic import Damaged
 from bob.backups.restoring import ORIGIN
 from bob.backups.steps import Shared, StoreStep
 from bob.backups.store import Store
+from bob.clients import openstack as services
+from bob.clients.openstack import Json
 from bob.errors import Permanent, UsageError
 from bob.operations.kind import submit
 from bob.operations.once import Once, note, recall
 from bob.operations.record import ConsulStore, Operation, Request, find
 from bob.operations.step import OperationContext, Step
 from bob.operations.watch import AT_REST, failure
-from bob.projects import api as services
-from bob.projects.api import Api, Json
+from bob.projects.api import Api
 from bob.state.view import ClusterView
 from bob.waiting import Deadline, wait_for
 

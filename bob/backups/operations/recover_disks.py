@@ -119,8 +119,8 @@ def _check_space(context: OperationContext, store: Store, backups: Sequence[Back
     needed = sum(min(each.length, each.size) for each in parts)
     if needed and needed > (free := steps.free_bytes(context)):
         raise PreflightRefused(
-            f"the disks need up to {units.decimal(needed)}, and Ceph has {units.decimal(free)}; add "
-            "disks, leave VMs out with --skip, or try it with --accept ceph-space"
+            f"the disks need up to {units.decimal(needed)}, and Ceph has {units.decimal(free)}; "
+            "add disks, leave VMs out with --skip, or try it with --accept ceph-space"
         )
 
 

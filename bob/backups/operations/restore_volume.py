@@ -7,10 +7,11 @@ from bob.backups.restoring import ORIGIN, choose_disk, fetch_or_mark, label
 from bob.backups.steps import OnTarget, StoreStep
 from bob.backups.store import Store
 from bob.backups.subjects import volume_image
+from bob.clients.openstack import VOLUME, Json
 from bob.errors import Permanent, UsageError
 from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
-from bob.projects.api import VOLUME, Api, Json
+from bob.projects.api import Api
 from bob.state.view import ClusterView
 from bob.waiting import Deadline, wait_for
 

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import time
 
+from bob.clients.openstack import COMPUTE
 from bob.environments import record, resources
 from bob.keys import ENVIRONMENTS
 from bob.operations.kind import Kind
 from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
-from bob.projects.api import COMPUTE, Api
+from bob.projects.api import Api
 from bob.projects.purge import purge
 from bob.state.view import ClusterView
 from bob.waiting import Deadline

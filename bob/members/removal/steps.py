@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from http import HTTPStatus
 
+from bob.clients.openstack import NETWORK, Client
 from bob.errors import BobError, Temporary
 from bob.members.maintenance.steps import Drain, node_of
 from bob.members.maintenance.vms import ANSWER_SECONDS, login_of
@@ -17,11 +17,8 @@ from bob.state.view import LEAVING, MAINTENANCE, MEMBER, ClusterView
 from bob.waiting import Deadline, wait_for
 from computeha.evacuation.facts import Call, Verb
 from computeha.evacuation.nova import NovaApi
-from computeha.evacuation.session import Entrance, Login
 
 WIPE, VMS = "wipe", "vms"  # kinds of tasks
-AGENTS = "/v2.0/agents"
-GONE = (HTTPStatus.NOT_FOUND,)
 LOOK_SECONDS = 0.5
 
 
@@ -154,11 +151,10 @@ def _in_cloud(context: OperationContext) -> dict[str, Callable[[], object]]:
     facts = nova.look(context.target)
     if facts.service is None:
         return {}
-    neutron = Entrance(Login(**login), ANSWER_SECONDS, kind="network")
-    agents = neutron.ask("GET", AGENTS, params={"host": facts.service.host}).json()["agents"]
+    api = Client(login, timeout=ANSWER_SECONDS)
+    agents = api.listed(NETWORK, "/agents", "agents", host=facts.service.host)
     found: dict[str, Callable[[], object]] = {
-        agent["binary"]: partial(neutron.ask, "DELETE", f"{AGENTS}/{agent['id']}", accept=GONE)
-        for agent in agents
+        agent["binary"]: partial(api.delete, NETWORK, f"/agents/{agent['id']}") for agent in agents
     }
     if not facts.vms:
         found["nova-compute"] = partial(nova.do, Call(Verb.FORGET, facts.service.id))

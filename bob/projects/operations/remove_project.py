@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 from http import HTTPStatus
 
+from bob.clients.openstack import IDENTITY, Json
 from bob.errors import Permanent
 from bob.operations.kind import DATA_LOSS, Kind, SafetyCheck
 from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
-from bob.projects.api import IDENTITY, Api, Json
+from bob.projects.api import Api
 from bob.projects.purge import purge
 from bob.state.view import ClusterView
 from bob.waiting import Deadline

@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 from http import HTTPStatus
 
+from bob.clients.openstack import COMPUTE, Json
 from bob.errors import Permanent, UsageError
 from bob.keys import BALANCE_KEY
 from bob.members.maintenance.vms import MOVING_SECONDS
@@ -15,7 +16,7 @@ from bob.operations.kind import Kind
 from bob.operations.once import Once, note, recall
 from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
-from bob.projects.api import COMPUTE, Api, Json
+from bob.projects.api import Api
 from bob.state.view import ClusterView
 from bob.updates import placement, sensing, settings
 from bob.updates.placement import Move

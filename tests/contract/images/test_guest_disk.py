@@ -13,10 +13,11 @@ from typing import Any
 
 import pytest
 
-from bob.cloud import guest, guest_ssh
+from bob.cloud import guest
 from bob.cloud.defaults import Size
-from bob.cloud.machines import Machine
-from bob.cloud.ssh_key import Key, own_key
+from bob.vms import guest_ssh
+from bob.vms.machines import Machine
+from bob.vms.ssh_key import Key, own_key
 from bob.waiting import wait_for
 
 pytestmark = [

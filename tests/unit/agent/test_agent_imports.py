@@ -9,7 +9,7 @@ duties()
 print(*sys.modules)
 """
 LARGE = {
-    "acme", "bob.cloud.launch", "bob.images", "bob.toolchain", "cryptography", "email.mime",
+    "acme", "bob.vms.launch", "bob.images", "bob.toolchain", "cryptography", "email.mime",
     "openstack", "paramiko", "requests",
 }  # fmt: skip
 

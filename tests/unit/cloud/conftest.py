@@ -10,12 +10,13 @@ from types import SimpleNamespace
 import pytest
 
 from bob import keys
-from bob.cloud import connection, defaults, first_use, guest, guest_ssh, launch, machines, networks
+from bob.cloud import connection, defaults, guest, networks
 from bob.cloud.defaults import Site
 from bob.commands import _cloud
 from bob.machine.programs import Ended
 from bob.state.operator_context import inventory_content
 from bob.storage import gate
+from bob.vms import first_use, guest_ssh, launch, machines
 from tests.fakes.fake_consul import FakeConsul
 from tests.fakes.fake_consul_state import ConsulState
 from tests.fakes.fake_openstack import FakeOpenStack, serving

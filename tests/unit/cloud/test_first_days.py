@@ -8,11 +8,11 @@ from email import message_from_bytes
 import pytest
 import yaml
 
-from bob.cloud import guest_ssh, machines, user_data
-from bob.cloud.ssh_key import own_key
+from bob.cloud import user_data
 from bob.errors import UsageError
 from bob.machine.programs import Ended
-from bob.vms import values
+from bob.vms import guest_ssh, machines, values
+from bob.vms.ssh_key import own_key
 from tests.unit.cloud.speaking import said
 
 TOKEN = b"sk-ssh-ed25519@openssh.com"

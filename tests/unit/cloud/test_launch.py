@@ -18,12 +18,13 @@ import pytest
 from bob import keys
 from bob.actions import worker
 from bob.cloud import __main__ as on_host
-from bob.cloud import connection, defaults, first_use, guest, guest_ssh, launch, machines, networks
+from bob.cloud import connection, defaults, guest, networks
 from bob.cloud.defaults import Site, Size
-from bob.cloud.ssh_key import own_key
 from bob.errors import Temporary, UsageError
 from bob.state.operator_context import inventory_content
+from bob.vms import first_use, guest_ssh, launch, machines
 from bob.vms.session import Session
+from bob.vms.ssh_key import own_key
 from bob.waiting import wait_for
 from inventory.model import VmNetwork
 from inventory.values import AddressRange

@@ -7,11 +7,11 @@ from dataclasses import replace
 import pytest
 import yaml
 
+from bob.clients.openstack import COMPUTE, IMAGE, Client
 from bob.cloud import connection, tokens
 from bob.commands.shellenv import no_proxy
 from bob.errors import BobError
 from bob.projects import clouds_file
-from bob.projects.api import COMPUTE, IMAGE, Client
 from bob.services.openstack import clouds_yaml
 from tests.receivers import webhook
 from tests.unit.cloud.speaking import said

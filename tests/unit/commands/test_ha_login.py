@@ -11,6 +11,7 @@ import pytest
 
 from bob.__main__ import run
 from bob.clients.http import Refused, Unreachable
+from bob.clients.openstack.session import Login
 from bob.errors import BobError, UsageError
 from bob.keys import CA_CERTIFICATES, HA_NOVA_LOGIN_KEY, SERVICES
 from bob.services import openstack
@@ -18,7 +19,6 @@ from bob.services.openstack import INSIDE
 from bob.state.operator_context import Context
 from computeha.evacuation import nova
 from computeha.evacuation.facts import HostFacts
-from computeha.evacuation.session import Login
 from tests.unit.commands.ha_world import HaWorld
 
 THEIRS = ["ha", "nova", "--auth-url", "https://cloud/v3", "--username", "ann", "--region", "north"]

@@ -14,11 +14,11 @@ from typing import Any
 import pytest
 
 from bob.clients.http import Refused, Unreachable
+from bob.clients.openstack.session import Login, ServiceClient
 from bob.errors import Permanent
 from bob.provision.certificates import LeafRequest, create_authority, issue
 from computeha.evacuation.facts import Call, HostFacts, MoveState, Service, Verb
 from computeha.evacuation.nova import NovaApi
-from computeha.evacuation.session import Entrance, Login
 from tests.fakes.fake_nova_api import FakeCloud, a_migration, a_server, a_service, fake_cloud
 
 N1, N2 = "n1.lab.test", "n2.lab.test"
@@ -173,7 +173,7 @@ def test_a_token_is_used_until_most_of_its_life_is_over(
     cloud: FakeCloud, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     now = [100.0]
-    entrance = Entrance(Login(**cloud.login), 10.0, lambda: now[0])
+    entrance = ServiceClient(Login(**cloud.login), 10.0, lambda: now[0])
     for moment, logins in ((100.0, 1), (2979.0, 1), (2981.0, 2), (5800.0, 2)):
         now[0] = moment
         entrance.ask("GET", "/os-services", "2.93")
@@ -182,7 +182,7 @@ def test_a_token_is_used_until_most_of_its_life_is_over(
 
 def test_a_token_is_renewed_ahead_of_time(cloud: FakeCloud) -> None:
     now = [0.0]
-    entrance = Entrance(Login(**cloud.login), 10.0, lambda: now[0])
+    entrance = ServiceClient(Login(**cloud.login), 10.0, lambda: now[0])
     for moment, logins in ((0.0, 1), (2200.0, 1), (2300.0, 2)):
         now[0] = moment
         entrance.renew(600.0)
@@ -220,7 +220,7 @@ def test_a_wrong_password_is_tried_once_and_never_shown(cloud: FakeCloud) -> Non
 
 def test_keystone_locks_no_account_because_of_an_old_password(cloud: FakeCloud) -> None:
     now, login = [0.0], Login(**cloud.login | {"password": "old"})
-    entrance = Entrance(login, 10.0, lambda: now[0])
+    entrance = ServiceClient(login, 10.0, lambda: now[0])
     for moment, logins in ((0.0, 1), (5.0, 1), (299.0, 1), (300.0, 2)):
         now[0] = moment
         with pytest.raises(Refused, match="rejected the user admin"):

@@ -7,10 +7,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from bob.cloud import access, nics, site_dhcp
+from bob.cloud import access, site_dhcp
 from bob.cloud.defaults import Cloud, Size
 from bob.errors import UsageError
 from bob.machine.programs import attempt
+from bob.vms import nics
 from bob.waiting import wait_for
 
 GONE_SECONDS = 600.0  # a VM that is still starting is deleted only once it has started

@@ -5,23 +5,23 @@ With a stored token it works without openstacksdk, which takes longer to load th
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
 from bob.clients.http import Http
-from bob.cloud import machines
-from bob.cloud.machines import Machine
+from bob.clients.openstack import Json, Query, pages
+from bob.cloud.access import NOVA_VERSION
 from bob.cloud.tokens import Token
 from bob.errors import Temporary, UsageError
+from bob.vms import machines
+from bob.vms.machines import Machine
 
-Json = dict[str, Any]
-Query = Mapping[str, str | int]
 Get = Callable[[str, Query], Json]
-NOVA_VERSION = "2.87"  # the last microversion that reports the hosts' CPUs
 HEADERS = {"OpenStack-API-Version": f"compute {NOVA_VERSION}"}
 DIRECT_SECONDS = 60.0
 IMAGES_AT_ONCE = 25  # one page of Glance
@@ -77,12 +77,8 @@ class Reader:
 
     def _servers(self, path: str) -> Iterator[Json]:
         query: Query = {"all_tenants": 1} if self.token.is_admin else {}
-        while True:
-            page = self._ask("compute", path, query)
-            yield from page["servers"]
-            if not page["servers"] or "servers_links" not in page:
-                return
-            query = {**query, "marker": page["servers"][-1]["id"]}
+        for page in pages(partial(self._ask, "compute", path), "servers", query):
+            yield from page.items
 
     def _described(self, servers: Sequence[Json]) -> list[Machine]:
         wanted = sorted({each["image"]["id"] for each in servers if each.get("image")})

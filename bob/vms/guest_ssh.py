@@ -8,11 +8,11 @@ from pathlib import Path
 
 from bob import paths
 from bob.clients import openssh, routes
-from bob.cloud.machines import Machine, forget
-from bob.cloud.ssh_key import KEYS, TRY_SECONDS, Key
 from bob.errors import DeadlinePassed, UsageError
 from bob.machine.caching import Say
 from bob.machine.programs import attempt
+from bob.vms.machines import Machine, forget
+from bob.vms.ssh_key import KEYS, TRY_SECONDS, Key
 from bob.waiting import Deadline, sleep
 
 BOOT_SECONDS = 600.0  # an emulated CPU needs a minute or two

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from bob.cloud import access, defaults, machines
+from bob.cloud import access, defaults
 from bob.cloud.defaults import Cloud, Size
 from bob.errors import Permanent, UsageError
+from bob.vms import machines
 
 RAISE = "Remove a VM, or ask the operator for more: bob project set --help"
 

@@ -61,7 +61,7 @@ class SharedToken:
     until: float = float("-inf")
 
 
-class Entrance:
+class ServiceClient:
     """An authenticated client of one OpenStack service. Not thread-safe.
 
     `timeout` (seconds) limits a call, but each may take twice as long as the previous one, up to a

@@ -9,27 +9,16 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from bob.cloud import (
-    access,
-    apart,
-    defaults,
-    guest,
-    guest_ssh,
-    machines,
-    nics,
-    room,
-    site_dhcp,
-    sizes,
-    user_data,
-)
+from bob.cloud import access, defaults, guest, room, site_dhcp, user_data
 from bob.cloud.defaults import Cloud, Size
-from bob.cloud.machines import Machine
-from bob.cloud.naming import NAME as NAME
-from bob.cloud.naming import free_names as free_names
 from bob.cloud.networks import Network, check_addresses
-from bob.cloud.ssh_key import Key
 from bob.errors import BobError, DeadlinePassed, Permanent, Temporary, UsageError
 from bob.machine.caching import Say
+from bob.vms import apart, guest_ssh, machines, nics, sizes
+from bob.vms.machines import Machine
+from bob.vms.naming import NAME as NAME
+from bob.vms.naming import free_names as free_names
+from bob.vms.ssh_key import Key
 from bob.waiting import wait_for
 
 PLACED_SECONDS = 30.0

@@ -15,15 +15,16 @@ from threading import Event, Thread
 from typing import TYPE_CHECKING
 
 from bob import logs
-from bob.cloud import access, defaults, guest, guest_ssh, launch, machines, networks, room
+from bob.cloud import access, defaults, guest, networks, room
 from bob.cloud.connection import connected
 from bob.cloud.defaults import Cloud, Size
-from bob.cloud.nics import Nic
-from bob.cloud.ssh_key import own_key
 from bob.errors import BobError, PreflightRefused, Temporary
 from bob.machine.caching import Say
 from bob.services.tls.endpoint import shared_address
 from bob.state.cluster_records import ClusterRecords
+from bob.vms import guest_ssh, launch, machines
+from bob.vms.nics import Nic
+from bob.vms.ssh_key import own_key
 from bob.waiting import wait_for
 
 if TYPE_CHECKING:

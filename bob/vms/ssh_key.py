@@ -6,10 +6,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from shlex import quote
 
-from bob.cloud import public_keys
 from bob.errors import Permanent, UsageError
 from bob.machine.caching import Say
 from bob.machine.programs import attempt
+from bob.vms import public_keys
 from inventory.document import NotText, decode
 
 TRY_SECONDS = 30.0
