@@ -1,13 +1,15 @@
-"""The audit log of the web console."""
+"""The audit log of the web console, and of operators' commands on VMs."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, replace
 
 from bob import logs
 from bob.clients.consul import Consul
 from bob.daemon import codec
+from bob.errors import BobError, UsageError
 from bob.keys import AUDIT
 from bob.monitoring import documents
 
@@ -26,6 +28,8 @@ class Entry:
     vm: str = ""
     operation: str = ""
     log: tuple[str, ...] = ()
+    error: str = ""
+    """Why a command failed. An operation has its error in its own record."""
 
 
 def add(consul: Consul, entry: Entry) -> None:
@@ -34,6 +38,20 @@ def add(consul: Consul, entry: Entry) -> None:
     logs.get().info("action", id=entry.id, user=entry.user, title=entry.title, line=entry.command)
     for old in consul.kv.keys(AUDIT)[:-KEPT]:
         consul.kv.delete(old)
+
+
+@contextmanager
+def recording(consul: Consul, entry: Entry) -> Iterator[None]:
+    """Record an entry before the block runs, and add the error if it fails."""
+    add(consul, entry)
+    try:
+        yield
+    except BaseException as error:
+        # Members can read this, and other errors may name internal addresses.
+        reason = str(error) if isinstance(error, UsageError) else "it failed or was interrupted"
+        with suppress(BobError):
+            consul.kv.put(AUDIT + entry.id, codec.dump(replace(entry, error=reason[:LINE_LENGTH])))
+        raise
 
 
 def link(consul: Consul, ident: str, operation: str) -> None:

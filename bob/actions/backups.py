@@ -9,7 +9,7 @@ from pydantic import Field
 from bob.actions.model import Action, Key, Plan, Scene, Text, command
 from bob.actions.users import NotFound, Role
 from bob.actions.vms import handle
-from bob.backups import decide, records
+from bob.backups import decide, records, requests
 from bob.backups.catalog import IMAGE, VM, VOLUME, Backup
 from bob.backups.steps import RESTORES
 from bob.durations import timestamp
@@ -32,10 +32,11 @@ class BackUp(OnTarget):
         target = records.chosen(scene.consul, self.target)
         if self.vm is None:
             line = command("backups", "run", target=target)
-            return Plan("Back up everything", line, Request("back-up", target, {"manual": True}))
+            is_copy = bool(records.read_all(scene.consul)[target].copy_of)
+            return Plan("Back up everything", line, requests.back_up_all(target, is_copy=is_copy))
         vm = scene.user.vm(scene.vms(), self.vm)
         line = command("vm", "backup", handle(scene, vm), target=target)
-        return Plan(f"Back up {vm.name}", line, Request("back-up", target, {"vm": vm.id}), vm=vm.id)
+        return Plan(f"Back up {vm.name}", line, requests.back_up_vm(target, vm.id), vm=vm.id)
 
 
 class Verify(OnTarget):
@@ -43,7 +44,7 @@ class Verify(OnTarget):
 
     def plan(self, scene: Scene) -> Plan:
         target = records.chosen(scene.consul, self.target)
-        request = Request("verify-backups", target, {"ids": []})
+        request = requests.verify(target)
         return Plan(f"Verify {target}", command("backups", "verify", target=target), request)
 
 
@@ -53,7 +54,7 @@ class Drill(OnTarget):
     def plan(self, scene: Scene) -> Plan:
         target = records.chosen(scene.consul, self.target)
         line = command("backups", "drill", target=target)
-        return Plan(f"Test a restore from {target}", line, Request("drill", target))
+        return Plan(f"Test a restore from {target}", line, requests.drill(target))
 
 
 class OfBackup(Action):
@@ -86,6 +87,14 @@ class OfBackup(Action):
         return replace(request, params={**request.params, "member": True})
 
 
+def describe_restore(backup: Backup, target: str, name: str, disk: str) -> tuple[str, str]:
+    """Return the title and the CLI command of a restore."""
+    what = f"{disk} of {backup.name}" if disk else backup.name
+    words = "vm" if backup.kind == VM else "backups", "restore", backup.subject
+    line = command(*words, at=backup.id, as_=name, disk=disk, target=target)
+    return f"Restore {what} as {name}" if name else f"Restore {what}", line
+
+
 class Restore(OfBackup):
     label, destructive = "Restore", True
 
@@ -100,18 +109,7 @@ class Restore(OfBackup):
     def plan(self, scene: Scene) -> Plan:
         found = self.find(scene, VM, VOLUME, IMAGE)
         is_vm, disk = found.kind == VM, self.disk * (found.kind == VM)
-        title = f"Restore {f'{disk} of ' * bool(disk)}{found.name}" + f" as {self.name}" * bool(
-            self.name
-        )
-        line = command(
-            "vm" if is_vm else "backups",
-            "restore",
-            found.subject,
-            at=found.id,
-            as_=self.name,
-            disk=disk,
-            target=self.target,
-        )
+        title, line = describe_restore(found, self.target, self.name, disk)
         vms = scene.vms().ordered if is_vm else ()
         existing = {each.id: each.name for each in vms if scene.user.sees(each.project)}
         request = decide.restore_request(
@@ -135,7 +133,6 @@ class Open(OfBackup):
     def plan(self, scene: Scene) -> Plan:
         found = self.find(scene, VM)
         line = command("vm", "restore", found.subject, at=found.id, ls="/", target=self.target)
-        params = {"backup": found.id, "subject": found.subject, "files": scene.node}
-        request = self.limited(scene, Request("restore-vm", self.target, params))
+        request = self.limited(scene, requests.open_files(self.target, found, scene.node))
         title = f"Open the backup of {found.name}"
         return Plan(title, line, request, project=found.project, vm=found.subject)

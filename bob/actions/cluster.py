@@ -14,10 +14,14 @@ from bob.alerts import overview
 from bob.durations import parse_seconds
 from bob.errors import UsageError
 from bob.keys import ALERT_SILENCES_KEY
+from bob.members import requests as nodes
 from bob.monitoring import documents
 from bob.operations import orders
-from bob.operations.record import ConsulStore, Request
+from bob.operations.record import ConsulStore
+from bob.services import requests as services
 from bob.storage import listing, record
+from bob.storage.requests import replace_disk
+from bob.updates import requests as updates
 from bob.updates.sensing import pending
 
 
@@ -29,10 +33,10 @@ class Maintain(Action):
     leave_vms: bool = Field(False, title="Leave the VMs on the host")
 
     def plan(self, scene: Scene) -> Plan:
-        params = {"deadline": parse_seconds(self.deadline), "leave_vms": self.leave_vms}
+        request = nodes.maintain(self.node, parse_seconds(self.deadline), leave_vms=self.leave_vms)
         options = self.model_dump(exclude={"node"}, exclude_defaults=True)
         line = command("maintain", self.node, **options)
-        return Plan(f"Drain {self.node}", line, Request("maintain", self.node, params))
+        return Plan(f"Drain {self.node}", line, request)
 
 
 class EndMaintenance(Action):
@@ -41,11 +45,8 @@ class EndMaintenance(Action):
     node: Key
 
     def plan(self, scene: Scene) -> Plan:
-        line, request = (
-            command("maintain", self.node, off=True),
-            Request("maintain", self.node, {"off": True}),
-        )
-        return Plan(f"Return {self.node} to service", line, request)
+        line = command("maintain", self.node, off=True)
+        return Plan(f"Return {self.node} to service", line, nodes.end_maintenance(self.node))
 
 
 class CheckUpdates(Action):
@@ -53,41 +54,33 @@ class CheckUpdates(Action):
 
     node: Key | None = Field(None, description="Default: all.")
 
-    def request(self, kind: str, scene: Scene) -> Request:
-        """Build a request for the selected host, or for all hosts."""
-        cluster = scene.view().cluster
-        hosts = [self.node] if self.node else [each.name for each in cluster.nodes]
-        return Request(kind, cluster.name, {"hosts": hosts})
+    def hosts(self, scene: Scene) -> list[str]:
+        """Return the selected host, or all hosts."""
+        return [self.node] if self.node else [each.name for each in scene.view().cluster.nodes]
 
     def plan(self, scene: Scene) -> Plan:
         line = command("update", self.node or "", check=True)
-        return Plan(self.label, line, self.request("check-updates", scene))
+        request = updates.check_updates(scene.view().cluster.name, self.hosts(scene))
+        return Plan(self.label, line, request)
 
 
 class Update(CheckUpdates):
     label = "Install updates"
 
     def plan(self, scene: Scene) -> Plan:
-        request, known = self.request("update", scene), pending(scene.consul)
-        warnings = []
-        for host in request.params["hosts"]:
-            if host not in known or known[host].error:
-                raise UsageError(
-                    f"the updates of {host} are unknown", cure="Check for updates first."
-                )
-            if known[host].due and known[host].stuck:
-                warnings.append(
-                    f"{host} is not rebooted while it runs {', '.join(known[host].stuck)}."
-                )
+        hosts, known = self.hosts(scene), pending(scene.consul)
+        if obstacles := updates.obstacles(hosts, known):
+            raise UsageError(obstacles[0], cure="Check for updates first.")
+        warning = " ".join(f"{each}." for each in updates.warnings(hosts, known))
         title, line = f"Update {self.node or 'all hosts'}", command("update", self.node or "")
-        return Plan(title, line, request, warning=" ".join(warnings))
+        return Plan(title, line, updates.update(scene.view().cluster.name, hosts), warning=warning)
 
 
 class Balance(Action):
     label = "Balance the VMs"
 
     def plan(self, scene: Scene) -> Plan:
-        return Plan(self.label, command("balance"), Request("balance", scene.view().cluster.name))
+        return Plan(self.label, command("balance"), updates.balance(scene.view().cluster.name))
 
 
 class ReplaceDisk(Action):
@@ -101,7 +94,7 @@ class ReplaceDisk(Action):
         storage, disk = record.of_view(scene.view()) or record.Storage(), f"{self.node}:{self.osd}"
         for row in listing.rows_of(self.node, None, storage, {}):
             if row["osd"] == self.osd:
-                request = Request("replace-disk", disk, listing.replacement(storage, row, self.by))
+                request = replace_disk(disk, storage, row, self.by)
                 return Plan(
                     f"Replace {disk}", command("disk", "replace", disk, by=self.by), request
                 )
@@ -117,7 +110,7 @@ class Scale(Action):
     )
 
     def plan(self, scene: Scene) -> Plan:
-        request = Request("scale", self.service, {"count": self.count})
+        request = services.scale(self.service, self.count)
         line = command("scale", self.service, str(self.count))
         return Plan(f"Scale {self.service} to {self.count}", line, request)
 
@@ -129,7 +122,7 @@ class RestartService(Action):
 
     def plan(self, scene: Scene) -> Plan:
         line = command("service", "restart", self.service)
-        return Plan(f"Restart {self.service}", line, Request("restart", self.service))
+        return Plan(f"Restart {self.service}", line, services.restart(self.service))
 
 
 class Silence(Action):

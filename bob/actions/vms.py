@@ -23,6 +23,16 @@ REPEATABLE = ("start", "stop", "resize", "password")
 Cores = Annotated[int, Field(ge=1, le=512)]
 
 
+def vm_scope(ident: str) -> str:
+    """Return the scope that locks a VM."""
+    return f"vm/{ident}"
+
+
+def new_vm_scope(name: str, project: str = "") -> str:
+    """Return the scope that locks a new VM's name, in a member's project or the admin's."""
+    return f"new-vm/{project or 'admin'}/{name}"
+
+
 def handle(scene: Scene, vm: Vm) -> str:
     """Return the VM's CLI argument: its name if that is valid and unique, otherwise its id."""
     same = sum(e.name == vm.name and scene.user.sees(e.project) for e in scene.vms().ordered)
@@ -82,7 +92,7 @@ class Launch(Action):
         }
         options = self.model_dump(exclude={"name", "key", "user_data"}, exclude_defaults=True)
         project = "" if scene.user.admin else scene.user.project
-        scope = f"new-vm/{project or 'admin'}/{name}"
+        scope = new_vm_scope(name, project)
         return Plan(
             f"Launch {name}",
             command("launch", name, **options, key=key and "KEY.pub", user_data=data and "FILE"),
@@ -111,16 +121,24 @@ class OnVm(Action):
         """Return the equivalent CLI command."""
         return command("vm", self.function, vm, **self.model_dump(exclude={"vm"}))
 
+    def title(self, name: str) -> str:
+        """Return the title in the audit log."""
+        return f"{self.label}: {one_line(name, 64)}"
+
+    def visible_to(self, project: str) -> str:
+        """Return the VM's project if its members may see this action, else ""."""
+        return project if Role.MEMBER in self.roles else ""
+
     def plan(self, scene: Scene) -> Plan:
         vm = scene.user.vm(scene.vms(), self.vm)
         name, function = handle(scene, vm), self.function
-        call = Call("vm", f"{function} {name}", f"vm/{vm.id}", function, self.arguments())
+        call = Call("vm", f"{function} {name}", vm_scope(vm.id), function, self.arguments())
         return Plan(
-            f"{self.label}: {one_line(vm.name, 64)}",
+            self.title(vm.name),
             self.line(name),
             replace(call, repeatable=function in REPEATABLE),
             warning=self.warning,
-            project=vm.project * (Role.MEMBER in self.roles),
+            project=self.visible_to(vm.project),
             vm=vm.id,
         )
 
@@ -211,6 +229,29 @@ class AddDisk(OnVm):
 
     def line(self, vm: str) -> str:
         return command("vm", "disk", "add", vm, self.size)
+
+
+class GrowDisk(OnVm):
+    """Only the CLI offers this."""
+
+    label = "Grow a disk"
+
+    disk: Text
+    size: Text
+
+    def line(self, vm: str) -> str:
+        return command("vm", "disk", "grow", vm, self.disk, self.size)
+
+
+class DeleteDisk(OnVm):
+    """Only the CLI offers this."""
+
+    label = "Delete a disk"
+
+    disk: Text
+
+    def line(self, vm: str) -> str:
+        return command("vm", "disk", "rm", vm, self.disk)
 
 
 class Password(OnVm):

@@ -21,7 +21,6 @@ from bob.projects import setup
 from bob.state.node_context import NodeContext
 from bob.storage.gate import check_storage
 from bob.vms import actions, cloning, launch, launching, snapshots, volumes
-from bob.vms.nics import Nic
 from bob.vms.session import Session
 from bob.vms.ssh_key import Key
 
@@ -30,17 +29,15 @@ LINE = 1000
 
 def _launch(session: Session, given: Mapping[str, Any]) -> None:
     size, key = Size(*given["size"]), Key(given["key"]) if given["key"] else None
-    networks, checksums = session.networks([given["network"]])
-    request = launch.LaunchRequest(
+    request = launching.new_request(
+        session,
         session.free_names(given["name"]),
         size,
-        (Nic(networks[0]),),
         key,
-        given["user_data"].encode(),
-        tuple(given["ports"]),
+        network=given["network"],
+        user_data=given["user_data"].encode(),
+        ports=tuple(given["ports"]),
         apart=given["apart"],
-        software_checksums=checksums,
-        on_ceph=session.on_ceph,
     )
     image = launch.existing_image(session.cloud, given["image"], size)
     for each in launching.run(session, request, image, None, wait=False):
@@ -48,8 +45,7 @@ def _launch(session: Session, given: Mapping[str, Any]) -> None:
 
 
 def _delete(session: Session, server: Any) -> None:
-    theirs = [each for each in snapshots.listed(session.cloud, server) if each.by_bob]
-    snapshots.remove_vms(session, [server], theirs)
+    snapshots.remove_vms(session, [server], snapshots.deleted_with(session.cloud, [server]))
 
 
 def _clone(session: Session, server: Any, name: str) -> None:

@@ -110,7 +110,7 @@ def connected(
 
 def token_of(cloud: Cloud) -> tokens.Token:
     """Return the client's current token."""
-    state, config = json.loads(cloud.session.auth.get_auth_state()), cloud.config.config
+    state, config = json.loads(str(cloud.session.auth.get_auth_state())), cloud.config.config
     ca = str(Path(config["cacert"]).expanduser().absolute()) if config.get("cacert") else ""
     region = config.get("region_name") or ""
     return tokens.Token(

@@ -10,7 +10,7 @@ import base64
 import hashlib
 import json
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
@@ -136,7 +136,7 @@ def lift_quota(cloud: Cloud, *, volumes: bool = False) -> None:
     of the project's ports for each new VM.
     """
     project = cloud.current_project_id
-    quotas = [
+    quotas: list[tuple[Callable[..., object], Callable[..., object], Mapping[str, int]]] = [
         (cloud.network.get_quota, cloud.network.update_quota, SHIPPED_NETWORK_QUOTA),
         (cloud.compute.get_quota_set, cloud.compute.update_quota_set, SHIPPED_QUOTA),
     ]
@@ -292,7 +292,7 @@ def ensure_image_by(cloud: Cloud, host: Host, say: Say, name: str = IMAGE) -> An
             "os_version": version_of(name),
         },
     ).json()
-    url = f"{cloud.image.get_endpoint().rstrip('/')}/images/{image['id']}/stage"
+    url = f"{str(cloud.image.get_endpoint()).rstrip('/')}/images/{image['id']}/stage"
     trust = cloud.session.verify
     ca = Path(trust).read_text(encoding="utf-8") if isinstance(trust, str) else ""
     wanted = {"url": url, "token": cloud.auth_token, "ca": ca, "version": version_of(name)}
@@ -331,7 +331,7 @@ def find_image(cloud: Cloud, name: str) -> Any:
     return next(found, None) or (cloud.image.find_image(name) if by_id else None)
 
 
-def send_image(cloud: Cloud, disk: Path, name: str, properties: Mapping[str, str], say: Say) -> Any:
+def send_image(cloud: Cloud, disk: Path, name: str, properties: Mapping[str, Any], say: Say) -> Any:
     """Upload a qcow2 file that Bob has built."""
     remove_unfinished(cloud, name)
     say(f"uploading the image {name}, {units.binary(disk.stat().st_size)}")

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from inventory.values import AddressRange
 
 FREE = "Unused IP addresses for the VIP and VMs"
-NONE, NO_KVM = "none", "no-kvm"
+NONE = "none"
 
 
 @dataclass(frozen=True)
@@ -109,6 +109,7 @@ def _discover(
     from bob.bootstrap.run import look
     from bob.clients.ssh import Fleet, Host, Login, prepare
     from bob.discovery import addresses, writing
+    from bob.discovery.decide import refuse_without_kvm
     from bob.paths import private_folder
     from bob.toolchain import sandbox_versions
     from inventory import vm_networks
@@ -126,7 +127,7 @@ def _discover(
         with console.err.status("reading their hardware and networks"):
             proposal = _propose(fleet, found, vms)
         _draw(proposal)
-        _refuse_without_kvm(proposal, options.accepted)
+        refuse_without_kvm(proposal, options.accepted)
         proposal = _in_zones(proposal, options.zones, yes=yes)
         subnets = {f"the network {net}": cidr for net, cidr in proposal.networks.items()}
         for field, reason in vm_networks.faults(vms, subnets, {}) if vms else ():
@@ -167,16 +168,6 @@ def _propose(fleet: Fleet, found: Sequence[Target], vms: VmNetwork | None) -> Pr
         refuse_unfit(decided)
         raise AssertionError("a finding that speaks against nothing")
     return decided
-
-
-def _refuse_without_kvm(proposal: Proposal, accepted: Sequence[str]) -> None:
-    from bob.operations.kind import SafetyCheck, refuse_guarded
-    from bob.provision.host.fitness import KVM_CURE
-
-    slow = [each.name for each in proposal.places if not each.hardware.kvm]
-    if slow and not proposal.sandbox:
-        reason = f"{', '.join(slow)}: no KVM, so VMs would be emulated, ten times slower or more"
-        refuse_guarded([SafetyCheck(NO_KVM, reason, f"To fix it, {KVM_CURE}.")], accepted)
 
 
 def _in_zones(proposal: Proposal, words: Sequence[str], *, yes: bool) -> Proposal:

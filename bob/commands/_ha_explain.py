@@ -16,10 +16,11 @@ from rich.padding import Padding
 from rich.table import Table
 
 from bob import console
-from bob.commands._ha_status import COLOURS, HaState, below, host_view
+from bob.commands._ha_status import COLOURS, host_view
 from bob.durations import rounded, timestamp
 from bob.errors import BobError
 from bob.keys import HA_LEASES, HA_ORDERS, HA_SIGHTINGS
+from bob.upkeep.compute_ha.state import HaState, below
 from bob.waiting import SYSTEM_CLOCK, Clock, Deadline, sleep
 from computeha.config import MGMT, Action, Limits, Patience
 from computeha.fencing import NO_BMC, NOT_ASKED, OWN

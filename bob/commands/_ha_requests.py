@@ -17,8 +17,8 @@ from bob.commands._watch import TimeoutOption
 from bob.console import Format, OutputOption, YesOption
 
 if TYPE_CHECKING:
-    from bob.commands._ha_status import HaState
     from bob.state.operator_context import Context
+    from bob.upkeep.compute_ha.state import HaState
     from computeha.leader.situation import Asked
 
 REQUEST_SCHEMA = "bob/ha-wish/1"
@@ -29,7 +29,7 @@ HostArgument = Annotated[str, typer.Argument(metavar="HOST", help="A compute hos
 
 def look_at(cluster: str | None) -> tuple[Context, HaState]:
     """Return a cluster's context and compute HA state. Raises `UsageError` if HA is disabled."""
-    from bob.commands._ha_status import look
+    from bob.upkeep.compute_ha.state import look
 
     context = load_context(cluster)
     return context, look(context.consul())
@@ -52,8 +52,8 @@ def fence(
     --dead skips the proof that its VMs are dead. If they are not, they run twice and corrupt their
     disks.
     """
-    from bob.commands._ha_fencing import fence_done, fence_guards
     from bob.operations.kind import refuse_guarded
+    from bob.upkeep.compute_ha.fencing import fence_done, fence_guards
     from computeha.leader.situation import Asked
 
     context, state = look_at(cluster)
@@ -84,8 +84,8 @@ def unfence(
     output: OutputOption = Format.TEXT,
 ) -> None:
     """Return a fenced host to service, once all its networks are up."""
-    from bob.commands._ha_fencing import unfence_done
     from bob.keys import HA_ASKED
+    from bob.upkeep.compute_ha.fencing import unfence_done
     from computeha.leader.situation import Asked
 
     context, state = look_at(cluster)

@@ -22,6 +22,7 @@ from bob.console import Format, OutputOption, YesOption
 from bob.waiting import Deadline
 
 if TYPE_CHECKING:
+    from bob.actions.audit import Entry
     from bob.operations.kind import Kind, Submitted
     from bob.operations.record import ConsulStore, Request
     from bob.state.operator_context import Context
@@ -70,12 +71,26 @@ class Options:
         """
         from bob.operations.record import Request
 
-        request = Request(kind, target, dict(params or {}), tuple(self.accept or ()))
+        self.submit(Request(kind, target, dict(params or {})), question, prepare)
+
+    def submit(
+        self,
+        request: Request,
+        question: str = "",
+        prepare: Callable[[], object] | None = None,
+        audited: Entry | None = None,
+    ) -> None:
+        """Like `run`, for a request that is already built. `audited` goes into the audit log."""
+        request = replace(request, accepted=tuple(self.accept or ()))
         context = load_context(self.cluster)
         submitted = record(context, request, yes=self.yes, question=question, prepare=prepare)
         if isinstance(submitted, str):
             _say_done(context, submitted, self.output)
             return
+        if audited:
+            from bob.actions import audit
+
+            audit.add(context.management(), replace(audited, operation=submitted.operation.id))
         more = {"cluster": context.cluster, "attached": submitted.attached}
         if self.detach:
             print_operation(submitted.operation, self.output, **more)

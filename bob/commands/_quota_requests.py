@@ -38,12 +38,8 @@ def grant(ident: IdArgument, comment: CommentOption = "", cluster: ClusterOption
     found = approvals.pending(consul, ident)
     with connect(context) as session:
         project = session.cloud.identity.get_project(found.project)
-        approvals.decide(consul, found.id, approvals.GRANTED, requester(), comment)
-        try:
+        with approvals.granting(consul, found.id, requester(), comment):
             setup.set_quota(session.cloud, project, found.quota)
-        except BaseException:
-            approvals.reopen(consul, found.id)
-            raise
     tell(f"The quota of {found.project_name} is now {found.wanted}.")
 
 

@@ -63,10 +63,15 @@ def console_(
     cluster: CloudOption = None,
 ) -> None:
     """Print the end of a VM's console log."""
+    from bob.actions import direct
+    from bob.actions.model import command
+
     with vm_of(cluster, name, writes=False) as (session, server):
         nova = session.cloud.compute
         if web:
-            tell((nova.create_console(server, "novnc") or {}).get("url", ""))
+            line = command("vm", "console", name, web=True)
+            with direct.logged(session, f"Open the console: {server.name}", line, server):
+                tell((nova.create_console(server, "novnc") or {}).get("url", ""))
             hint = f"A cloud image has no password until you set one: bob vm password {name}"
             console.err.print(hint, markup=False)
             return
@@ -76,13 +81,15 @@ def console_(
 
 def password(name: NameArgument, cluster: CloudOption = None) -> None:
     """Set the login user's password, for the console. Prompts, or reads a line from stdin."""
+    from bob.actions import direct, vms
     from bob.vms.actions import set_password
     from bob.vms.machines import described
 
     with vm_of(cluster, name, writes=False) as (session, server):
         if not (new := ask_secret("New password")):
             raise UsageError("the password is empty", cure="Type one, or pipe it in.")
-        set_password(session, server, new)
+        with direct.changing(session, [server], vms.Password) as (server,):
+            set_password(session, server, new)
         user = described(session.cloud, server).user or "root or Administrator"
     tell(f"Log in as {user}: bob vm console {name} --web")
 

@@ -48,9 +48,15 @@ def backup(
     options: Options,
 ) -> None:
     """Back up a VM now. This backup stays until bob backups rm."""
+    from bob.actions import direct
+    from bob.actions.model import command
+    from bob.backups.requests import back_up_vm
+
     with vm_of(options.cluster, name, writes=False) as (session, server):
         if exclude is not None:
-            session.cloud.compute.set_server_metadata(server, backup="off" if exclude else "on")
+            words = command("vm", "backup", name, exclude=exclude, include=not exclude)
+            with direct.logged(session, f"Set scheduled backups: {server.name}", words, server):
+                session.cloud.compute.set_server_metadata(server, backup="off" if exclude else "on")
             line = f"Scheduled backups {'exclude' if exclude else 'include'} {server.name}."
             view = {"schema": "bob/vm-backup/1", "id": server.id, "excluded": exclude}
             console.emit(view, options.output, lambda: tell(line))
@@ -58,7 +64,9 @@ def backup(
     if session.context is None:
         raise UsageError("only the operator can back up VMs", cure="Use: bob vm snapshot")
     _, target = chosen(options.cluster, target)
-    replace(options, yes=True).run("back-up", target, params={"vm": server.id})
+    line = command("vm", "backup", name, target=target)
+    entry = direct.entry(f"Back up {server.name}", line, vm=server.id)
+    replace(options, yes=True).submit(back_up_vm(target, server.id), audited=entry)
 
 
 @operation()
@@ -81,6 +89,8 @@ def restore(
     options: Options,
 ) -> None:
     """Restore a VM from a backup: over its disks, as a new VM, one disk, or single files."""
+    from bob.actions import direct
+    from bob.actions.backups import describe_restore
     from bob.backups import decide
     from bob.vms.machines import servers
 
@@ -106,7 +116,8 @@ def restore(
     now = existing.get(found.subject)
     question = f"Replace {what} of {now!r}, discarding all that it wrote there since {when}?"
     options = options if "in_place" in request.params else replace(options, yes=True)
-    options.run(request.kind, target, params=request.params, question=question)
+    entry = direct.entry(*describe_restore(found, target, new, disk), found.project, found.subject)
+    options.submit(request, question, audited=entry)
 
 
 def _open(context: Context, target: str, backup: Backup) -> tuple[list[str], bool]:
@@ -115,12 +126,11 @@ def _open(context: Context, target: str, backup: Backup) -> tuple[list[str], boo
     Returns the SSH command for that server, and whether this call opened the backup.
     """
     from bob.backups import files
-    from bob.operations.record import Request
+    from bob.backups.requests import open_files
 
     server, ssh = files.server(context)
     if is_closed := files.ask(ssh, "devices", backup) is None:
-        params = {"backup": backup.id, "subject": backup.subject, "files": server}
-        follow(context, Request("restore-vm", target, params))
+        follow(context, open_files(target, backup, server))
     return ssh, is_closed
 
 

@@ -39,11 +39,13 @@ def add(
     output: OutputOption = Format.TEXT,
 ) -> None:
     """Add an empty disk. It is deleted with the VM."""
+    from bob.actions import direct, vms
     from bob.vms import volumes
 
     gigabytes = parse_disk(size, "SIZE")
     with vm_of(cluster, name) as (session, server):
-        volumes.add(session, server, gigabytes)
+        with direct.changing(session, [server], vms.AddDisk, size=size) as (server,):
+            volumes.add(session, server, gigabytes)
         _show(session, server, output)
 
 
@@ -56,11 +58,13 @@ def grow(
     output: OutputOption = Format.TEXT,
 ) -> None:
     """Grow a disk. For the root disk, a running VM reboots."""
+    from bob.actions import direct, vms
     from bob.vms import volumes
 
     gigabytes = parse_disk(size, "SIZE")
     with vm_of(cluster, name) as (session, server):
-        volumes.grow(session, server, volumes.find(session.cloud, server, disk), gigabytes)
+        with direct.changing(session, [server], vms.GrowDisk, disk=disk, size=size) as (server,):
+            volumes.grow(session, server, volumes.find(session.cloud, server, disk), gigabytes)
         _show(session, server, output)
 
 
@@ -73,13 +77,15 @@ def rm(
     output: OutputOption = Format.TEXT,
 ) -> None:
     """Detach and delete a disk, or the CD."""
+    from bob.actions import direct, vms
     from bob.vms import volumes
 
     with vm_of(cluster, name) as (session, server):
         drive = volumes.find(session.cloud, server, disk)
         which = f"{drive.name} of {name} ({drive.size} GiB, serial {drive.volume[:20] or 'none'})"
         console.confirm(f"Delete {which} with all its data?", yes=yes)
-        volumes.remove(session, server, drive)
+        with direct.changing(session, [server], vms.DeleteDisk, disk=disk) as (server,):
+            volumes.remove(session, server, drive)
         _show(session, server, output)
 
 

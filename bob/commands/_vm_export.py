@@ -22,10 +22,16 @@ def export(
     output: OutputOption = Format.TEXT,
 ) -> None:
     """Write a VM with all its disks to an OVA or to qcow2 files. It keeps running."""
+    from bob.actions import direct
+    from bob.actions.model import command
     from bob.vms import exporting
 
     exporting.destinations(file)
-    with vm_of(cluster, name) as (session, server):
+    line = command("vm", "export", name, file.name)
+    with (
+        vm_of(cluster, name) as (session, server),
+        direct.logged(session, f"Export: {server.name}", line, server),
+    ):
         files = [str(each) for each in exporting.export(session, server, file)]
     view = {"schema": "bob/vm-export/1", "id": server.id, "files": files}
     console.emit(view, output, lambda: tell(f"Wrote {', '.join(files)}."))

@@ -72,6 +72,7 @@ def import_(
     output: OutputOption = Format.TEXT,
 ) -> None:
     """Import a VM with its CPUs, memory, firmware, disks and MAC addresses, and boot it."""
+    from bob.actions import direct
     from bob.diskimages.files import workspace
     from bob.diskimages.sources import read_all
     from bob.vms import importing
@@ -111,8 +112,12 @@ def import_(
         else:
             guests = read_all(sources, work, checksum, vm or ())
         made: list[tuple[Machine, dict[str, str]]] = []
-        try:
-            with connect(cluster, writes=True, say=say) as session:
+        title = f"Import {name or ', '.join(each.name[:64] for each in guests)}"
+        try:  # the audit log does not name the source, whose URL may contain a secret
+            with (
+                connect(cluster, writes=True, say=say) as session,
+                direct.logged(session, title, "bob vm import SOURCE"),
+            ):
                 made.extend(importing.create_all(session, guests, settings, work))
         finally:
             if 0 < len(made) < len(guests):

@@ -29,6 +29,7 @@ def snapshot(
     output: OutputOption = Format.TEXT,
 ) -> None:
     """Take a snapshot of all disks of a VM, which keeps running."""
+    from bob.actions import direct, vms
     from bob.vms import snapshots
 
     if delete and not label:
@@ -38,9 +39,13 @@ def snapshot(
             found = snapshots.find(session.cloud, server, label)
             console.confirm(f"Delete the snapshot {label} of {name}?", yes=yes)
             session.say(f"deleting {label}")
-            snapshots.remove(session.cloud, found)
+            with direct.changing(session, [server], vms.DeleteSnapshot, snapshot=label) as (
+                server,
+            ):
+                snapshots.remove(session.cloud, found)
         else:
-            found = snapshots.take(session, server, label)
+            with direct.changing(session, [server], vms.Snapshot, name=label) as (server,):
+                found = snapshots.take(session, server, label)
     line = f"{'Deleted' if delete else 'Took'} the snapshot {found.name} of {server.name}."
     console.emit({"schema": SCHEMA, "snapshots": [_row(found)]}, output, lambda: tell(line))
 
@@ -65,6 +70,7 @@ def rollback(
     output: OutputOption = Format.TEXT,
 ) -> None:
     """Reset a VM's disks to a snapshot. A running VM reboots."""
+    from bob.actions import direct, vms
     from bob.vms import snapshots
     from bob.vms.machines import described
 
@@ -72,7 +78,8 @@ def rollback(
         found = snapshots.find(session.cloud, server, label)
         since = f"{found.name!r} ({found.image.created_at})"
         console.confirm(f"Discard all that {name} has written since {since}?", yes=yes)
-        machine = described(session.cloud, snapshots.rollback(session, server, found))
+        with direct.changing(session, [server], vms.Rollback, snapshot=label) as (server,):
+            machine = described(session.cloud, snapshots.rollback(session, server, found))
     _vm_view.report([machine], output)
 
 
@@ -87,11 +94,13 @@ def clone(
     output: OutputOption = Format.TEXT,
 ) -> None:
     """Start a copy of a VM with all its disks, and with new addresses."""
+    from bob.actions import direct, vms
     from bob.vms import cloning
 
     with vm_of(cluster, name) as (session, server):
         same = None if key else cloning.key_of(session, server)
-        machine = cloning.clone(session, server, new, label, same or ssh_key(key))
+        with direct.changing(session, [server], vms.Clone, name=new) as (server,):
+            machine = cloning.clone(session, server, new, label, same or ssh_key(key))
     _vm_view.report([machine], output)
 
 

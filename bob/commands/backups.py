@@ -48,15 +48,12 @@ def run(
     options: Options,
 ) -> None:
     """Back up everything now; these backups stay until bob backups rm. A copy catches up."""
-    from bob.backups import records
+    from bob.backups import records, requests
 
     context, target = chosen(options.cluster, target)
-    if records.read_all(context.consul())[target].copy_of:
-        replace(options, yes=True).run("copy-backups", target)
-    else:
-        replace(options, yes=True).run(
-            "back-up", target, params={} if expiring else {"manual": True}
-        )
+    is_copy = bool(records.read_all(context.consul())[target].copy_of)
+    request = requests.back_up_all(target, is_copy=is_copy, expiring=expiring)
+    replace(options, yes=True).submit(request)
 
 
 def ls(
@@ -116,8 +113,10 @@ def _ids(name: str, target: str, options: Options) -> tuple[str, list[Backup]]:
 @operation()
 def verify(name: NameArgument = "", target: TargetOption = "", *, options: Options) -> None:
     """Read all backups, or those of one name, and compare their checksums."""
+    from bob.backups import requests
+
     target, found = _ids(name, target, options)
-    replace(options, yes=True).run("verify-backups", target, params={"ids": [b.id for b in found]})
+    replace(options, yes=True).submit(requests.verify(target, found))
 
 
 @operation()
@@ -128,9 +127,11 @@ def drill(
     options: Options,
 ) -> None:
     """Restore a VM without a network, boot it, record the result, and delete it."""
+    from bob.backups import requests
+
     context, target = chosen(options.cluster, target)
-    params = {"backup": find_backup(context, target, name, "", "vm").id} if name else {}
-    replace(options, yes=True).run("drill", target, params=params)
+    backup = find_backup(context, target, name, "", "vm") if name else None
+    replace(options, yes=True).submit(requests.drill(target, backup))
 
 
 @operation()
@@ -143,10 +144,11 @@ def restore(
     options: Options,
 ) -> None:
     """Restore a volume or an image as a new volume. For a VM: bob vm restore."""
+    from bob.backups.decide import restore_request
+
     context, target = chosen(options.cluster, target)
     backup = find_backup(context, target, name, at, "volume", "image")
-    params = {"backup": backup.id, "name": new or backup.name}
-    replace(options, yes=True).run("restore-volume", target, params=params)
+    replace(options, yes=True).submit(restore_request(target, backup, {}, name, new))
 
 
 @operation()

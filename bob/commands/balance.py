@@ -34,9 +34,8 @@ def balance(
     """Live-migrate VMs to even out the hosts, and to restore the room to lose one."""
     from bob.keys import BALANCE_KEY
     from bob.monitoring import documents
-    from bob.operations.record import Request
     from bob.state.cluster_records import ClusterRecords
-    from bob.updates import settings
+    from bob.updates import requests, settings
 
     context, view = load_context(options.cluster), {"schema": "bob/balance/1"}
     if auto:
@@ -47,7 +46,7 @@ def balance(
         line = f"Automatic balancing is {auto}."
         console.emit({**view, "auto": auto is Switch.ON}, options.output, lambda: tell(line))
         return
-    quietly(context, Request("balance", context.cluster, {"plan": True}), "planning")
+    quietly(context, requests.plan_balance(context.cluster), "planning")
     found = documents.read(context.consul(), BALANCE_KEY)
     moves = found["moves"]
 
@@ -63,4 +62,4 @@ def balance(
         warn(f"the VMs of {' or '.join(found['stranded'])} would still not fit on the other hosts")
     if moves and not plan:
         question = f"Live-migrate {len(moves)} VMs?"
-        options.run("balance", context.cluster, params={"moves": moves}, question=question)
+        options.submit(requests.balance(context.cluster, moves), question)

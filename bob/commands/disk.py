@@ -58,7 +58,8 @@ def replace(
 
     Insert the new disk at any time: the robot waits for it.
     """
-    from bob.storage.listing import names_of, replacement
+    from bob.storage.listing import names_of
+    from bob.storage.requests import replace_disk
 
     host, name = host_and_disk(disk)
     context = load_context(options.cluster)
@@ -68,10 +69,8 @@ def replace(
         raise UsageError(
             f"Ceph uses no disk {name} on {host}", cure=f"List them: bob disk ls {host}"
         )
-    params = replacement(_storage(context)[0], found[0], by)
-    options.run(
-        "replace-disk", disk, params=params, question=f"Remove the disk {name} of {host} from Ceph?"
-    )
+    request = replace_disk(disk, _storage(context)[0], found[0], by)
+    options.submit(request, f"Remove the disk {name} of {host} from Ceph?")
 
 
 def _storage(context: Context) -> tuple[Storage, dict[int, bool]]:

@@ -38,7 +38,7 @@ def explain(
 ) -> None:
     """Show what compute HA observes and decides about a host, and what it waits for."""
     from bob.commands._ha_explain import LISTEN_SECONDS, chain, draw_chain, listen
-    from bob.commands._ha_status import look
+    from bob.upkeep.compute_ha.state import look
 
     context, state = look_at(cluster)
     state.known(host)

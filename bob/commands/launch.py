@@ -55,13 +55,12 @@ def launch(
     output: OutputOption = Format.TEXT,
 ) -> None:
     """Boot a VM and wait until SSH login works."""
+    from bob.actions import direct
     from bob.cloud import access
     from bob.cloud.defaults import Size
     from bob.cloud.user_data import read
     from bob.diskimages.files import workspace
     from bob.vms import installing, launching
-    from bob.vms.launch import LaunchRequest
-    from bob.vms.nics import Nic
 
     if iso and image:
         raise UsageError("--iso and --image exclude each other", cure="Give one of them.")
@@ -69,21 +68,23 @@ def launch(
     content, ports = read(user_data), values.parse_ports(opened)
     chosen, specs = options.choices(firmware, secure_boot, tpm, bus), values.split(pci)
     began, made = time.monotonic(), []
-    with connect(cluster, writes=True) as session:
+    shown = {"cores": cores, "memory": memory, "disk": disk, "image": image, "network": network}
+    with (
+        connect(cluster, writes=True) as session,
+        direct.launching(session, name, count, shown) as names,
+    ):
         own = options.ssh_key(key)
         session.say("querying the cloud")
-        networks, checksums = session.networks([network])
-        request = LaunchRequest(
-            session.free_names(name, count),
+        request = launching.new_request(
+            session,
+            names,
             size,
-            (Nic(networks[0]),),
             own,
-            content,
-            ports,
+            network=network,
+            user_data=content,
+            ports=ports,
             apart=apart,
-            specs=launching.pci_specs(specs),
-            software_checksums=checksums,
-            on_ceph=session.on_ceph,
+            pci=specs,
         )
         found = None if iso else session.image(image, size)
         if found and found.disk_format == "iso" and access.has(session.cloud, access.VOLUMES):

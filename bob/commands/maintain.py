@@ -30,7 +30,11 @@ def maintain(
     options: Options,
 ) -> None:
     """Drain a node: live-migrate its VMs and move its service instances."""
+    from bob.members import requests
+
     seconds = parse_seconds(deadline)
-    params = {"off": True} if off else {"deadline": seconds, "leave_vms": leave_vms}
-    question = f"Return {node} to service?" if off else f"Drain {node} for maintenance?"
-    options.run("maintain", node, params=params, question=question)
+    if off:
+        options.submit(requests.end_maintenance(node), f"Return {node} to service?")
+    else:
+        request = requests.maintain(node, seconds, leave_vms=leave_vms)
+        options.submit(request, f"Drain {node} for maintenance?")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import time
 from contextlib import suppress
-from typing import TYPE_CHECKING, Annotated, Any, Literal
+from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 from rich.markup import escape
@@ -14,8 +14,7 @@ from bob import console
 from bob.commands._cluster import load_context
 from bob.commands._operation import Options, operation, record
 from bob.commands._watch import attend, print_operation, unfinished
-from bob.durations import parse_seconds
-from bob.errors import BobError, Degraded, PreflightRefused, UsageError
+from bob.errors import BobError, Degraded, PreflightRefused
 from bob.keys import REHEARSAL_KEY
 
 if TYPE_CHECKING:
@@ -26,7 +25,6 @@ if TYPE_CHECKING:
     from bob.state.operator_context import Context
 
 SCHEMA = "bob/rehearse/1"
-LEAST_SECONDS, MOST_SECONDS = 10, 1800  # gossip detects a failure in 3 s; Nomad needs a few more
 
 
 @operation()
@@ -51,18 +49,14 @@ def rehearse(
     down, or the host's VMs were not evacuated.
     """
     from bob.members.operations.rehearse import AGENTS, BMC
+    from bob.members.rehearsal import preparing
     from bob.operations.record import Request, new_id
     from bob.services.deploy.run import HEALTHY_SECONDS
 
-    seconds = parse_seconds(lasts, "--for")
-    if not LEAST_SECONDS <= seconds <= MOST_SECONDS:
-        raise UsageError(
-            f"--for {lasts} is too {'short' if seconds < LEAST_SECONDS else 'long'}",
-            cure=f"Between {LEAST_SECONDS}s and {MOST_SECONDS // 60}m.",
-        )
+    seconds = preparing.parse_length(lasts)
     context = load_context(options.cluster)
-    _refuse_paused(context)
-    login = None if by == AGENTS else _login(context, host, needed=by == BMC)
+    preparing.refuse_paused(context)
+    login = None if by == AGENTS else preparing.bmc_login(context, host, needed=by == BMC)
     way = BMC if login else AGENTS
     key = new_id() if login else ""
     params = {"seconds": seconds, "by": way, "login": key}
@@ -73,7 +67,7 @@ def rehearse(
         if not options.detach:
             meters.append(_meter(context))
         if login:
-            _hand_over(context, key, login)
+            preparing.store_login(context, key, login)
 
     how = "powered off through its BMC" if login else "cut off by killing its agents and services"
     question = f"Fail {host} now? It will be {how} for {seconds} s."
@@ -81,7 +75,7 @@ def rehearse(
         submitted = record(context, request, yes=options.yes, question=question, prepare=prepare)
     except BobError:
         if meters and login:  # another request won the race, so withdraw the credentials
-            _hand_over(context, key, None)
+            preparing.store_login(context, key, None)
         raise
     if isinstance(submitted, str):  # not expected: a rehearsal always has work to do
         raise PreflightRefused(submitted)
@@ -94,63 +88,6 @@ def rehearse(
     with console.err.status("waiting until every service responds"):
         samples = meter.stop(HEALTHY_SECONDS)
     _report(context, ended, meter, samples, over, options)
-
-
-def _refuse_paused(context: Context) -> None:
-    """Refuse while the robot is paused: it could start unattended later, or leave the host down."""
-    from bob.keys import PAUSE_KEY
-    from bob.state.pause import parse_pause
-
-    entry = context.consul().kv.get(PAUSE_KEY)
-    pause = parse_pause(entry.value) if entry else None
-    if pause and pause.in_force(time.time()):
-        raise PreflightRefused(
-            f"the robot is {pause.sentence}, but it must bring the host back",
-            cure="Resume it first: bob resume",
-        )
-
-
-def _login(context: Context, host: str, *, needed: bool) -> Mapping[str, Any] | None:
-    """Return the host's BMC credentials from the local inventory, or else from compute HA.
-
-    Raises `UsageError` if there are none and they are `needed`.
-    """
-    from bob.state import bmc_accounts
-    from bob.state.operator_context import kept_inventory
-    from inventory import PasswordUnavailable
-
-    kept = kept_inventory(context.folder)
-    bmc = next((node.bmc for node in kept.nodes if node.name == host), None) if kept else None
-    why = "the inventory has none"
-    if bmc is not None:
-        try:
-            password = bmc.read_password()
-        except PasswordUnavailable as error:
-            why = str(error)
-        else:
-            return bmc.login() | {"password": password}
-    if found := bmc_accounts.known(context.management()).get(host):
-        return found
-    if needed:
-        raise UsageError(
-            f"no BMC credentials for {host}: {why}",
-            cure="Add them to the inventory, or use: --by agents",
-        )
-    return None
-
-
-def _hand_over(context: Context, key: str, login: Mapping[str, Any] | None) -> None:
-    """Store BMC credentials for the robot, or delete them if `login` is None.
-
-    With them, the robot powers the host back on even if this command dies.
-    """
-    from bob.keys import REHEARSALS
-
-    kv = context.management().kv
-    if login is None:
-        kv.delete(REHEARSALS + key)
-    else:
-        kv.put(REHEARSALS + key, json.dumps(dict(login)))
 
 
 def _meter(context: Context) -> Meter:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Literal
 
 import typer
 
@@ -22,16 +22,17 @@ def scale(
     options: Options,
 ) -> None:
     """Set the number of instances of a service, one per node."""
-    params = {"count": parse_count(count)}
-    options.run("scale", service, params=params, question=f"Run {count} instances of {service}?")
+    from bob.services import requests
+
+    request = requests.scale(service, parse_count(count))
+    options.submit(request, f"Run {count} instances of {service}?")
 
 
-def parse_count(text: str) -> int | str:
+def parse_count(text: str) -> int | Literal["auto"]:
     """Parse an instance count or "auto". Raises `UsageError`."""
-    from bob.services.operations.scale import AUTO
 
-    if text == AUTO:
-        return AUTO
+    if text == "auto":
+        return "auto"
     if not text.isdecimal():
         raise UsageError(f"{text!r} is not a number of instances", cure="Use 1, 2, 3, … or auto.")
     return int(text)

@@ -134,7 +134,9 @@ def plan(
 @operation()
 def restart(service: ServiceArgument, options: Options) -> None:
     """Restart the instances in turn. A pinned service gets its new configuration."""
-    options.run("restart", service, question=f"Restart every instance of {service}?")
+    from bob.services import requests
+
+    options.submit(requests.restart(service), f"Restart every instance of {service}?")
 
 
 @app.command()

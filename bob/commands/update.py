@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -44,8 +44,7 @@ def update(
     ] = "",
 ) -> None:
     """Install the hosts' package updates, and reboot those that need it. No VM stops."""
-    from bob.operations.record import Request
-    from bob.updates import release, sensing, settings
+    from bob.updates import release, requests, sensing, settings
 
     if window:
         if debian:
@@ -56,25 +55,24 @@ def update(
         return
     context = load_context(options.cluster)
     names = list(dict.fromkeys(hosts or (each.name for each in context.nodes)))
-    params: dict[str, Any] = {"hosts": names}
     if debian:
         params = release.request(debian, names, [each.name for each in context.servers])
-    quietly(context, Request("check-updates", context.cluster, params), "looking for updates")
+        names, debian = params["hosts"], params["debian"]
+    quietly(context, requests.check_updates(context.cluster, names, debian), "looking for updates")
     known = sensing.pending(context.consul())
-    found = {host: known[host] for host in params["hosts"]}
+    found = {host: known[host] for host in names}
     saved = settings.Settings.read(context.consul(), settings.NAME)
     unfinished = saved.error or context.consul().kv.get(ACTIVE + settings.SCOPE)
-    errors = [each.error for each in found.values() if each.error]
+    errors = requests.obstacles(names, known)
     acts = not (check or errors) and (unfinished or any(each.due for each in found.values()))
     if not acts or options.output is Format.TEXT:
         _show(found, options.output)
-    for host, each in found.items():
-        if each.due and each.stuck:
-            warn(f"{host} is not rebooted while it runs {', '.join(each.stuck)}")
+    for warning in requests.warnings(names, known):
+        warn(warning)
     if errors:
         raise Permanent(console.first_of(errors), cure="Fix that, or name the other nodes.")
     if acts:
-        options.run("update", context.cluster, params=params, question="Update these hosts?")
+        options.submit(requests.update(context.cluster, names, debian), "Update these hosts?")
         if left := settings.Settings.read(context.consul(), settings.NAME).error:
             raise Permanent(left, cure="Remove the obstacle, then run the command again.")
         if debian:

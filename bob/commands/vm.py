@@ -27,6 +27,7 @@ from bob.errors import UsageError
 from bob.vms import values
 
 if TYPE_CHECKING:
+    from bob.actions.vms import OnVm
     from bob.vms.session import Session
 
 
@@ -69,18 +70,20 @@ def start(
     names: NamesArgument, cluster: CloudOption = None, output: OutputOption = Format.TEXT
 ) -> None:
     """Start VMs."""
+    from bob.actions import vms
     from bob.vms import actions
 
-    _change(cluster, names, actions.start, output)
+    _change(cluster, names, vms.Start, actions.start, output)
 
 
 def stop(
     names: NamesArgument, cluster: CloudOption = None, output: OutputOption = Format.TEXT
 ) -> None:
     """Shut VMs down. A guest that does not react is powered off after 60 s."""
+    from bob.actions import vms
     from bob.vms import actions
 
-    _change(cluster, names, actions.stop, output, writes=False)
+    _change(cluster, names, vms.Stop, actions.stop, output, writes=False)
 
 
 def restart(
@@ -90,9 +93,10 @@ def restart(
     output: OutputOption = Format.TEXT,
 ) -> None:
     """Reboot VMs, one after another."""
+    from bob.actions import vms
     from bob.vms import actions
 
-    _change(cluster, names, partial(actions.restart, hard=hard), output)
+    _change(cluster, names, vms.Restart, partial(actions.restart, hard=hard), output, hard=hard)
 
 
 def resize(
@@ -104,12 +108,22 @@ def resize(
     output: OutputOption = Format.TEXT,
 ) -> None:
     """Change a VM's cores or memory, or grow its root disk. A running VM reboots."""
+    from bob.actions import vms
     from bob.vms import actions
 
     size = cores or 0, values.parse_memory(memory), values.parse_disk(disk)
     if not any(size):
         raise UsageError("no new size was given", cure="Add --cores, --memory or --disk.")
-    _change(cluster, [name], lambda session, vm: actions.resize(session, vm, *size), output)
+    _change(
+        cluster,
+        [name],
+        vms.Resize,
+        lambda session, vm: actions.resize(session, vm, *size),
+        output,
+        cores=cores,
+        memory=memory,
+        disk=disk,
+    )
 
 
 def move(
@@ -120,38 +134,55 @@ def move(
     output: OutputOption = Format.TEXT,
 ) -> None:
     """Migrate a VM to another host: live if it is running."""
+    from bob.actions import vms
     from bob.vms import actions
 
-    _change(cluster, [name], partial(actions.move, host=host, cold=cold), output)
+    _change(
+        cluster,
+        [name],
+        vms.Move,
+        partial(actions.move, host=host, cold=cold),
+        output,
+        host=host,
+        cold=cold,
+    )
 
 
 def rm(names: NamesArgument, cluster: CloudOption = None, yes: YesOption = False) -> None:
     """Delete VMs with their disks, and the snapshots from `bob vm snapshot`."""
+    from bob.actions import direct, vms
     from bob.vms import snapshots
     from bob.vms.machines import find
 
     with connect(cluster, writes=True) as session:
         found = [find(session.cloud, name) for name in dict.fromkeys(names)]
-        theirs = [s for each in found for s in snapshots.listed(session.cloud, each) if s.by_bob]
+        theirs = snapshots.deleted_with(session.cloud, found)
         said = ", ".join(each.name for each in found)
         more = f" and in the snapshots ({len(theirs)})" if theirs else ""
         console.confirm(f"Delete {said}, with all data on the disks{more}?", yes=yes)
-        session.say(f"deleting {said}")
-        snapshots.remove_vms(session, found, theirs)
+        with direct.changing(session, found, vms.Delete) as found:
+            session.say(f"deleting {said}")
+            snapshots.remove_vms(session, found, theirs)
     tell(f"{said} deleted.")
 
 
 def _change(
     cluster: str | None,
     names: list[str],
+    kind: type[OnVm],
     action: Callable[[Session, Any], Any],
     output: Format,
     *,
     writes: bool = True,
+    **fields: Any,
 ) -> None:
+    from bob.actions import direct
     from bob.vms.machines import described, find
 
     with connect(cluster, writes=writes) as session:
         found = [find(session.cloud, name) for name in dict.fromkeys(names)]
-        changed = [described(session.cloud, action(session, each)) for each in found]
+        changed = []
+        for each in found:
+            with direct.changing(session, [each], kind, **fields) as (server,):
+                changed.append(described(session.cloud, action(session, server)))
     _vm_view.report(changed, output)

@@ -12,7 +12,8 @@ from ipaddress import IPv4Address, IPv4Network
 from bob.discovery import cabling
 from bob.discovery.hardware import Hardware, Nic
 from bob.discovery.targets import Target
-from bob.provision.host.fitness import Finding
+from bob.operations.kind import SafetyCheck, refuse_guarded
+from bob.provision.host.fitness import KVM_CURE, Finding
 from bob.storage.disks import Disk, mark_shared
 from inventory import NetworkName
 from inventory.values import LABEL, AddressRange
@@ -303,3 +304,11 @@ def _remarks(
             "without one, its VMs wait for an operator. Most hosts have a watchdog: modprobe "
             "ipmi_watchdog, or softdog. Bob then loads it at each boot."
         )
+
+
+def refuse_without_kvm(proposal: Proposal, accepted: Sequence[str]) -> None:
+    """Raise `GuardRefused` if a real host lacks KVM, unless that risk is accepted."""
+    slow = [each.name for each in proposal.places if not each.hardware.kvm]
+    if slow and not proposal.sandbox:
+        reason = f"{', '.join(slow)}: no KVM, so VMs would be emulated, ten times slower or more"
+        refuse_guarded([SafetyCheck("no-kvm", reason, f"To fix it, {KVM_CURE}.")], accepted)

@@ -329,11 +329,8 @@ class ConsulStore:
     def _held(self, operation: Operation) -> ScopeHeld:
         """Build the error that names the blocking operation."""
         for scope in operation.scopes:
-            if holder := self.active(scope):
-                return ScopeHeld(
-                    f"{scope} is held by operation {holder}",
-                    cure=f"Wait for it (bob op watch {holder}), then try again.",
-                )
+            if entry := self._consul.kv.get(ACTIVE + scope):
+                return held_by(entry)
         return ScopeHeld(
             f"{operation.scopes[0]} was held by an operation that has just finished",
             cure="Try again.",
@@ -383,6 +380,19 @@ class ConsulStore:
             epoch = self._leader.leadership().epoch
             operation = operation.model_copy(update={"epoch": epoch})
         return operation.model_dump_json(indent=2)
+
+
+def held_by(entry: KvEntry) -> ScopeHeld:
+    """Build the error for a scope that an operation holds, or a command with its session."""
+    scope, holder = entry.key.removeprefix(ACTIVE), entry.value.decode()
+    if entry.session:
+        return ScopeHeld(
+            f"{scope} is held by an operator's command", cure="Try again when it has finished."
+        )
+    return ScopeHeld(
+        f"{scope} is held by operation {holder}",
+        cure=f"Wait for it (bob op watch {holder}), then try again.",
+    )
 
 
 def find(consul: Consul, operation_id: str) -> KvEntry | None:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import asdict, dataclass, replace
 
 from bob.clients.consul import Consul
@@ -89,3 +91,14 @@ def reopen(consul: Consul, ident: str) -> None:
     for each in read_all(consul):
         if each.id == ident and each.state == GRANTED:
             _store(consul, replace(each, state=PENDING, decided_by="", decided_at=0.0, comment=""))
+
+
+@contextmanager
+def granting(consul: Consul, ident: str, by: str, comment: str) -> Iterator[None]:
+    """Mark a request as granted, and reopen it if the block fails to set the quota."""
+    decide(consul, ident, GRANTED, by, comment)
+    try:
+        yield
+    except BaseException:
+        reopen(consul, ident)
+        raise

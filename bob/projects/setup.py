@@ -68,7 +68,7 @@ def ensure(
 
 def set_quota(cloud: Cloud, project: Any, quota: Mapping[str, int]) -> None:
     """Set the given limits, leaving VM and volume counts unlimited. `memory` is in MiB."""
-    nova = {"cores": quota["cores"], "instances": -1} if "cores" in quota else {}
+    nova: dict[str, Any] = {"cores": quota["cores"], "instances": -1} if "cores" in quota else {}
     if nova := nova | ({"ram": quota["memory"]} if "memory" in quota else {}):
         cloud.compute.update_quota_set(project.id, **nova)
     if "disk" in quota and access.has(cloud, access.VOLUMES):

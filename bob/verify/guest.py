@@ -12,6 +12,7 @@ from tempfile import TemporaryDirectory
 
 from bob.backups import decide as backups
 from bob.backups import records
+from bob.backups.requests import back_up_vm
 from bob.clients import openssh, routes
 from bob.cloud.defaults import Size
 from bob.cloud.networks import Network
@@ -148,7 +149,7 @@ def restore(guest: Guest, context: Context, target: str, follow: Follow) -> None
     vm, mark, consul = guest.machine, secrets.token_hex(8), context.consul()
     guest.run(f"echo {mark} >mark && sync")
     try:
-        follow(Request("back-up", target, {"vm": vm.id}))
+        follow(back_up_vm(target, vm.id))
         guest.run("echo changed >mark && sync")
         *_, backup = records.history_of(consul, target, vm.id)
         follow(backups.restore_request(target, backup, {vm.id: vm.name}, vm.id, "", ""))

@@ -155,7 +155,8 @@ def _check_mbr(session: Session, guest: Appliance) -> None:
     """
     if session.on_ceph or not guest.boot.mbr_fault:
         return
-    if session.cloud.compute.get_endpoint_data().max_microversion <= LAST_WITHOUT_MBR_CHECK:
+    nova = session.cloud.compute.get_endpoint_data()
+    if nova and nova.max_microversion and nova.max_microversion <= LAST_WITHOUT_MBR_CHECK:
         return
     if session.context is None:
         session.warn(hardware.mbr_warning(guest))

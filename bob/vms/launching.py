@@ -9,10 +9,13 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
+from bob.cloud.defaults import Size
 from bob.errors import UsageError
 from bob.vms import guest_ssh, launch, machines
 from bob.vms.machines import Machine
+from bob.vms.nics import Nic
 from bob.vms.session import Session
+from bob.vms.ssh_key import Key
 
 if TYPE_CHECKING:
     from bob.diskimages.hardware import Choices
@@ -54,6 +57,34 @@ def hardware_specs(image: Any, chosen: Choices) -> dict[str, str]:
             )
     specs = {"hw:tpm_version": "2.0", "hw:tpm_model": "tpm-crb"} if chosen.tpm else {}
     return specs | ({"os:secure_boot": "required"} if chosen.secure_boot else {})
+
+
+def new_request(
+    session: Session,
+    names: tuple[str, ...],
+    size: Size,
+    key: Key | None,
+    *,
+    network: str,
+    user_data: bytes,
+    ports: tuple[int, ...],
+    apart: str,
+    pci: Sequence[str] = (),
+) -> launch.LaunchRequest:
+    """Build the request for VMs with one NIC, on the named or the default network."""
+    (found,), checksums = session.networks([network])
+    return launch.LaunchRequest(
+        names,
+        size,
+        (Nic(found),),
+        key,
+        user_data,
+        ports,
+        apart=apart,
+        specs=pci_specs(pci),
+        software_checksums=checksums,
+        on_ceph=session.on_ceph,
+    )
 
 
 def run(

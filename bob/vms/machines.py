@@ -92,10 +92,12 @@ def address_of(known: Sequence[Mapping[str, Any]], metadata: Mapping[str, str]) 
     return str(next(iter((*floating, *fixed)), site_dhcp.noted_address(metadata)))
 
 
-def described(cloud: Cloud, server: Any, images: Mapping[str, Any] | None = None) -> Machine:
+def described(cloud: Cloud | None, server: Any, images: Mapping[str, Any] | None = None) -> Machine:
     """Convert a Nova server to a `Machine`. Queries Glance unless given `images` by id."""
     ident, metadata = (server.image or {}).get("id"), server.metadata or {}
-    image = ident and (cloud.image.find_image(ident) if images is None else images.get(ident))
+    image = (images or {}).get(ident or "")
+    if ident and cloud and images is None:
+        image = cloud.image.find_image(ident)
     known = [each for network in (server.addresses or {}).values() for each in network]
     states = {"ACTIVE": "runs", "BUILD": "starts", "SHUTOFF": "is off", "ERROR": "failed"}
     return Machine(

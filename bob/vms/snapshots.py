@@ -160,6 +160,11 @@ def _remove_parts(cloud: Cloud, snapshot: Snapshot) -> None:
             raise Permanent(f"the snapshot {snapshot.name} is in use", cure="Delete its clones.")
 
 
+def deleted_with(cloud: Cloud, servers: Sequence[Any]) -> list[Snapshot]:
+    """List the snapshots that are deleted with these VMs: only those that Bob took."""
+    return [each for server in servers for each in listed(cloud, server) if each.by_bob]
+
+
 def remove_vms(session: Session, servers: Sequence[Any], theirs: Sequence[Snapshot]) -> None:
     """Delete VMs with their snapshots: first volume snapshots, then VMs, then images.
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import enum
 import json
 from collections.abc import Callable, Mapping, Sequence
-from typing import TypeVar
+from typing import Literal, TypeVar
 
 from bob.clients.consul import (
     Catalog,
@@ -172,9 +172,15 @@ class FakeSession(Session):
         self._node = node
 
     def create(
-        self, name: str, *, ttl: float, lock_delay: float, checks: Sequence[str] = ()
+        self,
+        name: str,
+        *,
+        ttl: float,
+        lock_delay: float,
+        checks: Sequence[str] = (),
+        behavior: Literal["release", "delete"] = "release",
     ) -> str:
-        wanted = SessionInfo("", name, self._node, ttl, lock_delay, "release", tuple(checks))
+        wanted = SessionInfo("", name, self._node, ttl, lock_delay, behavior, tuple(checks))
         return self._line.call(lambda: self._line.state.create_session(wanted))
 
     def renew(self, session: str) -> None:

@@ -81,11 +81,13 @@ class ConsulState:
         if held is None:
             return
         self._tick()
-        for key, entry in self.entries.items():
+        for key, entry in list(self.entries.items()):
             if entry.session == session:
                 self.entries[key] = replace(entry, session="", modify_index=self.index)
                 began = self.clock.now() if moment is None else moment
                 self._delays[key] = began + held.info.lock_delay
+                if held.info.behavior == "delete":
+                    self.delete(key)
 
     def end_sessions_of(self, node: str) -> None:
         """The node's serfHealth became critical."""
@@ -194,6 +196,9 @@ class ConsulState:
                 for each in [each for each in self.entries if each.startswith(key)]:
                     self.delete(each)
                 return None
+            case "lock" if operation.session in self.sessions:
+                if self.acquire(key, operation.value or b"", operation.session):
+                    return self.entries[key]
             case "get-or-empty":
                 return found or KvEntry(key, b"", 0, 0, 0, 0, "")
             case "check-index" if found and found.modify_index == index:

@@ -10,7 +10,7 @@ import json
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from http import HTTPStatus
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, Literal, TypeVar
 
 from bob.clients.consul.library import Calls
 from bob.clients.http import Http, Refused, Unreachable, refusal
@@ -228,9 +228,15 @@ class Session(Calls):
     """The session endpoints. A session belongs to the node of the agent that created it."""
 
     def create(
-        self, name: str, *, ttl: float, lock_delay: float, checks: Sequence[str] = ()
+        self,
+        name: str,
+        *,
+        ttl: float,
+        lock_delay: float,
+        checks: Sequence[str] = (),
+        behavior: Literal["release", "delete"] = "release",
     ) -> str:
-        """Create a session and return its id. On expiry its locks are released, not deleted.
+        """Create a session and return its id. `behavior` applies to its keys when it ends.
 
         The session expires between `ttl` and twice `ttl` seconds after the last renewal, or as soon
         as a node check in `checks` (such as "serfHealth") turns critical. Its keys then cannot be
@@ -241,7 +247,7 @@ class Session(Calls):
             "Name": name,
             "TTL": f"{round(ttl * 1000)}ms",
             "LockDelay": f"{round(lock_delay * 1000)}ms",
-            "Behavior": "release",
+            "Behavior": behavior,
             "NodeChecks": list(checks),
         }
         return str(self._http.request("PUT", "/v1/session/create", body=wanted).json()["ID"])
@@ -358,6 +364,10 @@ class Txn(Calls):
     def check_absent(self, key: str) -> Txn:
         """Fail if the key exists."""
         return self._add(TxnOperation("check-not-exists", key))
+
+    def lock(self, key: str, value: bytes | str, session: str) -> Txn:
+        """Set the key and lock it for `session`. Fail if another session holds it."""
+        return self._add(TxnOperation("lock", key, _bytes(value), session=session))
 
     def check_session(self, key: str, session: str) -> Txn:
         """Fail unless `session` holds the lock on `key`."""

@@ -39,6 +39,7 @@ OWN = (
 # Workstation-only code, such as the command line and the sandbox.
 NOT_ON_NODES = (
     "bob/__main__.py",
+    "bob/actions/direct.py",
     "bob/backups/files.py",
     "bob/backups/offsite.py",
     "bob/backups/recovery.py",

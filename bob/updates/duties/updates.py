@@ -6,10 +6,9 @@ from collections.abc import Sequence
 
 from bob.monitoring import documents
 from bob.operations.duty import Action, Do, Memory, Submit
-from bob.operations.record import Request
 from bob.operations.step import LeaderContext
 from bob.state.view import MEMBER, ClusterView
-from bob.updates import health, settings
+from bob.updates import health, requests, settings
 from bob.updates.settings import Settings
 from healthcheck.findings import Finding, Level
 
@@ -51,12 +50,10 @@ class Updates:
             memory.pop("calm", None)
         calm = now - memory.setdefault("calm", now) >= CALM_SECONDS
         if not busy and (until := known.open_until(view.now)):
-            params = {"hosts": list(view.specs), "until": until}
-            actions.append(
-                Submit(Request("update", view.cluster.name, params), "its window is open")
-            )
+            request = requests.update(view.cluster.name, list(view.specs), until=until)
+            actions.append(Submit(request, "its window is open"))
         elif calm and known.balance and known.unbalanced and "compute" in view.services:
-            actions.append(Submit(Request("balance", view.cluster.name), "hosts have returned"))
+            actions.append(Submit(requests.balance(view.cluster.name), "hosts have returned"))
         return actions
 
 

@@ -91,8 +91,8 @@ def _task(entry: Entry, operation: Operation | None) -> Task:
     head = entry.id, entry.title, entry.user, ULID.from_str(entry.id).timestamp
     links = entry.command, entry.operation, entry.vm
     if operation is None:
-        state = "expired" if entry.operation else "done"
-        return Task(*head, state, True, *links, [], [*entry.log], "", [])
+        state = "expired" if entry.operation else "failed" if entry.error else "done"
+        return Task(*head, state, True, *links, [], [*entry.log], entry.error, [])
     state, finished = operation.state, operation.state in FINISHED
     errors = [step.error for step in operation.steps if step.state is StepState.FAILED]
     error = (errors[0] if errors else operation.cause).removeprefix(f"“{entry.title}”: ")

@@ -47,7 +47,7 @@ def cloud(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeOpenS
     consul = FakeConsul(ConsulState(SimClock()))
     record = {"inventory": json.loads(inventory_content(operator_world.cluster()))}
     consul.kv.put(keys.CLUSTER_KEY, json.dumps(record))
-    context = SimpleNamespace(cluster="c1", consul=lambda: consul)
+    context = SimpleNamespace(cluster="c1", consul=lambda: consul, management=lambda: consul)
     with serving(FakeOpenStack(hosts={"n1": dict(HOST), "n2": dict(HOST)})) as made:
         monkeypatch.setattr(_cloud, "load_context", lambda cluster: context)
         monkeypatch.setattr(_cloud, "login", lambda context: made.login)

@@ -138,7 +138,7 @@ class HaWorld:
         self.kv.put(keys.HA_REPORT_KEY, json.dumps(document(known)))
 
     def progress(self) -> dict[str, Progress]:
-        from bob.commands._ha_status import below
+        from bob.upkeep.compute_ha.state import below
 
         return below(Progress, keys.HA_EVACUATIONS, self.kv.list(keys.HA_EVACUATIONS))
 

@@ -5,8 +5,8 @@ from ipaddress import IPv4Network
 
 import pytest
 
-from bob.commands._discover import _refuse_without_kvm
 from bob.discovery import addresses, writing, zones
+from bob.discovery.decide import refuse_without_kvm
 from bob.errors import GuardRefused, UsageError
 from inventory import Ssh
 from tests.unit.discovery.bare_hosts import host, nic
@@ -52,9 +52,9 @@ def test_a_nic_that_leads_elsewhere_is_named():
 def test_a_host_without_kvm_has_to_be_accepted_except_in_a_sandbox():
     slow = propose(host(1), host(2, kvm=False), host(3))
     with pytest.raises(GuardRefused, match="db2: no KVM"):
-        _refuse_without_kvm(slow, ())
-    _refuse_without_kvm(slow, ("no-kvm",))
-    _refuse_without_kvm(three(kvm=False, sandbox=True), ())
+        refuse_without_kvm(slow, ())
+    refuse_without_kvm(slow, ("no-kvm",))
+    refuse_without_kvm(three(kvm=False, sandbox=True), ())
 
 
 def test_racks_become_zones():

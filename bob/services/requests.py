@@ -1,0 +1,17 @@
+"""Builds the requests on services that the CLI and the web console share."""
+
+from __future__ import annotations
+
+from typing import Literal
+
+from bob.operations.record import Request
+
+
+def scale(service: str, count: int | Literal["auto"]) -> Request:
+    """Set a service's number of instances, or return to the catalogue's rule."""
+    return Request("scale", service, {"count": count})
+
+
+def restart(service: str) -> Request:
+    """Restart a service's instances in turn."""
+    return Request("restart", service)
