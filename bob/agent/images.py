@@ -11,6 +11,7 @@ import json
 import re
 import time
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
@@ -62,7 +63,8 @@ def look(machine: Machine, file: Path, clock: Callable[[], float] = time.time) -
         else ()
     )
     seen = remember(images, used, _load(file), clock())
-    write_private(file, json.dumps(seen).encode())
+    with suppress(OSError):  # a full disk is when removing images helps most
+        write_private(file, json.dumps(seen).encode())
     removed = [image.name for image in old(images, seen, clock())][:AT_ONCE]
     for name in removed:
         # No --force, so that Docker refuses if a container has just started using the image.

@@ -7,6 +7,7 @@ from functools import partial
 from bob.agent import files
 from bob.agent.machine import Machine
 from bob.daemon.parts import Works, repeated
+from bob.errors import BobError
 from bob.provision.rendering import text_file
 
 # The default of 1,024 ARP entries is too low for three networks of 300 hosts plus routers.
@@ -24,7 +25,9 @@ def works(machine: Machine) -> Works:
     """Return the worker that maintains the settings, or none in a container."""
     if machine.is_container():
         return {}
-    return repeated("kernel", partial(reconcile, machine), SECONDS, expected=(OSError, ValueError))
+    return repeated(
+        "kernel", partial(reconcile, machine), SECONDS, expected=(BobError, OSError, ValueError)
+    )
 
 
 def reconcile(machine: Machine) -> None:

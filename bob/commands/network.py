@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 SCHEMA = "bob/network/1"
 
-NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="The name of the service.")]
+NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="The name of the network.")]
 
 app = typer.Typer(no_args_is_help=True, help="Manage VM networks on your own VLANs.")
 

@@ -70,7 +70,7 @@ class _Patience:
         self._failures += 1
         if self._failures >= self._attempts:
             raise error
-        return min(error.delay * 2.0 ** (self._failures - 1), BACK_OFF_LIMIT)
+        return min(error.delay * 2.0 ** min(self._failures - 1, 16), BACK_OFF_LIMIT)
 
 
 def _retryable(error: Temporary | Refused) -> Temporary:

@@ -11,7 +11,7 @@ from bob.waiting import Deadline, wait_for
 from computeha.bmc.session import Account, Session, program
 from inventory import Node, PasswordUnavailable
 
-AT_ONCE, SECONDS = 8, 30.0
+AT_ONCE, SECONDS, POLL_SECONDS = 8, 30.0, 2.0
 REPEAT_SECONDS = 15.0  # a BMC delays power-on by some seconds, and a new request restarts the delay
 
 
@@ -42,7 +42,7 @@ def _one(node: Node) -> str:
                 is_on,
                 what="its power",
                 deadline=SECONDS,
-                interval=2.0,
+                interval=POLL_SECONDS,
                 meanwhile=switch_on,
             )
     except (BobError, PasswordUnavailable) as error:

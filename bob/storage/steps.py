@@ -136,7 +136,7 @@ class Ready(Step[OperationContext]):
         up = hosts(context.view())
         known = record.change(context, lambda now: now.joined_by(up))
         seen = look(record.ceph(context), known, time.time())
-        context.records.put(STORAGE_REPORT_KEY, seen.model_dump_json(indent=2))
+        context.records.put(STORAGE_REPORT_KEY, seen.dump())
         if repairs := judge(seen, known, seen.at).repairs:
             context.say(f"{repairs}: bob storage status")
 

@@ -175,7 +175,8 @@ class VmEvacuation:
         tried = self.tried
         if tried is None or tried.count == 0:
             return False
-        return self.waited < min(AGAIN_SECONDS * 2.0 ** (tried.count - 1), LONGEST_SECONDS)
+        doublings = min(tried.count - 1, 16)  # retries never end, and a float would overflow
+        return self.waited < min(AGAIN_SECONDS * 2.0**doublings, LONGEST_SECONDS)
 
     def next_try(self) -> Try:
         """Return the next attempt's record, which must be stored before calling Nova."""

@@ -70,3 +70,13 @@ def test_a_damaged_file_begins_anew_and_docker_may_be_down(host: Host, tmp_path:
     host.code = 1
     with pytest.raises(Temporary):
         look(host, file, lambda: 0.0)
+
+
+def test_images_are_removed_on_a_full_disk(host, tmp_path, monkeypatch):
+    file = tmp_path / "images.json"
+    look(host, file, lambda: 0.0)
+    host.images["newest"] = f"{HUB}/glance <none> sha256:5"
+    monkeypatch.setattr(
+        "bob.agent.images.write_private", lambda *_: Path("/dev/full").write_text("x")
+    )
+    assert f"{HUB}/glance@sha256:1" in look(host, file, lambda: 2 * IDLE_SECONDS)

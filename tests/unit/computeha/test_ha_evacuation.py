@@ -295,3 +295,8 @@ def test_only_vms_that_cannot_write_leave_a_host_that_may_be_alive():
     dead = plan(replace(alive, proven=True), BEGUN, facts, {})
     assert [call.subject for call in dead.calls] == ids
     assert plan(replace(alive, cut_off=frozenset()), BEGUN, facts, {}).calls == ()
+
+
+def test_a_vm_that_fits_nowhere_for_a_week_is_still_retried():
+    _, calls = asked([vm()], [move(state=FAILED)], tried(2000, failed=True), {"a": 601.0})
+    assert [call[:2] for call in calls] == [(Verb.EVACUATE, "a")]
