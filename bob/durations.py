@@ -13,7 +13,7 @@ from datetime import UTC, datetime, time, timedelta, tzinfo
 from bob.errors import UsageError
 
 UNITS = {"s": 1, "m": 60, "h": 3600, "d": 86400}
-DURATION = re.compile(r"([0-9]{1,10})\s*([smhd])")
+DURATION = re.compile(r"([1-9][0-9]{0,9})([smhd])")
 NAMED_ZONE = re.compile(r"(.*[0-9]) +([A-Za-z][\w/+-]{0,63})")
 WAYS = "a duration (90s, 30m, 2h, 1d), a time of day (14:30) or a time (2026-01-31T14:30)"
 
@@ -103,8 +103,8 @@ def parse_until(text: str, now: datetime) -> datetime:
     """
     word = text.strip()
     try:
-        if DURATION.fullmatch(word):
-            until = now + timedelta(seconds=_seconds(word))
+        if found := re.fullmatch(r"(\d+)\s*([smhd])", word):  # "30 m" is accepted here too
+            until = now + timedelta(seconds=int(found[1]) * UNITS[found[2]])
         elif re.match(r"T?[0-9]{2}:", word):
             until = _next_time_of_day(word, now)
         else:

@@ -27,7 +27,7 @@ def parse(text: str, *, base: int) -> float:
 
 def decimal(size: float) -> str:
     """Format bytes in decimal units, to at least two digits: 1.9 TB, 41 GB, 305 MB."""
-    number, prefix = _scale(size, 1000)
+    number, prefix = _scale(size, 1000) if abs(size) >= 1000 else (size / 1000, "K")
     return _digits(number, fraction_below=10) + f" {prefix.replace('K', 'k')}B"
 
 

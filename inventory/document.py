@@ -113,7 +113,7 @@ def decode(data: bytes) -> str:
 def odd(text: str) -> str:
     """Name the first look-alike or invisible character, like "a no-break space"; "" if none.
 
-    Such characters get pasted from web pages, mails and word processors.
+    Such characters get pasted from web pages, mails and office documents.
     """
     for letter in text:
         if letter > "~" and unicodedata.category(letter) in _LOOK_ALIKE:

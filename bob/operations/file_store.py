@@ -1,8 +1,8 @@
 """A local operation store, used by `bob init` before a cluster exists.
 
-<folder>/<id>.json      {"version": 3, "operation": {…}}   replaced atomically
-<folder>/active.json    {scope: id}
-<folder>/lock           flock held during each change; released if the process dies
+<directory>/<id>.json      {"version": 3, "operation": {…}}   replaced atomically
+<directory>/active.json    {scope: id}
+<directory>/lock           flock held during each change; released if the process dies
 
 `alone` prevents two commands on one workstation from working on all hosts of a cluster at once.
 """

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from typer.main import get_command
 
-from bob import keys
+from bob import __version__, keys
 from bob.__main__ import build_app
 from scripts import references
 
@@ -117,3 +117,7 @@ def _unknown(line: str) -> str:
                 return word
             command = command.get_command(None, word)
     return ""
+
+
+def test_the_changelog_begins_with_this_version() -> None:
+    assert re.findall(r"(?m)^## (\S+)", (ROOT / "CHANGELOG.md").read_text())[0] == __version__

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import re
+import tomllib
 from graphlib import CycleError, TopologicalSorter
+from importlib.metadata import packages_distributions
 from pathlib import Path
 
 import grimp
@@ -44,3 +47,14 @@ def test_jobs_hold_no_python() -> None:
     """It would escape mypy and the import layers: it belongs into `sidecars`."""
     found = [file for file in ROOT.glob("jobs/*/**/*.py") if file.parent.name != "templates"]
     assert found == []
+
+
+def test_every_imported_library_is_declared() -> None:
+    """Sidecars are left out: they use the libraries of their service's image."""
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
+    declared = {re.split("[<>=]", each)[0] for each in project["dependencies"]}
+    own = "bob", "computeha", "galera_bootstrap", "healthcheck", "inventory", "tunnel"
+    graph = grimp.build_graph(*own, include_external_packages=True, cache_dir=None)
+    providers = packages_distributions()
+    imported = {name for module in graph.modules for name in providers.get(module, ())}
+    assert {name.lower().replace("_", "-") for name in imported} - declared - {"bob"} == set()

@@ -1,4 +1,4 @@
-"""Docs and messages use the field's terms, not paraphrases of them."""
+"""Docs, messages and comments use the field's terms, not paraphrases of them."""
 
 import ast
 import re
@@ -35,6 +35,7 @@ TERMS = {
 }
 # Text in certificates, ACL policies and unit files: a change would rewrite them on every cluster.
 STORED = ("bob/provision/certificates.py", "bob/provision/policies.py", "bob/storage/files.py")
+PROSE = re.compile(r'""".*?"""|# [^\n]*', re.DOTALL)
 PARAPHRASE = re.compile("|".join(rf"(?<![\w./{{-])({each})(?![\w/=-])" for each in TERMS), re.I)
 
 
@@ -69,3 +70,17 @@ def test_docs():
 def test_messages(package):
     files = set((ROOT / package).rglob("*.py")) - {ROOT / name for name in STORED}
     assert [each for file in files for each in paraphrases(file, messages(file))] == []
+
+
+@pytest.mark.parametrize("package", PACKAGES)
+def test_docstrings_and_comments(package):
+    """Kolla's programs are left out: an edit would rebuild every image."""
+    found = []
+    for file in set((ROOT / package).rglob("*.py")) - set(ROOT.glob("bob/images/kolla/*")):
+        prose = (
+            " ".join(PROSE.findall(file.read_text()))
+            if str(file.relative_to(ROOT)) not in STORED
+            else ""
+        )
+        found += paraphrases(file, re.sub(r'`.*?`|"\w+"', "", prose))
+    assert found == []

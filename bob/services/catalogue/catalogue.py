@@ -134,7 +134,7 @@ class Catalogue:
 
     def is_own(self, service: str) -> bool:
         """Return whether a service is built in rather than custom."""
-        return self._source(service) is self._sources[-1]
+        return self._source(service) is self._sources[-1] and self._root == resources.files("jobs")
 
     def _source(self, name: str) -> Source:
         for source in self._sources:

@@ -9,6 +9,7 @@ from bob.clients.http import Unreachable
 from bob.election import Elector
 from bob.errors import Conflict, LockLost, ScopeHeld
 from bob.operations.record import PATIENCE_SECONDS, ConsulStore, Operation, State, new_id
+from bob.operations.scope_lock import TTL_SECONDS, scope_lock
 from bob.waiting import Clock
 from tests.fakes.fake_consul import FakeConsul, Fault
 from tests.fakes.fake_consul_state import ConsulState
@@ -202,3 +203,25 @@ def test_patience_ends(fake: FakeConsul, time: SimClock) -> None:
     with pytest.raises(Unreachable):
         store.create(operation())
     assert PATIENCE_SECONDS <= time.now() <= PATIENCE_SECONDS + 1
+
+
+def test_commands_and_operations_exclude_each_other(consul: Consul) -> None:
+    store, made = ConsulStore(consul), operation("vm/a")
+    with scope_lock(consul) as lock, scope_lock(consul) as other:
+        lock.take("vm/a", "first")
+        lock.take("vm/a", "first")
+        with pytest.raises(ScopeHeld, match="an operator's command"):
+            store.create(made)
+        with pytest.raises(ScopeHeld, match="an operator's command"):
+            other.take("vm/a", "second")
+    store.create(made)
+    with scope_lock(consul) as lock, pytest.raises(ScopeHeld, match=made.id):
+        lock.take("vm/a", "third")
+    assert store.active("vm/a") == made.id
+
+
+def test_the_scope_of_a_dead_command_is_freed(fake: FakeConsul, time: SimClock) -> None:
+    with scope_lock(fake) as lock:
+        lock.take("vm/a", "first")
+        time.advance(2 * TTL_SECONDS)
+        assert ConsulStore(fake).active("vm/a") is None

@@ -5,11 +5,15 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 
 import pytest
 
+from bob import __version__, version
+
 PROJECT = Path(__file__).parents[3]
+BUNDLE = "from bob.toolchain.bundle import archive as a; print(a.ensure(**vars(a.here())).packed)"
 
 
 @pytest.fixture(scope="module")
@@ -21,18 +25,42 @@ def installed(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return target
 
 
+def output(*argv: str | Path, home: Path, **variables: str) -> str:
+    clean = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
+    environment = clean | {"BOB_STATE": str(home / "state")} | variables
+    return subprocess.check_output(argv, text=True, cwd=home, env=environment, timeout=600).strip()
+
+
 @pytest.mark.full
-def test_the_address_of_a_repository_gives_a_working_command(tmp_path: Path) -> None:
-    """As pipx, uv and pip install it: `bob` is found, and no library is missing."""
-    subprocess.run([sys.executable, "-m", "venv", tmp_path / "venv"], check=True, timeout=300)
-    pip = [tmp_path / "venv/bin/python", "-m", "pip", "install", "--quiet"]
-    subprocess.run([*pip, f"git+file://{PROJECT}"], check=True, timeout=600)
-    result = subprocess.run(
-        [tmp_path / "venv/bin/bob", "inventory", "example"], capture_output=True, text=True,
-        cwd=tmp_path, env={"PATH": os.environ["PATH"], "BOB_STATE": str(tmp_path / "state")},
-        timeout=60,
-    )  # fmt: skip
-    assert "nodes:" in result.stdout, result.stderr
+def test_a_wheel_and_a_git_url_give_hosts_the_same_bundle(tmp_path: Path) -> None:
+    """The wheel runs with the locked libraries; the other one with pip's choice and an old idna."""
+    run = partial(output, home=tmp_path)
+    run("git", "clone", "--quiet", PROJECT, "clone")
+    pip, alone = ("-m", "pip", "--quiet"), ("--no-deps", "--no-build-isolation")
+    run(sys.executable, *pip, "wheel", *alone, "./clone")
+    (wheel,) = tmp_path.glob("*.whl")
+    run(sys.executable, *pip, "install", *alone, "--target", "site", wheel)
+    run(sys.executable, "-m", "venv", "venv")
+    run("venv/bin/python", *pip, "install", f"git+file://{tmp_path}/clone", "idna==3.7")
+
+    named = f"{__version__}+g{run('git', '-C', 'clone', 'rev-parse', '--short=8', 'HEAD')}"
+    assert (run("venv/bin/bob", "--version"), wheel.name.split("-")[1]) == (named, named)
+    assert "nodes:" in run("venv/bin/bob", "inventory", "example")
+    first = run(sys.executable, "-c", BUNDLE, PYTHONPATH="site", BOB_CACHE=f"{tmp_path}/first")
+    second = run("venv/bin/python", "-c", BUNDLE, BOB_CACHE=f"{tmp_path}/second")
+    assert Path(first).parent.name == Path(second).parent.name
+    for packed, directory in ((first, "a"), (second, "b")):
+        run("dpkg-deb", "--extract", packed, directory)
+    assert run("diff", "--recursive", "--exclude=__pycache__", "a", "b") == ""
+    assert [each.parents[2].name for each in tmp_path.glob("*/toolchain/bob/download-*")] == [
+        "second"
+    ]
+
+
+def test_it_knows_its_commit_without_git(installed: Path, tmp_path: Path) -> None:
+    (metadata,) = installed.glob("bob-*.dist-info")
+    assert f"bob-{bob(installed, tmp_path, '--version').stdout.strip()}" == metadata.stem
+    assert metadata.stem.removesuffix(".dirty") == f"bob-{version.full()}".removesuffix(".dirty")
 
 
 def bob(installed: Path, folder: Path, *words: str) -> subprocess.CompletedProcess[str]:

@@ -9,6 +9,7 @@ import pytest
 
 from bob.errors import Permanent
 from bob.operations.record import ROBOT, State, StepState, new_id
+from tests.contract.robot.robot_world import Build
 from tests.contract.robot.robots import Site
 
 DONE = ["n1/one", "n1/two", "n1/three"]
@@ -200,3 +201,11 @@ def test_many_operations_need_few_looks(site: Site) -> None:
         site.until_state(each, State.DONE)
     assert len(site.world.begun) == len(site.world.effects) == 3 * 39
     assert agent.views <= 10
+
+
+def test_an_older_bob_cannot_install_itself_and_keeps_no_scope(site: Site, monkeypatch) -> None:
+    monkeypatch.setattr(Build, "installs_bob", True)
+    site.leader()
+    refused = site.until_state(site.submit(bob_version="0.1.0"), State.ABORTED)
+    assert ("cannot be downgraded" in refused.cause, site.world.effects) == (True, [])
+    site.until_state(site.submit(bob_version="99.0.0"), State.DONE)

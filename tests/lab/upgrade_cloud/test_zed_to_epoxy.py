@@ -127,7 +127,7 @@ def used(old: Cloud, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Used]
         yield Used(cloud, key, vm, boot, volume.id, secret.secret_id)
 
 
-def test_the_changelogs_procedure_keeps_the_cloud_on_zed(used: Used) -> None:
+def test_upgrading_nodes_and_services_keeps_the_cloud_on_zed(used: Used) -> None:
     cloud = used.cloud
     with watching(cloud, used.vm["address"]) as seen:
         cloud.lab.bob("upgrade", "-f", write_inventory(cloud.lab, size="small"), "--yes")

@@ -64,5 +64,5 @@ def test_values_that_are_too_large_together_are_not_sent() -> None:
     txn = Txn(Http(["http://127.0.0.1:1"], {}, None, 1.0, "X-Consul-Index"))
     for number in range(4):
         txn.set(f"key/{number}", "x" * 100 * 1024)
-    with pytest.raises(Permanent, match="533 KB in one transaction; Consul's limit is 512 KB"):
+    with pytest.raises(Permanent, match="533 KiB in one transaction; Consul's limit is 512 KiB"):
         txn.commit()

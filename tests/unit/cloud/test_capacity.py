@@ -74,7 +74,7 @@ def test_launch_warns_before_a_host_could_no_longer_fail():
 
 def test_hosts_share_the_space_of_ceph():
     room.refuse_shared_disk(10, rooms(1, 1, 1))
-    with pytest.raises(Permanent, match="10 GB left"):
+    with pytest.raises(Permanent, match="10 GiB left"):
         room.refuse_shared_disk(11, rooms(1, 1, 1))
 
 

@@ -159,7 +159,7 @@ def test_sizes_and_ports():
     ("words", "message"),
     [
         ("launch --memory 2048", "Did you mean 2048MB?"),
-        ("launch --disk 500MB", "not a size in whole GB"),
+        ("launch --disk 500MB", "not a size in whole GiB"),
         ("launch --open 53/udp", "not a port"),
         ("launch --open 1-65535", "more than 32 ports"),
         ("launch --secure-boot --firmware bios", "needs UEFI"),

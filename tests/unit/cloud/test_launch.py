@@ -126,7 +126,7 @@ def test_without_a_word_a_machine_starts_and_its_ssh_line_is_printed(
     cloud: FakeOpenStack, capsys: pytest.CaptureFixture[str]
 ) -> None:
     text = said(capsys, "launch")
-    assert "vm1: Debian 13, 1 core, 2 GB, 10 GB, your key id_ed25519.pub" in text
+    assert "vm1: Debian 13, 1 core, 2 GiB, 10 GiB, your key id_ed25519.pub" in text
     assert "vm1 is running on n1 and is reachable at 10.0.0.201." in text
     assert text.endswith(" ssh debian@10.0.0.201")
     (server,) = cloud.there["servers"].values()
@@ -165,7 +165,7 @@ def test_machines_are_listed_shown_and_removed(
 ) -> None:
     assert "Start one: bob launch" in said(capsys, "vm", "ls")
     said(capsys, "launch", "--count", "2")
-    assert "vm2 running n2 10.0.0.202 1 core, 2 GB, 10 GB Debian 13" in said(capsys, "vm", "ls")
+    assert "vm2 running n2 10.0.0.202 1 core, 2 GiB, 10 GiB Debian 13" in said(capsys, "vm", "ls")
     assert "address 10.0.0.201" in said(capsys, "vm", "show", "vm1")
     assert said(capsys, "vm", "console", "vm1") == "login:"
     assert "Available: vm1, vm2" in said(capsys, "vm", "rm", "vm3", "--yes", code=2)
@@ -181,9 +181,9 @@ QUOTA = "Quota exceeded for cores: Requested 1, but already used 20 of 20 cores"
     ("words", "change", "code", "message"),
     [
         ("--memory 64GB", {}, 2,
-            "no host is large enough: 64 GB requested, and the largest, n1, has 8 GB"),
-        ("--memory 8GB", {}, 1, "n1 has 7.0 GB of memory left; n2 has 7.0 GB of memory left"),
-        ("", {"hosts": {"n1": HOST | {"state": "down"}}}, 1, "2 GB, 10 GB: n1 is down"),
+            "no host is large enough: 64 GiB requested, and the largest, n1, has 8 GiB"),
+        ("--memory 8GB", {}, 1, "n1 has 7.0 GiB of memory left; n2 has 7.0 GiB of memory left"),
+        ("", {"hosts": {"n1": HOST | {"state": "down"}}}, 1, "2 GiB, 10 GiB: n1 is down"),
         ("", {"hosts": {}}, 1, "the cloud has no compute host"),
         ("", {"hosts": {"n1": HOST | {"arch": "aarch64"}}}, 2, "but the hosts are aarch64"),
         ("", {"used": 49}, 1, "no address is left for VMs"),

@@ -177,5 +177,8 @@ def test_history(ha: HaWorld, capsys: pytest.CaptureFixture[str]) -> None:
     ]  # fmt: skip
     assert run(["ha", "history", "--limit", "2"]) == 0
     said = capsys.readouterr().out
-    assert "2023-11-14 22:13:21  n4: evacuating: the host has confirmed that it killed them" in said
+    assert (
+        "2023-11-14 22:13:21 UTC  n4: evacuating: the host has confirmed that it killed them"
+        in said
+    )
     assert "n3" not in said

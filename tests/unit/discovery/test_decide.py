@@ -160,7 +160,12 @@ def test_what_people_should_know() -> None:
 
 @pytest.mark.parametrize(
     ("kib", "expected"),
-    [(65_790_000, "64 GB"), (131_700_000, "128 GB"), (394_000_000, "384 GB"), (4_020_000, "4 GB")],
+    [
+        (65_790_000, "64 GiB"),
+        (131_700_000, "128 GiB"),
+        (394_000_000, "384 GiB"),
+        (4_020_000, "4 GiB"),
+    ],
 )
 def test_memory_is_told_as_it_was_bought(kib: int, expected: str) -> None:
     assert memory(kib * 1024) == expected

@@ -253,9 +253,8 @@ def test_the_internal_ca_lies_under_the_name_by_which_openssl_looks_for_it() -> 
     assert f"{digest}.0" in render(catalogue, catalogue.service("nova"), "x:1")
 
 
-def test_comments_stay_out_of_bobs_jobs_but_not_of_an_operators(catalogue, service, tmp_path):
-    text = "#!/bin/sh\n  # why\na = 1 # kept\n"
-    write(tmp_path, text)
-    assert render(catalogue, service) == "#!/bin/sh\na = 1 # kept\n"
-    added = Catalogue().extended({"thing/service.yaml": YAML, "thing/job.nomad.hcl.j2": text})
-    assert render(added, service) == text
+def test_comments_stay_out_of_bobs_jobs_but_not_of_an_operators(service):
+    both = Catalogue().extended({"thing/service.yaml": YAML, "thing/job.nomad.hcl.j2": "# why\n"})
+    assert render(both, service) == "# why\n"
+    assert "\n  # " in both.text("haproxy", "templates/haproxy.cfg")
+    assert "# " not in render(both, both.service("haproxy"))

@@ -312,6 +312,7 @@ def test_the_json_has_every_field_in_json_types() -> None:
         "consul_voter": True,
         "nomad_voter": True,
         "nomad": "ready",
+        "version": None,
     }
     assert view["services"] == [{"name": "demo", "desired": 2, "healthy": 2}]
 

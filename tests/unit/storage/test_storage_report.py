@@ -70,7 +70,7 @@ def test_who_may_fail_is_named() -> None:
 def test_repairs_tell_how_long() -> None:
     changes = {"states": {"active+recovering": 3}, "speed": 100 * 10**6}
     found = judge(ONE_OFF.model_copy(update=changes), Storage(), NOW)
-    assert found.repairs.endswith("recovering, about 2 min left")
+    assert found.repairs.endswith("recovering, about 110 s left")
 
 
 @pytest.mark.parametrize(

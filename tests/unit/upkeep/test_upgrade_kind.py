@@ -109,7 +109,9 @@ def test_programs_go_to_every_node_of_the_cluster_also_to_one_that_the_file_lack
     monkeypatch.setattr("bob.upkeep.upgrade.stage.stage", stage)
     tools = SimpleNamespace(ensure=lambda _: ())
     monkeypatch.setattr("bob.toolchain.options.options_of", lambda _: tools)
-    consul = SimpleNamespace(agent=SimpleNamespace(members=lambda: ()))
+    consul = SimpleNamespace(
+        agent=SimpleNamespace(members=tuple), catalog=SimpleNamespace(checks=tuple)
+    )
     context: Any = SimpleNamespace(folder=tmp_path, consul=lambda: consul)
     file = cluster({"n1": "a", "n2": "b", "n3": "c"}, ssh={"user": "ann"})
     assert staged(context, file, ())["nodes"] == ["n1", "n2", "n3", "n4", "n5"]

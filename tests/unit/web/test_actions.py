@@ -80,7 +80,7 @@ def test_a_request_is_decided_once_and_as_it_was_read(fleet, alpha, admin):
         "operator has already granted"
         in admin.act("refuse-quota", 400, request=request.id)["error"]
     )
-    assert request.wanted == "400 cores, 1024 GB of memory"
+    assert request.wanted == "400 cores, 1024 GiB of memory"
 
     alpha.act("request-quota", cores=500)
     admin.act("grant-quota", 409, request=approvals.read_all(fleet.consul)[-1].id)
