@@ -34,7 +34,7 @@ def logged(
     """Record an action that needs no lock."""
     if session.context is None:
         return nullcontext()
-    record = entry(title, line, vm=server.id if server else "")
+    record = entry(title, line, server.project_id, server.id) if server else entry(title, line)
     return audit.recording(session.context.management(), record)
 
 

@@ -39,9 +39,7 @@ def snapshot(
             found = snapshots.find(session.cloud, server, label)
             console.confirm(f"Delete the snapshot {label} of {name}?", yes=yes)
             session.say(f"deleting {label}")
-            with direct.changing(session, [server], vms.DeleteSnapshot, snapshot=label) as (
-                server,
-            ):
+            with direct.changing(session, [server], vms.DeleteSnapshot, snapshot=label):
                 snapshots.remove(session.cloud, found)
         else:
             with direct.changing(session, [server], vms.Snapshot, name=label) as (server,):

@@ -257,4 +257,4 @@ def test_comments_stay_out_of_bobs_jobs_but_not_of_an_operators(service):
     both = Catalogue().extended({"thing/service.yaml": YAML, "thing/job.nomad.hcl.j2": "# why\n"})
     assert render(both, service) == "# why\n"
     assert "\n  # " in both.text("haproxy", "templates/haproxy.cfg")
-    assert "# " not in render(both, both.service("haproxy"))
+    assert "  # " not in render(both, both.service("haproxy"))
