@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shutil
 import subprocess
 import sys
 import zipfile
@@ -123,8 +124,10 @@ def _add_libraries(lock: Path, packages: Path) -> None:
 
 def share_layers(release: Released) -> None:
     """Gives the release hard links to today's layers, so that it builds only those whose recipe
-    has changed. Their keys cover the build script, which differs in a dpkg option for speed."""
-    (release.packages / "bob/images" / store.SCRIPT).write_text(store.script())
+    has changed. Their keys cover the build script, which differs in a dpkg option for speed,
+    and `kolla_start`, which differs in a limit that only Debian 13's Docker exceeds."""
+    for name in (store.SCRIPT, *store.PROGRAMS.values()):
+        shutil.copyfile(ROOT / "bob/images" / name, release.packages / "bob/images" / name)
     cache = Path(release.environment["BOB_CACHE"], "images")
     cache.mkdir(parents=True)
     for kept in (store.home() / name for name in ("layers", "disks")):
