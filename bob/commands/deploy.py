@@ -355,12 +355,14 @@ def _speaker(status: Status) -> Callable[[str], None]:
 def _show_plan(first: Intent | None, found: Found, intent: Intent, more: Sequence[str]) -> None:
     from rich.markup import escape
 
+    from bob.services.job_diff import summarize
+
     steps = [
         *(first.lines() if first else ()),
         *(f"{name}: upload its image from this workstation" for name in found.here),
         *(f"{name}: build its image on this workstation" for name in found.nearly),
         *(f"{name}: build its image on a host (a few minutes)" for name in found.missing),
-        *intent.lines(),
+        *intent.lines(summarize),
         *more,
     ]
     for error in intent.silent.values():

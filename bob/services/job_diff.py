@@ -16,6 +16,7 @@ UPDATES = {
     "Stop": "stop",
 }
 WHOLE = {"Added": "added", "Deleted": "removed"}  # shown as one line, not field by field
+LISTED = 8  # differences of one job that a summary still lists
 SHOWN = 60  # characters shown of a long value, such as a template
 
 
@@ -26,6 +27,14 @@ def describe(plan: Plan) -> tuple[str, ...]:
     if plan.diff_type == "Added":
         return ("new job", *_updates(plan))
     return (*_differences(plan.diff, ""), *_updates(plan))
+
+
+def summarize(plan: Plan) -> tuple[str, ...]:
+    """Describe a plan like `describe`, but only count its differences if there are many."""
+    lines, updates = describe(plan), tuple(_updates(plan))
+    if (count := len(lines) - len(updates)) <= LISTED:
+        return lines
+    return (f"{count} changes, which bob service plan lists", *updates)
 
 
 def unplaced(plan: Plan) -> tuple[str, ...]:

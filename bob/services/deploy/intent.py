@@ -52,12 +52,10 @@ class Intent:
     images: Mapping[str, str]
     size: HostSize | None = None
 
-    def lines(self) -> tuple[str, ...]:
+    def lines(self, of_job: Callable[[Plan], Iterable[str]] = describe) -> tuple[str, ...]:
         """Describe the changes, one per line; empty if there is nothing to do."""
         hosts = (line for name, lack in sorted(self.lacks.items()) for line in lack.lines(name))
-        jobs = (
-            f"{item.service.name}: {line}" for item in self.items for line in describe(item.plan)
-        )
+        jobs = (f"{item.service.name}: {line}" for item in self.items for line in of_job(item.plan))
         return (*hosts, *jobs)
 
     def full_restarts(self) -> list[str]:

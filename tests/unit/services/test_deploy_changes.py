@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from bob.clients.nomad import Plan
-from bob.services.job_diff import describe, unplaced
+from bob.services.job_diff import describe, summarize, unplaced
 
 
 def plan(**changed: Any) -> Plan:
@@ -115,3 +115,13 @@ def test_instances_without_a_host_are_told_with_the_reasons_of_nomad(
     metrics: dict[str, Any], reason: str
 ) -> None:
     assert unplaced(plan(unplaced={"web": metrics})) == (reason,)
+
+
+def test_a_summary_counts_many_differences() -> None:
+    field = {"Type": "Edited", "Name": "Count", "Old": "2", "New": "3"}
+    few, many = (
+        plan(diff_type="Edited", diff={"Fields": [field] * n}, updates={"web": {"Place": 1}})
+        for n in (8, 9)
+    )
+    assert summarize(few) == describe(few)
+    assert summarize(many) == ("9 changes, which bob service plan lists", "group web: place 1")
