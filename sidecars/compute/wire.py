@@ -77,19 +77,9 @@ def filters(
     """
     ours, theirs, by_us = match(TO, own), match(TO, vms), match(FROM, own)
     switches = [
-        "match",
-        "u16",
-        "0x0806",
-        "0xffff",
-        "at",
-        "-2",
-        "match",
-        "u32",
-        hex(int(tunnel.network[0])),
-        hex(int(tunnel.netmask)),
-        "at",
-        "24",
-    ]
+        "match", "u16", "0x0806", "0xffff", "at", "-2",
+        "match", "u32", hex(int(tunnel.network[0])), hex(int(tunnel.netmask)), "at", "24",
+    ]  # fmt: skip
     table: list[tuple[str, str, list[str]]] = [
         (nic, "ingress", [*ours, "flowid", "1:1"]),
         (nic, "ingress", [*theirs, *mirred("egress", "redirect", wire)]),
@@ -184,7 +174,9 @@ def share(nic: str, vms: str, kind: str, tunnel: IPv4Interface, veth: Veth = GUE
     (link,) = links("dev", nic)
     rules, mtu = _sharing(links(), nic, vms, tunnel, veth, kind)
     if not Path("/sys/class/net", veth.wire).exists():
-        run("ip", "link", "add", veth.wire, "type", "veth", "peer", "name", veth.plug)
+        # udev replaces a random MAC address, and may do so after we have set ours.
+        pair = "type", "veth", "peer", "name", veth.plug
+        run("ip", "link", "add", veth.wire, "address", str(link["address"]), *pair)
     for end in (veth.wire, veth.plug):
         run("ip", "link", "set", end, "mtu", str(mtu), "up")
         if kind == "netdev":

@@ -149,7 +149,7 @@ def test_a_wiring_that_cuts_the_host_off_is_rolled_back(site):
     assert rollback.LOST in wire(site, wrong).stderr
     site.run("ip neigh flush all; ip -n switch neigh flush all; ping -c 1 -w 20 10.10.0.1")
     assert wire(site, SHARED).returncode == 0
-    assert broken(site) == []
+    assert (broken(site), wire(site, SHARED, "--check").stderr) == ([], "")
 
 
 def test_a_server_offers_its_time_to_mgmt_alone(site):
