@@ -1,5 +1,7 @@
 """An operator's commands on VMs share the web console's locks and audit log."""
 
+from contextlib import nullcontext
+
 import pytest
 
 from bob.actions import audit, direct
@@ -60,3 +62,28 @@ def test_a_name_that_is_being_launched_counts_as_taken(consul, capsys):
     consul.kv.put(f"{ACTIVE}new-vm/admin/vm1", "01ABC")
     assert "already exists" in said(capsys, "launch", "vm1", code=2)
     assert "vm2 is running" in said(capsys, "launch")
+
+
+@pytest.mark.parametrize(
+    ("line", "work"),
+    [
+        ("start web", "actions.start"),
+        ("stop web", "actions.stop"),
+        ("resize web --memory 4GB", "actions.resize"),
+        ("move web n2 --cold", "actions.move"),
+        ("snapshot web daily", "snapshots.take"),
+        ("clone web copy", "cloning.clone"),
+        ("disk add web 5GB", "volumes.add"),
+        ("disk grow web root 50GB", "volumes.grow"),
+    ],
+)
+def test_the_record_has_the_command_as_it_was_typed(consul, capsys, monkeypatch, line, work):
+    def stop(*_, **__):
+        raise Permanent(f"under {len(consul.kv.keys(ACTIVE))} lock")
+
+    monkeypatch.setattr(f"bob.vms.{work}", stop)
+    monkeypatch.setattr("bob.vms.volumes.find", lambda *_: None)
+    monkeypatch.setattr("bob.vms.cloning.key_of", lambda *_: None)
+    monkeypatch.setattr("bob.vms.session.in_project", lambda cloud, _: nullcontext(cloud))
+    assert "under 1 lock" in said(capsys, "vm", *line.split(), code=1)
+    assert audit.read_all(consul)[-1].command == f"bob vm {line}"
