@@ -14,3 +14,4 @@ jobs:
   transient_queues: quorum
   neutron_api: wsgi
   heat_migrations: alembic
+  policies: secure-rbac

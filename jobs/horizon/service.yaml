@@ -13,6 +13,7 @@ check: {port: api, path: /auth/login/, interval: 15, timeout: 10, restart_after:
 update: {healthy_after: 5, deadline: 300}
 parameters:
   workers: {type: integer, default: 1, minimum: 1, maximum: 64, sized: workers, title: Worker processes per instance}
+  ask_domain: {type: boolean, default: false, title: "The login asks for a domain, which directory users need"}
   database_password: {type: text, secret: true, generate: password, shared_with: {mariadb: horizon}}
   secret_key: {type: text, secret: true, generate: password, title: Signs cookies}
 templates: [local_settings.py]

@@ -45,6 +45,10 @@ class Generation:
         """Store a new generation. It is random, because a restore could repeat a counter."""
         self._execute("REPLACE INTO bob_cache VALUES (1, %s)", secrets.token_hex(16))
 
+    def has_directories(self) -> bool:
+        """Return whether a domain has a configuration of its own. False if the database fails."""
+        return self._execute("SELECT 1 FROM whitelisted_config LIMIT 1") == ((1,),)
+
     def checksums(self) -> object:
         """Return the checksums of all tables, or a unique value if the database fails."""
         tables = self._execute("SHOW TABLES")

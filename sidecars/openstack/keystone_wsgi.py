@@ -1,7 +1,10 @@
-"""Keystone's WSGI application, with a coherent cache and a catalog for plain HTTP."""
+"""Keystone's WSGI application, with a coherent cache, a catalog for plain HTTP and Bob's calls."""
 
 from __future__ import annotations
 
+import io
+import json
+import os
 import runpy
 from collections.abc import Callable, Iterable
 from contextlib import suppress
@@ -9,7 +12,12 @@ from pathlib import Path
 from typing import Any
 from wsgiref.types import StartResponse, WSGIApplication, WSGIEnvironment
 
-from sidecars.openstack import keystone_passwords
+from sidecars.openstack import (
+    keystone_extension,
+    keystone_ldap,
+    keystone_logins,
+    keystone_passwords,
+)
 from sidecars.openstack.keystone_cache import Cache, Generation, is_change
 
 VERSIONS = ("", "/v3")  # used by health checks, so they must not need the database
@@ -66,6 +74,68 @@ def with_plain_catalog(keystone: WSGIApplication, urls: Path) -> WSGIApplication
     return filtered
 
 
+def with_directories(
+    keystone: WSGIApplication, cache: Cache, shared: Generation, config: Any
+) -> WSGIApplication:
+    """Turn on domain-specific drivers once a domain has a directory.
+
+    They make Keystone list the users of only one domain at a time, and shorten its cache.
+    """
+    checked = "directories"
+
+    def enabling(request: WSGIEnvironment, start: StartResponse) -> Iterable[bytes]:
+        known = config.identity.domain_specific_drivers_enabled or checked in cache.entries
+        if not known and request["PATH_INFO"].rstrip("/") not in VERSIONS:
+            cache.entries[checked] = True
+            if shared.has_directories():
+                keystone_ldap.install()
+                config.set_override("domain_configurations_from_database", True, "identity")
+                config.set_override("domain_specific_drivers_enabled", True, "identity")
+        return keystone(request, start)
+
+    return enabling
+
+
+def with_extension(keystone: WSGIApplication) -> WSGIApplication:
+    """Serve the calls of `keystone_extension` to admins."""
+
+    def respond(request: WSGIEnvironment) -> tuple[str, object]:
+        validation = {
+            "REQUEST_METHOD": "GET",
+            "PATH_INFO": "/v3/auth/tokens",
+            "QUERY_STRING": "nocatalog",
+            "CONTENT_LENGTH": "0",
+            "HTTP_X_SUBJECT_TOKEN": request.get("HTTP_X_AUTH_TOKEN", ""),
+            "wsgi.input": io.BytesIO(),
+        }
+        status, _, body = _answer(keystone, request | validation)
+        if not status.startswith("200"):
+            return status, {}
+        token = json.loads(body)["token"]
+        if "password" not in token["methods"] or all(
+            e["name"] != "admin" for e in token.get("roles", ())
+        ):
+            return "403 Forbidden", {}
+        given = json.loads(request["wsgi.input"].read())
+        return "200 OK", keystone_extension.call(request["PATH_INFO"], given)
+
+    def extended(request: WSGIEnvironment, start: StartResponse) -> Iterable[bytes]:
+        try:
+            if (
+                request["REQUEST_METHOD"] != "POST"
+                or request["PATH_INFO"] not in keystone_extension.CALLS
+            ):
+                return keystone(request, start)
+            status, document = respond(request)
+        finally:
+            keystone_ldap.CONNECTIONS.end_request()
+        body = json.dumps(document).encode()
+        start(status, [("Content-Type", "application/json"), ("Content-Length", str(len(body)))])
+        return [body]
+
+    return extended
+
+
 def _answer(
     keystone: WSGIApplication, request: WSGIEnvironment
 ) -> tuple[str, list[tuple[str, str]], bytes]:
@@ -93,7 +163,14 @@ def load() -> WSGIApplication:
     keystone = runpy.run_path("/usr/bin/keystone-wsgi-public")["application"]
     keystone_passwords.install()
     shared = Generation(cfg.CONF.database.connection)
-    return with_plain_catalog(with_cache(keystone, cache, shared, cfg.CONF), URLS)
+    if not os.environ.get("BOB_ROLES"):
+        return with_plain_catalog(with_cache(keystone, cache, shared, cfg.CONF), URLS)
+    from keystone.resource.core import DomainConfigManager
+
+    DomainConfigManager.whitelisted_options["ldap"].append("group_ad_nesting")
+    keystone_logins.install(cache.entries)
+    keystone = with_directories(keystone, cache, shared, cfg.CONF)
+    return with_plain_catalog(with_extension(with_cache(keystone, cache, shared, cfg.CONF)), URLS)
 
 
 if __name__.startswith("uwsgi_file"):

@@ -10,6 +10,15 @@ SECURE_PROXY_SSL_HEADER = ("HTTP_X_FORWARDED_PROTO", "https")
 SECRET_KEY = "[[ secret("secret_key") ]]"
 OPENSTACK_KEYSTONE_URL = "[[ openstack.internal() ]]/keystone/v3"
 OPENSTACK_ENDPOINT_TYPE = "internalURL"
+OPENSTACK_KEYSTONE_MULTIDOMAIN_SUPPORT = "[[ parameter("ask_domain") ]]" == "true"
+[% if release.policies == "secure-rbac" %]
+OPENSTACK_KEYSTONE_MFA_TOTP_ENABLED = True
+AUTHENTICATION_PLUGINS = [
+    "openstack_auth.plugin.totp.TotpPlugin",
+    "openstack_auth.plugin.password.PasswordPlugin",
+    "openstack_auth.plugin.token.TokenPlugin",
+]
+[% endif %]
 
 # Instances share sessions through the database. A network cache is unsafe, because Horizon would
 # execute code planted in it.

@@ -36,6 +36,7 @@ ROUTED, TLS = "routed-by-haproxy", "haproxy-tls"
 class Echo(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         seen = {"path": self.path, "proto": self.headers["X-Forwarded-Proto"]}
+        seen |= {"cookie": self.headers["Cookie"]} if "Cookie" in self.headers else {}
         body = json.dumps(seen | {"tls": isinstance(self.connection, ssl.SSLSocket)}).encode()
         self.send_response(200)
         self.send_header("Set-Cookie", "session=1; HttpOnly")
@@ -43,6 +44,11 @@ class Echo(BaseHTTPRequestHandler):
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)
+
+    def do_POST(self) -> None:
+        self.send_response(int(self.path[-3:]))
+        self.send_header("Content-Length", "0")
+        self.end_headers()
 
     def log_message(self, *_: object) -> None:
         pass
@@ -286,3 +292,36 @@ def test_a_host_with_many_cpus_gets_few_threads(balancer: Balancer) -> None:
     with balancer.running():
         assert "\n  nbthread 8\n" in (balancer.directory / "loaded.cfg").read_text()
         assert balancer.get("/health", tls=True)[0] == 200
+
+
+def test_no_service_gets_the_consoles_cookie(balancer: Balancer) -> None:
+    with instance(balancer.directory) as port:
+        register(balancer.consul, "web", "127.0.0.1", port, ROUTED)
+        with balancer.running():
+            for sent, passed in (("a=1; __Host-bob=x-_y; b=2", "a=1; b=2"), ("__Host-bob=x", "")):
+                assert (
+                    json.loads(balancer.get("/web/", tls=True, Cookie=sent)[1])["cookie"] == passed
+                )
+
+
+@pytest.mark.parametrize(
+    ("service", "good", "bad"), [("keystone", 201, 401), ("horizon", 302, 200)]
+)
+def test_failed_logins_are_limited_by_address_but_never_for_services(balancer, service, good, bad):
+    def post(status, port=balancer.https, source="127.0.0.2"):
+        how = {
+            "timeout": SECONDS,
+            "source_address": (source, 0),
+            "context": ssl._create_unverified_context(),
+        }
+        with closing(http.client.HTTPSConnection("127.0.0.1", port, **how)) as connection:
+            connection.request("POST", f"/{service}/auth/{status}")
+            return connection.getresponse().status
+
+    with instance(balancer.directory) as port:
+        register(balancer.consul, service, "127.0.0.1", port, ROUTED)
+        with balancer.running():
+            assert {post(good) for _ in range(60)} == {good}
+            assert [post(bad) for _ in range(60)].count(bad) in range(50, 56)
+            assert post(good, source="127.0.0.3") == good
+            assert post(good, int(balancer.environment["NOMAD_PORT_internal"])) == good
