@@ -53,7 +53,8 @@ NOT_ON_NODES = (
     "bob/discovery/targets.py",
     "bob/discovery/writing.py",
     "bob/discovery/zones.py",
-    "bob/diskimages",
+    "bob/diskimages/vcenter.py",
+    "bob/diskimages/writing.py",
     "bob/environments/workstation.py",
     "bob/offline",
     "bob/sandbox",
@@ -74,11 +75,7 @@ NOT_ON_NODES = (
     "bob/verify/decide.py",
     "bob/verify/guest.py",
     "bob/verify/run.py",
-    "bob/vms/ceph_upload.py",
     "bob/vms/exporting.py",
-    "bob/vms/images.py",
-    "bob/vms/importing.py",
-    "bob/vms/installing.py",
     "healthcheck/doctor/render.py",
 )
 # Not needed on nodes: `rich` and `typer` serve the command line; `charset-normalizer` guesses
@@ -104,8 +101,14 @@ UNUSED_FILES = re.compile(
     r"|^pydantic/(v1/|mypy\.py)"  # the legacy API and the mypy plugin
     # Only IPMI's session layer is used; Redfish imports one of the vendor modules.
     r"|^pyghmi/(cmd/|ipmi/(?!private/|(oem/(lenovo/)?)?__init__|oem/lenovo/config))"
-    r"|^(apprise/cli|acme/standalone)\.py|^(pbr/(cmd|hooks)|openstack/(fixture|test))/"
+    r"|^(apprise/cli|segno/(cli|helpers)|acme/standalone)\.py|^(pbr/(cmd|hooks)|openstack/(fixture|test))/"
     r"|^anyio/(_backends/_trio|pytest_plugin)|^dateutil/zoneinfo/.*gz$|^pbr/(git|packaging|util)\.py"
+    r"|^wrapt/_wrappers\."  # an optional accelerator
+    # InfluxDB is written synchronously, and hosts run Linux.
+    r"|^reactivex/operators/(_[a-z]|connectable/)|^influxdb_client/(_async/|client/\w+_async\.py)"
+    r"|^psutil/_ps(aix|bsd|osx|sunos|windows)|^platformdirs/(android|macos|windows)"
+    r"|^keystoneauth1/fixture/|^dogpile/cache/backends/(memcached|redis|valkey)"
+    r"|^uvicorn/protocols/(websockets/|http/httptools)"  # the web console uses neither
     r"|^apprise/(assets|i18n)/"  # icons and translations
     r"|^cffi/|^\.\."  # scripts, and all of cffi except its extension
 )
