@@ -8,7 +8,8 @@ BIN := .venv/bin
 PYTHON ?= /usr/bin/python3
 APT_RUN := ca-certificates curl gcc libc6-dev qemu-utils util-linux
 APT_TEST := busybox-static bzip2 chromium chromium-driver fonts-inter gdisk haproxy influxdb iputils-ping keepalived libvirt-clients mtools \
-  openssh-server openvswitch-switch pebble python3-libnbd qemu-system-x86 rclone redis-tools restic sshfs systemd-boot-efi xorriso xz-utils zstd
+  openssh-server openvswitch-switch pebble python3-libnbd qemu-system-x86 rclone redis-tools restic \
+  samba-ad-dc samba-ad-provision samba-dsdb-modules slapd sshfs systemd-boot-efi xorriso xz-utils zstd
 
 # Time budget for all tests on two busy cores, in minutes.
 BUDGET := $(if $(BOB_TESTS),480,35)
@@ -134,6 +135,8 @@ apt: $(BIN)/.ready
 
 apt-test: apt
 	@command -v influxd >/dev/null || systemctl --quiet mask influxdb.service # it would listen without a login
+	@command -v slapd >/dev/null || systemctl --quiet mask slapd.service
+	@command -v samba >/dev/null || systemctl --quiet mask {nmbd,samba-ad-dc,smbd,winbind}.service
 	@scripts/apt-install.sh $(APT_TEST)
 
 # The lock file pins every package with hashes, and --no-deps skips resolution: older versions of

@@ -22,7 +22,6 @@ if TYPE_CHECKING:
     from rich.table import Table
 
 
-BAR = 24
 FEW = 5  # names that fit into a line
 size = units.decimal  # released under this name
 
@@ -116,12 +115,7 @@ def table(*titles: str, **column: Any) -> Table:
     return made
 
 
-def progress(what: str, done: int, total: int) -> str:
-    """Format progress in bytes as a spinner line, with a bar unless `total` is 0."""
-    if not total:
-        return f"{what}: {units.binary(done)}"
-    bar = "━" * (BAR * min(done, total) // total)
-    return f"{what} {bar:┄<{BAR}} {units.binary(done)} of {units.binary(total)}"
+progress = units.progress
 
 
 def first_of(complaints: Sequence[str]) -> str:

@@ -67,7 +67,7 @@ def _datetime(text: str, default: tzinfo | None) -> datetime:
     return found.replace(tzinfo=found.tzinfo or (time_zone(zone) if zone else default))
 
 
-def parse_since(text: str, now: float) -> float:
+def parse_since(text: str, now: float, option: str = "--since") -> float:
     """Parse `--since` into Unix time: a duration before `now`, or a time, by default in UTC."""
     if 0 < _seconds(text) <= _seconds("3650d"):
         return now - _seconds(text)
@@ -75,7 +75,7 @@ def parse_since(text: str, now: float) -> float:
         return max(_datetime(text, UTC).timestamp(), 0.0)
     except ValueError:
         cure = "Write it like 10m, 2d or '2026-03-01 14:00'."
-        raise UsageError(f"--since {text!r} is not a time", cure=cure) from None
+        raise UsageError(f"{option} {text!r} is not a time", cure=cure) from None
 
 
 def parse_at(text: str, now: float, zone: str = "") -> float:

@@ -49,3 +49,11 @@ def _scale(size: float, base: int) -> tuple[float, str]:
 
 def _digits(number: float, *, fraction_below: int) -> str:
     return f"{number:.{int(abs(number) < fraction_below)}f}".removesuffix(".0")
+
+
+def progress(what: str, done: int, total: int, width: int = 24) -> str:
+    """Format progress in bytes as a spinner line, with a bar unless `total` is 0."""
+    if not total:
+        return f"{what}: {binary(done)}"
+    bar = "━" * (width * min(done, total) // total)
+    return f"{what} {bar:┄<{width}} {binary(done)} of {binary(total)}"

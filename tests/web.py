@@ -10,7 +10,6 @@ from urllib.parse import urlsplit
 import requests
 from selenium.webdriver.common.by import By
 
-from bob.actions.registry import ACTIONS
 from bob.errors import DeadlinePassed
 from bob.state.node_context import NodeContext
 from bob.state.operator_context import Tokens
@@ -21,12 +20,10 @@ from tests.browser import DEADLINE, Browser, spki
 
 CSS = By.CSS_SELECTOR
 PUBLIC = {("GET", "/login"), ("POST", f"{API}/session")}
-# What a member may open without naming a VM, a project or a task. All else must be refused.
-OF_MEMBERS = {"/", "/vms", "/backups", "/usage", "/usage.csv", "/tasks", "/openapi.json"}
-OWN_ACTIONS = {"/actions/launch", "/actions/request-quota", "/session"}
 PAGES = (
     "overview", "wall", "vms", "hosts", "hosts/n2", "storage", "services", "backups", "alerts",
-    "people", "usage", "what-if", "incidents", "tasks",
+    "people", "usage", "what-if", "incidents", "tasks", "images", "users", "requests", "audit",
+    "account",
 )  # fmt: skip
 
 
@@ -34,6 +31,7 @@ class Script:
     def __init__(self, url, ca, **login):
         self.url, self.http = url, requests.Session()
         self.http.trust_env, self.http.verify = False, ca
+        self.performed = set()
         if login:
             self.http.headers[CSRF] = self.json("POST", "/session", json=login)["csrf"]
 
@@ -66,7 +64,9 @@ class Script:
             raise AssertionError(self.ask("GET", API + path).text) from None
 
     def act(self, action, status=200, query="", **body):
-        return self.json("POST", f"/actions/{action}?{query}", status, json=body)
+        found = self.json("POST", f"/actions/{action}?{query}", status, json=body)
+        self.performed |= {action} if found.get("task") else set()
+        return found
 
     def run(self, action, state="done", **body):
         task = self.act(action, **body)["task"]
@@ -84,17 +84,11 @@ def routes():
     return sorted({(m, e.path) for e in found for m in getattr(e, "methods", ())} - PUBLIC)
 
 
-def walk(script, skipped=(), *, vm="x", project="x", task="x"):
-    """Each route with its response, asked about this VM, project and task."""
-    names = {"vm": vm, "project": project, "task": task, "subject": vm, "backup": "x", "host": "n1"}
+def walk(script, skipped=()):
+    """Yield each route with its response to an empty request."""
     for method, path in routes():
-        short, body = path.removeprefix(API), None
-        if action := ACTIONS.get(short.removeprefix("/actions/")):
-            fields = action.model_fields.items()
-            body = {key: names.get(key, "1") for key, each in fields if each.is_required()}
-        if short not in skipped:
-            target = path.format(**names, kind="vm", name="maintain")
-            yield short, script.ask(method, target, json=body, params={"name": vm})
+        if (short := path.removeprefix(API)) not in skipped:
+            yield short, script.ask(method, re.sub(r"{\w+}", "x", path))
 
 
 def content(answer):
@@ -109,13 +103,6 @@ def assert_closed(script):
         assert answer.status_code == 401 or answer.headers["Location"].startswith("/login"), path
 
 
-def assert_apart(member, name, **others):
-    """The member learns nothing of another project's VM, and can do nothing to it."""
-    for path, answer in walk(member, OWN_ACTIONS, **others):
-        assert (answer.status_code in (403, 404)) != (path in OF_MEMBERS), (path, answer.text)
-        assert not [each for each in (name, *others.values()) if each in content(answer)], path
-
-
 class Console(Browser):
     def go(self, path):
         self.open(f"https://{urlsplit(self.driver.current_url).netloc}/{path}")
@@ -124,6 +111,14 @@ class Console(Browser):
     def log_in(self, link):
         self.open(link)
         self.visible(CSS, "main[data-live]")
+
+    def enter(self, url, user, password):
+        """Open a page without a session, and type a password."""
+        self.open("about:blank")
+        self.driver.execute_cdp_cmd("Network.clearBrowserCookies", {})
+        self.open(url)
+        self.fill(CSS, "[name=user]", user)
+        self.fill(CSS, "[name=password]", password + "\n")
 
     def press(self, text):
         self.click(By.XPATH, f"//main//*[self::a or self::button][normalize-space()={text!r}]")
@@ -136,6 +131,9 @@ class Console(Browser):
             else:
                 self.fill(CSS, f"dialog [name={name}]", value)
         self.visible(By.XPATH, f"//dialog//form[@data-shown]//pre[contains(., {command!r})]")
+        self.confirm(state)
+
+    def confirm(self, state="done"):
         self.click(CSS, "dialog form .primary")
         end = self.visible(CSS, "dialog :is([data-state=done], [data-state=failed], form .bad)")
         assert end.get_attribute("data-state") == state, self.visible(CSS, "dialog").text

@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+import json
+import zlib
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from bob import logs
-from bob.clients.consul import Consul
+from bob.clients.consul import Consul, KvEntry
 from bob.daemon import codec
 from bob.errors import BobError, UsageError
-from bob.keys import AUDIT
+from bob.keys import AUDIT, AUDIT_ARCHIVE
 from bob.monitoring import documents
 
 KEPT, LOG_LINES, LINE_LENGTH = 500, 30, 300
+BATCH, BATCHES = 50, 2000  # the archive's entries per key, and its keys
 
 
 @dataclass(frozen=True)
@@ -29,15 +32,26 @@ class Entry:
     operation: str = ""
     log: tuple[str, ...] = ()
     error: str = ""
-    """Why a command failed. An operation has its error in its own record."""
+    """Why it failed. An operation on hosts or services has its error in its own record."""
 
 
-def add(consul: Consul, entry: Entry) -> None:
-    """Record an entry in Consul, which keeps only the newest, and in the systemd journal."""
-    consul.kv.put(AUDIT + entry.id, codec.dump(entry))
+def add(consul: Consul, entry: Entry, prefix: str = AUDIT) -> None:
+    """Record an entry in Consul and in the systemd journal, and archive the oldest."""
+    consul.kv.put(prefix + entry.id, codec.dump(entry))
     logs.get().info("action", id=entry.id, user=entry.user, title=entry.title, line=entry.command)
-    for old in consul.kv.keys(AUDIT)[:-KEPT]:
-        consul.kv.delete(old)
+    if len(consul.kv.keys(prefix)) >= KEPT + BATCH:
+        _archive(consul, consul.kv.list(prefix)[:BATCH])
+
+
+def _archive(consul: Consul, oldest: Sequence[KvEntry]) -> None:
+    txn, lines = consul.txn(), []
+    for each in oldest:
+        txn.check_index(each.key, each.modify_index).delete(each.key)
+        lines.append(json.dumps(each.json() | {"log": []}).encode())
+    txn.set(AUDIT_ARCHIVE + oldest[-1].key.rpartition("/")[2], zlib.compress(b"\n".join(lines)))
+    if txn.commit().ok:
+        for key in consul.kv.keys(AUDIT_ARCHIVE)[:-BATCHES]:
+            consul.kv.delete(key)
 
 
 @contextmanager
@@ -49,8 +63,7 @@ def recording(consul: Consul, entry: Entry) -> Iterator[None]:
     except BaseException as error:
         # Members can read this, and other errors may name internal addresses.
         reason = str(error) if isinstance(error, UsageError) else "it failed or was interrupted"
-        with suppress(BobError):
-            consul.kv.put(AUDIT + entry.id, codec.dump(replace(entry, error=reason[:LINE_LENGTH])))
+        set_error(consul, entry.id, reason)
         raise
 
 
@@ -63,6 +76,14 @@ def set_log(consul: Consul, ident: str, lines: Sequence[str]) -> None:
     """Store the last lines of an action's output in its entry."""
     log = [line[:LINE_LENGTH] for line in lines[-LOG_LINES:]]
     documents.edit(consul, AUDIT + ident, lambda known: known.update(log=log))
+
+
+def set_error(consul: Consul, ident: str, reason: str) -> None:
+    """Store why an action failed, if Consul responds."""
+    with suppress(BobError):
+        documents.edit(
+            consul, AUDIT + ident, lambda known: known.update(error=reason[:LINE_LENGTH])
+        )
 
 
 def read_all(consul: Consul, ident: str = "") -> list[Entry]:

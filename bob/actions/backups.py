@@ -7,13 +7,15 @@ from dataclasses import replace
 from pydantic import Field
 
 from bob.actions.model import Action, Key, Plan, Scene, Text, command
-from bob.actions.users import NotFound, Role
-from bob.actions.vms import handle
+from bob.actions.users import NotFound
+from bob.actions.vms import Clone, handle
+from bob.approvals.rules import RequestKind
 from bob.backups import decide, records, requests
 from bob.backups.catalog import IMAGE, VM, VOLUME, Backup
 from bob.backups.steps import RESTORES
 from bob.durations import timestamp
 from bob.errors import ScopeHeld
+from bob.identity.roles import MEMBERS
 from bob.operations.record import Request
 
 MOST_RESTORES = 3  # a member cannot start a restore while this many are running
@@ -60,7 +62,7 @@ class Drill(OnTarget):
 class OfBackup(Action):
     """An action on one backup. Members can use their project's, even those of deleted VMs."""
 
-    roles = Role.ADMIN, Role.MEMBER
+    roles = MEMBERS
 
     target: Key
     subject: Key = Field(description="The id of the VM, volume or image.")
@@ -124,6 +126,8 @@ class Restore(OfBackup):
             warning=lost,
             project=found.project,
             vm=found.subject * is_vm,
+            needs=() if lost else Clone.needs if is_vm and not disk else (RequestKind.DISK,),
+            spends=not lost,
         )
 
 

@@ -10,7 +10,10 @@ from contextlib import suppress
 from typing import Any
 
 from bob.actions import audit
+from bob.actions.model import Call, Plan
+from bob.actions.users import User
 from bob.backups.processes import Command, Runner
+from bob.backups.steps import install
 from bob.errors import BobError, Permanent, ScopeHeld, Temporary
 from bob.keys import ACTION_INPUTS
 from bob.operations.kind import Kind
@@ -34,6 +37,39 @@ WORKER = (
 )  # fmt: skip
 
 
+def request_of(plan: Plan, ident: str, user: User) -> Request | None:
+    """Return a plan's operation. `ident` is the id of its audit entry."""
+    if not isinstance(call := plan.work, Call):
+        return call
+    params = {
+        "action": ident,
+        "title": plan.title,
+        "scope": call.scope,
+        "repeatable": call.repeatable,
+        "member_of": "" if user.admin else plan.project or user.project,
+        "grants": call.grants,
+    }
+    return Request(call.kind, call.target, params | {"more_scopes": list(call.more_scopes)})
+
+
+def input_of(plan: Plan, user: User) -> dict[str, Any] | None:
+    """Return the worker's secret input, if the plan calls it."""
+    if not isinstance(call := plan.work, Call):
+        return None
+    member = {
+        "token": user.token,
+        "project": plan.project,
+        "user": user.id,
+        "credential": user.credential,
+    }
+    as_admin = user.admin or call.as_admin
+    return {
+        "function": call.function,
+        "arguments": call.arguments,
+        "member": None if as_admin else member,
+    }
+
+
 class RunWorker(Once):
     """A step that runs the worker. A call that creates a VM, disk or snapshot is never rerun."""
 
@@ -51,6 +87,8 @@ class RunWorker(Once):
             if entry is None or (state == BEGUN and not params["repeatable"]):
                 raise Permanent("it was interrupted; check its result before you repeat it")
             given = entry.json() | {"cluster": NodeContext.on_server(context.records).pack()}
+            if given["function"] == "import":
+                install(context, "qemu-utils")
             note(context, "state", BEGUN)
             _call(context, given, deadline)
             note(context, "state", FINISHED)
@@ -58,6 +96,8 @@ class RunWorker(Once):
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
         context.records.put(ACTION_INPUTS + context.request.params["action"], None)
+        cause = context.operation.cause.removeprefix(f"“{self.title}”: ")
+        audit.set_error(context.consul, context.request.params["action"], cause or "it was aborted")
         if granted := context.request.params["grants"]:
             approvals.reopen(context.consul, granted)
 
@@ -85,7 +125,11 @@ def _relay(context: OperationContext, log: int) -> Callable[[float], None]:
     told: list[str] = []
 
     def sleep(seconds: float) -> None:
-        lines = os.pread(log, 2**16, 0).decode(errors="replace").splitlines()
+        lines = (
+            os.pread(log, 2**16, max(0, os.fstat(log).st_size - 2**16))
+            .decode(errors="replace")
+            .splitlines()
+        )
         if lines != told:
             with suppress(Temporary):
                 audit.set_log(context.consul, context.request.params["action"], lines)
@@ -111,7 +155,8 @@ class OpenStackCall(Kind):
 
     def scopes(self, request: Request, view: ClusterView) -> tuple[str, ...]:
         params = request.params
-        return params["scope"], f"{SLOTS}{params['member_of'] or 'admin'}/{params['action']}"
+        slot = f"{SLOTS}{params['member_of'] or 'admin'}/{params['action']}"
+        return params["scope"], *params.get("more_scopes", ()), slot
 
     def check(self, request: Request, view: ClusterView) -> None:
         project = request.params["member_of"]

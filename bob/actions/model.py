@@ -4,21 +4,38 @@ from __future__ import annotations
 
 import shlex
 from abc import abstractmethod
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import Annotated, Any, ClassVar
 
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import AfterValidator, BaseModel, ConfigDict, Field
 
-from bob.actions.users import Role, User
+from bob.actions.users import NotFound, Role, User
+from bob.approvals.rules import RequestKind
 from bob.census.projects import Project
 from bob.census.vms import Vms
 from bob.clients.consul import Consul
+from bob.clients.openstack import Client
+from bob.errors import UsageError
+from bob.identity.accounts import DEFAULT, is_storable
 from bob.operations.record import Request
 from bob.state.view import ClusterView
 
 Text = Annotated[str, Field(max_length=255)]
 Key = Annotated[str, Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$")]
+
+
+def _storable(text: str) -> str:
+    if not is_storable(text):
+        raise ValueError("OpenStack cannot store control characters and emoji")
+    return text
+
+
+Line = Annotated[Text, AfterValidator(_storable)]
+
+
+def _no_cloud() -> Client:
+    raise UsageError("the cluster has no cloud", cure="Deploy one: bob deploy cloud")
 
 
 @dataclass(frozen=True)
@@ -32,6 +49,26 @@ class Scene:
     projects: Callable[[], Mapping[str, Project]]
     node: str = ""
     """The server whose web console received the request."""
+    api: Callable[[], Client] = _no_cloud
+    """OpenStack, as admin."""
+
+    def project(self, wanted: str, department: str = "") -> Project:
+        """Find one of the user's projects by id, name or DEPARTMENT/NAME. Raises `UsageError`."""
+        found = [
+            each
+            for each in self.projects().values()
+            if self.user.sees(each.id)
+            and department.lower() in ("", each.department.lower(), each.department_id)
+            and wanted.lower()
+            in (each.id, each.name.lower(), f"{each.department or DEFAULT}/{each.name}".lower())
+        ]
+        found = [each for each in found if each.full_name.lower() == wanted.lower()] or found
+        if len(found) > 1:
+            choices = ", ".join(f"{each.department or DEFAULT}/{each.name}" for each in found)
+            raise UsageError(f"{wanted} exists more than once", cure=f"Write one of: {choices}")
+        if not found:
+            raise NotFound("there is no such project", cure="See: bob project ls")
+        return found[0]
 
 
 @dataclass(frozen=True)
@@ -46,6 +83,16 @@ class Call:
     repeatable: bool = True
     grants: str = ""
     """The id of the quota request to reopen if the call fails."""
+    as_admin: bool = False
+    more_scopes: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
+class Outcome:
+    """What `Plan.first` may return: lines for the task's log, and secrets that are shown once."""
+
+    log: Sequence[str] = ()
+    secrets: Mapping[str, str] = field(default_factory=dict, repr=False)
 
 
 @dataclass(frozen=True)
@@ -53,7 +100,8 @@ class Plan:
     """What an action will do.
 
     `project` and `vm` determine which other users can see it. `first` runs before `work`, and may
-    raise to prevent it.
+    raise to prevent it. The approval rules of `needs` apply, and else `approvers`. If it `spends`,
+    it is refused once the project's budget is used up.
     """
 
     title: str
@@ -64,6 +112,9 @@ class Plan:
     warning: str = ""
     project: str = ""
     vm: str = ""
+    needs: tuple[RequestKind, ...] = ()
+    approvers: tuple[Role, ...] = ()
+    spends: bool = False
 
 
 class Action(BaseModel):
@@ -74,6 +125,11 @@ class Action(BaseModel):
     label: ClassVar[str]
     roles: ClassVar[tuple[Role, ...]] = (Role.ADMIN,)
     destructive: ClassVar[bool] = False
+
+    @classmethod
+    def defaults(cls) -> dict[str, str]:
+        """Return generated values for the form, such as a new key."""
+        return {}
 
     @abstractmethod
     def plan(self, scene: Scene) -> Plan:

@@ -11,15 +11,16 @@ from bob.actions import audit
 from bob.actions.model import Action, Call, Key, Plan, Scene, Text, command
 from bob.actions.users import Role
 from bob.alerts.model import one_line
+from bob.approvals.rules import RequestKind
 from bob.census.vms import Vm
 from bob.clients.openstack import COMPUTE, Client
 from bob.cloud import user_data
 from bob.errors import UsageError
+from bob.identity.roles import MEMBERS, OPERATORS
 from bob.operations.record import new_id
 from bob.vms import launch, public_keys, values
 
-EVERYONE = (Role.ADMIN, Role.MEMBER)
-REPEATABLE = ("start", "stop", "resize", "password")
+REPEATABLE = ("start", "stop", "resize", "password", "open", "close", "label")
 Cores = Annotated[int, Field(ge=1, le=512)]
 
 
@@ -39,14 +40,15 @@ def handle(scene: Scene, vm: Vm) -> str:
     return vm.name if same == 1 and launch.NAME.fullmatch(vm.name) else vm.id
 
 
-def _new_name(scene: Scene, name: str) -> str:
+def new_name(scene: Scene, name: str) -> str:
+    """Return a VM name, or the next free one for "". Raises `UsageError` if it is taken."""
     taken = {each.name for each in scene.vms().ordered if scene.user.sees(each.project)}
     return launch.free_names(name, 1, taken)[0]
 
 
 def open_console(scene: Scene, api: Client, ident: str) -> tuple[str, str]:
     """Open a VM's console, and return the noVNC URL and the equivalent CLI command."""
-    vm = scene.user.vm(scene.vms(), ident)
+    vm = scene.user.acting.vm(scene.vms(), ident)
     body = {"remote_console": {"protocol": "vnc", "type": "novnc"}}
     answer = api.ask(COMPUTE, "POST", f"/servers/{vm.id}/remote-consoles", body, accept=(409,))
     if not answer:
@@ -61,10 +63,10 @@ def open_console(scene: Scene, api: Client, ident: str) -> tuple[str, str]:
 
 class Launch(Action):
     label = "Launch a VM"
-    roles = EVERYONE
+    roles = MEMBERS
 
     name: Text = Field("", title="Name", examples=["vm1"])
-    image: Text = Field("", title="Image")
+    image: Text = Field("", title="Image or ISO")
     cores: Cores = Field(1, title="Cores")
     memory: Text = Field("2GB", title="Memory")
     disk: Text = Field("10GB", title="Disk")
@@ -77,7 +79,7 @@ class Launch(Action):
     )
 
     def plan(self, scene: Scene) -> Plan:
-        name = _new_name(scene, self.name)
+        name = new_name(scene, self.name)
         try:
             key = self.key.strip() and public_keys.parse(self.key)
         except ValueError as error:
@@ -93,6 +95,8 @@ class Launch(Action):
         options = self.model_dump(exclude={"name", "key", "user_data"}, exclude_defaults=True)
         project = "" if scene.user.admin else scene.user.project
         scope = new_vm_scope(name, project)
+        if self.image.lower().endswith(".iso"):
+            options["iso"] = options.pop("image")
         return Plan(
             f"Launch {name}",
             command("launch", name, **options, key=key and "KEY.pub", user_data=data and "FILE"),
@@ -101,15 +105,19 @@ class Launch(Action):
             if key or data
             else "Without an SSH key, you can log in only on its console.",
             project=project,
+            needs=(RequestKind.LAUNCH,),
+            spends=True,
         )
 
 
 class OnVm(Action):
     """An action on one VM. `function` names the worker function and, by default, the CLI verb."""
 
-    roles: ClassVar[tuple[Role, ...]] = EVERYONE
+    roles: ClassVar[tuple[Role, ...]] = MEMBERS
     function: ClassVar[str]
     warning: ClassVar[str] = ""
+    needs: ClassVar[tuple[RequestKind, ...]] = ()
+    spends: ClassVar[bool] = False
 
     vm: Key = Field(description="The VM's id.")
 
@@ -140,26 +148,29 @@ class OnVm(Action):
             warning=self.warning,
             project=self.visible_to(vm.project),
             vm=vm.id,
+            needs=self.needs,
+            spends=self.spends,
         )
 
 
 class Start(OnVm):
-    label, function = "Start", "start"
+    label, function, roles = "Start", "start", OPERATORS
 
 
 class Stop(OnVm):
-    label, function = "Shut down", "stop"
+    label, function, roles = "Shut down", "stop", OPERATORS
     warning = "A guest that does not react is powered off after 60 s."
 
 
 class Restart(OnVm):
-    label, function = "Restart", "restart"
+    label, function, roles = "Restart", "restart", OPERATORS
 
     hard: bool = Field(False, title="Reset without a shutdown")
 
 
 class Resize(OnVm):
     label, function = "Resize", "resize"
+    needs, spends = (RequestKind.RESIZE,), True
     warning = "A running VM reboots."
 
     cores: Cores | None = Field(None, title="Cores")
@@ -185,7 +196,7 @@ class Move(OnVm):
 
 
 class Snapshot(OnVm):
-    label, function = "Take a snapshot", "snapshot"
+    label, function, spends = "Take a snapshot", "snapshot", True
 
     name: Text = Field("", title="Name")
 
@@ -195,9 +206,10 @@ class Snapshot(OnVm):
 
 class Clone(Snapshot):
     label, function = "Clone", "clone"
+    needs = RequestKind.LAUNCH, RequestKind.DISK
 
     def plan(self, scene: Scene) -> Plan:
-        _new_name(scene, self.name)
+        new_name(scene, self.name)
         return super().plan(scene)
 
 
@@ -221,6 +233,7 @@ class DeleteSnapshot(Rollback):
 
 class AddDisk(OnVm):
     label, function = "Add a disk", "add-disk"
+    needs, spends = (RequestKind.DISK,), True
 
     size: Text = Field("10GB", title="Size")
 
@@ -268,4 +281,5 @@ class Password(OnVm):
 
 class Delete(OnVm):
     label, function, destructive = "Delete", "rm", True
+    needs = (RequestKind.DELETE,)
     warning = "Its disks and snapshots are deleted, with all their data."

@@ -9,22 +9,47 @@ from __future__ import annotations
 import json
 import sys
 from collections.abc import Callable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from bob.alerts.model import one_line
+from keystoneauth1.exceptions import ClientException
+from openstack.exceptions import SDKException
+
+from bob.actions import child, staging, unpacking
+from bob.actions.calling import RunWorker
 from bob.census import access
+from bob.clients.openstack import Client
+from bob.cloud import defaults
 from bob.cloud.connection import connected
 from bob.cloud.defaults import Size
-from bob.errors import BobError, UsageError
+from bob.cloud.room import explain
+from bob.diskimages.files import Workspace
+from bob.diskimages.hardware import Choices
+from bob.errors import BobError, Permanent, UsageError
+from bob.identity import extension
 from bob.projects import setup
 from bob.state.node_context import NodeContext
 from bob.storage.gate import check_storage
-from bob.vms import actions, cloning, launch, launching, snapshots, volumes
+from bob.vms import (
+    actions,
+    cloning,
+    firewall,
+    installing,
+    launch,
+    launching,
+    machines,
+    plugging,
+    snapshots,
+    volumes,
+)
 from bob.vms.session import Session
 from bob.vms.ssh_key import Key
 
-LINE = 1000
+TOKEN_SECONDS = RunWorker.timeout + 300
+AT_ONCE = 4
 
 
 def _launch(session: Session, given: Mapping[str, Any]) -> None:
@@ -40,7 +65,12 @@ def _launch(session: Session, given: Mapping[str, Any]) -> None:
         apart=given["apart"],
     )
     image = launch.existing_image(session.cloud, given["image"], size)
-    for each in launching.run(session, request, image, None, wait=False):
+    if image.disk_format == "iso":
+        work = Workspace(Path.home(), 0, session.say)
+        made = installing.install(session, request, image.id, Choices(), work)
+    else:
+        made = list(launching.run(session, request, image, None, wait=False))
+    for each in made:
         session.say(f"{each.machine.name} is running at {each.machine.address or 'a DHCP address'}")
 
 
@@ -60,6 +90,38 @@ def _delete_snapshot(session: Session, server: Any, snapshot: str) -> None:
     snapshots.remove(session.cloud, snapshots.find(session.cloud, server, snapshot))
 
 
+def _several(session: Session, given: Mapping[str, Any]) -> None:
+    def attempt(arguments: dict[str, Any]) -> str:
+        name = arguments.pop("vm")
+        try:
+            name = (server := session.cloud.compute.get_server(name)).name
+            ON_VM[given["function"]](replace(session, say=lambda _: None), server, **arguments)
+        except (BobError, ClientException, SDKException) as error:
+            return f"{name}: {(error if isinstance(error, BobError) else explain(error)).message}"
+        session.say(f"{name}: done")
+        return ""
+
+    with ThreadPoolExecutor(AT_ONCE) as pool:
+        if failed := list(filter(None, pool.map(attempt, given["calls"]))):
+            raise Permanent(f"{len(failed)} of {len(given['calls'])} failed: {'; '.join(failed)}")
+
+
+def _add_project(session: Session, given: Mapping[str, Any]) -> None:
+    (outside,), checksums = session.networks([""])
+    setup.ensure(session.cloud, **given, outside=outside, software_checksums=checksums)
+
+
+def _set_quota(session: Session, given: dict[str, Any]) -> None:
+    setup.set_quota(session.cloud, session.cloud.identity.get_project(given.pop("project")), given)
+
+
+OTHERS: Mapping[str, Callable[[Session, dict[str, Any]], object]] = {
+    "launch": _launch,
+    "several": _several,
+    "add-project": _add_project,
+    "quota": _set_quota,
+    "delete-image": lambda session, given: session.cloud.image.delete_image(given["image"]),
+}
 ON_VM: Mapping[str, Callable[..., object]] = {
     "start": actions.start,
     "stop": actions.stop,
@@ -68,24 +130,27 @@ ON_VM: Mapping[str, Callable[..., object]] = {
     "resize": actions.resize,
     "move": actions.move,
     "password": actions.set_password,
+    "label": actions.label,
+    "remove-nic": plugging.remove,
 }
 AS_OWNER: Mapping[str, Callable[..., object]] = {
     "snapshot": snapshots.take,
     "rollback": _roll_back,
     "delete-snapshot": _delete_snapshot,
     "clone": _clone,
+    "open": firewall.open_ports,
+    "close": firewall.close_ports,
+    "add-nic": plugging.add,
     "add-disk": lambda session, server, size: volumes.add(session, server, size),
 }
-WITHOUT_WRITES = ("stop", "password", "quota")
+WITHOUT_WRITES = ("stop", "password", "quota", "add-project", "label", "open", "close")
 
 
 def call(session: Session, function: str, arguments: dict[str, Any]) -> None:
     """Dispatch a call by function name. Raises `BobError` or an openstacksdk error."""
     cloud = session.cloud
-    if function == "launch":
-        _launch(session, arguments)
-    elif function == "quota":
-        setup.set_quota(cloud, cloud.identity.get_project(arguments.pop("project")), arguments)
+    if function in OTHERS:
+        OTHERS[function](session, arguments)
     elif function in ON_VM:
         ON_VM[function](session, cloud.compute.get_server(arguments.pop("vm")), **arguments)
     else:
@@ -94,9 +159,17 @@ def call(session: Session, function: str, arguments: dict[str, Any]) -> None:
             AS_OWNER[function](owner, server, **arguments)
 
 
-def _login(context: NodeContext, member: Mapping[str, str] | None) -> dict[str, str]:
-    if not (admin := access.login(context.management(), context.nomad(), inside=True)):
-        raise UsageError("the cluster has no cloud", cure="Deploy one: bob deploy cloud")
+def _token(api: Client, member: Mapping[str, str]) -> str:
+    """Return a token that outlasts the task. The console has applied the approval rules."""
+    if member.get("user"):
+        with suppress(extension.Outdated):
+            who = member["user"], member["project"], TOKEN_SECONDS, member["credential"]
+            return extension.issue(api, *who, approved=True)
+    return member["token"]
+
+
+def _login(api: Client, member: Mapping[str, str] | None) -> dict[str, str]:
+    admin = api.login
     found = {key: admin[key] for key in ("auth_url", "interface")} | {
         "region_name": admin["region"]
     }
@@ -104,7 +177,7 @@ def _login(context: NodeContext, member: Mapping[str, str] | None) -> dict[str, 
         found["cacert"] = str(Path.home() / "ca.pem")
         Path(found["cacert"]).write_text(admin["ca"])
     if member:
-        token = {"auth_type": "v3token", "token": member["token"]}
+        token = {"auth_type": "v3token", "token": _token(api, member)}
         return found | token | {"project_id": member["project"]}
     return found | {
         "OS_USERNAME": admin["username"],
@@ -115,30 +188,56 @@ def _login(context: NodeContext, member: Mapping[str, str] | None) -> dict[str, 
     }
 
 
+def _ensure_flavor(api: Client, function: str, arguments: Mapping[str, Any]) -> None:
+    """Create the approved size as a flavor. A member would get the next larger one."""
+    with connected(_login(api, None)) as cloud:
+        if function == "launch":
+            defaults.ensure_size(cloud, Size(*arguments["size"]))
+        else:
+            old = machines.size_of(server := cloud.compute.get_server(arguments["vm"]))
+            new = Size(
+                *(arguments[key] or getattr(old, key) for key in ("cores", "memory", "disk"))
+            )
+            defaults.ensure_size(cloud, new, specs=server.flavor.get("extra_specs"))
+
+
+def _import(session: Session, api: Client, given: Mapping[str, Any]) -> None:
+    arguments, cloud = given["arguments"], session.cloud
+    if vm := arguments["vm"]:
+        vm["networks"] = [each.id for each in session.networks(vm["networks"])[0]]
+    admin = {
+        "user": cloud.current_user_id,
+        "project": cloud.current_project_id,
+        "credential": "",
+        "token": "",
+    }
+    unpacking.run(_login(api, given["member"] or admin), arguments, on_ceph=session.on_ceph)
+
+
 def main() -> None:
     """Run the call given on stdin. Exits with status 1 on error."""
-    given, last = json.load(sys.stdin), ""
-
-    def say(text: str) -> None:
-        nonlocal last
-        if text != last:
-            sys.stdout.write(one_line(last := text, LINE) + "\n")
-            sys.stdout.flush()
-
+    given = json.load(sys.stdin)
     context, member = NodeContext.unpack(given["cluster"], Path.home()), given["member"]
-    try:
-        on_ceph = given["function"] not in WITHOUT_WRITES and check_storage(context)
-        with connected(_login(context, member)) as cloud:
-            session = Session(
-                cloud,
-                None if member else context,
-                say,
-                lambda text: say(f"warning: {text}"),
-                on_ceph,
-            )
-            call(session, given["function"], given["arguments"])
-    except BobError as error:
-        sys.exit(one_line(f"{error.message.rstrip('.')}. {error.cure}".strip(), LINE))
+    function, arguments = given["function"], given["arguments"]
+    with child.reporting() as say, ExitStack() as stack:
+        if not (admin := access.login(context.management(), context.nomad(), inside=True)):
+            raise UsageError("the cluster has no cloud", cure="Deploy one: bob deploy cloud")
+        api = Client(admin)
+        if function == "import":
+            stack.callback(staging.discard, context.management(), api, arguments["upload"])
+        on_ceph = arguments.get("function", function) not in WITHOUT_WRITES and check_storage(
+            context
+        )
+        cloud = stack.enter_context(connected(_login(api, member)))
+        session = Session(
+            cloud, None if member else context, say, lambda text: say(f"warning: {text}"), on_ceph
+        )
+        if given.get("approved") and function in ("launch", "resize"):
+            _ensure_flavor(api, function, arguments)
+        if function == "import":
+            _import(session, api, given)
+        else:
+            call(session, function, arguments)
 
 
 if __name__ == "__main__":

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from functools import partial
 from pathlib import Path
 
+from bob.agent.governance import Governance
 from bob.agent.monitoring import Monitoring
 from bob.agent.programs import Programs
 from bob.agent.pruning import Pruner
@@ -72,6 +73,7 @@ class Leading:
         nomad = partial(self._nomad, unfenced)
         self._pruner = Pruner(agents, nomad)
         self._monitoring = Monitoring(config, unfenced, nomad, self._elector, self._robot.repairs)
+        self._governance = Governance(config.cluster, agents, nomad, self.leads)
         self._silent_agents = SilentAgents(mgmt, self._nomad, self.leads)
         self._incidents = Recorder(self._networks, self.leads, self._elector.commit)
         self._web = WebUnit(config.node, unfenced)
@@ -86,6 +88,7 @@ class Leading:
             "forgetting": self._pruner.run,
             "cloud-audit": self._auditor.run,
             **self._monitoring.works(),
+            **self._governance.works(),
             **paced("silent agents", self._silent_agents.step),
             **paced("incidents", self._incidents.step),
             **paced("web console", self._web.step),

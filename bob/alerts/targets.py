@@ -92,7 +92,7 @@ def send_to(
         "recipients": [each for each in recipients if each != EVERYBODY],
         "level": message.level,
         "title": f"[{cluster}] {message.level.upper()}: {message.title}",
-        "body": f"{message.body}\nAlert: {message.alert}",
+        "body": message.body + f"\nAlert: {message.alert}" * bool(message.alert),
         "environment": proxy.environment(),
     }
     child = programs.own_module("bob.alerts.notify")

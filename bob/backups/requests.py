@@ -37,3 +37,15 @@ def open_files(target: str, backup: Backup, server: str) -> Request:
     """Open a VM's backup on a server, so that its files can be read."""
     params = {"backup": backup.id, "subject": backup.subject, "files": server}
     return Request("restore-vm", target, params)
+
+
+def add_target(name: str, url: str, copy_of: str = "", *, read_only: bool = False) -> Request:
+    """Open or create the repository of a target whose login has been stored."""
+    return Request(
+        "add-backup-target", name, {"url": url, "copy_of": copy_of, "read_only": read_only}
+    )
+
+
+def remove_target(name: str) -> Request:
+    """Forget a target, and leave its backups there."""
+    return Request("remove-backup-target", name)

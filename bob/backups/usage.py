@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import re
+import time
+from collections.abc import Iterator
 from typing import IO
 
-from bob.metering import ledger
+from bob.metering import ledger, resources, traffic
 from bob.monitoring import database, settings
 from bob.operations.step import LeaderContext
 from sidecars.runtime.influx import METERING
@@ -18,13 +20,21 @@ def _database(context: LeaderContext) -> database.Database:
     return database.on_node(settings.load(context.consul, context.nomad))
 
 
+def lines(store: database.Database, now: float) -> Iterator[str]:
+    """Yield the ledger's points. Older traffic is only in the closed bills, which are in Consul."""
+    yield from (each.line() for page in ledger.pages(store) for each in page)
+    yield from (each.line() for history in resources.histories(store) for each in history)
+    yield from traffic.recent(store, now)
+    departments = ledger.departments(store)
+    for ident, name in ledger.projects(store).items():
+        yield ledger.project_line(ident, name, departments.get(ident, ""))
+
+
 def dump(context: LeaderContext, sink: IO[bytes]) -> bool:
     """Write the records; return whether there are any."""
     if not settings.is_deployed(context.consul):
         return False
-    store = _database(context)
-    sink.writelines(each.line().encode() for page in ledger.pages(store) for each in page)
-    sink.writelines(ledger.project_line(*each).encode() for each in ledger.projects(store).items())
+    sink.writelines(each.encode() for each in lines(_database(context), time.time()))
     return sink.tell() > 0
 
 

@@ -14,6 +14,7 @@ from bob.cloud.failover import Load
 from bob.durations import iso
 from bob.errors import Temporary
 from bob.vms import machines
+from bob.vms.guest_ssh import USER
 from computeha.evacuation import facts, nova
 
 STATES = {"ACTIVE": "running", "BUILD": "building", "SHUTOFF": "stopped", "ERROR": "failed"}
@@ -48,6 +49,8 @@ class Vm:
     obstacle: str
     """Why the VM cannot be live-migrated or evacuated to an arbitrary host, e.g. a PCI device."""
     ha: facts.Vm
+    tags: tuple[str, ...] = ()
+    notes: str = ""
 
     @property
     def load(self) -> Load:
@@ -60,6 +63,7 @@ def read(server: Json) -> Vm:
     flavor, metadata = server["flavor"], server["metadata"]
     addresses = [each for network in server["addresses"].values() for each in network]
     pci = any("pci_passthrough" in each for each in flavor.get("extra_specs") or ())
+    user = metadata.get(machines.USER, "")  # set by its owner, and shown in a command to copy
     return Vm(
         server["id"],
         server["name"],
@@ -68,7 +72,7 @@ def read(server: Json) -> Vm:
         STATES.get(server["status"]) or server["status"].lower().replace("_", " "),
         machines.address_of(addresses, metadata),
         intern(metadata.get(machines.IMAGE, "")),
-        intern(metadata.get(machines.USER, "")),
+        intern(user if USER.fullmatch(user) else ""),
         flavor["vcpus"],
         flavor["ram"],
         flavor["disk"],
@@ -77,6 +81,8 @@ def read(server: Json) -> Vm:
         backed_up=metadata.get("backup", "").lower() not in nova.NO,
         obstacle="it needs a PCI device" if pci else "",
         ha=nova.read_vm(server, shared_disks=True),
+        tags=tuple(sorted(server.get("tags") or ())),
+        notes=server.get("description") or "",
     )
 
 

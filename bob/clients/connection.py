@@ -20,6 +20,17 @@ SAFE_METHODS = frozenset({"GET", "HEAD"})
 NO_BODY = frozenset({HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED})
 
 
+class Stream:
+    """A request body of `length` bytes that is produced while it is sent, and only once."""
+
+    def __init__(self, length: int, chunks: Iterator[bytes]) -> None:
+        self.length, self._chunks = length, chunks
+
+    def read(self, _: int) -> bytes:
+        """Return the next chunk, or b"" at the end."""
+        return next(filter(None, self._chunks), b"")
+
+
 class Connection:
     """One connection to a server."""
 
@@ -102,10 +113,12 @@ class Connection:
         return line.decode("latin-1").rstrip("\r\n")
 
 
-def _length(data: bytes | BinaryIO | None) -> int:
+def _length(data: bytes | BinaryIO | Stream | None) -> int:
     """Return the body length in bytes; for a file, from its current position."""
     if data is None or isinstance(data, bytes):
         return len(data or b"")
+    if isinstance(data, Stream):
+        return data.length
     begin = data.tell()
     end = data.seek(0, os.SEEK_END)
     data.seek(begin)

@@ -19,6 +19,8 @@ from openstack.exceptions import SDKException
 
 from bob import logs
 from bob.clients import routes
+from bob.clients.openstack import Client
+from bob.clients.openstack.session import SharedToken
 from bob.cloud import room, tokens
 from bob.cloud.access import NOVA_VERSION
 from bob.cloud.defaults import Cloud
@@ -118,6 +120,18 @@ def token_of(cloud: Cloud) -> tokens.Token:
     )
 
 
+def light_client(cloud: Cloud) -> Client:
+    """Return Bob's own client with the SDK's token, for code that the daemons share."""
+    token = token_of(cloud)
+    login = dict.fromkeys(("username", "password", "project"), "") | {
+        "auth_url": cloud.config.config["auth"]["auth_url"],
+        "region": token.region,
+        "interface": token.interface,
+        "ca": token.ca_file and Path(token.ca_file).read_text(),
+    }
+    return Client(login, token=SharedToken(token.id, token.document, float("inf")))
+
+
 def warm_up(cloud: Cloud) -> None:
     """Prime the services' token caches in the background while the caller starts on Neutron.
 
@@ -185,7 +199,7 @@ def _open(
     cloud = cast(Cloud, openstack.connection.Connection(config=site))
     cloud.session.session.trust_env = proxied
     routes.follow(cloud.session.session)
-    if token:
-        _reuse(cloud.session, token.id)
+    if known := token.id if token else options.get("token"):  # an API token's cannot be exchanged
+        _reuse(cloud.session, known)
     cloud.session.get_token()
     return cloud

@@ -150,6 +150,11 @@ def _against(size: Size, room: Room) -> str:
 
 _WORDS = (
     (
+        r"Policy doesn't allow|disallowed by policy|not authorized to complete",
+        "this needs another role, an approval or more budget: {all}",
+        "The web console says which, and takes requests for approval.",
+    ),
+    (
         r"ServiceUnavailable|ConnectFailure|MessagingTimeout|not have any supported versions",
         "an OpenStack service cannot reach another one",
         "Find out which with bob status, then run the command again.",
@@ -215,6 +220,11 @@ def explain(error: Exception, user: str = "admin") -> BobError:
     from keystoneauth1 import exceptions as login
     from openstack import exceptions
 
+    if isinstance(error, login.MissingAuthMethods):
+        cure = "Create an API token in the web console, under Account, and use its clouds.yaml."
+        return Permanent(f"{user} needs a second factor", cure=cure)
+    if not user and isinstance(error, login.Unauthorized | login.NotFound):
+        return Permanent("Keystone rejected the token", cure="It has expired or was revoked.")
     if isinstance(error, login.Unauthorized) and user != "admin":
         return Permanent(
             f"Keystone rejected the login of {user}",

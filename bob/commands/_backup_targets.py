@@ -174,7 +174,7 @@ def add(
     options: Options,
 ) -> None:
     """Add a target. A --key-file that does not exist gets a new recovery key."""
-    from bob.backups import records
+    from bob.backups import records, requests
     from bob.backups.target import check_name, read
     from bob.keys import BACKUP_TARGETS
 
@@ -195,8 +195,8 @@ def add(
         whole = target.model_copy(update={"key": key})
         context.management().kv.put(BACKUP_TARGETS + name, whole.model_dump_json())
 
-    params = {"url": target.url, "copy_of": copy_of, "read_only": read_only}
-    replace(options, yes=True).run("add-backup-target", name, params=params, prepare=store)
+    request = requests.add_target(name, target.url, copy_of, read_only=read_only)
+    replace(options, yes=True).submit(request, prepare=store)
     if target.scheme.startswith("rest") and not read_only:
         is_safe = records.read_all(context.consul())[name].append_only
         console.err.print(APPEND_ONLY if is_safe else "The server is not append-only.")
@@ -262,5 +262,7 @@ def ls(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) -> Non
 @operation()
 def rm(name: Annotated[str, typer.Argument(help="The target.")], *, options: Options) -> None:
     """Stop using a target. Its backups stay, and open only with the recovery key."""
+    from bob.backups import requests
+
     question = f"Forget {name} and its recovery key? Its backups stay."
-    options.run("remove-backup-target", chosen(options.cluster, name)[1], question=question)
+    options.submit(requests.remove_target(chosen(options.cluster, name)[1]), question)

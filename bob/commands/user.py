@@ -9,6 +9,7 @@ import typer
 
 from bob import console
 from bob.commands import project as projects
+from bob.commands._actions import ROLES, GroupOption, act, build, scene_of
 from bob.commands._cloud import connect, login, tell
 from bob.commands._cluster import ClusterOption, load_context
 from bob.commands._tables import table
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
     from bob.state.operator_context import Context
 
 SCHEMA = "bob/user/1"
-NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="The user.")]
+NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="The user, or DIRECTORY/NAME.")]
 FileOption = Annotated[
     Path | None, typer.Option("--file", "-f", help="For the login. Default: NAME-clouds.yaml.")
 ]
@@ -47,21 +48,33 @@ def add(
     file: FileOption = None,
     cluster: ClusterOption = None,
     output: OutputOption = Format.TEXT,
+    role: Annotated[str, typer.Option("--role", metavar="ROLE", help=ROLES)] = "member",
+    email: Annotated[str, typer.Option(metavar="ADDRESS", help="For notices of requests.")] = "",
 ) -> None:
     """Give a colleague a login, a project with a quota and a network, and a clouds.yaml."""
+    from bob.actions import direct, roles
+    from bob.actions.model import command
+    from bob.identity.roles import OF_PROJECTS, Role
     from bob.projects import users
 
     users.check_name(name)
+    build("add-user", name=name, role=role, email=email)
     limits, context = values.quota(cores, memory, disk, None), load_context(cluster)
     handout = _handout(context, name, file)
-    with connect(context) as session:
+    roles.prepare(context.management(), Role(role))
+    line = command("user", "add", name, role=role, project=project, department=department)
+    with connect(context) as session, direct.logged(session, f"Add the user {name}", line):
         if not any(session.cloud.identity.users(name=name)):
             handout.check()
-        found = projects.ensure(session, project or name, department, limits)
-        new = users.add(session.cloud, name, found, handout)
+        if role in OF_PROJECTS:
+            found = projects.ensure(session, project or name, department, limits)
+        else:
+            found = users.home(session.cloud, Role(role), project, department)
+        new = users.add(session.cloud, name, found, handout, Role(role), email)
 
     def draw() -> None:
-        tell(f"{name} is a member of the project {found.name}.")
+        what = "is a member of" if role == Role.MEMBER else f"has the role {role}, and logs in to"
+        tell(f"{name} {what} the project {found.name}.")
         if new:
             _hand_over(name, handout)
         else:
@@ -78,8 +91,11 @@ def ls(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) -> Non
 
     with connect(load_context(cluster)) as session:
         rows = users.rows(session.cloud)
-    cells = ((r["name"], ", ".join(r["projects"])) for r in rows)
-    drawn = table(("USER", "PROJECTS"), cells)
+    cells = (
+        (r["name"], ", ".join(r["projects"]), r["totp"], "active" if r["enabled"] else "disabled")
+        for r in rows
+    )
+    drawn = table(("USER", "PROJECTS", "TOTP", "STATE"), cells)
     console.emit({"schema": SCHEMA, "users": rows}, output, lambda: console.out.print(drawn))
 
 
@@ -90,8 +106,14 @@ def password(
     cluster: ClusterOption = None,
     yes: YesOption = False,
 ) -> None:
-    """Give a user a new password and clouds.yaml. For admin it prompts, or reads stdin."""
+    """Give a user a new password and clouds.yaml, and revoke their API tokens.
+
+    For admin it prompts, or reads stdin.
+    """
+    from bob.actions import direct
+    from bob.actions.model import command
     from bob.commands.config import set_values
+    from bob.identity import accounts
     from bob.projects import naming, users
 
     if name == "admin":
@@ -104,6 +126,8 @@ def password(
             detach=False,
             output=Format.TEXT,
         )
+        api = scene_of(cluster).api()
+        _tell_revoked(accounts.revoke_credentials(api, accounts.find(api, name)))
         return
     users.check_name(name)
     context = load_context(cluster)
@@ -111,7 +135,10 @@ def password(
     with connect(context) as session:
         user = naming.find(session.cloud, "user", name, naming.DEFAULT)
         console.confirm(f"Replace the password of {name}?", yes=yes)
-        users.reset_password(session.cloud, user, handout)
+        with direct.logged(
+            session, f"Reset the password: {name}", command("user", "password", name)
+        ):
+            _tell_revoked(users.reset_password(session.cloud, user, handout))
     _hand_over(name, handout)
 
 
@@ -122,14 +149,65 @@ def rm(
     yes: YesOption = False,
 ) -> None:
     """Delete a user. The project keeps its VMs."""
+    from bob.actions import direct
+    from bob.actions.model import command
     from bob.projects import naming, users
 
     users.check_name(name)
     with connect(load_context(cluster)) as session:
         user = naming.find(session.cloud, "user", name, naming.DEFAULT)
         console.confirm(f"Delete the user {name}?", yes=yes)
-        users.remove(session.cloud, user)
+        with direct.logged(session, f"Delete: {name}", command("user", "rm", name)):
+            users.remove(session.cloud, user)
     tell(f"{name} deleted. SSH keys inside VMs stay valid.")
+
+
+@app.command()
+def disable(name: NameArgument, cluster: ClusterOption = None, yes: YesOption = False) -> None:
+    """Lock a user out: sessions end within a minute, and API tokens are deleted."""
+    act(cluster, "disable-user", yes=yes, user=name)
+
+
+@app.command()
+def enable(name: NameArgument, cluster: ClusterOption = None) -> None:
+    """Let a disabled user log in again."""
+    act(cluster, "enable-user", user=name)
+
+
+@app.command("email")
+def set_email(
+    name: NameArgument,
+    address: Annotated[str, typer.Argument(help="Default: none.")] = "",
+    cluster: ClusterOption = None,
+) -> None:
+    """Set a local user's mail address, for notices of requests and budgets."""
+    act(cluster, "set-email", user=name, email=address)
+
+
+@app.command()
+def require_totp(
+    name: NameArgument = "",
+    group: GroupOption = "",
+    everyone: Annotated[
+        bool, typer.Option("--everyone", help="All but admin and the services.")
+    ] = False,
+    off: Annotated[bool, typer.Option("--off", help="Remove this requirement.")] = False,
+    cluster: ClusterOption = None,
+    yes: YesOption = False,
+) -> None:
+    """Require a second factor. Users set it up at their next login to the web console."""
+    act(cluster, "require-totp", yes=yes, user=name, group=group, everyone=everyone, off=off)
+
+
+@app.command()
+def reset_totp(name: NameArgument, cluster: ClusterOption = None, yes: YesOption = False) -> None:
+    """Remove the second factor of a user who has lost it."""
+    act(cluster, "reset-totp", yes=yes, user=name)
+
+
+def _tell_revoked(count: int) -> None:
+    if count:
+        tell(f"API tokens, EC2 keys and trusts revoked: {count}.")
 
 
 def _handout(context: Context, name: str, file: Path | None) -> Handout:

@@ -14,7 +14,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
-from bob import console, paths
+from bob import paths, units
 from bob.errors import Permanent, UsageError
 from bob.machine.caching import Say
 
@@ -92,7 +92,7 @@ class File:
         """Return the file's hex digest."""
         found = hashlib.new(algorithm)
         for number, chunk in enumerate(self.chunks()):
-            say(console.progress(f"verifying {self.name}", number * CHUNK, self.size))
+            say(units.progress(f"verifying {self.name}", number * CHUNK, self.size))
             found.update(chunk)
         return found.hexdigest()
 
@@ -135,8 +135,9 @@ def without_zeros(start: int, chunk: bytes) -> Iterator[tuple[int, memoryview]]:
 class Workspace:
     """A scratch directory, with a `limit` on the total bytes unpacked into it."""
 
-    def __init__(self, directory: Path, limit: int, say: Say) -> None:
+    def __init__(self, directory: Path, limit: int, say: Say, keep_free: int = 0) -> None:
         self.say = say
+        self._keep_free = keep_free
         self._directory = directory
         self._limit = self._left = limit
 
@@ -169,7 +170,7 @@ class Workspace:
         path, done = self.new_directory() / "file", 0
         with path.open("wb") as target:
             for chunk in chunks:
-                if shutil.disk_usage(path).free < KEEP_FREE:
+                if shutil.disk_usage(path).free < max(KEEP_FREE, self._keep_free):
                     raise Permanent(
                         f"{self._directory.parent} has no room for {name}",
                         cure="Free some disk space, or set BOB_CACHE to another directory.",
@@ -178,7 +179,7 @@ class Workspace:
                     target.seek(offset)
                     target.write(data)
                 done += len(chunk)
-                self.say(console.progress(f"{doing} {name}", done, size))
+                self.say(units.progress(f"{doing} {name}", done, size))
             target.truncate(done)
         return File(name, path, done)
 

@@ -63,6 +63,7 @@ def of_notification(notification: Mapping[str, Any]) -> list[Entry]:
     state, vm = CHANGES.get(found[1]) if found else None, notification["payload"]
     if state is None or not vm.get("launched_at"):
         return []
+    has_root_disk = not (vm.get("image_ref_url") or "").endswith("/")  # else it boots from a volume
     launched = Entry(
         vm["instance_id"],
         unix(vm["launched_at"]),
@@ -72,7 +73,7 @@ def of_notification(notification: Mapping[str, Any]) -> list[Entry]:
         vm["tenant_id"],
         int(vm["vcpus"]),
         int(vm["memory_mb"]),
-        int(vm["ephemeral_gb"]) + int(vm["root_gb"]),
+        int(vm["ephemeral_gb"]) + int(vm["root_gb"]) * has_root_disk,
     )
     ended = vm.get("terminated_at") if state == DELETED else None
     return _with_end(launched, state, ended or notification["timestamp"])
@@ -97,7 +98,7 @@ def of_server(server: Mapping[str, Any]) -> list[Entry]:
         server["tenant_id"],
         flavor["vcpus"],
         flavor["ram"],
-        flavor["ephemeral"] + flavor["disk"],
+        flavor["ephemeral"] + flavor["disk"] * (server.get("image") != ""),
     )
     return _with_end(launched, state, server.get("OS-SRV-USG:terminated_at") or server["updated"])
 
@@ -111,9 +112,11 @@ def _with_end(launched: Entry, state: str, at: str) -> list[Entry]:
     return [launched] if state == ALLOCATED else [launched, end]
 
 
-def project_line(project: str, name: str) -> str:
+def project_line(project: str, name: str, department: str = "") -> str:
     """Encode a project's name as a point, so that it is still known after the project is gone."""
-    return line("project", {"project": project}, {"name": name}, NANOSECONDS)
+    return line(
+        "project", {"project": project}, {"name": name, "department": department}, NANOSECONDS
+    )
 
 
 def pages(database: Database) -> Iterator[list[Entry]]:
@@ -132,3 +135,9 @@ def projects(database: Database) -> dict[str, str]:
     """Return the project names by id."""
     found = database.rows("SELECT * FROM project", database=METERING)
     return {row["project"]: row["name"] for row in found}
+
+
+def departments(database: Database) -> dict[str, str]:
+    """Return the names of the projects' departments by project id."""
+    found = database.rows("SELECT * FROM project", database=METERING)
+    return {row["project"]: row.get("department") or "" for row in found}

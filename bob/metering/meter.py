@@ -1,8 +1,7 @@
-"""Metering on the leader: stores notifications, reconciles with Nova and publishes events."""
+"""Metering on the leader: keeps the ledger, publishes events, and runs the billing tasks."""
 
 from __future__ import annotations
 
-import json
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -12,9 +11,12 @@ from typing import Any
 from bob import logs
 from bob.clients.consul import Consul
 from bob.clients.nomad import Nomad
+from bob.clients.openstack import IDENTITY, Client
+from bob.clients.openstack.session import SharedToken
 from bob.errors import BobError
-from bob.keys import EVACUATION_KEY, METERING_KEY, SERVICES
-from bob.metering import events, ledger
+from bob.identity import departments
+from bob.keys import EVACUATION_KEY, METERING_KEY, ROUTINES, SERVICES
+from bob.metering import billing, budgets, events, ledger, resources, traffic
 from bob.metering.queue import Notifications
 from bob.monitoring import documents, webhooks
 from bob.monitoring.database import Database
@@ -23,6 +25,7 @@ from bob.services.catalogue import own_catalogue
 from bob.services.configuration.store import reveal
 from bob.services.nova import NovaReader
 from bob.services.openstack import environment, login_of
+from bob.state.view import RECOVERY
 from bob.waiting import Deadline
 from healthcheck.findings import Finding, Level
 from sidecars.monitoring.lines import normalize
@@ -30,10 +33,13 @@ from sidecars.runtime.influx import EVENTS, METERING
 
 RECONCILE_SECONDS, RETRY_SECONDS, FULL_SECONDS = 300.0, 60.0, 86400.0
 OVERLAP_SECONDS = 600.0
+BILLING_SECONDS, NEW_BUDGET_SECONDS = 900.0, 20.0
 REPORT_AFTER = 900.0  # the services that metering needs have their own findings
 CURES = {
     "notifications": "Check RabbitMQ, or run: bob deploy cloud",
     "reconciliation": "Check Nova and bob monitoring status.",
+    "resources": "Check Cinder, Glance, Neutron and bob monitoring status.",
+    "billing": "Check bob monitoring status.",
     "publishing": "The events are kept. Fix the endpoint, or: bob monitoring publish --off",
 }
 
@@ -47,7 +53,8 @@ class Meter:
         self._queue = Notifications()
         self._due = dict.fromkeys(CURES, Deadline(0))
         self._failing: dict[str, float | None] = {}
-        self._projects: dict[str, str] = {}
+        self._projects: dict[str, tuple[str, str]] = {}
+        self._next_billing, self._token = Deadline(0), SharedToken()
         self._looked_up: set[str] = set()
 
     def step(self, settings: Settings, database: Database) -> None:
@@ -59,6 +66,8 @@ class Meter:
             "publishing": self._publish,
             "notifications": partial(self._consume, settings),
             "reconciliation": self._reconcile,
+            "resources": self._poll,
+            "billing": self._bill,
         }
         deployed = self._consul.kv.get(f"{SERVICES}compute")
         for name, task in tasks.items():
@@ -123,19 +132,60 @@ class Meter:
         """Update the ledger from Nova's recent changes, and once a day from all its VMs."""
         if self._consul.kv.get(EVACUATION_KEY):
             return RETRY_SECONDS
-        admin = environment(own_catalogue(), self._consul, self._nomad().variables)
-        nova, now = NovaReader(login_of(self._consul, admin)), time.time()
+        api = self._api()
+        nova, now = NovaReader(api.login, token=api.token), time.time()
         last = documents.read(self._consul, METERING_KEY)
         full = now - last.get("full", 0) >= FULL_SECONDS
         changes = nova.changes(0 if full else last["reconciled"] - OVERLAP_SECONDS)
         database.write(_lines(changes, nova, database if full else None), METERING)
-        projects = nova.projects()
+        domains = {each["id"]: each["name"] for each in departments.domains(api)}
+        projects = {
+            each["id"]: (each["name"], domains.get(each["domain_id"], ""))
+            for each in api.listed(IDENTITY, "/projects", "projects")
+        }
         renamed = projects.items() - (() if full else self._projects.items())
-        database.write((ledger.project_line(*each) for each in renamed), METERING)
+        database.write((ledger.project_line(ident, *names) for ident, names in renamed), METERING)
         self._projects = projects
-        done = {"reconciled": now, "full": now if full else last["full"]}
-        self._consul.kv.put(METERING_KEY, json.dumps(done))
+        self._note(reconciled=now, full=now if full else last["full"])
         return RECONCILE_SECONDS
+
+    def _poll(self, database: Database) -> float:
+        """Update the ledger of volumes, snapshots, images and floating IPs."""
+        if self._must_wait():
+            return RETRY_SECONDS
+        now, seen = int(time.time()), resources.sense(self._api())
+        newest = (each[-1] for each in resources.histories(database))
+        known = {each.resource: each for each in newest if each.size or each.resource in seen}
+        before = documents.read(self._consul, METERING_KEY).get("resources", 0)
+        database.write((e.line() for e in resources.changes(known, seen, before, now)), METERING)
+        self._note(resources=now)
+        return RECONCILE_SECONDS
+
+    def _bill(self, database: Database) -> float:
+        """Record traffic, close a month and charge the budgets: regularly, and for a new budget."""
+        if self._must_wait():
+            return RETRY_SECONDS
+        consul, now = self._consul, time.time()
+        if self._next_billing.passed() or any(
+            e.spent is None for e in budgets.read_all(consul).values()
+        ):
+            done = documents.read(consul, METERING_KEY).get("traffic")
+            self._note(traffic=traffic.advance(database, done, now))
+            billing.charge(consul, database, now)
+            more = billing.close_next(consul, database, now)
+            self._next_billing = Deadline(0 if more else BILLING_SECONDS)
+        return NEW_BUDGET_SECONDS
+
+    def _must_wait(self) -> bool:
+        """Return whether VMs are being evacuated, or a recovery has yet to restore the ledger."""
+        return any(map(self._consul.kv.get, (EVACUATION_KEY, ROUTINES + RECOVERY)))
+
+    def _api(self) -> Client:
+        admin = environment(own_catalogue(), self._consul, self._nomad().variables)
+        return Client(login_of(self._consul, admin), token=self._token)
+
+    def _note(self, **done: float) -> None:
+        documents.edit(self._consul, METERING_KEY, lambda known: known.update(done))
 
 
 def _lines(

@@ -29,6 +29,11 @@ class Prices(BaseModel):
     core_hour: Price
     memory_gib_hour: Price
     disk_gib_hour: Price
+    volume_gib_hour: Price = Decimal(0)
+    snapshot_gib_hour: Price = Decimal(0)
+    image_gib_hour: Price = Decimal(0)
+    floating_ip_hour: Price = Decimal(0)
+    traffic_gib: Price = Decimal(0)
 
     def cost(self, amounts: Sequence[Decimal]) -> Decimal:
         """Return the total cost of `amounts`, which are in the order of `HOURS`."""
@@ -36,9 +41,30 @@ class Prices(BaseModel):
         return cores * self.core_hour + memory * self.memory_gib_hour + disk * self.disk_gib_hour
 
 
+PriceLists = Mapping[int, Prices]
+"""Price lists by the Unix time from which they apply."""
+
+
+def prices_at(lists: PriceLists, at: float) -> Prices | None:
+    """Return the price list that applies at a time."""
+    return lists[max(started)] if (started := [each for each in lists if each <= at]) else None
+
+
+def priced(lists: PriceLists, begin: int, until: int) -> Iterator[tuple[Prices, int]]:
+    """Yield each price list that applies between two times, with its seconds."""
+    for start, end in pairwise([*sorted(lists), until]):
+        if (seconds := min(end, until) - max(start, begin)) > 0:
+            yield lists[start], seconds
+
+
+def month_of(at: float) -> str:
+    """Return the month of a Unix time, like 2026-03."""
+    return f"{datetime.fromtimestamp(at, UTC):%Y-%m}"
+
+
 def month(text: str | None, now: float) -> tuple[int, int]:
     """Return the UTC start and end of a month (default: the current one), capped at `now`."""
-    text = text or f"{datetime.fromtimestamp(now, UTC):%Y-%m}"
+    text = text or month_of(now)
     if not (found := re.fullmatch(r"(2[0-9]{3})-(0[1-9]|1[0-2])", text)):
         raise UsageError(f"--month {text!r} is not a month", cure="Write it like 2026-03.")
     year, number = int(found[1]), int(found[2])
@@ -49,14 +75,14 @@ def month(text: str | None, now: float) -> tuple[int, int]:
     return int(start), int(min(end, now))
 
 
-def _spans(entries: Sequence[Entry], start: int, end: int) -> Iterator[tuple[Entry, int]]:
-    """Yield each entry with its seconds in the period. The first starts at the VM's creation."""
+def _spans(entries: Sequence[Entry], start: int, end: int) -> Iterator[tuple[Entry, int, int]]:
+    """Yield each entry with its start and end in the period. The first starts at creation."""
     edges = [entries[0].created, *(each.at for each in entries[1:]), end]
     for entry, (begin, until) in zip(entries, pairwise(edges), strict=True):
         if entry.state == DELETED:
             return
-        if (seconds := min(until, end) - max(begin, start)) > 0:
-            yield entry, seconds
+        if max(begin, start) < min(until, end):
+            yield entry, max(begin, start), min(until, end)
 
 
 def _allocation(entry: Entry) -> tuple[Decimal, ...]:
@@ -64,7 +90,8 @@ def _allocation(entry: Entry) -> tuple[Decimal, ...]:
     return Decimal(entry.cores * held), Decimal(entry.memory * held) / 1024, Decimal(entry.disk)
 
 
-def _round(amount: Decimal, places: int = 4) -> Decimal:
+def rounded(amount: Decimal, places: int = 4) -> Decimal:
+    """Round half up, as invoices do."""
     return amount.quantize(Decimal(10) ** -places, ROUND_HALF_UP)
 
 
@@ -73,17 +100,18 @@ def by_vm(
     period: tuple[int, int],
     projects: Mapping[str, str],
     cpu: Mapping[str, float],
-    prices: Prices | None,
+    prices: Prices | PriceLists | None,
 ) -> list[dict[str, Any]]:
     """Return one row per VM that existed in the period, largest consumer first."""
     grouped, rows = defaultdict(list), []
+    lists = {0: prices} if isinstance(prices, Prices) else prices or {}
     for entry in sorted(entries, key=lambda each: (each.at, each.state != ALLOCATED)):
         grouped[entry.vm].append(entry)
     for vm, its in grouped.items():
         if not (spans := list(_spans(its, *period))):
             continue
         amounts = [
-            Decimal(sum(_allocation(entry)[n] * seconds for entry, seconds in spans)) / 3600
+            Decimal(sum(_allocation(entry)[n] * (b - a) for entry, a, b in spans)) / 3600
             for n in range(len(HOURS))
         ]
         last = its[-1]
@@ -93,14 +121,17 @@ def by_vm(
             "name": last.name,
             "id": vm,
             "state": last.state,
-            "hours": _round(Decimal(sum(seconds for _, seconds in spans)) / 3600),
-            **dict(zip(HOURS, map(_round, amounts), strict=True)),
+            "hours": rounded(Decimal(sum(b - a for _, a, b in spans)) / 3600),
+            **dict(zip(HOURS, map(rounded, amounts), strict=True)),
             "cpu_percent": round(cpu[vm], 1) if vm in cpu else None,
             "idle": last.state == ALLOCATED and cpu.get(vm, IDLE_PERCENT) < IDLE_PERCENT,
         }
-        if prices:
-            row["cost_per_hour"] = _round(prices.cost(_allocation(spans[-1][0])))
-            row["cost"] = _round(prices.cost(amounts), 2)
+        if latest := prices_at(lists, period[1] - 1):
+            parts = (
+                p.cost(_allocation(e)) * n for e, a, b in spans for p, n in priced(lists, a, b)
+            )
+            row["cost_per_hour"] = rounded(latest.cost(_allocation(spans[-1][0])))
+            row["cost"] = rounded(Decimal(sum(parts)) / 3600, 2)
         rows.append(row)
     return _ranked(rows)
 

@@ -24,3 +24,12 @@ def latest(database: Database, measurement: str) -> list[dict[str, Any]]:
     # A VM that has just migrated has a series on each host.
     newest = {row[measurement]: row for row in sorted(found, key=lambda row: row.pop("time"))}
     return sorted(newest.values(), key=lambda row: -(row.get("cpu_percent") or 0))
+
+
+def of_vms(database: Database) -> dict[str, tuple[float | None, float | None]]:
+    """Return each running VM's CPU and memory use in percent, by its id."""
+    found = database.rows(
+        "SELECT last(cpu_percent) AS cpu, last(memory_percent) AS memory FROM vm "
+        "WHERE time > now() - 90s GROUP BY vm"
+    )
+    return {row["vm"]: (row.get("cpu"), row.get("memory")) for row in found}

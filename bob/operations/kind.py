@@ -141,12 +141,12 @@ class Submitted:
 
 
 def submit(
-    store: ConsulStore, request: Request, view: ClusterView, requested_by: str = ""
+    store: ConsulStore, request: Request, view: ClusterView, requested_by: str = "", ident: str = ""
 ) -> Submitted:
     """Record `request` as an operation, or return an unfinished one with the same request.
 
     Raises any error from the kind's `check`, `GuardRefused`, or `ScopeHeld` if another operation
-    holds one of the scopes. A refused request is not recorded.
+    holds one of the scopes. A refused request is not recorded. An `ident` is recorded only once.
     """
     kind = kind_of(request.kind)
     scopes = kind.scopes(request, view)
@@ -156,7 +156,7 @@ def submit(
     guards = tuple(kind.guards(request, view))
     refuse_guarded(guards, request.accepted)
     operation = Operation(
-        id=new_id(),
+        id=ident or new_id(),
         kind=kind.name,
         target=request.target,
         scopes=scopes,

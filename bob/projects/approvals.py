@@ -1,25 +1,22 @@
-"""Requests for more quota, and who decided them."""
+"""The quota requests among `bob.approvals`, as `bob project requests` and `grant` see them."""
 
 from __future__ import annotations
 
-import json
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, replace
 
+from bob.approvals import store
+from bob.approvals.decide import APPROVED, COMMENTED, DONE, FAILED, Event, Ticket, decided
+from bob.approvals.decide import PENDING as PENDING
+from bob.approvals.decide import REFUSED as REFUSED
 from bob.clients.consul import Consul
 from bob.errors import UsageError
-from bob.keys import QUOTA_REQUESTS
+from bob.identity.departments import described
+from bob.identity.roles import Role
 
-PENDING, GRANTED, REFUSED = "pending", "granted", "refused"
-KEPT = 200
-UNITS = {
-    "cores": "cores",
-    "memory": "GiB of memory",
-    "disk": "GiB of disk",
-    "addresses": "floating IPs",
-}
+GRANTED = "granted"
 
 
 @dataclass(frozen=True)
@@ -41,13 +38,26 @@ class QuotaRequest:
     @property
     def wanted(self) -> str:
         """The requested limits as text, e.g. "8 cores, 16 GiB of memory"."""
-        limits = ((name, n / 1024 if name == "memory" else n) for name, n in self.quota.items())
-        return ", ".join(f"{number:.12g} {UNITS[name]}" for name, number in limits)
+        return described(self.quota)
+
+
+def among(tickets: Iterable[Ticket]) -> list[QuotaRequest]:
+    """Select and convert the quota requests."""
+    found = []
+    for it in (each for each in tickets if each.quota):
+        head = it.id, it.project, it.project_name, it.user, it.at, it.quota, it.reason
+        if it.state == PENDING:
+            found.append(QuotaRequest(*head))
+            continue
+        last = [each for each in it.events if each.what not in (COMMENTED, DONE)][-1]
+        state = GRANTED if it.state in (APPROVED, DONE) else REFUSED
+        found.append(QuotaRequest(*head, state, last.user, last.at, last.text))
+    return found
 
 
 def read_all(consul: Consul) -> list[QuotaRequest]:
-    """Return all requests, oldest first."""
-    return [QuotaRequest(**entry.json()) for entry in consul.kv.list(QUOTA_REQUESTS)]
+    """Return all quota requests, oldest first."""
+    return among(store.read_all(consul))
 
 
 def pending(consul: Consul, ident: str) -> QuotaRequest:
@@ -61,36 +71,33 @@ def pending(consul: Consul, ident: str) -> QuotaRequest:
 
 
 def add(consul: Consul, request: QuotaRequest) -> None:
-    """Store a request, replacing the project's pending one.
-
-    The replacement has a new id, so that an admin grants only the request that they have read.
-    """
-    entries = consul.kv.list(QUOTA_REQUESTS)
-    decided = [each for each in entries if each.json()["state"] != PENDING]
-    former = [e for e in entries if e not in decided and e.json()["project"] == request.project]
-    _store(consul, request)
-    for each in (*former, *decided[:-KEPT]):
-        consul.kv.delete(each.key, cas=each.modify_index)
-
-
-def _store(consul: Consul, request: QuotaRequest) -> None:
-    consul.kv.put(QUOTA_REQUESTS + request.id, json.dumps(asdict(request)))
+    """Store a request for a cloud admin, replacing the project's pending one."""
+    store.add(consul, store.of_quota_request(asdict(request)))
 
 
 def decide(consul: Consul, ident: str, state: str, by: str, comment: str = "") -> None:
-    """Grant or refuse a request. If two admins decide at once, one gets `UsageError`."""
-    decision = {"state": state, "decided_by": by, "decided_at": time.time(), "comment": comment}
-    entry = consul.kv.get(QUOTA_REQUESTS + ident)
-    decided = json.dumps(asdict(pending(consul, ident)) | decision)
-    if not (entry and consul.kv.put(entry.key, decided, cas=entry.modify_index)):
-        raise UsageError("the request has just changed", cure="See: bob project requests")
+    """Grant or refuse a request as admin; the caller sets the quota. Raises `UsageError`."""
+    event = Event(time.time(), by, APPROVED if state == GRANTED else REFUSED, comment)
+
+    def change(ticket: Ticket) -> Ticket:
+        if (after := decided(ticket, event, Role.ADMIN, "")).state == PENDING:
+            cure = f"Approve one step: bob request approve {ident}"
+            raise UsageError("this request needs more than one approval", cure=cure)
+        return replace(after, state=DONE) if state == GRANTED else after
+
+    store.change(consul, pending(consul, ident).id, change)
 
 
 def reopen(consul: Consul, ident: str) -> None:
     """Return a granted request to pending, after its quota could not be applied."""
-    for each in read_all(consul):
-        if each.id == ident and each.state == GRANTED:
-            _store(consul, replace(each, state=PENDING, decided_by="", decided_at=0.0, comment=""))
+    event = Event(time.time(), "Bob", FAILED, "The quota could not be set.")
+
+    def change(old: Ticket) -> Ticket:
+        new = replace(old, state=PENDING, approved=old.approved - 1, events=(*old.events, event))
+        return new if old.state == DONE else old
+
+    if store.read(consul, ident):
+        store.change(consul, ident, change)
 
 
 @contextmanager

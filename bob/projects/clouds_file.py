@@ -29,6 +29,21 @@ def text(cluster: str, variables: Mapping[str, str]) -> str:
     )
 
 
+def of_token(cluster: str, login: Mapping[str, str], token: str) -> str:
+    """Render a clouds.yaml for an API token. `login` has `auth_url`, `region` and `ca`."""
+    _, ident, secret = token.split("_", 2)
+    auth = {"application_credential_id": ident, "application_credential_secret": secret}
+    entry = {
+        "auth_type": "v3applicationcredential",
+        "auth": {"auth_url": login["auth_url"], **auth},
+        "region_name": login["region"],
+        "interface": "public",
+        **({"cacert": USUAL} if login["ca"] else {}),
+    }
+    content = yaml.safe_dump({"clouds": {cluster: entry}}, sort_keys=False)
+    return f'# Save this as {USUAL}. It holds your token.\n{content}{CA}: "\n{login["ca"]}"\n'
+
+
 def chosen(cluster: str | None) -> dict[str, str] | None:
     """Return the variables of the clouds.yaml to use, or None for the operator's own login.
 

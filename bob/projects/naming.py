@@ -8,8 +8,10 @@ from typing import Any
 
 from bob.cloud.defaults import Cloud
 from bob.errors import UsageError
+from bob.services.catalogue import own_catalogue
 
 DEFAULT = "default"
+RESERVED, ENVIRONMENTS = ("admin", "service"), "env-"
 NAME = re.compile(r"\w([\w .@+-]{0,62}\w)?")
 
 
@@ -22,6 +24,32 @@ def check(kind: str, name: str, *, reserved: bool = False) -> None:
         )
     if reserved:
         raise UsageError(f"the {kind} name {name} is reserved for the cloud", cure="Use another.")
+
+
+def check_project(name: str) -> None:
+    """Raise `UsageError` if a project name is invalid or reserved."""
+    reserved = name.lower() in RESERVED or name.lower().startswith(ENVIRONMENTS)
+    check("project", name, reserved=reserved)
+
+
+def is_service(name: str) -> bool:
+    """Return whether this is a service's Keystone user name.
+
+    Undeployed services count too, since deploying one would take over the account.
+    """
+    catalogue = own_catalogue()
+    parameters = (
+        p for each in catalogue.names() for p in catalogue.service(each).parameters.values()
+    )
+    return any(name.lower() == each.shared_with.get("keystone") for each in parameters)
+
+
+def check_user(name: str) -> None:
+    """Raise `UsageError` if a user name is invalid or reserved."""
+    if "/" in name:
+        cure = "For a directory's user, see: bob role, bob user disable"
+        raise UsageError(f"{name!r} is not a valid user name", cure=cure)
+    check("user", name, reserved=name.lower() == "admin" or is_service(name))
 
 
 def departments(cloud: Cloud) -> dict[str, str]:

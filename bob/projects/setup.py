@@ -3,29 +3,26 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from ipaddress import IPv4Network
 from typing import Any
 
 from bob.cloud import access, defaults, guest, networks
-from bob.cloud.connection import in_project
+from bob.cloud.connection import in_project, light_client
 from bob.cloud.defaults import Cloud
 from bob.cloud.networks import PROJECT_TAG, Network
-from bob.errors import UsageError
+from bob.errors import Temporary, UsageError
+from bob.identity import accounts, departments, grants
+from bob.identity.departments import DEFAULT_QUOTA as DEFAULT_QUOTA
 from bob.projects import naming
-from bob.projects.operations.remove_project import RESERVED
 from bob.vms import machines, sizes
 
-ENVIRONMENTS = "env-"
 UNFINISHED = "bob-new"  # tags a project until its quota is set
-DEFAULT_QUOTA = {"cores": 16, "memory": 32 * 1024, "disk": 500, "addresses": 10}
 SPARE_PORTS = 10  # for the router, DHCP and additional NICs
 SUBNETS = tuple(map(IPv4Network, ("172.30.0.0/22", "10.254.0.0/22", "192.168.252.0/22")))
 
 
-def check_name(name: str) -> None:
-    """Raise `UsageError` if a project name is invalid or reserved."""
-    reserved = name.lower() in RESERVED or name.lower().startswith(ENVIRONMENTS)
-    naming.check("project", name, reserved=reserved)
+check_name = naming.check_project
 
 
 def ensure(
@@ -52,9 +49,7 @@ def ensure(
                 cure="Choose one: bob project add NAME --network NAME",
             )
         networks.check_addresses(cloud, outside, 1)
-        domain = (
-            naming.department_id(cloud, department) or keystone.create_domain(name=department).id
-        )
+        domain = _department(cloud, department, {**DEFAULT_QUOTA, **quota})
         project = keystone.create_project(name=name, domain_id=domain, tags=[UNFINISHED])
     new = UNFINISHED in project.tags
     set_quota(cloud, project, {**DEFAULT_QUOTA, **quota} if new else quota)
@@ -66,8 +61,28 @@ def ensure(
     return project
 
 
+def _department(cloud: Cloud, name: str, quota: Mapping[str, int]) -> str:
+    """Find or create the department of a new project. Raises `UsageError` if it does not fit."""
+    if (domain := naming.department_id(cloud, name)) == naming.DEFAULT:
+        return domain
+    if name.lower() in accounts.directories(api := light_client(cloud)):
+        raise UsageError(f"{name} is a directory", cure="Give the department another name.")
+    if domain:
+        departments.check_share(api, domain, "", quota)
+        return domain
+    domain = cloud.identity.create_domain(name=name).id
+    with suppress(Temporary):  # an auditor's directory is down, and the robot will retry
+        grants.extend_auditors(api)
+    return str(domain)
+
+
 def set_quota(cloud: Cloud, project: Any, quota: Mapping[str, int]) -> None:
-    """Set the given limits, leaving VM and volume counts unlimited. `memory` is in MiB."""
+    """Set the given limits, leaving VM and volume counts unlimited. `memory` is in MiB.
+
+    Raises `UsageError` if they exceed the department's quota.
+    """
+    if quota and project.domain_id != naming.DEFAULT:
+        departments.check_share(light_client(cloud), project.domain_id, project.id, quota)
     nova: dict[str, Any] = {"cores": quota["cores"], "instances": -1} if "cores" in quota else {}
     if nova := nova | ({"ram": quota["memory"]} if "memory" in quota else {}):
         cloud.compute.update_quota_set(project.id, **nova)
@@ -119,7 +134,9 @@ def row(cloud: Cloud, project: Any) -> dict[str, Any]:
         "used": {
             "cores": sum(machines.size_of(each).cores for each in servers),
             "memory": sum(machines.size_of(each).memory for each in servers),
-            "disk": sizes.root_disks(servers) + volumes["in_use"],
+            "disk": sizes.root_disks(servers)
+            + volumes["in_use"]
+            + sizes.counted_images(cloud, project.id, project.domain_id),
             "addresses": len(list(cloud.network.ips(project_id=project.id))),
         },
         "quota": {

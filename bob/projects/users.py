@@ -1,4 +1,4 @@
-"""Manages users. They get the `member` role, since `admin` in any project is cloud-wide."""
+"""Local users, and the clouds.yaml files that they are handed."""
 
 from __future__ import annotations
 
@@ -6,14 +6,17 @@ import os
 import secrets
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
+from bob.cloud.connection import light_client
 from bob.cloud.defaults import Cloud
 from bob.errors import UsageError
+from bob.identity import accounts, departments, grants, roster
+from bob.identity.accounts import Actor
+from bob.identity.roles import Role
 from bob.projects import clouds_file, naming
-from bob.services.catalogue import own_catalogue
 
 
 @dataclass(frozen=True)
@@ -56,25 +59,34 @@ class Handout:
             raise
 
 
-def is_service(name: str) -> bool:
-    """Return whether this is a service's Keystone user name.
-
-    Undeployed services count too, since deploying one would take over the account.
-    """
-    catalogue = own_catalogue()
-    parameters = (
-        p for each in catalogue.names() for p in catalogue.service(each).parameters.values()
-    )
-    return any(name.lower() == each.shared_with.get("keystone") for each in parameters)
+is_service, check_name = naming.is_service, naming.check_user
 
 
-def check_name(name: str) -> None:
-    """Raise `UsageError` if a user name is invalid or reserved."""
-    naming.check("user", name, reserved=name.lower() == "admin" or is_service(name))
+def home(cloud: Cloud, role: Role, project: str, department: str) -> Any:
+    """Return the project to log in to, for a role that is wider than one. Raises `UsageError`."""
+    if project or bool(department) != (role is Role.DEPARTMENT_ADMIN):
+        wanted = (
+            "only --department" if role is Role.DEPARTMENT_ADMIN else "no --project or --department"
+        )
+        raise UsageError(f"the role {role} takes {wanted}")
+    if not department:
+        return naming.find(cloud, "project", "admin", naming.DEFAULT)
+    for each in cloud.identity.projects(
+        domain_id=departments.find(light_client(cloud), department)["id"]
+    ):
+        return each
+    raise UsageError(f"{department} has no project", cure="bob project add NAME --department NAME")
 
 
-def add(cloud: Cloud, name: str, project: Any, handout: Handout) -> bool:
-    """Add a user to a project; return whether the user is new and got a clouds.yaml."""
+def add(
+    cloud: Cloud,
+    name: str,
+    project: Any,
+    handout: Handout,
+    role: Role = Role.MEMBER,
+    email: str = "",
+) -> bool:
+    """Give a user a role in a project; return whether the user is new and got a clouds.yaml."""
     keystone, domain = cloud.identity, naming.DEFAULT  # Horizon does not ask for a domain
     user = known = naming.lookup(cloud, keystone.users(), name, domain)
     if not known:
@@ -83,13 +95,16 @@ def add(cloud: Cloud, name: str, project: Any, handout: Handout) -> bool:
             user = keystone.create_user(
                 name=name, password=password, domain_id=domain, default_project_id=project.id
             )
-    (role,) = keystone.roles(name="member")
-    keystone.assign_project_role_to_user(project, user, role)
+    if email:
+        keystone.update_user(user.id, email=email)
+    scope = {Role.ADMIN: "", Role.AUDITOR: "", Role.DEPARTMENT_ADMIN: project.domain_id}
+    grant = grants.Grant(Actor(user.id, name), role, scope.get(role, project.id))
+    grants.add(light_client(cloud), grant)
     return not known
 
 
-def reset_password(cloud: Cloud, user: Any, handout: Handout) -> None:
-    """Set a new password and write a clouds.yaml. This invalidates the user's sessions."""
+def reset_password(cloud: Cloud, user: Any, handout: Handout) -> int:
+    """Set a new password and write a clouds.yaml; return how many credentials that revoked."""
     projects = list(cloud.identity.user_projects(user))
     if not projects:
         raise UsageError(f"{user.name} is in no project", cure="bob user add NAME --project NAME")
@@ -97,24 +112,18 @@ def reset_password(cloud: Cloud, user: Any, handout: Handout) -> None:
     handout.check()
     with handout.password(user.name, user.domain_id, project) as password:
         cloud.identity.update_user(user.id, password=password)
+    return accounts.revoke_credentials(light_client(cloud), Actor(user.id, user.name))
 
 
 def remove(cloud: Cloud, user: Any) -> None:
     """Delete a user and their keypairs. VMs belong to the project and are kept."""
-    for keypair in list(cloud.compute.keypairs(user_id=user.id)):
-        cloud.compute.delete_keypair(keypair.name, user_id=user.id)
-    cloud.identity.delete_user(user)
+    accounts.remove(light_client(cloud), Actor(user.id, user.name))
 
 
 def rows(cloud: Cloud) -> list[dict[str, Any]]:
-    """List the users with their projects, excluding OpenStack's service users."""
-    found = cloud.identity.users(domain_id=naming.DEFAULT)
+    """List the users, with the projects of the local ones, excluding OpenStack's service users."""
+    projects = cloud.identity.user_projects
     return [
-        {
-            "name": user.name,
-            "id": user.id,
-            "projects": sorted(each.name for each in cloud.identity.user_projects(user)),
-        }
-        for user in sorted(found, key=lambda each: each.name)
-        if not is_service(user.name)
+        asdict(user) | {"projects": sorted(e.name for e in projects(user.id)) if user.local else []}
+        for user in roster.read(light_client(cloud)).users
     ]

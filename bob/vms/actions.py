@@ -193,3 +193,14 @@ def _confirmed(session: Session, server: Any) -> Any:
     if server.status != RESIZED:
         return server
     return act(session, server, "confirming", {"confirmResize": None}, ACTIVE, STOPPED)
+
+
+def label(session: Session, server: Any, tags: list[str] | None, notes: str | None) -> Any:
+    """Replace a VM's tags, except Bob's own, and its notes. None leaves them as they are."""
+    nova, path = session.cloud.compute, f"/servers/{server.id}"
+    if tags is not None:
+        own = [each for each in server.tags or () if each.startswith("bob-")]
+        raise_from_response(nova.put(f"{path}/tags", json={"tags": tags + own}))
+    if notes is not None:
+        raise_from_response(nova.put(path, json={"server": {"description": notes or None}}))
+    return server

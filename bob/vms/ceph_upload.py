@@ -15,7 +15,7 @@ from typing import IO, Any
 
 from openstack.exceptions import raise_from_response
 
-from bob import console
+from bob import units
 from bob.clients import openssh
 from bob.clients.ssh import logins
 from bob.cloud.connection import service_token
@@ -135,7 +135,7 @@ def _diff(disk: Disk, say: Say) -> Iterator[bytes | memoryview]:
     yield b"rbd diff v1\n" + struct.pack("<cI4scQ", b"t", 4, b"snap", b"s", disk.size)
     with reading(disk) as reader:
         for offset, data in reader.data():
-            say(console.progress(f"uploading {disk.file.name}", offset, disk.size))
+            say(units.progress(f"uploading {disk.file.name}", offset, disk.size))
             yield struct.pack("<cQQ", b"w", offset, len(data)) if data else b""
             yield data
     yield b"e"

@@ -11,7 +11,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
-from bob import console
+from bob import units
 from bob.diskimages import writing
 from bob.diskimages.appliance import Appliance
 from bob.diskimages.disk import has_qemu
@@ -130,6 +130,6 @@ def _download(session: Session, image: Any, file: Path, name: str) -> None:
             sink.seek(len(piece), os.SEEK_CUR) if piece == bytes(len(piece)) else sink.write(piece)
             if digest:
                 digest.update(piece)
-            session.say(console.progress(f"downloading {name}", sink.tell(), image.size))
+            session.say(units.progress(f"downloading {name}", sink.tell(), image.size))
         if sink.truncate() != image.size or (digest and digest.hexdigest() != image.hash_value):
             raise Permanent(f"the download of {name} is damaged", cure="Try again.")

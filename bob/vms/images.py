@@ -9,7 +9,7 @@ from typing import Any
 
 from openstack.exceptions import SDKException, raise_from_response
 
-from bob import console
+from bob import units
 from bob.cloud import access, defaults
 from bob.cloud.defaults import Cloud
 from bob.diskimages import formats, hardware, sources
@@ -17,7 +17,7 @@ from bob.diskimages.disk import Disk, has_qemu
 from bob.diskimages.files import CHUNK, File, Workspace
 from bob.errors import UsageError
 from bob.machine.programs import attempt
-from bob.vms import ceph_upload, machines
+from bob.vms import ceph_upload, machines, sizes
 from bob.vms.session import Session
 
 CONVERT_SECONDS = 86400.0
@@ -76,6 +76,7 @@ def examine(source: str, checksum: str, chosen: hardware.Choices, work: Workspac
 def add(session: Session, image: Examined, name: str, user: str, work: Workspace) -> Any:
     """Upload an examined image to Glance. An admin's image is public."""
     check_name(session.cloud, name)
+    sizes.check_image(session.cloud, -(-image.content.size // 2**30))
     for warning in image.warnings:
         session.warn(f"{name}: {warning}")
     if image.mbr_warning and not session.on_ceph:
@@ -126,7 +127,7 @@ def send_file(session: Session, file: File, kind: str, name: str, fields: Mappin
 
     def chunks() -> Iterator[bytes]:
         for number, chunk in enumerate(file.chunks()):
-            session.say(console.progress(f"uploading {file.name}", number * CHUNK, file.size))
+            session.say(units.progress(f"uploading {file.name}", number * CHUNK, file.size))
             yield chunk
 
     cloud, direct = session.cloud, kind in ("iso", "raw")

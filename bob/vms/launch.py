@@ -305,6 +305,19 @@ def await_running(cloud: Cloud, server: Any, request: LaunchRequest, say: Say) -
     return machine
 
 
+def await_floating_ip(cloud: Cloud, machine: Machine, request: LaunchRequest) -> Machine:
+    """Wait until Nova lists a new VM's floating IP. Until then, `bob ssh` would not find it."""
+
+    def is_listed() -> bool:
+        server = cloud.compute.get_server(machine.id)
+        return machines.described(cloud, server, {}).address == machine.address
+
+    if request.nics[0].network.external:
+        with suppress(DeadlinePassed):
+            wait_for(is_listed, what="the floating IP", deadline=30, interval=LOOK_SECONDS)
+    return machine
+
+
 def _failed(cloud: Cloud, server: Any) -> BobError:
     fault = getattr(server, "fault", None) or {}
     said = fault.get("message") or "no reason given"

@@ -104,6 +104,7 @@ def run(
     servers = list(launch.start(cloud, request, image, flavor))
     running = [(launch.await_running(cloud, s, request, say), time.monotonic()) for s in servers]
     for machine, started in running:
+        launch.await_floating_ip(cloud, machine, request)
         untested = "Bob did not wait for the guest"
         if wait and key and image.os_type != "windows" and image.disk_format != "iso":
             machine = launch.with_address(cloud, machine, request.nics[0].network, say)

@@ -66,10 +66,11 @@ class Session:
         started: list[Any] = []
         try:
             started.extend(launch.start(self.cloud, request, image, flavor))
-            return [launch.await_running(self.cloud, each, request, self.say) for each in started]
+            made = [launch.await_running(self.cloud, each, request, self.say) for each in started]
         except BaseException:
             machines.remove(self.cloud, started)
             raise
+        return [launch.await_floating_ip(self.cloud, each, request) for each in made]
 
 
 def reader(cloud: Cloud) -> listing.Reader:

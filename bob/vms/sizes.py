@@ -8,6 +8,8 @@ from typing import Any
 from bob.cloud import access, defaults
 from bob.cloud.defaults import Cloud, Size
 from bob.errors import Permanent, UsageError
+from bob.identity import departments
+from bob.identity.accounts import DEFAULT
 from bob.vms import machines
 
 RAISE = "Remove a VM, or ask the operator for more: bob project set --help"
@@ -50,6 +52,8 @@ def check_quota(cloud: Cloud, more: Size) -> None:
     if more.disk > 0 and access.has(cloud, access.VOLUMES):
         cinder = cloud.block_storage.get_limits().absolute
         used = cinder.total_gigabytes_used + root_disks(machines.servers(cloud))
+        token = access.token(cloud)
+        used += counted_images(cloud, token.project_id, token.project_domain_id)
         limits["GiB of disk"] = more.disk, used, cinder.max_total_volume_gigabytes
     for unit, (wanted, used, limit) in limits.items():
         if wanted > 0 and 0 <= limit < used + wanted:
@@ -57,6 +61,30 @@ def check_quota(cloud: Cloud, more: Size) -> None:
                 f"the project's quota is {limit} {unit}: {used} in use, {wanted} more requested",
                 cure=RAISE,
             )
+
+
+def images_count(cloud: Cloud, domain: str) -> bool:
+    """Return whether images count towards disk quotas: only in a department that has one."""
+    if domain == DEFAULT:
+        return False
+    found = cloud.identity.get(f"/domains/{domain}", raise_exc=True).json()["domain"]
+    return "disk" in departments.quota_in(found)
+
+
+def counted_images(cloud: Cloud, project: str, domain: str) -> int:
+    """Return the GiB of a project's images and VM snapshots, if they count."""
+    if not images_count(cloud, domain):
+        return 0
+    found = (
+        cloud.image.images(owner=project, visibility="all", is_hidden=e) for e in (False, True)
+    )
+    return -(-sum(int(image.size or 0) for each in found for image in each) // 2**30)
+
+
+def check_image(cloud: Cloud, gibibytes: int) -> None:
+    """Raise `Permanent` if a member's new image or snapshot would exceed the quota."""
+    if not access.is_admin(cloud) and images_count(cloud, access.token(cloud).project_domain_id):
+        check_quota(cloud, Size(0, 0, gibibytes))
 
 
 def root_disks(servers: list[Any]) -> int:

@@ -20,7 +20,7 @@ from openstack.exceptions import ConflictException, SDKException
 from bob.cloud import access
 from bob.cloud.defaults import Cloud
 from bob.errors import BobError, Permanent, UsageError
-from bob.vms import actions, machines, volumes
+from bob.vms import actions, machines, sizes, volumes
 from bob.vms.session import Session
 
 MARK, COUNT = "bob_snapshot", "bob_volumes"
@@ -110,6 +110,7 @@ def take(session: Session, server: Any, name: str) -> Snapshot:
         )
     if name in (each.name for each in listed(cloud, server)):
         raise UsageError(f"{server.name} already has a snapshot {name}", cure="Use another name.")
+    sizes.check_image(cloud, sizes.root_disks([server]))
     warn_of_ephemeral(session, server)
     disks = volumes.attached(cloud, server) if (server.image or {}).get("id") else []
     full = f"{server.name[:150]}@{name}"

@@ -65,7 +65,7 @@ def parse_ports(values: Iterable[str] | None) -> tuple[int, ...]:
         if last - first >= PORTS:
             raise UsageError(
                 f"--open {word} has more than {PORTS} ports",
-                cure="For wide ranges and UDP: openstack security group rule create",
+                cure="Open wide ranges and UDP afterwards: bob vm open",
             )
         ports.update(range(first, last + 1))
     return tuple(sorted(ports))
@@ -78,3 +78,12 @@ def quota(
     sizes = {"memory": parse_memory(memory) or None, "disk": parse_disk(disk) or None}
     limits = {"cores": cores, "addresses": addresses, **sizes}
     return {name: value for name, value in limits.items() if value is not None}
+
+
+def parse_tags(text: str) -> list[str]:
+    """Parse tags that are separated by commas. Raises `UsageError` beyond Nova's limits."""
+    tags = sorted(set(split([text])))
+    if len(tags) > 50 or any(len(e) > 60 or "/" in e or e.startswith("bob-") for e in tags):
+        cure = "Use up to 50 tags of up to 60 characters, without / and without the prefix bob-."
+        raise UsageError("these tags are not valid", cure=cure)
+    return tags

@@ -11,10 +11,11 @@ from fastapi.staticfiles import StaticFiles
 import bob
 from bob.web import failures
 from bob.web.limits import Limiter, Slots
+from bob.web.live import LiveUpdates
 from bob.web.logins import Logins
 from bob.web.protection import Protection
 from bob.web.rendering import STATIC
-from bob.web.routes import actions, pages, session
+from bob.web.routes import actions, pages, session, uploads
 from bob.web.site import Site
 from bob.web.state import State
 from inventory import NetworkName
@@ -37,9 +38,10 @@ def create(site: Site) -> FastAPI:
     app.state.sources = State(site)
     app.state.logins = Logins(app.state.sources)
     app.state.actions, app.state.slots = Limiter(60.0), Slots(12)
+    app.state.uploads = Slots(4)
     for kind in failures.HANDLED:
         app.add_exception_handler(kind, failures.respond)
-    for routes in (session, actions, pages):
+    for routes in (session, actions, uploads, pages):
         routes.register(app)
     app.mount("/static", StaticFiles(directory=STATIC))
     return app
@@ -51,7 +53,7 @@ def server(site: Site, tls: ssl.SSLContext) -> uvicorn.Server:
     X-Forwarded-For is trusted only from the nodes, where the load balancer runs.
     """
     config = uvicorn.Config(
-        Protection(create(site)),
+        Protection(LiveUpdates(create(site))),
         ssl_context_factory=lambda *_: tls,
         http="h11",
         ws="none",

@@ -15,6 +15,8 @@ from starlette.exceptions import HTTPException
 from bob import errors, logs
 from bob.actions.users import Forbidden, NotFound
 from bob.clients.http import Refused
+from bob.web import qr
+from bob.web.keystone import NeedsFactor
 from bob.web.limits import TooMany
 from bob.web.rendering import render
 from bob.web.sessions import NotLoggedIn
@@ -44,15 +46,14 @@ class Problem:
 def respond(request: Request, error: Exception) -> Response:
     """Turn an exception into a JSON error, an error page or a redirect to the login page.
 
-    Logged-in users other than admins get no details of server errors, which may name internal
-    addresses.
+    Members get no details of server errors, which may name internal addresses.
     """
     (status, problem), visit = _problem(error), getattr(request.state, "visit", None)
-    if status >= HTTPStatus.INTERNAL_SERVER_ERROR and visit and not visit.user.admin:
+    if status >= HTTPStatus.INTERNAL_SERVER_ERROR and visit and not visit.user.reads_all:
         problem = Problem(UNAVAILABLE, "Try again later.")
     if request.url.path.startswith(API):
         wait = {"Retry-After": str(ceil(error.delay))} if isinstance(error, TooMany) else {}
-        return JSONResponse(asdict(problem), status, wait)
+        return JSONResponse(asdict(problem) | _second_factor(request, error), status, wait)
     if status != HTTPStatus.UNAUTHORIZED:
         return render(request, "problem", problem, status)
     if "HX-Request" in request.headers:
@@ -60,10 +61,20 @@ def respond(request: Request, error: Exception) -> Response:
     return RedirectResponse(f"/login?{urlencode({'next': request.url.path})}", HTTPStatus.SEE_OTHER)
 
 
+def _second_factor(request: Request, error: Exception) -> dict[str, object]:
+    if not isinstance(error, NeedsFactor):
+        return {}
+    cluster = request.app.state.sources.site.context.cluster
+    code = qr.drawing(error.secret, error.user, cluster) if error.secret else {}
+    return {"totp": {"secret": error.secret, **code}}
+
+
 def _problem(error: Exception) -> tuple[int, Problem]:
     if isinstance(error, errors.BobError):
         status = next(status for kind, status in STATUSES if isinstance(error, kind))
-        return status, Problem(error.message, error.cure)
+        return status, Problem(
+            *(e.encode(errors="replace").decode() for e in (error.message, error.cure))
+        )
     if isinstance(error, RequestValidationError):  # without the value, which may be a password
         first = error.errors()[0]
         return HTTPStatus.BAD_REQUEST, Problem(f"{first['loc'][:2][-1]!a}: {first['msg']}")

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from enum import StrEnum
+from typing import Literal, get_args, get_origin
 
 from pydantic import SecretStr
 from pydantic.fields import FieldInfo
@@ -12,15 +14,17 @@ from bob.actions.registry import ACTIONS
 from bob.actions.users import Forbidden, NotFound
 from bob.backups.records import statuses
 from bob.census import projects
+from bob.identity.roles import OF_PROJECTS, Role, at_least
 from bob.web.source import SLOW_SECONDS
 from bob.web.visit import Visit
 
 LINE = 255  # characters; longer fields get a textarea
+SPECIAL = {"upload": "file", "totp_secret": "qr"}
 
 
 @dataclass(frozen=True)
 class Input:
-    """A form field. `type` is an HTML input type, "select" or "textarea"."""
+    """A form field. `type` is an HTML input type, "select", "textarea" or "qr"."""
 
     name: str
     title: str
@@ -43,12 +47,14 @@ def form(visit: Visit, name: str, given: Mapping[str, str]) -> Form:
     """Build an action's form, prefilled from `given`. Raises `NotFound` or `Forbidden`."""
     if name not in ACTIONS:
         raise NotFound("there is no such action")
-    if visit.user.role not in ACTIONS[name].roles:
+    if not visit.user.has(ACTIONS[name].roles):
         raise Forbidden(f"this is not open to the role {visit.user.role}")
-    choices, inputs = _choices(visit, name), []
+    choices, inputs = _choices(visit, name, given), []
+    given = {**given, **ACTIONS[name].defaults()}
     for key, field in ACTIONS[name].model_fields.items():
         default = "" if field.is_required() or not field.default else str(field.default)
-        kind = "select" if field.title and key in choices else _type(field)
+        options = choices.get(key) or _members(field.annotation)
+        kind = SPECIAL.get(key) or ("select" if field.title and options else _type(field))
         inputs.append(
             Input(
                 key,
@@ -57,10 +63,16 @@ def form(visit: Visit, name: str, given: Mapping[str, str]) -> Form:
                 given.get(key, default),
                 (field.examples or [""])[0],
                 field.is_required(),
-                choices.get(key, ()),
+                options,
             )
         )
     return Form(name, inputs)
+
+
+def _members(annotation: object) -> Sequence[str]:
+    if isinstance(annotation, type) and issubclass(annotation, StrEnum):
+        return list(annotation)
+    return get_args(annotation) if get_origin(annotation) is Literal else ()
 
 
 def _type(field: FieldInfo) -> str:
@@ -72,21 +84,35 @@ def _type(field: FieldInfo) -> str:
     return "textarea" if long else "text"
 
 
-def _choices(visit: Visit, name: str) -> Mapping[str, Sequence[str]]:
+def _choices(visit: Visit, name: str, given: Mapping[str, str]) -> Mapping[str, Sequence[str]]:
     """Return the options by field; "" selects the default. Other fields take free text."""
-    state, user = visit.state, visit.user
-    if name == "launch":
+    state, user, fields = visit.state, visit.user, ACTIONS[name].model_fields
+    found: dict[str, Sequence[str]] = {}
+    if "network" in fields:
+        project = (
+            visit.vm(given["vm"]).project if "vm" in given else "" if user.admin else user.project
+        )
 
         def read() -> dict[str, list[str]]:
             known = state.projects.require().values()
             admin = next((e.id for e in known if (e.name, e.department) == ("admin", "")), "")
-            return projects.launchable(state.cloud().api, admin if user.admin else user.project)
+            return projects.launchable(state.cloud().api, project or admin)
 
-        found = visit.source("Images", user.admin or user.project, read, 60).get(SLOW_SECONDS)
-        return {key: ["", *names] for key, names in (found or {}).items()}
+        usable = visit.source("Choices", project, read, 60).get(SLOW_SECONDS)
+        found |= {key: ["", *names] for key, names in (usable or {}).items()}
+    if "project" in fields and fields["project"].title:
+        own = [e for e in (state.projects.get(SLOW_SECONDS) or {}).values() if user.sees(e.id)]
+        for key, names in (
+            ("project", {e.full_name for e in own}),
+            ("department", {e.department for e in own}),
+        ):
+            found[key] = sorted({"", given.get(key, ""), *names})
+    if "role" in fields and not user.admin:
+        auditor = [Role.AUDITOR] * (user.auditor and name == "add-token")
+        found["role"] = [each for each in OF_PROJECTS if at_least(user.role, each)] + auditor
     if user.admin and (view := visit.read(state.view)):
-        return {
+        found |= {
             "host": ["", *(view.compute or view.specs)],
             "target": list(statuses(view.routines)),
         }
-    return {}
+    return found

@@ -9,6 +9,7 @@ from starlette.responses import JSONResponse
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 BODY_BYTES = 128 * 1024
+UPLOADS = "/api/v1/uploads"  # streams its body, and only for a user who is logged in
 POLICY = (
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; base-uri 'none'; "
     "form-action 'self'; frame-ancestors 'none'; connect-src 'self'"
@@ -38,15 +39,16 @@ class Protection:
                     headers.setdefault(name, value)
             await send(message)
 
-        refusal = _refusal(scope["method"], Headers(scope=scope))
+        refusal = _refusal(scope["method"], scope["path"], Headers(scope=scope))
         app = JSONResponse({"error": refusal[1], "cure": ""}, refusal[0]) if refusal else self._app
         await app(scope, receive, protected)
 
 
-def _refusal(method: str, headers: Headers) -> tuple[int, str] | None:
+def _refusal(method: str, path: str, headers: Headers) -> tuple[int, str] | None:
     if "transfer-encoding" in headers:
         return HTTPStatus.LENGTH_REQUIRED, "the request needs a Content-Length"
-    if (length := int(headers.get("content-length", 0))) > BODY_BYTES:
+    length = 0 if path == UPLOADS else int(headers.get("content-length", 0))
+    if length > BODY_BYTES:
         return HTTPStatus.REQUEST_ENTITY_TOO_LARGE, f"a request has at most {BODY_BYTES} bytes"
     own = f"https://{headers.get('host')}"
     if method != "GET" and headers.get("origin", own) != own:

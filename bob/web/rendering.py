@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import time
 import zlib
+from contextvars import ContextVar
 from functools import cache
 from http import HTTPStatus
 from pathlib import Path
@@ -17,20 +18,22 @@ from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from bob import units
 from bob.actions.registry import ACTIONS
 from bob.durations import rounded, timestamp
-from bob.web import links
+from bob.web import links, qr
 from bob.web.protection import CSP, POLICY
 from bob.web.source import LOADING
+from bob.web.visit import Visit
 from bob.whatif.predict import count_vms
 
 STATIC = Path(__file__).with_name("static")
 VERSION = "X-Version"
 TONES = {
-    "good": "ok up alive running done healthy granted resolved active restarts migrates moves",
-    "warn": "warning degraded pending paused impaired aborting clearing left interrupted",
+    "good": "ok up alive running done healthy granted resolved on active restarts migrates moves",
+    "warn": "warning degraded pending paused impaired aborting clearing disabled left interrupted",
     "bad": "critical down failed firing refused no-room stops absent fencing evacuating fenced",
-    "busy": "building working maintenance migrating unfencing joining leaving",
+    "busy": "approved building working maintenance migrating unfencing joining leaving",
 }
 size = units.binary
+_VISIT: ContextVar[Visit | None] = ContextVar("visit")  # macros have no access to the context
 TONE_OF = {word: tone for tone, words in TONES.items() for word in words.split()}
 
 
@@ -45,6 +48,13 @@ def months(chosen: str) -> list[str]:
     now = time.gmtime()
     last = (divmod(12 * now.tm_year + now.tm_mon - back, 12) for back in range(1, 25))
     return sorted({chosen, *(f"{year}-{month + 1:02}" for year, month in last)}, reverse=True)
+
+
+def _may(action: str) -> bool:
+    """Return whether to show an action's button to the user whose page is being rendered."""
+    return bool(
+        (visit := _VISIT.get()) and not visit.read_only and visit.user.has(ACTIONS[action].roles)
+    )
 
 
 @cache
@@ -69,7 +79,12 @@ def _environment() -> Environment:
     )
     files = (each.read_bytes() for each in sorted(STATIC.rglob("*.*")))
     made.globals.update(
-        assets=zlib.crc32(b"".join(files)), actions=ACTIONS, months=months, LOADING=LOADING
+        assets=zlib.crc32(b"".join(files)),
+        actions=ACTIONS,
+        months=months,
+        LOADING=LOADING,
+        may=_may,
+        qr=qr.drawing,
     )
     return made
 
@@ -83,6 +98,7 @@ def render(request: Request, template: str, data: Any, status: int = HTTPStatus.
     live = "HX-Request" in request.headers
     servers = [links.url(each) for each in links.server_hosts(site.context)] if visit else []
     handover = request.app.state.logins.seal.code(visit.session) if visit else ""
+    _VISIT.set(visit)
     text = (
         _environment()
         .get_template(f"{template}.html")
@@ -107,6 +123,9 @@ def render(request: Request, template: str, data: Any, status: int = HTTPStatus.
         VERSION: hashlib.sha256(text.encode()).hexdigest()[:16],
         CSP: f"{' '.join((POLICY, *servers))}; frame-src {' '.join(frames)}",
     }
+    response = HTMLResponse(text, HTTPStatus.OK if live else status, headers)
+    if live and visit and template not in ("problem", "form"):
+        request.state.page = response  # for `bob.web.live`
     if live and request.headers.get(VERSION) == headers[VERSION]:
         return Response(status_code=HTTPStatus.NO_CONTENT, headers=headers)
-    return HTMLResponse(text, HTTPStatus.OK if live else status, headers)
+    return response

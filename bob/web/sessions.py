@@ -11,7 +11,7 @@ import hmac
 import json
 import secrets
 import time
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 
 from cryptography.fernet import Fernet, InvalidToken
 
@@ -21,6 +21,8 @@ from bob.state.operator_context import Tokens
 from inventory import NetworkName
 
 LINK_SECONDS, SESSION_SECONDS, WALL_SECONDS = 600, 8 * 3600, 90 * 86400
+RENEWED_SECONDS = 86400  # Keystone does not notice a new password in a directory
+OPTIONAL = "id", "department", "auditor", "credential"
 
 
 class NotLoggedIn(UsageError):
@@ -29,12 +31,13 @@ class NotLoggedIn(UsageError):
 
 @dataclass(frozen=True)
 class Session:
-    """A user's login session. `expires` is a Unix time."""
+    """A user's login session. `expires` and the `limit` of its renewals are Unix times."""
 
     user: User
     expires: float
     id: str
     csrf: str
+    limit: int = 0
 
     @classmethod
     def new(cls, user: User, seconds: float = SESSION_SECONDS) -> Session:
@@ -43,28 +46,34 @@ class Session:
 
 
 class Seal:
-    """Encrypts sessions and login links, with separate keys so neither passes for the other."""
+    """Encrypts sessions and login links, with separate keys so none passes for another."""
 
     def __init__(self, tokens: Tokens) -> None:
         # The management token is at least as privileged as a session. The requests token is
         # included because it is rotated.
         secret = (tokens.consul_management[NetworkName.MGMT] + tokens.requests).encode()
-        self._sessions, self._links = (
+        self._sessions, self._links, self._cookies = (
             Fernet(base64.urlsafe_b64encode(hmac.digest(secret, purpose, "sha256")))
-            for purpose in (b"bob-web session", b"bob-web link")
+            for purpose in (b"bob-web session", b"bob-web link", b"bob-web cookie")
         )
 
     def token(self, session: Session) -> str:
         """Encrypt a session for use as a cookie or bearer token."""
         return _sealed(self._sessions, session)
 
+    def cookie(self, session: Session) -> str:
+        """Encrypt a session as a browser's cookie, which is no bearer token."""
+        return _sealed(self._cookies, session)
+
     def code(self, session: Session) -> str:
         """Encrypt a session as the code of a login link."""
         return _sealed(self._links, session, secrets.token_urlsafe(9))
 
-    def session(self, token: str) -> Session:
+    def session(self, token: str, *, is_cookie: bool = False) -> Session:
         """Decrypt a session token. Raises `NotLoggedIn` if it is invalid or expired."""
-        if found := _opened(self._sessions, token, None):
+        if found := _opened(self._sessions, token, None) or (
+            is_cookie and _opened(self._cookies, token, None)
+        ):
             return found[0]
         raise NotLoggedIn("you are not logged in, or the session has expired", cure="Log in.")
 
@@ -77,16 +86,30 @@ class Seal:
 
 
 def _sealed(key: Fernet, session: Session, link: str = "") -> str:
-    fields = [link, int(session.expires), session.id, session.csrf, *asdict(session.user).values()]
+    user = session.user
+    fields = [
+        link,
+        int(session.expires),
+        session.id,
+        session.csrf,
+        user.name,
+        user.role,
+        user.project,
+        user.token,
+    ]
+    if user.id or user.auditor or session.limit:  # an older console must still take our links
+        fields.append({"limit": session.limit} | {name: getattr(user, name) for name in OPTIONAL})
     return key.encrypt(json.dumps(fields, separators=(",", ":")).encode()).decode().rstrip("=")
 
 
 def _opened(key: Fernet, text: str, seconds: int | None) -> tuple[Session, str] | None:
     try:
-        link, expires, ident, csrf, name, role, *rest = json.loads(
+        link, expires, ident, csrf, name, role, project, token, *rest = json.loads(
             key.decrypt(f"{text}==", seconds)
         )
     except (InvalidToken, ValueError):
         return None
-    session = Session(User(name, Role(role), *rest), expires, ident, csrf)
+    more = rest[0] if rest else {}
+    user = User(name, Role(role), project, token, **{e: more[e] for e in OPTIONAL if e in more})
+    session = Session(user, expires, ident, csrf, more.get("limit", 0))
     return (session, link) if time.time() < expires else None

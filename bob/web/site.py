@@ -16,6 +16,9 @@ from bob.alerts import overview, store
 from bob.alerts.findings import id_of
 from bob.alerts.model import Message
 from bob.alerts.sense import alive
+from bob.approvals import rules
+from bob.approvals import store as tickets
+from bob.approvals.decide import Ticket
 from bob.backups import records as backups
 from bob.backups.catalog import Backup
 from bob.census import access
@@ -27,12 +30,12 @@ from bob.cloud import crashes
 from bob.daemon import vm_pauses
 from bob.daemon.codec import Shelf
 from bob.errors import BobError
+from bob.metering import budgets, prices
 from bob.metering.usage import Prices
 from bob.monitoring import documents, settings
 from bob.monitoring.database import Database
 from bob.operations.record import ConsulStore, Operation, find
 from bob.paths import write_private
-from bob.projects import approvals
 from bob.services.catalogue import own_catalogue
 from bob.services.nova import NovaReader
 from bob.services.tls import endpoint
@@ -68,7 +71,10 @@ WATCHED = {
         keys.EVACUATION_KEY,
     ),
     "tasks": (keys.OPERATIONS, keys.HISTORY, keys.AUDIT),
-    "records": ("bob/alerts/", keys.UPDATES, keys.QUOTA_REQUESTS, keys.PRICES_KEY, keys.HA_HOSTS),
+    "records": ("bob/alerts/", keys.UPDATES, keys.HA_HOSTS),
+    "approvals": ("bob/approvals/", keys.QUOTA_REQUESTS),
+    "billing": (keys.BILLING, keys.PRICES_KEY, keys.METERING_KEY),
+    "acted": (keys.HISTORY, keys.ACTED_KEY),
     "healing": (keys.HA_HOSTS, keys.INCIDENTS, keys.HA_PAUSE_KEY, keys.PAUSE_KEY),
     "backups": (keys.BACKUP_INDEX,),
     "finished": (keys.HISTORY,),
@@ -100,11 +106,26 @@ class Records:
     alerts: Mapping[str, Any] = field(default_factory=dict)
     messages: Sequence[Message] = ()
     updates: Mapping[str, Pending] = field(default_factory=dict)
-    requests: Sequence[approvals.QuotaRequest] = ()
-    prices: Prices | None = None
     ha_history: Sequence[Record] = ()
     crashes: Sequence[Crash] = ()
     pauses: Mapping[str, vm_pauses.Pauses] = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class Approvals:
+    """The approval rules, and the requests from the oldest on."""
+
+    rules: Sequence[rules.Rule] = ()
+    tickets: Sequence[Ticket] = ()
+
+
+@dataclass(frozen=True)
+class Billing:
+    """The price lists, the budgets by project id, and when the ledger was last reconciled."""
+
+    prices: Mapping[int, Prices] = field(default_factory=dict)
+    budgets: Mapping[str, budgets.Budget] = field(default_factory=dict)
+    reconciled: float | None = None
 
 
 @dataclass(frozen=True)
@@ -203,17 +224,23 @@ class Site:
         """Read the slow-changing records."""
         consul = self.consul
         newest = (store.message(consul, each) for each in store.numbers(consul)[-MESSAGES:])
-        prices = documents.read(consul, keys.PRICES_KEY)
         return Records(
             overview.overview(consul, time.time()),
             list(filter(None, newest)),
             pending(consul),
-            approvals.read_all(consul),
-            Prices(**prices) if prices else None,
             list(Shelf(Record, keys.HA_HISTORY).read(consul.kv.list(keys.HA_HISTORY)).values()),
             crashes.history(consul),
             vm_pauses.read_all(consul),
         )
+
+    def approvals(self) -> Approvals:
+        """Read the approval rules and the requests."""
+        return Approvals(rules.read_all(self.consul), tickets.read_all(self.consul))
+
+    def billing(self) -> Billing:
+        """Read the price lists and the budgets."""
+        reconciled = documents.read(self.consul, keys.METERING_KEY).get("reconciled")
+        return Billing(prices.read_all(self.consul), budgets.read_all(self.consul), reconciled)
 
     def backups(self) -> dict[str, tuple[str, Backup]]:
         """Return each subject's newest backup with its target, sorted oldest first."""
@@ -230,8 +257,8 @@ class Site:
             ca = self.context.consul_ca.with_name("openstack.pem") if login.get("ca") else None
             if ca:
                 write_private(ca, login["ca"].encode(), durable=False)
-            keystone = Keystone(login["auth_url"], ca)
-            self._cloud = Cloud(Client(login, timeout=SECONDS), NovaReader(login), keystone)
+            api = Client(login, timeout=SECONDS)
+            self._cloud = Cloud(api, NovaReader(login), Keystone(login["auth_url"], ca, api))
         return self._cloud
 
     def database(self) -> Database | None:

@@ -5,9 +5,10 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable
+from contextvars import ContextVar
 from dataclasses import dataclass
 from math import inf
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
 from bob import logs
 from bob.errors import BobError, Temporary
@@ -16,6 +17,8 @@ T = TypeVar("T")
 TICK_SECONDS, IDLE_SECONDS, RETRY_SECONDS, SLOW_SECONDS = 0.1, 20.0, 3.0, 10.0
 LOADING, THREAD = "loading", "source: "
 REST = 2  # pause after a read, as a multiple of its duration: polls a slow cluster less
+READS: ContextVar[dict[Source[Any], object] | None] = ContextVar("reads", default=None)
+"""Collects the sources that a request reads, each with its `stamp`."""
 
 
 @dataclass(frozen=True)
@@ -38,14 +41,14 @@ class Source(Generic[T]):
         what: str,
         read: Callable[[], T],
         seconds: float,
-        trigger: Callable[[], object] = lambda: None,
+        trigger: Callable[[], object] | None = None,
     ) -> None:
         self.value: T | None = None
         self._what, self._read, self._seconds, self._trigger = what, read, seconds, trigger
         self._lock, self._tried = threading.Lock(), threading.Event()
         self._running, self._error = False, ""
         self._wanted = self._woken = -inf
-        self._began = inf
+        self._began, self._revision = inf, 0
         self._succeeded: float | None = None
 
     @property
@@ -62,7 +65,13 @@ class Source(Generic[T]):
                 self._tried.clear()
                 threading.Thread(target=self._run, name=THREAD + self._what, daemon=True).start()
         self._tried.wait(max(0.0, self._woken + patience - now))
+        if (reads := READS.get()) is not None:
+            reads.setdefault(self, self.stamp())
         return self.value
+
+    def stamp(self) -> object:
+        """Return a value that changes with `value` and with the gap."""
+        return self._revision, self.gap()
 
     def require(self, patience: float = 2 * SLOW_SECONDS) -> T:
         """Return an up-to-date value. Raises `Temporary` if it is missing or stale."""
@@ -85,16 +94,20 @@ class Source(Generic[T]):
                 if time.monotonic() - self._wanted > IDLE_SECONDS:
                     self._running = False
                     return
-            if (mark := self._trigger()) != seen or time.monotonic() >= due:
+            if (mark := self._trigger and self._trigger()) != seen or time.monotonic() >= due:
                 seen, took = mark, self._refresh()
                 due = time.monotonic() + (RETRY_SECONDS if self._error else self._seconds)
                 time.sleep(min(REST * took, RETRY_SECONDS))
-            time.sleep(TICK_SECONDS)
+            time.sleep(
+                TICK_SECONDS if self._trigger else min(1.0, max(0.0, due - time.monotonic()))
+            )
 
     def _refresh(self) -> float:
         self._began = began = time.monotonic()
         try:
+            before = self.value
             self.value, self._succeeded, self._error = self._read(), time.time(), ""
+            self._revision += self.value != before
         except BobError as error:
             self._error = error.message
         except Exception as error:  # a bug in one source must not break the others

@@ -11,6 +11,7 @@ from bob.census import hosts, projects
 from bob.census.vms import Tracker, Vms
 from bob.clients.consul import failed_everywhere
 from bob.errors import Temporary, UsageError
+from bob.identity import roster
 from bob.keys import SPENT_LOGINS_KEY
 from bob.monitoring import documents, top
 from bob.monitoring.database import Database
@@ -45,7 +46,11 @@ class State:
         )
         self.vms = Source("VMs", self._vms, 0.7, on("finished"))
         self.hosts = Source("Capacity", self._hosts, 60, self._placement)
-        self.projects = Source("Projects", self._projects, 30)
+        self.projects = Source("Projects", self._projects, 30, on("acted"))
+        self.roster = Source("Users", lambda: roster.read(self.cloud().api), 30, on("acted"))
+        self.approvals = Source("Requests", site.approvals, 600, on("approvals"))
+        self.billing = Source("Prices and budgets", site.billing, 600, on("billing"))
+        self.vm_load = Source("Load of VMs", self._vm_load, 30)
         self.consoles = Source("Consoles", site.consoles, 60)
         self.reserved = Source("Room for services", site.reservations, 30, on("finished"))
         self.load = Source("Load", self._load, 15)
@@ -131,6 +136,10 @@ class State:
 
     def _projects(self) -> dict[str, projects.Project]:
         return projects.read(cloud.api) if (cloud := self._unless_evacuating()) else {}
+
+    def _vm_load(self) -> dict[str, tuple[float | None, float | None]]:
+        database = self.site.database()
+        return top.of_vms(database) if database else {}
 
     def _load(self) -> dict[str, dict[str, Any]]:
         database = self.site.database()

@@ -14,8 +14,9 @@ from fastapi.security import APIKeyCookie, HTTPAuthorizationCredentials, HTTPBea
 from bob.actions.users import Forbidden, Role
 from bob.census.vms import Vm
 from bob.errors import Temporary
+from bob.identity.roles import MANAGERS, MEMBERS, OPERATORS, PEOPLE
 from bob.web.sessions import Session
-from bob.web.source import LOADING, SLOW_SECONDS, Gap, Source
+from bob.web.source import LOADING, READS, SLOW_SECONDS, Gap, Source
 from bob.web.state import State
 
 T = TypeVar("T")
@@ -32,13 +33,25 @@ class Visit:
     def __init__(self, state: State, session: Session, patience: float) -> None:
         self.state, self.session, self.user = state, session, session.user
         self.gaps: list[Gap] = []
+        self.read_only = False  # the page is about a project in which the user is only an auditor
         self._patience, self._end = patience, time.monotonic() + patience
 
+    @property
+    def seconds_left(self) -> int:
+        """How long the session lasts without a renewal."""
+        return int(self.session.expires - time.time())
+
+    @property
+    def project_name(self) -> str:
+        """The name of the session's project, or "" while it is unknown."""
+        found = (self.state.projects.get(PAGE_SECONDS) or {}).get(self.user.project)
+        return found.name if found else ""
+
     def read(self, source: Source[T]) -> T | None:
-        """Return the source's last value and record any gap. Only admins see its reason."""
+        """Return the source's last value and record any gap. Members do not see its reason."""
         value = source.get(self._patience if time.monotonic() < self._end else 0)
         if (gap := source.gap()) and all(each.what != gap.what for each in self.gaps):
-            told = self.user.admin or gap.reason == LOADING
+            told = self.user.reads_all or gap.reason == LOADING
             self.gaps.append(gap if told else replace(gap, reason=UNAVAILABLE))
         return value
 
@@ -59,9 +72,9 @@ class Visit:
     ) -> Source[T]:
         """Return a shared per-VM or per-project source.
 
-        With `after_tasks`, it is also refreshed whenever an operation finishes.
+        With `after_tasks`, it is also refreshed whenever an action or an operation finishes.
         """
-        new = Source(what, read, seconds, self.state.on("finished") if after_tasks else lambda: 0)
+        new = Source(what, read, seconds, self.state.on("acted") if after_tasks else None)
         return self.state.keyed((what, key), "" if self.user.admin else self.user.project, new)
 
     def vm(self, ident: str) -> Vm:
@@ -69,26 +82,44 @@ class Visit:
         return self.user.vm(self.need(self.state.vms), ident)
 
 
+def address_of(request: Request) -> str:
+    """Return the client's IP address."""
+    return request.client.host if request.client else ""
+
+
 def allowing(*roles: Role) -> Callable[..., Visit]:
     """Return a FastAPI dependency that checks the session, the CSRF token and the role."""
 
     def admit(request: Request, cookie: Cookie, bearer: Bearer) -> Visit:
         shared = request.app.state
-        session: Session = shared.logins.check(bearer.credentials if bearer else cookie or "")
+        if bearer:
+            session = shared.logins.by_bearer(bearer.credentials, address_of(request))
+        else:
+            session = shared.logins.check(cookie or "", is_cookie=True)
         patience = SLOW_SECONDS if request.url.path.startswith(API) else PAGE_SECONDS
         request.state.visit = visit = Visit(shared.sources, session, patience)
         if request.method != "GET" and not bearer:
             sent = request.headers.get(CSRF, "").encode()
             if not hmac.compare_digest(sent, session.csrf.encode()):
                 raise Forbidden(f"{CSRF} is missing or wrong", cure="Reload the page.")
-        if session.user.role not in roles:
+        if (user := visit.user).role is Role.DEPARTMENT_ADMIN and not user.credential:
+            known = (shared.sources.projects.get(SLOW_SECONDS) or {}).values()
+            own = frozenset(each.id for each in known if each.department_id == user.department)
+            visit.user = replace(user, projects=own)
+        if (reads := READS.get()) is not None:
+            request.state.admitted = reads.copy()
+            reads.clear()
+        if not user.has(roles):
             raise Forbidden(f"this is not open to the role {session.user.role}")
         return visit
 
     return admit
 
 
-AsAdmin = Annotated[Visit, Depends(allowing(Role.ADMIN))]
-AsMember = Annotated[Visit, Depends(allowing(Role.ADMIN, Role.MEMBER))]
-AsWall = Annotated[Visit, Depends(allowing(Role.ADMIN, Role.WALL))]
+AsAuditor = Annotated[Visit, Depends(allowing(Role.ADMIN, Role.AUDITOR))]
+AsManager = Annotated[Visit, Depends(allowing(*MANAGERS, Role.AUDITOR))]
+AsMember = Annotated[Visit, Depends(allowing(*MEMBERS))]
+AsOperator = Annotated[Visit, Depends(allowing(*OPERATORS))]
+AsPerson = Annotated[Visit, Depends(allowing(*PEOPLE))]
+AsWall = Annotated[Visit, Depends(allowing(Role.ADMIN, Role.AUDITOR, Role.WALL))]
 AsAnyone = Annotated[Visit, Depends(allowing(*Role))]

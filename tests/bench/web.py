@@ -21,14 +21,18 @@ def timed(work, *arguments):
     return time.monotonic() - began
 
 
-def watch(script, browsers):
-    """They poll the overview as the page does."""
+def watch(sessions, pages=("/overview",)):
+    """Poll as an open page does, once for each session."""
+    script, browsers = sessions[0], len(sessions)
 
-    def poll(_):
+    def poll(number):
         own = Script(script.url, script.http.verify)
-        own.http.cookies, end = script.http.cookies, time.monotonic() + WATCH_SECONDS
+        own.http.cookies, end = sessions[number].http.cookies, time.monotonic() + WATCH_SECONDS
+        time.sleep(POLL_SECONDS * number / len(sessions))
+        headers = {"HX-Request": "true", "X-Version": ""}
         while time.monotonic() < end:
-            own.ask("GET", "/overview", headers={"HX-Request": "true"}).raise_for_status()
+            answer = own.ask("GET", pages[number % len(pages)], headers=headers)
+            headers["X-Version"] = answer.headers["X-Version"]
             time.sleep(POLL_SECONDS)
 
     with ThreadPoolExecutor(browsers) as pool:
@@ -60,17 +64,30 @@ def cost(lab, host):
     return (int(words[13]) + int(words[14])) / 100, *memory
 
 
-def sent(lab, host, script, browsers):
-    """Packets from the console to Consul, and to the load balancer in front of Nova."""
+def sent(lab, host, *browsers):
+    """Return the console's packets to Consul and to OpenStack, and its share of a core."""
     user = "$(stat -c %u /proc/$(systemctl show -P MainPID bob-web))"
     rules = "".join(f"meta skuid {user} tcp dport {port} counter; " for port in (8501, 8598))
     chain = f"chain out {{ type filter hook output priority 0; {rules}}}"
     lab.on(host, f'nft "table ip bench {{ {chain}; }}"')
     before = cost(lab, host)[0]
-    watch(script, browsers)
+    watch(*browsers)
     words = lab.on(host, "nft list table ip bench; nft delete table ip bench").split()
-    print(f"{browsers} browsers: {(cost(lab, host)[0] - before) / WATCH_SECONDS:.0%} of a core")
-    return [int(words[n + 1]) for n, word in enumerate(words) if word == "packets"]
+    packets = (int(words[n + 1]) for n, word in enumerate(words) if word == "packets")
+    return *packets, (cost(lab, host)[0] - before) / WATCH_SECONDS
+
+
+def compare(lab, host):
+    sessions = [console.operator(lab) for _ in range(20)]
+    watch(sessions[:1])  # until the other pages' sources rest
+    one = sent(lab, host, sessions[:1])
+    print(f"1 browser: {one[2]:.1%} of a core")
+    for pages in (("/overview",), ("/overview", "/vms", "/hosts", "/tasks", "/storage")):
+        consul, openstack, cpu = (
+            a / b for a, b in zip(sent(lab, host, sessions, pages), one, strict=True)
+        )
+        packets = f"Consul {consul:.2f}x, OpenStack {openstack:.2f}x"
+        print(f"20 browsers on {len(pages)} pages: CPU {cpu:.2f}x (goal 2), {packets}")
 
 
 def measure(cloud):
@@ -95,9 +112,7 @@ def measure(cloud):
             took.append(timed(browser.tells, f"bench{number}"))
         print(f"change on screen: {statistics.median(took):.1f} s, worst {max(took):.1f} (goal 2)")
         browser.tour("bench")
-    watch(script, 1)  # until the other pages' sources rest
-    one, twenty = sent(lab, host, script, 1), sent(lab, host, script, 20)
-    print(f"20 browsers to 1: Consul {twenty[0] / one[0]:.2f}, OpenStack {twenty[1] / one[1]:.2f}")
+    compare(lab, host)
     time.sleep(60)
     before = cost(lab, host)[0]
     time.sleep(60)

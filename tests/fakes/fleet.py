@@ -13,7 +13,10 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from ipaddress import IPv4Address
 
+from bob.actions.staging import Upload
 from bob.actions.users import Role, User
+from bob.backups import records
+from bob.backups.catalog import Backup
 from bob.census import vms
 from bob.census.hosts import Hosts
 from bob.clients.api import AutopilotHealth, AutopilotServer, Quorum, RaftConfiguration, RaftPeer
@@ -23,8 +26,10 @@ from bob.clients.nomad.state import Reservations
 from bob.cloud.failover import Load
 from bob.daemon import codec
 from bob.errors import Temporary
-from bob.keys import ACTIVE, COMPUTE_HOSTS, HA_LEASES
+from bob.keys import ACTIVE, COMPUTE_HOSTS, DUE_UPLOADS, HA_LEASES
+from bob.operations.record import new_id
 from bob.provision.certificates import LeafRequest, issue
+from bob.state.cluster_records import ClusterRecords
 from bob.state.node_context import NodeContext
 from bob.state.operator_context import Context, Tokens
 from bob.state.status import decide, snapshot
@@ -44,6 +49,8 @@ from tests.fakes.sim_clock import SimClock
 
 SERVERS = "n1", "n2", "n3"
 PROJECTS = {"a" * 32: "alpha", "b" * 32: "beta"}
+DOMAIN = {"id": "d" * 32, "name": "Sales", "tags": []}  # that of alpha
+DOMAINS = dict(zip(PROJECTS, (DOMAIN["id"], "default"), strict=True))
 TOKENS = Tokens("operator", "requests", "nomad", {"mgmt": "management"})
 
 
@@ -135,6 +142,8 @@ class OpenStack:
         self._called(path)
         if path.endswith("/remote-consoles"):
             return {"remote_console": {"url": "https://127.0.0.1:1/?path=token"}}
+        if path.startswith("/domains/"):
+            return {"domain": DOMAIN}
         if path != "/servers/detail":
             raise Temporary(f"{path} is not simulated")
         if "changes-since" in query:
@@ -145,17 +154,34 @@ class OpenStack:
 
     def listed(self, service, path, key, **query):
         self._called(path)
-        projects = [{"id": i, "name": n, "domain_id": "default"} for i, n in PROJECTS.items()]
-        return projects if key == "projects" else []
+        projects = [{"id": i, "name": n, "domain_id": DOMAINS[i]} for i, n in PROJECTS.items()]
+        admin = {"id": "admin", "name": "admin", "domain_id": "default"}
+        if "name" in query:
+            return [admin] * (query["name"] == "admin")
+        return {"projects": projects, "domains": [DOMAIN], "users": [admin]}.get(key, [])
+
+    def find(self, service, path):
+        """Each project has the image image-of-PROJECT."""
+        owners = (ident for ident, name in PROJECTS.items() if path == f"/images/image-of-{name}")
+        return next(({"name": "own", "owner": each} for each in owners), None)
 
     def capacities(self):
         self._called("capacities")
         return self.offers
 
-    def log_in(self, name, password, project):
+    def renew(self, user):
+        return Session.new(user)
+
+    def switch(self, *_):
+        raise NotLoggedIn("you are not a member of it")
+
+    def log_in(self, name, password, project, factor):
+        """A user is named PROJECT, or like PROJECT.ROLE.auditor. The password is PROJECT."""
         self._called("log in")
-        for ident in (ident for ident, its in PROJECTS.items() if name == password == its):
-            return Session.new(User(name, Role.MEMBER, ident, f"token-of-{name}"))
+        own, role, *_ = *name.split("."), "member"
+        for ident in (ident for ident, its in PROJECTS.items() if own == password == its):
+            ids = f"token-of-{name}", f"id-of-{name}", DOMAINS[ident]
+            return Session.new(User(name, Role(role), ident, *ids, name.endswith("auditor")))
         raise NotLoggedIn("the user name or the password is wrong")
 
     def confirms(self, user):
@@ -171,6 +197,7 @@ class Fleet(Site):
         known["nodes"] = tuple(replace(each, addresses=nowhere) for each in known["nodes"])
         super().__init__(NodeContext(**known, credentials=TOKENS), "n1")
         self.consul = FakeConsul(ConsulState(SimClock()))
+        self.consul.catalog.service = lambda _: ()
         self.openstack = OpenStack([*self.seen.specs], count, memory)
         for number, host in enumerate(self.seen.specs):
             own = tuple(ending(each["id"]) for each in self.openstack.servers[number::hosts])
@@ -241,3 +268,18 @@ def serving(site, directory):
         finally:
             running.should_exit = running.force_exit = True
             thread.join(30)
+
+
+def furnish(fleet, member, number):
+    """Give the project of the VM `number` one object of each kind, and return their ids."""
+    vm, cluster = fleet.openstack.servers[number], ClusterRecords(fleet.consul)
+    name = PROJECTS[project := vm["tenant_id"]]
+    backup = Backup(id=new_id(), kind="vm", subject=vm["id"], name=vm["name"], project=project)
+    records.update(cluster, "nas", url="/nas")
+    records.publish(cluster, "nas", vm["id"], [backup])
+    fleet.seen.routines[records.scope("nas")] = {"url": "/nas"}
+    upload = Upload(f"upload-of-{name}", "a.iso", 1, project, time.time(), True)
+    fleet.consul.kv.put(DUE_UPLOADS + upload.id, codec.dump(upload))
+    request = member.act("request-quota", cores=9)["request"]
+    ids = {"vm": vm["id"], "project": project, "task": request, "ticket": request, "target": "nas"}
+    return ids | {"backup": backup.id, "upload": upload.id, "image": f"image-of-{name}"}

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
+from bob.clients.connection import Stream
 from bob.clients.http import Answer, Http, Refused
 from bob.errors import Permanent
 from bob.waiting import Deadline
@@ -110,7 +111,7 @@ class ServiceClient:
 
         def send(entry: Pass, deadline: Deadline) -> Answer:
             headers = {"X-Auth-Token": entry.token}
-            if isinstance(body, bytes):
+            if isinstance(body, bytes | Stream):
                 headers["Content-Type"] = "application/octet-stream"
             if version:
                 headers["OpenStack-API-Version"] = f"{self._kind} {version}"
@@ -122,7 +123,11 @@ class ServiceClient:
             try:
                 return send(self._enter(deadline), deadline)
             except Refused as error:
-                if error.status != HTTPStatus.UNAUTHORIZED or self._pass is None:
+                if (
+                    error.status != HTTPStatus.UNAUTHORIZED
+                    or self._pass is None
+                    or isinstance(body, Stream)
+                ):
                     raise
             self._pass = None  # revoked, or Keystone's keys have changed
             self._shared.until = float("-inf")

@@ -11,11 +11,10 @@ from bob.operations.kind import DATA_LOSS, Kind, SafetyCheck
 from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.projects.api import Api
+from bob.projects.naming import RESERVED
 from bob.projects.purge import purge
 from bob.state.view import ClusterView
 from bob.waiting import Deadline
-
-RESERVED = ("admin", "service")
 
 
 def _project(api: Api, ident: str) -> Json:

@@ -4,28 +4,37 @@ from __future__ import annotations
 
 import inspect
 import io
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import asdict
 from typing import Any, Generic, TypeVar
 
 from fastapi import FastAPI, Request, Response
 from pydantic import BaseModel
 
+from bob.actions.audit_search import COLUMNS
+from bob.metering.bill import By
 from bob.spreadsheets import print_csv
 from bob.web.rendering import render
 from bob.web.source import Gap
 from bob.web.views import (
+    audit,
     backup_files,
     backups,
+    bills,
     cluster,
     failures,
     graphs,
     hosts,
+    images,
     overview,
     people,
+    requests,
     tasks,
+    users,
     vms,
 )
-from bob.web.visit import API, AsMember
+from bob.web.views.paging import Search
+from bob.web.visit import API, AsManager, AsPerson
 
 T = TypeVar("T")
 View = Callable[..., Any]
@@ -44,7 +53,13 @@ PAGES: Mapping[str, View] = {
     "/alerts": cluster.alerts,
     "/people": people.people,
     "/projects/{project}": people.project,
-    "/usage": people.usage,
+    "/users": users.users,
+    "/account": users.account,
+    "/requests": requests.requests,
+    "/requests/{ticket}": requests.request,
+    "/images": images.images,
+    "/audit": audit.audit,
+    "/usage": bills.usage,
     "/what-if": failures.what_if,
     "/incidents": failures.incidents,
     "/tasks": tasks.tasks,
@@ -83,15 +98,30 @@ def _add(app: FastAPI, path: str, view: View, *, page: bool = True) -> None:
         app.get(path, include_in_schema=False)(as_page)
 
 
-def bill(visit: AsMember, month: people.Month = "") -> Response:
-    """The month's usage by VM, as CSV."""
-    rows, text = people.statement(visit, month).require(), io.StringIO()
-    rows = [each for each in rows if visit.user.sees(each["project_id"])]
-    print_csv(list(rows[0]) if rows else [], rows, text)
+def _csv(columns: Sequence[str], rows: Iterable[Mapping[str, Any]]) -> Response:
+    print_csv(columns, rows, text := io.StringIO())
     return Response(text.getvalue(), media_type="text/csv")
 
 
-def description(request: Request, visit: AsMember) -> dict[str, Any]:
+def bill(visit: AsPerson, month: bills.Month = "", by: By = By.VM) -> Response:
+    """The month's usage, as CSV."""
+    rows = bills.of_month(visit, month, required=True).rows(by)
+    return _csv(list(rows[0]) if rows else [], rows)
+
+
+def export_audit(
+    request: Request,
+    visit: AsManager,
+    q: Search = "",
+    since: audit.Time = "",
+    until: audit.Time = "",
+) -> Response:
+    """All matching events of the audit log, as CSV."""
+    with request.app.state.slots.taken():
+        return _csv(COLUMNS, map(asdict, audit.events(visit, q, since, until)))
+
+
+def description(request: Request, visit: AsPerson) -> dict[str, Any]:
     """The OpenAPI description of this API."""
     return dict(request.app.openapi())
 
@@ -102,6 +132,7 @@ def register(app: FastAPI) -> None:
         _add(app, path, view)
     _add(app, "/graphs/{kind}", graphs.graphs, page=False)
     app.get(f"{API}/usage.csv", response_class=Response, tags=["views"])(bill)
+    app.get(f"{API}/audit.csv", response_class=Response, tags=["views"])(export_audit)
     download = f"{API}/backups/{{subject}}/{{backup}}/download"
     app.get(download, response_class=Response, tags=["views"])(backup_files.download)
     app.get(f"{API}/openapi.json", tags=["views"])(description)

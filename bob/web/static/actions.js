@@ -10,9 +10,23 @@ function send(form, dryRun) {
   const data = new FormData(form);
   const query = new URLSearchParams(data.getAll("accept").map((name) => ["accept", name]));
   query.set("dry_run", dryRun);
+  query.set("reason", $("#reason input")?.value ?? "");
   data.delete("accept");
   const body = Object.fromEntries([...data].filter(([, value]) => value));
   return api("POST", `/actions/${form.dataset.action}?${query}`, body);
+}
+
+const titled = (title, text) => element("div", {}, element("small", {}, title), element("pre", {}, text));
+
+function showSecrets({ title, secrets }) {
+  const file = (name, text) => element("p", {}, element(
+    "a", { className: "button", download: name, href: URL.createObjectURL(new Blob([text])) }, `Download ${name}`,
+  ));
+  const parts = Object.entries(secrets).map(([name, text]) => (name.includes(".") ? file : titled)(name, text));
+  const view = element("div", { className: "stack" }, element("h1", {}, title), notice("warn", "This is shown only now."), ...parts);
+  view.dataset.state = "done";
+  $("#dialog").replaceChildren(view);
+  if (!dialog.open) dialog.showModal();
 }
 
 function showPlan(form, plan) {
@@ -29,8 +43,10 @@ function showPlan(form, plan) {
     ...plan.checks.map(({ name, reason, cure }) => notice(
       "bad", `${reason}. ${cure}`, element("label", { className: "row" }, box(name), `Accept ${name}`),
     )),
-    element("div", {}, element("small", {}, "Equivalent command"), element("pre", {}, plan.command)),
+    ...(plan.approvers.length ? [notice("busy", `This needs approval by: ${plan.approvers.join(", then ")}.`)] : []),
+    ...(plan.command ? [titled("Equivalent command", plan.command)] : []),
   );
+  if ($("#reason")) $("#reason").hidden = !plan.approvers.length;
   form.dataset.shown = "yes";
 }
 
@@ -40,7 +56,7 @@ function showError(form, error, tone) {
 
 async function preview(form) {
   const mine = ++previews;
-  if ($(".fields :invalid", form)) return;
+  if ($(".fields :invalid", form) || form.elements.upload?.value === "") return;
   try {
     const plan = await send(form, true);
     if (mine === previews) showPlan(form, plan);
@@ -69,7 +85,7 @@ on("click", "[data-form]", async (button) => {
   const form = $("form", dialog);
   if (!form) return;
   if (form.elements.key) form.elements.key.value = localStorage[document.body.dataset.key] ?? "";
-  $("input:not([type=hidden]), select, button", form).focus();
+  $(".fields :is(input:not([type=hidden]), select, textarea), button", form).focus();
   preview(form);
 });
 
@@ -89,9 +105,12 @@ on("submit", "form[data-action]", async (form, event) => {
   previews++;
   button.disabled = true;
   try {
+    if (form.elements.upload?.value === "") await upload(form);
     const result = await send(form, false);
     if (form.elements.key) localStorage[document.body.dataset.key] = form.elements.key.value;
     if (!result.task) showPlan(form, result);
+    else if (Object.keys(result.secrets).length) showSecrets(result);
+    else if (["change-password", "enroll-totp"].includes(form.dataset.action)) $("#logout").click();
     else if (form.isConnected) follow(result.task);
   } catch (error) {
     const plan = await send(form, true).catch(() => null);

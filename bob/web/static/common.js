@@ -22,6 +22,8 @@ function on(type, selector, handle) {
 // The same request may succeed later.
 class TemporaryError extends Error {}
 
+const explain = ({ error, cure }) => `${error.replace(/\.$/, "")}. ${cure}`;
+
 async function api(method, path, body) {
   let response, answer;
   try {
@@ -37,5 +39,5 @@ async function api(method, path, body) {
   }
   if (response.ok) return answer;
   const Kind = [429, 503].includes(response.status) ? TemporaryError : Error;
-  throw new Kind(`${answer.error.replace(/\.$/, "")}. ${answer.cure}`);
+  throw new Kind(explain(answer), { cause: answer });
 }

@@ -29,6 +29,9 @@ on("htmx:beforeOnLoad", "[data-live]", (target, { detail: { xhr, elt } }) => {
 
 on("input", "form[data-filter]", (form) => {
   const query = new URLSearchParams([...new FormData(form)].filter(([, value]) => value));
+  for (const [name, value] of new URLSearchParams(location.search)) {
+    if (["sort", "descending"].includes(name)) query.set(name, value);
+  }
   history.replaceState(null, "", `?${query}`);
   htmx.trigger("main", "refresh");
 });

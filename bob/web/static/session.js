@@ -1,4 +1,4 @@
-// Login, logout, theme and keyboard.
+// Login, renewal, logout, theme and keyboard.
 "use strict";
 
 // The page that led to the login may be the previous user's, and closed to this one.
@@ -9,6 +9,18 @@ async function firstPage() {
   return response?.status === 403 ? "/" : next;
 }
 
+function askForCode({ secret, box, path }) {
+  $("#enrollment").hidden = !secret;
+  $("#enrollment input").value = $("#enrollment code").textContent = secret;
+  if (secret) {
+    $("#enrollment svg").setAttribute("viewBox", box);
+    $("#enrollment path").setAttribute("d", path);
+  }
+  $("#code").hidden = false;
+  $("#code input").value = "";
+  $("#code input").focus();
+}
+
 async function logIn(body) {
   const button = $("#login button");
   button.disabled = true;
@@ -16,7 +28,9 @@ async function logIn(body) {
     await api("POST", "/session", body);
     location.replace(await firstPage());
   } catch (error) {
-    $("#login .preview").replaceChildren(notice("bad", error.message));
+    const totp = error.cause?.totp;
+    $("#login .preview").replaceChildren(totp ? notice("plain", error.cause.cure) : notice("bad", error.message));
+    if (totp) askForCode(totp);
     button.disabled = false;
   }
 }
@@ -35,6 +49,28 @@ on("submit", "#login", (form, event) => {
   event.preventDefault();
   logIn(Object.fromEntries(new FormData(form)));
 });
+
+// Only the user's own activity renews a session, not the live updates of a forgotten tab.
+const RENEW_MS = 120_000;
+const SHORT_MS = 45 * 60_000;
+const left = document.body.dataset.seconds * 1000;
+let renewAt = left ? Date.now() + left - SHORT_MS : Infinity;
+
+function keepSession() {
+  if (Date.now() < renewAt) return;
+  renewAt = Date.now() + RENEW_MS;
+  api("PUT", "/session", {}).catch(() => null);
+}
+
+on("click", "body", (_, { target }) => target.closest("#logout, [data-switch]") || keepSession());
+for (const type of ["keydown", "wheel"]) addEventListener(type, keepSession, { passive: true });
+setInterval(() => document.activeElement?.matches("iframe") && document.hasFocus() && keepSession(), RENEW_MS);
+keepSession();
+
+on("click", "[data-switch]", (button) => api("PUT", "/session", { project: button.dataset.switch }).then(
+  () => location.assign("/"),
+  (error) => alert(error.message),
+));
 
 on("click", "#logout", () => api("DELETE", "/session").finally(() => location.assign("/")));
 

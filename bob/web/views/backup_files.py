@@ -57,6 +57,7 @@ class Files:
 
 
 def _find(visit: Visit, subject: str, backup: str) -> BackupRow:
+    visit.user = visit.user.acting  # files hold secrets, which an auditor may not read
     for each in history_of(visit, subject, required=True) or ():
         if each.id == backup and each.kind == VM:
             return each

@@ -10,7 +10,7 @@ from bob.backups import records
 from bob.backups.catalog import Backup
 from bob.state.routines import describe
 from bob.web.views.paging import Number, Paging, Search, cut, search
-from bob.web.visit import AsMember, Visit
+from bob.web.visit import AsPerson, Visit
 
 
 @dataclass(frozen=True)
@@ -81,7 +81,7 @@ def history_of(visit: Visit, subject: str, *, required: bool = False) -> list[Ba
     return None if known is None else [row for owner, row in known if visit.user.sees(owner)]
 
 
-def backups(visit: AsMember, q: Search = "", page: Number = 1) -> Backups:
+def backups(visit: AsPerson, q: Search = "", page: Number = 1) -> Backups:
     """The targets, and the newest backups. A member sees the project's backups, and no target."""
     known = records.statuses(visit.need(visit.state.view).routines)
     listed = (visit.read(visit.state.backups) or {}).values()
@@ -100,16 +100,16 @@ def backups(visit: AsMember, q: Search = "", page: Number = 1) -> Backups:
             each.append_only,
         )
         for name, each in known.items()
-        if visit.user.admin
+        if visit.user.reads_all
     ]
     return Backups(targets, [_row(*each, known.get(each[0])) for each in found], paging)
 
 
-def backup_history(visit: AsMember, subject: Key) -> list[BackupRow] | None:
+def backup_history(visit: AsPerson, subject: Key) -> list[BackupRow] | None:
     """All backups of one subject, also of a deleted one."""
     if (
-        not (found := history_of(visit, subject, required=not visit.user.admin))
-        and not visit.user.admin
+        not (found := history_of(visit, subject, required=not visit.user.reads_all))
+        and not visit.user.reads_all
     ):
         raise NotFound("there is no such backup")
     return found

@@ -8,7 +8,7 @@ from typing import Any
 from bob.alerts.model import Message
 from bob.services.catalogue import own_catalogue
 from bob.storage import report
-from bob.web.visit import AsAdmin
+from bob.web.visit import AsAuditor
 
 
 @dataclass(frozen=True)
@@ -39,13 +39,13 @@ class Alerts:
     messages: list[Message]
 
 
-def storage(visit: AsAdmin) -> Storage | None:
+def storage(visit: AsAuditor) -> Storage | None:
     """Ceph's health and capacity; null without Ceph."""
     found = report.of_view(visit.need(visit.state.view))
     return Storage(found, report.spare(found)) if found.at else None
 
 
-def services(visit: AsAdmin) -> list[ServiceRow]:
+def services(visit: AsAuditor) -> list[ServiceRow]:
     """The services and their instance counts, as in `bob status`."""
     view, status = visit.read(visit.state.view), visit.need(visit.state.health).status
     catalogue = own_catalogue().extended(view.catalogue if view else {})
@@ -61,7 +61,7 @@ def services(visit: AsAdmin) -> list[ServiceRow]:
     return found
 
 
-def alerts(visit: AsAdmin) -> Alerts:
+def alerts(visit: AsAuditor) -> Alerts:
     """Active alerts, silences, rules, targets and the latest messages."""
     records = visit.need(visit.state.records)
     return Alerts(dict(records.alerts), [*reversed(records.messages)])

@@ -13,7 +13,7 @@ from bob.incidents.record import Failure
 from bob.incidents.timeline import Timeline, timeline
 from bob.web.site import Records, Tasks
 from bob.web.views.paging import Number, Paging, cut
-from bob.web.visit import AsAdmin, Visit
+from bob.web.visit import AsAuditor, Visit
 from bob.whatif.facts import Facts
 from bob.whatif.predict import Prediction, predict
 from computeha.model import ending
@@ -71,7 +71,7 @@ def facts_of(visit: Visit) -> Facts:
     return replace(known, vms=vms, hosts=hosts)
 
 
-def what_if(visit: AsAdmin, target: Target = "", page: Number = 1) -> WhatIf:
+def what_if(visit: AsAuditor, target: Target = "", page: Number = 1) -> WhatIf:
     """A failure's predicted impact, as in `bob what-if`. Default: the host with the most VMs."""
     facts = facts_of(visit)
     view, found = facts.view, predict(facts, target or facts.busiest)
@@ -94,7 +94,7 @@ def timelines(visit: Visit, failures: Sequence[Failure]) -> list[Timeline]:
     return [timeline(each, history, operations, names) for each in failures]
 
 
-def incidents(visit: AsAdmin, page: Number = 1) -> Incidents:
+def incidents(visit: AsAuditor, page: Number = 1) -> Incidents:
     """What failed, the proof, what Bob did, and each VM's downtime."""
     found, paging = cut(visit.need(visit.state.healing).failures[::-1], page, INCIDENTS)
     records = visit.read(visit.state.records) or Records()

@@ -12,7 +12,7 @@ from bob.state.view import IN_SERVICE, MEMBER, ClusterView
 from bob.storage import report
 from bob.updates.packages import Pending
 from bob.web.views import vms
-from bob.web.visit import AsAdmin, Visit
+from bob.web.visit import AsAuditor, Visit
 
 NAMED_VMS = 6
 
@@ -95,7 +95,7 @@ def cards(visit: Visit) -> list[HostCard]:
                 used.get("memory_percent"),
                 100 * sum(vm.memory for vm in own) / max(capacity.memory, 1) if capacity else None,
                 len(own) if known else counted,
-                [vm.name for vm in own[:NAMED_VMS]] if visit.user.admin else [],
+                [vm.name for vm in own[:NAMED_VMS]] if visit.user.reads_all else [],
                 len(pending.packages) if pending and not pending.error else None,
                 bool(pending and pending.disruption),
             )
@@ -103,12 +103,12 @@ def cards(visit: Visit) -> list[HostCard]:
     return sorted(found, key=lambda each: (each.state != "down", each.state == "up"))
 
 
-def hosts(visit: AsAdmin) -> list[HostCard]:
+def hosts(visit: AsAuditor) -> list[HostCard]:
     """All hosts."""
     return cards(visit)
 
 
-def host(visit: AsAdmin, host: str) -> HostPage:
+def host(visit: AsAuditor, host: str) -> HostPage:
     """One host with its findings, disks, VMs, services and pending updates."""
     state, card = visit.state, next((each for each in cards(visit) if each.name == host), None)
     if card is None:

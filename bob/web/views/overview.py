@@ -12,9 +12,9 @@ from bob.incidents.record import Failure
 from bob.incidents.timeline import Timeline
 from bob.projects.approvals import PENDING
 from bob.storage import report
-from bob.web.site import Health, Records
+from bob.web.site import Approvals, Health, Records
 from bob.web.views import failures, hosts, tasks
-from bob.web.visit import AsAdmin, AsWall, Visit
+from bob.web.visit import AsAuditor, AsWall, Visit
 from bob.whatif.facts import Healing
 from bob.whatif.outlook import outlook
 from bob.whatif.predict import count_vms
@@ -59,7 +59,7 @@ class Figures:
 class Overview:
     """The cloud's state at a glance.
 
-    `level` is ok, warning, critical or unknown. `requests` counts the pending quota requests.
+    `level` is ok, warning, critical or unknown. `requests` counts the pending requests.
     """
 
     level: str
@@ -143,7 +143,7 @@ def _figures(visit: Visit, cards: list[hosts.HostCard]) -> Figures:
     )
 
 
-def overview(visit: AsAdmin) -> Overview:
+def overview(visit: AsAuditor) -> Overview:
     """A health summary with its causes, the key figures, the hosts and the latest tasks."""
     state = visit.state
     for source in (state.healing, state.backups, state.tasks):
@@ -181,7 +181,7 @@ def overview(visit: AsAdmin) -> Overview:
         cards,
         failures.timelines(visit, lasting[-INCIDENTS:]),
         tasks.recent(visit, TASKS),
-        sum(each.state == PENDING for each in records.requests),
+        sum(each.state == PENDING for each in (visit.read(state.approvals) or Approvals()).tickets),
     )
 
 

@@ -1,26 +1,19 @@
-"""Projects, quotas and usage."""
+"""Projects and departments, with their quotas."""
 
 from __future__ import annotations
 
-import threading
-import time
 from collections import Counter
 from dataclasses import dataclass
-from typing import Annotated, Any
-
-from fastapi import Query
+from functools import partial
 
 from bob.actions.users import NotFound
 from bob.census import projects
-from bob.metering import statement as statements
-from bob.metering import usage as sums
-from bob.projects.approvals import PENDING, QuotaRequest
-from bob.web.source import Source
-from bob.web.views.paging import Number, Paging, cut
-from bob.web.visit import AsAdmin, AsMember, Visit
-
-_READING = threading.Lock()
-Month = Annotated[str, Query(max_length=7, description="Like 2026-03, in UTC. Default: this one.")]
+from bob.identity import departments
+from bob.metering.budgets import Budget
+from bob.projects.approvals import PENDING, QuotaRequest, among
+from bob.web.site import Billing
+from bob.web.views import requests, users
+from bob.web.visit import AsManager, AsPerson, Visit
 
 
 @dataclass(frozen=True)
@@ -39,6 +32,7 @@ class People:
 
     projects: list[ProjectRow]
     requests: list[QuotaRequest]
+    departments: list[departments.Department]
 
 
 @dataclass(frozen=True)
@@ -48,38 +42,51 @@ class ProjectPage:
     project: projects.Project
     quota: projects.Quota | None
     requests: list[QuotaRequest]
-
-
-@dataclass(frozen=True)
-class Usage:
-    """A month's usage. The rows are as in `bob usage -o json`, with decimals as strings."""
-
-    month: str
-    prices: sums.Prices | None
-    projects: list[dict[str, Any]]
-    vms: list[dict[str, Any]]
-    paging: Paging
+    budget: Budget | None
+    grants: list[users.GrantRow] | None
 
 
 def _requests(visit: Visit, project: str = "") -> list[QuotaRequest]:
-    records = visit.read(visit.state.records)
-    found = (e for e in (records.requests if records else ()) if project in ("", e.project))
+    found = (each for each in among(requests.visible(visit)) if project in ("", each.project))
     return sorted(found, key=lambda each: (each.state == PENDING, each.id), reverse=True)
 
 
-def people(visit: AsAdmin) -> People:
-    """All projects with their members, and the requests for more quota."""
+def _departments(visit: Visit) -> list[departments.Department]:
+    user, cloud = visit.user, visit.state.cloud_or_none
+    if not (user.reads_all or user.projects):
+        return []
+    own = "" if user.reads_all else user.department
+
+    def read() -> list[departments.Department]:
+        if (found := cloud()) is None:
+            return []
+        known = (each for each in departments.domains(found.api) if own in ("", each["id"]))
+        return [
+            each
+            for each in map(partial(departments.read, found.api), known)
+            if any(each.allotted.values())
+        ]
+
+    return visit.read(visit.source("Departments", own, read, 120)) or []
+
+
+def people(visit: AsManager) -> People:
+    """The projects that the user sees, their departments, and the requests for more quota."""
     known, vms = visit.read(visit.state.projects) or {}, visit.read(visit.state.vms)
     counts, cores, memory = Counter[str](), Counter[str](), Counter[str]()
     for vm in vms.ordered if vms else ():
         counts[vm.project] += 1
         cores[vm.project] += vm.cores
         memory[vm.project] += vm.memory
-    rows = [ProjectRow(each, counts[key], cores[key], memory[key]) for key, each in known.items()]
-    return People(rows, _requests(visit))
+    rows = [
+        ProjectRow(each, counts[key], cores[key], memory[key])
+        for key, each in known.items()
+        if visit.user.sees(key)
+    ]
+    return People(rows, _requests(visit), _departments(visit))
 
 
-def project(visit: AsMember, project: str) -> ProjectPage:
+def project(visit: AsPerson, project: str) -> ProjectPage:
     """One project with its quota and quota requests. Members see only their own."""
     state = visit.state
     if not visit.user.sees(project):
@@ -87,33 +94,15 @@ def project(visit: AsMember, project: str) -> ProjectPage:
 
     def read() -> projects.Quota:
         volumes = "cinder" in state.view.require().services
-        return projects.quota(state.cloud().api, project, state.vms.require(), volumes=volumes)
+        return projects.quota(
+            state.cloud().api, project, state.vms.require(), volumes=volumes, department=department
+        )
 
     if (found := visit.need(state.projects).get(project)) is None:
         raise NotFound("there is no such project")
+    visit.read_only, department = not visit.user.works_in(project), found.department_id
     quota = visit.read(visit.source("Quota", project, read, 15))
-    return ProjectPage(found, quota, _requests(visit, project))
-
-
-def statement(visit: Visit, month: str) -> Source[list[dict[str, Any]]]:
-    """Return the source of a month's usage for all projects; the caller must filter it."""
-    state, (start, _) = visit.state, sums.month(month, time.time())
-    prices = visit.need(state.records).prices
-
-    def read() -> list[dict[str, Any]]:
-        with _READING:  # one at a time: each reads the whole ledger
-            return statements.vms(state.database(), sums.month(month, time.time()), None, prices)
-
-    return visit.source("Usage", (start, prices), read, 300, after_tasks=False)
-
-
-def usage(visit: AsMember, month: Month = "", page: Number = 1) -> Usage:
-    """The monthly bill. Members see only their project's usage."""
-    rows = [
-        e for e in visit.read(statement(visit, month)) or () if visit.user.sees(e["project_id"])
-    ]
-    month, prices = (
-        month or time.strftime("%Y-%m", time.gmtime()),
-        visit.need(visit.state.records).prices,
+    budget = (visit.read(state.billing) or Billing()).budgets.get(project)
+    return ProjectPage(
+        found, quota, _requests(visit, project), budget, users.grants_in(visit, project)
     )
-    return Usage(month, prices, sums.by_project(rows), *cut(rows, page))

@@ -13,7 +13,7 @@ from bob.operations import orders
 from bob.operations.record import FINISHED, Operation, State, StepState
 from bob.web.site import Tasks
 from bob.web.views.paging import Number, Paging, cut
-from bob.web.visit import AsMember, Visit
+from bob.web.visit import AsPerson, Visit
 
 
 @dataclass(frozen=True)
@@ -108,13 +108,13 @@ def recent(visit: Visit, count: int, vm: str = "") -> list[Task]:
     return [_task(*pair) for pair in [p for p in _pairs(visit) if vm in ("", p[0].vm)][:count]]
 
 
-def tasks(visit: AsMember, page: Number = 1) -> TaskList:
+def tasks(visit: AsPerson, page: Number = 1) -> TaskList:
     """All tasks. Members see only their project's."""
     pairs, paging = cut(_pairs(visit), page)
     return TaskList([_task(*each) for each in pairs], paging)
 
 
-def task(visit: AsMember, task: str) -> Task:
+def task(visit: AsPerson, task: str) -> Task:
     """One task, by its id or by that of its operation."""
     visit.need(visit.state.tasks)
     for entry, operation in _pairs(visit):

@@ -4,19 +4,29 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass
+from functools import partial
+from typing import Any, Literal
 
-from bob.census import projects
+from bob.census import nics, projects
 from bob.census.vms import Vm
+from bob.clients.openstack import NETWORK, Json, Query
+from bob.metering.budgets import Budget
+from bob.vms.machines import natural
+from bob.web.site import Approvals, Billing
 from bob.web.views import backups, tasks
 from bob.web.views.paging import Number, Paging, Search, cut, search
-from bob.web.visit import AsMember, Visit
+from bob.web.visit import AsPerson, Visit
 
 TASKS = 5
+Sort = Literal["name", "state", "address", "memory", "cpu_percent", "backed_up", "host", "project"]
 
 
 @dataclass(frozen=True)
 class VmRow:
-    """A VM. `memory` is in MiB, and `disk` in GB. `host` is empty for members."""
+    """A VM. `memory` is in MiB, and `disk` in GB. `host` is empty for members.
+
+    `backed_up` is the Unix time of its last backup.
+    """
 
     id: str
     name: str
@@ -31,14 +41,21 @@ class VmRow:
     cores: int
     memory: int
     disk: int
+    tags: list[str]
+    notes: str
+    cpu_percent: float | None
+    memory_percent: float | None
+    backed_up: float | None
 
 
 @dataclass(frozen=True)
 class VmList:
-    """A page of VMs, sorted by name."""
+    """A page of VMs. `requests` counts those that await the user's role."""
 
     vms: list[VmRow]
     paging: Paging
+    requests: int
+    budget: Budget | None
 
 
 @dataclass(frozen=True)
@@ -50,6 +67,7 @@ class VmPage:
     snapshots: list[projects.Snapshot] | None
     backups: list[backups.BackupRow] | None
     tasks: list[tasks.Task]
+    nics: list[nics.Nic] | None
 
 
 def state_of(vm: Vm, lost: frozenset[str]) -> str:
@@ -62,15 +80,16 @@ def _names(visit: Visit) -> dict[str, str]:
 
 
 def rows(visit: Visit, found: Iterable[Vm]) -> list[VmRow]:
-    """Convert VMs to rows, hiding the host from users who are not admins."""
+    """Convert VMs to rows, hiding the host from users who see only their projects."""
     names, lost = _names(visit), visit.state.lost()
+    load, newest = visit.state.vm_load.get(0.2) or {}, visit.state.backups.get(0.2) or {}
     return [
         VmRow(
             vm.id,
             vm.name,
             state_of(vm, lost),
             vm.ha.task.replace("_", " "),
-            vm.host if visit.user.admin else "",
+            vm.host if visit.user.reads_all else "",
             names.get(vm.project, ""),
             vm.project,
             vm.address,
@@ -79,38 +98,67 @@ def rows(visit: Visit, found: Iterable[Vm]) -> list[VmRow]:
             vm.cores,
             vm.memory,
             vm.disk,
+            list(vm.tags),
+            vm.notes,
+            *(load.get(vm.id, (None, None)) if vm.state == "running" else (None, None)),
+            newest[vm.id][1].time if vm.id in newest else None,
         )
         for vm in found
     ]
 
 
-def vms(visit: AsMember, q: Search = "", page: Number = 1) -> VmList:
+def _order(sort: Sort, row: VmRow) -> Any:
+    value = getattr(row, sort)
+    return natural(value) if isinstance(value, str) else -1 if value is None else value
+
+
+def vms(
+    visit: AsPerson, q: Search = "", page: Number = 1, sort: Sort = "name", descending: bool = False
+) -> VmList:
     """All VMs. Members see only their project's.
 
-    `q` searches name, id, state, address, image, project and host.
+    `q` searches name, id, state, address, image, tags, notes, project and host.
     """
     user, known = visit.user, visit.need(visit.state.vms).ordered
     names, lost = _names(visit), visit.state.lost()
 
     def text(vm: Vm) -> str:
-        places = f"{names.get(vm.project, '')} {vm.host if user.admin else ''}"
+        places = f"{names.get(vm.project, '')} {vm.host if user.reads_all else ''}"
         ident = vm.id if len(q) >= 8 else ""  # shorter words match most ids
-        return f"{vm.name} {ident} {state_of(vm, lost)} {vm.address} {vm.image} {places}"
+        own = vm.name, ident, state_of(vm, lost), vm.address, vm.image, *vm.tags, vm.notes
+        return " ".join((*own, places))
 
-    found, paging = cut(search([vm for vm in known if user.sees(vm.project)], q, text), page)
-    return VmList(rows(visit, found), paging)
+    matching = search([vm for vm in known if user.sees(vm.project)], q, text)
+    if sort == "name":  # they are in this order, so only one page needs its rows
+        shown, paging = cut(matching[:: -1 if descending else 1], page)
+        found = rows(visit, shown)
+    else:
+        found, paging = cut(
+            sorted(rows(visit, matching), key=partial(_order, sort), reverse=descending), page
+        )
+    tickets = (visit.state.approvals.get(0.2) or Approvals()).tickets
+    waiting = sum(each.awaits is user.role and user.works_in(each.project) for each in tickets)
+    budget = (visit.state.billing.get(0.2) or Billing()).budgets.get(user.project)
+    return VmList(found, paging, waiting, budget)
 
 
-def vm(visit: AsMember, vm: str) -> VmPage:
-    """One VM with its snapshots, backups and latest tasks."""
+def vm(visit: AsPerson, vm: str) -> VmPage:
+    """One VM with its NICs, snapshots, backups and latest tasks."""
     found, state = visit.vm(vm), visit.state
     snapshots = visit.source(
         "Snapshots", vm, lambda: projects.snapshots(state.cloud().api, found.project, vm), 15
     )
+    visit.read_only = not visit.user.works_in(found.project)
+
+    def neutron(path: str, query: Query) -> Json:
+        return state.cloud().api.ask(NETWORK, "GET", path, query=query)
+
+    ports = visit.source("NICs", vm, lambda: nics.read(neutron, vm), 60)
     return VmPage(
         rows(visit, [found])[0],
-        found.fault if visit.user.admin else "",
+        found.fault if visit.user.reads_all else "",
         visit.read(snapshots),
         backups.history_of(visit, vm),
         tasks.recent(visit, TASKS, vm),
+        visit.read(ports),
     )

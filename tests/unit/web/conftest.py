@@ -41,3 +41,9 @@ def alpha(place):
 def vm(fleet):
     """One of the project alpha."""
     return fleet.openstack.servers[0]
+
+
+@pytest.fixture
+def having(place):
+    """Log in with a role in the project alpha."""
+    return lambda role: Script(*place, user=f"alpha.{role}", password="alpha")

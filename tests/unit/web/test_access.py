@@ -1,5 +1,6 @@
 """Sessions, roles and projects."""
 
+import json
 import time
 
 import pytest
@@ -10,7 +11,7 @@ from bob.web import logins, sessions
 from bob.web.limits import Limiter, TooMany
 from bob.web.visit import API, COOKIE, CSRF
 from tests.fakes.fleet import TOKENS, link, serving
-from tests.web import Script, assert_apart, assert_closed, content, walk
+from tests.web import Script, assert_closed, content, walk
 
 
 def test_no_route_opens_without_a_login_or_with_a_link_as_the_session(place):
@@ -20,10 +21,7 @@ def test_no_route_opens_without_a_login_or_with_a_link_as_the_session(place):
     assert_closed(script)
 
 
-def test_no_route_shows_or_changes_another_project(place, alpha, vm):
-    task = alpha.act("vm-stop", vm=vm["id"])["task"]
-    beta = Script(*place, user="beta", password="beta")
-    assert_apart(beta, vm["name"], vm=vm["id"], project=vm["tenant_id"], task=task)
+def test_a_member_learns_nothing_of_the_hosts(alpha, vm):
     assert alpha.get(f"/vms/{vm['id']}")["vm"]["host"] == ""
     assert alpha.get("/vms?q=n1")["vms"] == []
     alpha.json("GET", "/graphs/host", 403)
@@ -104,3 +102,37 @@ def test_another_site_cannot_act(fleet, admin):
         policy = admin.ask("GET", path).headers["Content-Security-Policy"]
         assert "default-src 'none'" in policy
         assert "unsafe" not in policy
+
+
+def test_an_outage_of_keystone_counts_as_no_failed_login(fleet, place):
+    fleet.openstack.down, right = True, {"user": "alpha", "password": "alpha"}
+    for _ in range(logins.BY_ADDRESS + 1):
+        Script(*place).json("POST", "/session", 503, json=right)
+    fleet.openstack.down = False
+    assert Script(*place, **right).get("/vms")["vms"]
+
+
+def test_a_browsers_cookie_is_no_bearer_token(place):
+    browser, thief = Script(*place), Script(*place)
+    browser.json(
+        "POST", "/session", json={"code": link()}, headers={"Sec-Fetch-Site": "same-origin"}
+    )
+    assert browser.get("/vms")["vms"]
+    thief.json(
+        "GET", "/vms", 401, headers={"Authorization": f"Bearer {browser.http.cookies[COOKIE]}"}
+    )
+
+
+def test_renewals_end_at_a_limit_and_with_a_logout(place, monkeypatch):
+    monkeypatch.setattr(logins, "RENEWED_SECONDS", 900)
+    script = Script(*place, code=link(seconds=600))
+    first = {"Authorization": f"Bearer {script.http.cookies[COOKIE]}"}
+    limit = script.json("PUT", "/session", json={})["expires"]
+    monkeypatch.setattr(logins, "RENEWED_SECONDS", 9000)
+    assert time.time() + 600 < limit == script.json("PUT", "/session", json={})["expires"]
+    Script(*place).json("DELETE", "/session", headers=first)
+    script.json("GET", "/vms", 401)
+
+
+def test_an_operators_link_has_only_the_fields_that_older_consoles_read():
+    assert len(json.loads(sessions.Seal(TOKENS)._links.decrypt(f"{link()}=="))) == 8

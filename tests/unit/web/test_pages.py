@@ -2,13 +2,19 @@
 
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from unittest.mock import Mock
 
+from ulid import ULID
+
+from bob.actions import audit
 from bob.alerts.model import Incident
 from bob.daemon import codec
 from bob.incidents.record import Failure
 from bob.keys import HA_HOSTS, HA_RECOVERIES
 from bob.waiting import wait_for
 from bob.web import source
+from bob.web.routes import pages
+from bob.web.sessions import Seal
 from bob.web.site import Health, Records
 from bob.web.source import Source
 from bob.web.views import overview
@@ -16,8 +22,9 @@ from bob.whatif.scenario import after, parse
 from computeha.model import Record, Stage
 from computeha.restart.facts import Crash, Recovery
 from healthcheck.doctor.decide import Diagnosis
+from tests.fakes.fleet import TOKENS
 from tests.unit.alerts.timeline import found as finding
-from tests.web import PAGES, routes
+from tests.web import PAGES, Script, routes
 
 
 def test_the_overview_follows_a_failure(fleet, admin):
@@ -123,3 +130,53 @@ def test_a_source_that_hangs_holds_no_page_and_is_reported(monkeypatch):
     wait_for(lambda: hanging.gap().reason == "there is no response", what="a gap", deadline=60)
     answer.set()
     assert hanging.require(60)
+
+
+def test_polling_browsers_share_a_rendering_only_with_the_same_rights(place, having, monkeypatch):
+    def poll(script, path="/vms"):
+        return script.ask("GET", path, headers={"HX-Request": "true", "X-Version": "0"})
+
+    def is_cached():
+        render.reset_mock()
+        return all("vm0" in poll(each).text for each in (first, second)) and not render.called
+
+    monkeypatch.setattr(pages, "render", render := Mock(wraps=pages.render))
+    first, second, other = (
+        having("member"),
+        having("member.2"),
+        Script(*place, user="beta", password="beta"),
+    )
+    wait_for(is_cached, what="no rendering", deadline=60)
+    for _ in range(2):
+        assert "vm0" not in poll(other).text
+        assert "alpha.member.2" in poll(second, "/account").text
+        assert "alpha.member.2" not in poll(first, "/account").text
+    codes = (poll(each).headers["X-Handover"] for each in (first, second))
+    assert [Seal(TOKENS).link(each)[0].user.name for each in codes] == [
+        "alpha.member",
+        "alpha.member.2",
+    ]
+    other.http.cookies = first.http.cookies.copy()
+    first.json("DELETE", "/session")
+    assert poll(other).status_code == 401
+
+
+def test_the_list_sorts_and_shows_no_command_that_a_member_chose(fleet, admin, vm):
+    vm["metadata"]["bob-user"], vm["tags"] = "x; echo hello #", ["web"]
+    fleet.openstack.servers[3]["flavor"]["ram"] = 8192
+    assert admin.get("/vms?sort=memory&descending=true")["vms"][0]["name"] == "vm3"
+    assert [each["name"] for each in admin.get("/vms?q=web&sort=cpu_percent")["vms"]] == ["vm0"]
+    assert "echo hello" not in admin.ask("GET", f"/vms/{vm['id']}").text
+
+
+def test_the_audit_log_is_searched_and_exported_with_its_archive(fleet, admin):
+    for number in range(700):
+        ident = str(ULID.from_timestamp(number * 86400.0))
+        audit.add(fleet.consul, audit.Entry(ident, f"=user{number % 7}", f"Löschen {number}", ""))
+    assert len(audit.read_all(fleet.consul)) == audit.KEPT
+    assert admin.get("/audit?q=LÖSCHEN+user3")["paging"]["total"] == 100
+    _, *rows = admin.ask(
+        "GET", "/api/v1/audit.csv?since=1970-01-03&until=1970-01-04"
+    ).text.splitlines()
+    assert [each.split(",")[1:3] for each in rows] == [['"\'=user2"', '"Löschen 2"']]
+    assert admin.get("/audit?q=log+in")["events"][0]["user"] == "operator"

@@ -1,0 +1,1 @@
+"""Which requests need approval, their records, and the notices to approvers."""

@@ -1,0 +1,1 @@
+"""Accounts, directories, roles, API tokens and department quotas, all stored in Keystone."""
