@@ -47,7 +47,7 @@ def disk(directory: Path, option: str = "") -> Path:
         for each in {MODULES}; do
           find {debian}/usr/lib/modules -name "$each.ko*" -exec cp -t root {{}} +
         done
-        find root -name '*.ko.xz' -exec busybox unxz {{}} +
+        find root -name '*.ko.xz' -exec busybox unxz -f {{}} +
         (cd root; find . | busybox cpio -o -H newc) >esp/initrd
         cp {debian}/boot/vmlinuz-* esp/linux
         cp /usr/lib/systemd/boot/efi/systemd-bootx64.efi esp/EFI/BOOT/BOOTX64.EFI

@@ -4,6 +4,7 @@ import pytest
 
 from bob.cloud import defaults
 from tests.lab.clouds import given_or_reduced
+from tests.lab.company import founded
 from tests.lab.everyday import removing_new_vms
 
 
@@ -19,3 +20,9 @@ def without_leftovers(cloud):
     """The VMs of a failed test would take names and CPU from the next ones."""
     with removing_new_vms(cloud):
         yield
+
+
+@pytest.fixture(scope="module")
+def company(cloud):
+    with founded(cloud) as made:
+        yield made

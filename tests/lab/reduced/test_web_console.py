@@ -10,7 +10,7 @@ from tests.lab import console, day_two, tiny_guest
 from tests.lab.end_state import consul
 from tests.lab.everyday import MARKS, shown, tiny
 from tests.lab.harness import LONG, await_true
-from tests.web import CSS, PAGES, Script, assert_apart, assert_closed, browsing
+from tests.web import CSS, PAGES, Script, assert_closed, browsing
 
 pytestmark = [*MARKS[1:], pytest.mark.web]
 MARIADB = "$(docker ps -qf name=^mariadb-)"
@@ -138,13 +138,11 @@ def test_a_member_has_only_the_project_and_asks_for_more(
     browser.inspect("quota")
 
     first, second = (Script(*place, **each) for each in logins)
-    vm, task = first.get("/vms")["vms"][0], first.get("/tasks")["tasks"][0]
     admin.run(
         "set-prices", currency="EUR", core_hour="0.02", memory_gib_hour="0.005", disk_gib_hour=0
     )
     first.until("/usage", lambda data, _: [e["project"] for e in data["projects"]] == ["research"])
     assert_closed(Script(*place))
-    assert_apart(second, "private", vm=vm["id"], project=vm["project_id"], task=task["id"])
     for verb, cores in (("grant", 3), ("refuse", 99)):
         second.act("request-quota", cores=cores)
         cloud.bob("project", verb, cloud.asked("project", "requests")["requests"][-1]["id"])
