@@ -77,10 +77,8 @@ def _import(session: Session, given: Mapping[str, Any]) -> None:
     file = work.save(given["file"], data, staged.size, "fetching")
     if file.size != staged.size:
         raise Permanent("Glance sent only a part of the file", cure="Upload it again.")
-    path, chosen = (
-        str(file.path.rename(file.path.with_name(file.name))),
-        hardware.Choices(given["firmware"]),
-    )
+    path = str(file.path.rename(file.path.with_name(file.name)))
+    chosen = hardware.Choices(given["firmware"])
     glance.delete_image(staged)  # else it would count towards the quota twice
     if given["vm"] is None:
         images.add(session, images.examine(path, "", chosen, work), given["name"], "", work)

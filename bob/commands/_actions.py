@@ -64,10 +64,8 @@ def build(action: str, /, **fields: Any) -> Action:
         return ACTIONS[action](**fields)
     except ValidationError as error:
         first = error.errors()[0]
-        name, reason = (
-            str(first["loc"][0]).replace("_", "-"),
-            first["msg"].removeprefix("Value error, "),
-        )
+        name = str(first["loc"][0]).replace("_", "-")
+        reason = first["msg"].removeprefix("Value error, ")
         raise UsageError(f"{name}: {reason}", cure="See the command's --help.") from None
 
 

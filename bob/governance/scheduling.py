@@ -46,9 +46,8 @@ class Scheduler:
 
     def step(self, due: Sequence[str], leads: Callable[[], bool]) -> None:
         """Run the tasks for these keys whose time has come."""
-        tasks = {"requests": self._requests, "notices": self._notices, "checks": self._checks}[
-            self._queue
-        ](due)
+        queues = {"requests": self._requests, "notices": self._notices, "checks": self._checks}
+        tasks = queues[self._queue](due)
         self._next = {name: self._next.get(name, Deadline(0)) for name in tasks}
         self._failing = {name: each for name, each in self._failing.items() if name in tasks}
         for name, (task, seconds) in tasks.items():
@@ -99,10 +98,8 @@ class Scheduler:
         }
 
     def _notices(self, due: Sequence[str]) -> Tasks:
-        found, rest = (
-            (key.removeprefix(keys.DUE_NOTICES) for key in due),
-            (self._cluster, self._api, time.time()),
-        )
+        found = (key.removeprefix(keys.DUE_NOTICES) for key in due)
+        rest = (self._cluster, self._api, time.time())
         return {f"notice {e}": (partial(mail.send, self._consul, e, *rest), 0) for e in found}
 
     def _checks(self, due: Sequence[str]) -> Tasks:
@@ -117,10 +114,8 @@ class Scheduler:
             found["departments"] = lambda: checks.report_excess(consul, self._api()), QUOTA_SECONDS
             found["auditors"] = lambda: grants.extend_auditors(self._api()), QUOTA_SECONDS
             if entry.modify_index != self._changed:  # a change is under way, so check it soon
-                self._changed, self._next = (
-                    entry.modify_index,
-                    dict.fromkeys(found, Deadline(FIRST_RETRY)),
-                )
+                self._changed = entry.modify_index
+                self._next = dict.fromkeys(found, Deadline(FIRST_RETRY))
         return found
 
     def _check_directories(self) -> None:

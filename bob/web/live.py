@@ -5,8 +5,10 @@ A poll then skips routing, threads and templates, and browsers with the same rig
 
 from __future__ import annotations
 
+import asyncio
 import time
 from collections.abc import Hashable
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from http import HTTPStatus
 from typing import Any, Generic, TypeVar
@@ -18,8 +20,9 @@ from bob.web.source import READS, Source
 
 T = TypeVar("T")
 SECONDS = 30.0  # pages show ages in minutes
+HOLD_SECONDS, TICK_SECONDS = 4.0, 0.5  # see HOLD_MS in live.js
 MOST = 500
-VERSION, HANDOVER = b"x-version", b"x-handover"
+VERSION, HANDOVER, WAIT = b"x-version", b"x-handover", b"x-wait"
 KEPT_HEADERS = VERSION, b"x-server", b"content-type"
 # These depend on a user's rights, but not on who they are.
 SHARED = {
@@ -83,6 +86,7 @@ class LiveUpdates:
         self._app = app
         self._sessions = _Memo[tuple[User, bytes]]()
         self._pages = _Memo[tuple[Headers, bytes]]()
+        self._rendering: set[Hashable] = set()
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         headers = dict(scope["headers"])
@@ -95,17 +99,38 @@ class LiveUpdates:
             if scope["method"] == "DELETE":  # a logout holds here even without Consul
                 self._sessions = _Memo()
             return
-        session = self._sessions.get(headers[b"cookie"])
-        if not (session and (page := self._pages.get(_page_key(session[0], scope)))):
-            await self._render(scope, receive, send, headers[b"cookie"])
+        cookie, version = headers[b"cookie"], (VERSION, headers[VERSION])
+        if WAIT in headers:
+            with suppress(asyncio.CancelledError):  # the server is stopping
+                await self._await_change(scope, cookie, version)
+        session = self._sessions.get(cookie)
+        key = session and _page_key(session[0], scope)
+        if not (session and (page := self._pages.get(key))):
+            self._rendering.add(key)
+            try:
+                await self._render(scope, receive, send, cookie)
+            finally:
+                self._rendering.discard(key)
             return
-        is_same = (VERSION, headers[VERSION]) in page[0]
-        status, sent = (
-            HTTPStatus.NO_CONTENT if is_same else HTTPStatus.OK,
-            [*page[0], (HANDOVER, session[1])],
+        status, body = (
+            (HTTPStatus.NO_CONTENT, b"") if version in page[0] else (HTTPStatus.OK, page[1])
         )
+        sent = [*page[0], (HANDOVER, session[1])]
         await send({"type": "http.response.start", "status": int(status), "headers": sent})
-        await send({"type": "http.response.body", "body": b"" if is_same else page[1]})
+        await send({"type": "http.response.body", "body": body})
+
+    async def _await_change(
+        self, scope: Scope, cookie: bytes, version: tuple[bytes, bytes]
+    ) -> None:
+        """Hold a long poll while its page is unchanged, or another request is rendering it."""
+        if not (session := self._sessions.get(cookie)):
+            return
+        key, end = _page_key(session[0], scope), time.monotonic() + HOLD_SECONDS
+        while (now := time.monotonic()) < end:
+            page = self._pages.get(key)
+            if not (version in page[0] if page else key in self._rendering):
+                return
+            await asyncio.sleep(TICK_SECONDS - now % TICK_SECONDS)  # all wake up together
 
     async def _render(self, scope: Scope, receive: Receive, send: Send, cookie: bytes) -> None:
         reads: dict[Source[Any], object] = {}
@@ -115,11 +140,9 @@ class LiveUpdates:
         finally:
             READS.reset(outer)
         if response := state.get("page"):
-            visit, until, headers = (
-                state["visit"],
-                time.time() + SECONDS,
-                dict(response.raw_headers),
-            )
+            visit = state["visit"]
+            until = time.time() + SECONDS
+            headers = dict(response.raw_headers)
             page = [(name, headers[name]) for name in KEPT_HEADERS], response.body
             self._pages.put(_page_key(visit.user, scope), _Entry(page, reads, until))
             session = visit.user, headers[HANDOVER]

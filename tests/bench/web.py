@@ -29,11 +29,11 @@ def watch(sessions, pages=("/overview",)):
         own = Script(script.url, script.http.verify)
         own.http.cookies, end = sessions[number].http.cookies, time.monotonic() + WATCH_SECONDS
         time.sleep(POLL_SECONDS * number / len(sessions))
-        headers = {"HX-Request": "true", "X-Version": ""}
+        headers = {"HX-Request": "true", "X-Version": "", "X-Wait": "true"}
         while time.monotonic() < end:
             answer = own.ask("GET", pages[number % len(pages)], headers=headers)
             headers["X-Version"] = answer.headers["X-Version"]
-            time.sleep(POLL_SECONDS)
+            time.sleep(max(0, POLL_SECONDS - answer.elapsed.total_seconds()))
 
     with ThreadPoolExecutor(browsers) as pool:
         list(pool.map(poll, range(browsers)))
@@ -71,10 +71,10 @@ def sent(lab, host, *browsers):
     chain = f"chain out {{ type filter hook output priority 0; {rules}}}"
     lab.on(host, f'nft "table ip bench {{ {chain}; }}"')
     before = cost(lab, host)[0]
-    watch(*browsers)
+    seconds = timed(watch, *browsers)
     words = lab.on(host, "nft list table ip bench; nft delete table ip bench").split()
-    packets = (int(words[n + 1]) for n, word in enumerate(words) if word == "packets")
-    return *packets, (cost(lab, host)[0] - before) / WATCH_SECONDS
+    packets = (int(words[n + 1]) / seconds for n, word in enumerate(words) if word == "packets")
+    return *packets, (cost(lab, host)[0] - before) / seconds
 
 
 def compare(lab, host):

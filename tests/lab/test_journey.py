@@ -1,5 +1,6 @@
 """A user's first days with a cloud deployed from this code. The steps build on each other."""
 
+from contextlib import ExitStack
 from pathlib import Path
 from tempfile import mkdtemp
 
@@ -7,8 +8,10 @@ import pytest
 import yaml
 
 from bob.sandbox.equipment import Equipment
+from tests import directories
 from tests.lab import console, day_two, revocation, ssh_guest
 from tests.lab.clouds import BUILD_SECONDS, given_or_reduced, new_key, of_bare_hosts
+from tests.lab.company import Company, code
 from tests.lab.everyday import inside, kill_qemu, run, shown
 from tests.lab.harness import LONG, await_true
 from tests.lab.monitored import await_message, receiving
@@ -91,6 +94,23 @@ def test_a_member_sees_only_the_own_project_in_the_console(cloud, member, tmp_pa
         browser.press("Delete")
         browser.submit("bob vm rm private")
     assert "There are no VMs" in cloud.lab.bob("vm", "ls", *own).stdout
+
+
+def test_a_directory_user_needs_a_code_and_an_approval(cloud, member, tmp_path):
+    with ExitStack() as undo:
+        company = Company(cloud, undo)
+        ldap = undo.enter_context(
+            directories.openldap(tmp_path / "ldap", company.address, {"staff": ["dev1"]})
+        )
+        undo.enter_context(company.connected("corp", ldap, ldap.url, "--map=staff=member:journey"))
+        company.admin.act("require-totp", user="corp/dev1")
+        company.admin.act("set-approval", kind="launch", by="admin", project="journey")
+        secret = company.refusal("dev1")["totp"]["secret"]
+        user = company.script("dev1", totp=code(secret), totp_secret=secret)
+        request = user.act("launch", image=ssh_guest.NAME)["request"]
+        company.admin.act("refuse", request=request, comment="not now")
+        user.until(f"/requests/{request}", lambda data, _: data["request"]["state"] == "refused")
+        company.admin.act("remove-approval", kind="launch", project="journey")
 
 
 def test_revoked_access_ends_within_a_minute(cloud):

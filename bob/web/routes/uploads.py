@@ -41,11 +41,9 @@ def check_upload(request: Request, visit: AsMember, name: FileName, size: int) -
 async def upload(request: Request, visit: AsMember, name: FileName) -> staging.Upload:
     """Stores the request's body for an hour. An interrupted upload leaves nothing."""
     _check_name(name)
-    loop, stream, size = (
-        asyncio.get_running_loop(),
-        request.stream(),
-        int(request.headers.get("content-length", 0)),
-    )
+    loop = asyncio.get_running_loop()
+    stream = request.stream()
+    size = int(request.headers.get("content-length", 0))
 
     async def read(until: float) -> bytes:
         try:

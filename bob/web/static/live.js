@@ -2,6 +2,7 @@
 "use strict";
 
 const SILENT_MS = 4000;
+const HOLD_MS = 4000; // the server holds a poll this long while nothing changes
 const live = {
   versions: new WeakMap(), handover: document.body.dataset.handover, heard: Date.now(), asked: 0, moving: false,
 };
@@ -14,6 +15,7 @@ on("htmx:configRequest", "[data-live]", (target, event) => {
   if (event.target !== target) return;
   if (document.hidden) return event.preventDefault();
   event.detail.headers["X-Version"] = live.versions.get(target) ?? "";
+  event.detail.headers["X-Wait"] = "true";
   event.detail.path = target.dataset.live || location.pathname + location.search;
   live.asked ||= Date.now();
 });
@@ -33,6 +35,7 @@ on("input", "form[data-filter]", (form) => {
     if (["sort", "descending"].includes(name)) query.set(name, value);
   }
   history.replaceState(null, "", `?${query}`);
+  htmx.trigger("main", "htmx:abort");
   htmx.trigger("main", "refresh");
 });
 
@@ -43,7 +46,7 @@ async function responds(origin, patience) {
 
 // At the VIP the page only waits: the VIP itself fails over.
 async function watch() {
-  if (!live.asked || Date.now() - live.asked < SILENT_MS || document.hidden) return;
+  if (!live.asked || Date.now() - live.asked < HOLD_MS + SILENT_MS || document.hidden) return;
   const links = [...document.querySelectorAll("#offline a")];
   const next = new URLSearchParams({ next: location.pathname + location.search });
   for (const link of links) {

@@ -39,7 +39,7 @@ def member(company):
 def test_a_member_uploads_an_iso_and_an_ova_and_deletes_both_vms_at_once(
     cloud, company, member, tmp_path
 ):
-    iso = busybox_guest.iso(tmp_path).rename(tmp_path / "Setup (ü).iso")
+    iso = busybox_guest.iso(tmp_path).rename(tmp_path / "Setup Linux (ü).iso")
     (tmp_path / "vm").mkdir()
     appliance = ova(tmp_path, busybox_guest.disk(tmp_path / "vm"))
     with browsing(tmp_path / "profile", console.find(cloud.lab)["urls"]) as browser:
@@ -125,7 +125,10 @@ def test_the_actions_on_vms(cloud, company, member, key, tmp_path):
         "vm-remove-nic", vm=vm, mac=cloud.asked("vm", "nic", "ls", "server")["nics"][1]["mac"]
     )
     assert len(cloud.asked("vm", "nic", "ls", "server")["nics"]) == 1
+    recorder = "printf '#!/bin/sh\\ncat >/set' >/bin/chpasswd; chmod +x /bin/chpasswd"
+    inside(cloud, "server", recorder, "--key", key)  # this guest has no chpasswd
     member.run("vm-password", vm=vm, password="new")
+    assert inside(cloud, "server", "cat /set", "--key", key) == ["root:new"]
     member.run("vm-delete", vm=vm)
 
     def uploaded():

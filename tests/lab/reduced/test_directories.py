@@ -10,9 +10,10 @@ from tests import directories
 from tests.contract.certificates import ca
 from tests.directories import PASSWORD
 from tests.lab import console
-from tests.lab.company import MARKS, eventually
+from tests.lab.company import MARKS, code, eventually
 from tests.lab.everyday import run
 from tests.lab.monitored import await_message, receiving
+from tests.web import CSS, browsing
 
 pytestmark = MARKS
 GROUP = "Vertrieb, Süd (销售)"
@@ -162,3 +163,23 @@ def test_active_directory_with_nested_groups_beside_another_directory(company, l
             )
             eventually(lambda: session.ask("GET", "/vms").is_redirect, "a logout")
             assert not company.by_api_token(made["secrets"]["token"]).ok
+
+
+def test_horizon_asks_for_the_directory_and_the_code(cloud, company, tmp_path):
+    company.undo.callback(cloud.bob, "undeploy", "horizon", "--yes")
+    cloud.bob("config", "set", "horizon", "ask_domain=true", "--yes")
+    cloud.bob("deploy", "horizon", "--yes")
+    page = f"https://{cloud.shared}:443/horizon/auth/login/?next=/horizon/project/instances/"
+    with (
+        directories.openldap(tmp_path / "ldap", company.address, {"staff": ["dev1"]}) as ldap,
+        company.connected("small", ldap, ldap.url, "--map=staff=member:store"),
+        browsing(tmp_path / "profile", [page]) as browser,
+    ):
+        cloud.bob("user", "require-totp", "small/dev1", "--yes")
+        secret = company.refusal("small/dev1")["totp"]["secret"]
+        company.script("small/dev1", totp=code(secret), totp_secret=secret)
+        browser.open(page)
+        for name, text in ("domain", "small"), ("username", "dev1"), ("password", f"{PASSWORD}\n"):
+            browser.fill(CSS, f"[name={name}]", text)
+        browser.fill(CSS, "[name=totp]", code(secret) + "\n")
+        browser.tells("store")

@@ -1,7 +1,7 @@
 """What the pages say, and what they cost the cluster."""
 
 import threading
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from unittest.mock import Mock
 
 from ulid import ULID
@@ -12,7 +12,7 @@ from bob.daemon import codec
 from bob.incidents.record import Failure
 from bob.keys import HA_HOSTS, HA_RECOVERIES
 from bob.waiting import wait_for
-from bob.web import source
+from bob.web import live, source
 from bob.web.routes import pages
 from bob.web.sessions import Seal
 from bob.web.site import Health, Records
@@ -104,6 +104,23 @@ def test_a_live_update_is_empty_until_something_changes(fleet, admin, vm):
     admin.until("/vms", lambda data, _: data["paging"]["total"] == 7)
     assert "vm0" not in (text := admin.ask("GET", "/vms", headers=headers).text)
     assert "vm1" in text
+
+
+def test_a_long_poll_ends_with_a_change(fleet, admin, vm, monkeypatch):
+    def is_held():
+        if polls[-1].done():
+            headers["X-Version"] = polls[-1].result().headers["X-Version"]
+            polls.append(pool.submit(admin.ask, "GET", "/vms", headers=headers))
+        return wait(polls[-1:], timeout=0.5).not_done
+
+    monkeypatch.setattr(live, "HOLD_SECONDS", 600)
+    admin.until("/vms", lambda data, _: data["vms"][0]["project"])
+    headers = {"HX-Request": "true", "X-Wait": "true", "X-Version": ""}
+    with ThreadPoolExecutor(1) as pool:
+        polls = [pool.submit(admin.ask, "GET", "/vms", headers=headers)]
+        wait_for(is_held, what="a held poll", deadline=60)
+        fleet.openstack.changed = [vm | {"status": "DELETED"}]
+        assert polls[-1].result(live.SECONDS / 2).ok
 
 
 def test_the_description_has_every_route_of_the_api(admin):
