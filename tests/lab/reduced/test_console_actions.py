@@ -200,7 +200,7 @@ def test_the_actions_on_backups_and_alerts(cloud, company, key, tmp_path):
             admin.run("schedule-backups", every="off", keep="3d")
             admin.run("schedule-backups", every="off", vm=vm["id"])
             (target,) = cloud.asked("backups", "target", "ls")["targets"]
-            assert (target["keep"], len(target["policies"])) == ("3d", 1)
+            assert (target["keep"], len(target["policies"])) == ({"d": 3}, 1)
         finally:
             admin.run("remove-backup-target", target="nas")
     exported = admin.ask("GET", "/api/v1/audit.csv").text
@@ -293,8 +293,8 @@ def test_the_actions_on_hosts_and_services(cloud, company):
     admin.run("update", node="n3")
     cloud.lab.sound()
     (disk,) = admin.get("/hosts/n3")["disks"]
-    wipe = "dd if=/dev/zero of=/dev/vdb bs=1M count=10 conv=fsync"  # a new disk in the same slot
+    wipe = "blkdiscard -f /dev/vdb"  # a new disk in the same slot
     cloud.lab.on("n3", f"systemctl stop ceph-osd@{disk['id']}; {wipe}")
-    admin.run("replace-disk", node="n3", osd=f"osd.{disk['id']}")
+    admin.run("replace-disk", node="n3", osd=f"osd.{disk['id']}", by="vdb")
     cloud.lab.sound()
     assert OF_HOSTS - admin.performed == set()
