@@ -154,9 +154,9 @@ def test_the_actions_on_vms(cloud, company, member, key, tmp_path):
         admin.run(action, vm=vm, **fields)
     both = [vm, vm_id(admin, "two")]
     for action, states in (
-        ("restart", {"running"}),
-        ("stop", {"stopped"}),
-        ("start", {"running"}),
+        ("restart", {"runs"}),
+        ("stop", {"is off"}),
+        ("start", {"runs"}),
         ("delete", set()),
     ):
         admin.run(f"vms-{action}", vms=both)
