@@ -74,6 +74,8 @@ ENVIRONMENTS = "bob/environments/"
 STORAGE = "bob/storage/"
 """ceph: its monitors and disks. report: its health. Written by the robot."""
 STORAGE_REPORT_KEY = f"{STORAGE}report"
+NETWORK_EXTENSIONS_KEY = f"{CONFIG}compute/params/extensions"
+NETNS_PLACEMENTS = "netns/status/placements/"  # the others are in sidecars/netns/records.py
 COMPUTE_HOSTS = "compute/hosts/"
 """<node>: how it runs VMs, and their gateway. Written by the compute service."""
 RABBITMQ_HISTORY_KEY = "rabbitmq/bob/history"

@@ -10,15 +10,18 @@ AUDITOR = {"auditor"}
 # Paths and actions. Those with a * concern one project.
 TABLE = (
     (EVERYONE, """/ /session /openapi.json /vms /vms/{vm}* /graphs/{kind}* /images /backups
-        /backups/{subject}* /projects/{project}* /account /requests /requests/{ticket}* /usage
+        /backups/{subject}* /projects/{project}* /networks/{project}*
+        /account /requests /requests/{ticket}* /usage
         /usage.csv /tasks /tasks/{task}* change-password enroll-totp add-token revoke-token"""),
     (OPERATORS, """/vms/{vm}/console* vm-start* vm-stop* vm-restart* vms-start* vms-stop*
-        vms-restart*"""),
+        vms-restart* revoke-device*"""),
     (MEMBERS, """/backups/{subject}/{backup}/files* /backups/{subject}/{backup}/download* /uploads
         /uploads/check launch vm-resize* vm-snapshot* vm-rollback* vm-delete-snapshot* vm-clone*
         vm-add-disk* vm-password* vm-delete* vm-open* vm-close* vm-add-nic* vm-remove-nic*
         vm-label* vms-delete* import-vm* add-image* delete-image* restore* open-backup* comment*
-        withdraw*"""),
+        withdraw* vm-forward* vm-unforward* add-lb* set-lb* route-lb* unroute-lb* remove-lb*
+        add-firewall-rule* set-firewall-default* remove-firewall-rule* clear-firewall*
+        connect-site* disconnect-site* add-device*"""),
     (MEMBERS - ADMIN, "request-quota"),
     (MANAGERS, "approve* refuse* add-role* remove-role*"),
     (MANAGERS | AUDITOR, "/people /audit /audit.csv"),
@@ -31,7 +34,7 @@ TABLE = (
         remove-budget set-approval remove-approval add-user disable-user enable-user remove-user
         reset-password set-email reset-totp require-totp add-directory remove-directory
         add-backup-target remove-backup-target schedule-backups add-alert-target
-        remove-alert-target test-alerts"""),
+        remove-alert-target test-alerts vm-limit set-network-quota"""),
 )  # fmt: skip
 RIGHTS = {e.rstrip("*"): (roles, e[-1] == "*") for roles, names in TABLE for e in names.split()}
 OWNED = "vm", "project", "task", "ticket", "backup", "upload", "image"

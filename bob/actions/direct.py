@@ -11,6 +11,7 @@ from typing import Any
 
 from bob.actions import audit
 from bob.actions.model import command
+from bob.actions.on_project import OnProject
 from bob.actions.vms import OnVm, new_vm_scope, vm_scope
 from bob.errors import ScopeHeld
 from bob.operations.record import new_id, requester
@@ -56,18 +57,32 @@ def changing(
         project = action.visible_to(each.project_id)
         records.append(entry(action.title(each.name), action.line(handle), project, each.id))
     with scope_lock(consul) as lock, ExitStack() as stack:
-        waits = [_wait_for_lock(session, lock, record) for record in records]
+        waits = [_wait_for_lock(session, lock, vm_scope(e.vm), e.id) for e in records]
         for record in records:
             stack.enter_context(audit.recording(consul, record))
         yield [session.cloud.compute.get_server(e.id) if any(waits) else e for e in servers]
 
 
-def _wait_for_lock(session: Session, lock: ScopeLock, record: audit.Entry) -> bool:
-    """Lock the record's VM, and return whether that needed a wait."""
+@contextmanager
+def on_project(session: Session, action: OnProject, project: str) -> Iterator[None]:
+    """Lock the network services of the project of this name, and record an action on them."""
+    if session.context is None:
+        yield
+        return
+    consul = session.context.management()
+    record = entry(action.title(), action.line(project), action.project)
+    with scope_lock(consul) as lock:
+        _wait_for_lock(session, lock, action.scope, record.id)
+        with audit.recording(consul, record):
+            yield
+
+
+def _wait_for_lock(session: Session, lock: ScopeLock, scope: str, holder: str) -> bool:
+    """Lock a scope, and return whether that needed a wait."""
     deadline, waited = Deadline(WAIT_SECONDS), False
     while True:
         try:
-            lock.take(vm_scope(record.vm), record.id)
+            lock.take(scope, holder)
             return waited
         except ScopeHeld as error:
             if deadline.passed():

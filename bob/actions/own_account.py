@@ -34,14 +34,15 @@ def owner(api: Client, user: User, name: str) -> Actor:
     return accounts.find(api, name or "admin")
 
 
-def _in_person(user: User) -> User:
+def in_person(user: User) -> User:
+    """Return the user, or raise `Forbidden` for an API token."""
     if user.credential:
         raise Forbidden("an API token cannot do this", cure="Log in with your password.")
     return user
 
 
 def _own(scene: Scene) -> Actor:
-    if not (user := _in_person(scene.user)).id:
+    if not (user := in_person(scene.user)).id:
         raise UsageError("this session has no account", cure="Log in with a password.")
     return refuse_reserved(Actor(user.id, user.name))
 
@@ -106,7 +107,7 @@ class AddToken(Action):
 
     def plan(self, scene: Scene) -> Plan:
         api, role = scene.api(), Role(self.role)
-        user = owner(api, _in_person(scene.user), self.user)
+        user = owner(api, in_person(scene.user), self.user)
         naming.check("token", self.name)
         seconds = parse_seconds(self.expires, "--expires", "3650d")
         extension.require(scene.consul)
@@ -167,7 +168,7 @@ class RevokeToken(Action):
 
     def plan(self, scene: Scene) -> Plan:
         user = owner(
-            scene.api(), scene.user if scene.user.admin else _in_person(scene.user), self.user
+            scene.api(), scene.user if scene.user.admin else in_person(scene.user), self.user
         )
         for each in tokens.read_all(scene.api(), user.id):
             if self.name in (each.name, each.id):

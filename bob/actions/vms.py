@@ -20,7 +20,7 @@ from bob.identity.roles import MEMBERS, OPERATORS
 from bob.operations.record import new_id
 from bob.vms import launch, public_keys, values
 
-REPEATABLE = ("start", "stop", "resize", "password", "open", "close", "label")
+REPEATABLE = ("start", "stop", "resize", "password", "open", "close", "label", "forward", "limit")
 Cores = Annotated[int, Field(ge=1, le=512)]
 
 

@@ -18,18 +18,19 @@ from typing import Any
 from keystoneauth1.exceptions import ClientException
 from openstack.exceptions import SDKException
 
-from bob.actions import child, staging, unpacking
+from bob.actions import child, on_project, staging, unpacking
 from bob.actions.calling import RunWorker
 from bob.census import access
 from bob.clients.openstack import Client
 from bob.cloud import defaults
-from bob.cloud.connection import connected
+from bob.cloud.connection import connected, in_project
 from bob.cloud.defaults import Size
 from bob.cloud.room import explain
 from bob.diskimages.files import Workspace
 from bob.diskimages.hardware import Choices
 from bob.errors import BobError, Permanent, UsageError
 from bob.identity import extension
+from bob.project_services import on_vms
 from bob.projects import setup
 from bob.state.node_context import NodeContext
 from bob.storage.gate import check_storage
@@ -115,10 +116,20 @@ def _set_quota(session: Session, given: dict[str, Any]) -> None:
     setup.set_quota(session.cloud, session.cloud.identity.get_project(given.pop("project")), given)
 
 
+def _on_project(session: Session, given: Mapping[str, Any]) -> None:
+    from bob.actions.registry import ACTIONS
+
+    kinds = {e.words: e for e in ACTIONS.values() if issubclass(e, on_project.OnProject)}
+    action = kinds[given["words"]](**given["fields"])
+    with in_project(session.cloud, action.project) as cloud:
+        action.run(on_vms.tenant_of(replace(session, cloud=cloud)))
+
+
 OTHERS: Mapping[str, Callable[[Session, dict[str, Any]], object]] = {
     "launch": _launch,
     "several": _several,
     "add-project": _add_project,
+    on_project.FUNCTION: _on_project,
     "quota": _set_quota,
     "delete-image": lambda session, given: session.cloud.image.delete_image(given["image"]),
 }
@@ -131,6 +142,7 @@ ON_VM: Mapping[str, Callable[..., object]] = {
     "move": actions.move,
     "password": actions.set_password,
     "label": actions.label,
+    "limit": on_vms.limit,
     "remove-nic": plugging.remove,
 }
 AS_OWNER: Mapping[str, Callable[..., object]] = {
@@ -140,10 +152,15 @@ AS_OWNER: Mapping[str, Callable[..., object]] = {
     "clone": _clone,
     "open": firewall.open_ports,
     "close": firewall.close_ports,
+    "forward": on_vms.forward,
+    "unforward": on_vms.unforward,
     "add-nic": plugging.add,
     "add-disk": lambda session, server, size: volumes.add(session, server, size),
 }
-WITHOUT_WRITES = ("stop", "password", "quota", "add-project", "label", "open", "close")
+WITHOUT_WRITES = (
+    "stop", "password", "quota", "add-project", "label", "open", "close", "forward", "unforward",
+    on_project.FUNCTION,
+)  # fmt: skip
 
 
 def call(session: Session, function: str, arguments: dict[str, Any]) -> None:

@@ -10,6 +10,7 @@ from pathlib import Path
 from bob.agent.governance import Governance
 from bob.agent.monitoring import Monitoring
 from bob.agent.programs import Programs
+from bob.agent.project_services import ProjectServices
 from bob.agent.pruning import Pruner
 from bob.clients.api import DEFAULT_TIMEOUT
 from bob.clients.consul import Consul
@@ -74,6 +75,7 @@ class Leading:
         self._pruner = Pruner(agents, nomad)
         self._monitoring = Monitoring(config, unfenced, nomad, self._elector, self._robot.repairs)
         self._governance = Governance(config.cluster, agents, nomad, self.leads)
+        self._project_services = ProjectServices(unfenced, nomad, self._elector)
         self._silent_agents = SilentAgents(mgmt, self._nomad, self.leads)
         self._incidents = Recorder(self._networks, self.leads, self._elector.commit)
         self._web = WebUnit(config.node, unfenced)
@@ -89,6 +91,7 @@ class Leading:
             "cloud-audit": self._auditor.run,
             **self._monitoring.works(),
             **self._governance.works(),
+            **self._project_services.works(),
             **paced("silent agents", self._silent_agents.step),
             **paced("incidents", self._incidents.step),
             **paced("web console", self._web.step),

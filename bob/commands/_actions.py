@@ -92,5 +92,9 @@ def show(
     cells: Iterable[Iterable[object]],
 ) -> None:
     """Print rows as JSON under `name`, or as a table. `titles` are separated by commas."""
-    drawn = table(titles.split(", "), cells) if rows else f"There are no {name}."
-    console.emit({"schema": f"bob/{name}/1", name: rows}, output, lambda: console.out.print(drawn))
+    drawn = table(titles.split(", "), cells) if rows else f"There are no {name.replace('-', ' ')}."
+    console.emit(
+        {"schema": f"bob/{name}/1", name.replace("-", "_"): rows},
+        output,
+        lambda: console.out.print(drawn),
+    )

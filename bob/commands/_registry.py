@@ -57,7 +57,7 @@ def find_images(
         return False
 
     return find(
-        services,
+        [each.running(known[each.name].image) if each.name in known else each for each in services],
         {} if lost else known,
         given,
         Registry(registry) if registry else None,

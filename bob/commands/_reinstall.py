@@ -85,6 +85,10 @@ def _send_lost(
         deadline=REGISTRY_SECONDS,
         cure="See bob service show registry; then restore again.",
     )
-    lost = [catalogue.service(name) for name, image in images.items() if is_lost(registry, image)]
+    lost = [
+        catalogue.service(name).running(image)
+        for name, image in images.items()
+        if is_lost(registry, image)
+    ]
     send_found(context, find_images(context, lost, None, {}, lost=True), say)
     return {service.name: service.pull for service in lost if service.pull}

@@ -100,7 +100,11 @@ def _services(context: Context, given: Mapping[str, str], *, moves: bool) -> lis
 
     catalogue, recipes = catalogue_of(context.consul()), Recipes().names()
     specs = read_specs(context.consul())
-    deployed = [catalogue.service(name) for name in sorted(specs) if name in catalogue.names()]
+    deployed = [
+        catalogue.service(name).running(specs[name].image)
+        for name in sorted(specs)
+        if name in catalogue.names()
+    ]
     if unknown := sorted({*given} - {each.name for each in deployed if each.pull}):
         raise UsageError(f"--image: no deployed service {unknown[0]!r} pulls an image")
     pulling = [each for each in deployed if each.pull in recipes or each.name in given]

@@ -95,11 +95,12 @@ def password(name: NameArgument, cluster: CloudOption = None) -> None:
 
 
 def _reach(cluster: str | None, target: str, key: Path | None) -> tuple[list[str], str]:
+    from bob.project_services.on_vms import reachable
     from bob.vms import guest_ssh, machines
 
     user, _, name = target.rpartition("@")
     with vm_of(cluster, name, writes=False) as (session, server):
-        machine = machines.described(session.cloud, server)
+        machine = reachable(session, machines.described(session.cloud, server))
     return guest_ssh.options(machine, key, server.key_name), guest_ssh.destination(machine, user)
 
 

@@ -27,6 +27,7 @@ def row(machine: Machine) -> dict[str, Any]:
     """Return the VM as a flat dict for JSON output."""
     fields = asdict(machine)
     size = fields.pop("size")
+    del fields["ssh_port"]  # only the commands that log in look it up
     return {**fields, **size}
 
 

@@ -81,10 +81,13 @@ def _request(
     from bob.machine import debian
     from bob.offline import debs
     from bob.offline.writing import Request
+    from bob.project_services import features
 
     catalogue = catalogue_of(None)
     cloud = {*CLOUD_SERVICES, CINDER} - left_out(without, reduced=False)
-    images = {each.pull for each in catalogue.in_order(*cloud, *more) if each.pull}
+    optional = features.among(more, catalogue)
+    needed = catalogue.in_order(*cloud, *features.expand(more, optional))
+    images = {each.pull for each in (*needed, *features.with_images(needed, optional)) if each.pull}
     releases = sorted({*map(debian.named, versions)}) or debian.RELEASES[-1:]
     return Request(tuple(releases), debs.wanted(catalogue, packages), tuple(sorted(images)), fresh)
 

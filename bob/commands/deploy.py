@@ -99,7 +99,8 @@ def deploy(
         list[str],
         typer.Argument(
             metavar="SERVICE...",
-            help="Services from the catalogue, like demo; or cloud for OpenStack; or ceph.",
+            help="Services from the catalogue, like demo; cloud for OpenStack; ceph; or lb, "
+            "port-forwarding, firewall, qos and vpn for projects.",
         ),
     ],
     catalogue: CatalogueOption = None,
@@ -127,6 +128,7 @@ def deploy(
     from bob.monitoring import settings as monitoring
     from bob.monitoring.status import await_stores
     from bob.operations.record import Request
+    from bob.project_services import features
     from bob.services.deploy.images import parse_images
     from bob.services.deploy.intent import intend
     from bob.services.deploy.run import await_answer, prepare_hosts
@@ -146,7 +148,7 @@ def deploy(
     try:
         context = load_context(cluster)
     except UsageError:
-        for name in set(services) - {CEPH, CLOUD}:  # report an unknown service first
+        for name in set(services) - {CEPH, CLOUD, *features.FEATURES}:  # unknown names come first
             catalogue_of(None, catalogue).service(name)
         raise
     nomad, consul = context.nomad(), context.consul()
@@ -154,6 +156,10 @@ def deploy(
     cloud = CLOUD in services and CLOUD not in known.names()
     ceph, disks = CEPH in services and CEPH not in known.names(), _disks(wipe or ())
     services = [name for name in services if not (ceph and name == CEPH)]
+    optional = features.among(services, known)
+    if checked := optional + [features.LB] * (features.OCTAVIA in services):
+        features.check(consul, checked[0], release_of(consul, release), with_cloud=cloud)
+    services = features.expand(services, optional)
     if cloud:
         services = [*(name for name in services if name != CLOUD), *CLOUD_SERVICES]
         services += [] if monitoring.is_replaced(consul) else [monitoring.SERVICE]
@@ -168,7 +174,8 @@ def deploy(
     brought = brought_along(consul, needed, catalogue)
     inventory = context.inventory()
     release = release_of(consul, release)
-    found = find_images(context, needed, registry or inventory.registry, given, release=release)
+    pulled = features.with_images(needed, optional)
+    found = find_images(context, pulled, registry or inventory.registry, given, release=release)
     fleet = make_fleet(inventory, context.folder)
     try:
         with console.err.status("checking the hosts"):
@@ -191,6 +198,8 @@ def deploy(
         more += [f"{KEEPALIVED}: VIP {address}, from the free addresses"] if address else []
         port = other_https_port(consul, known, needed)
         more += [f"{HAPROXY}: HTTPS on port {port[0]}, because {port[1]} uses 443"] if port else []
+        switches = features.switching(consul, on=optional)
+        more += [f"{each.target}: restart with the new extensions" for each in switches]
         _show_plan(first, found, intent, more)
         if reduced:
             console.err.print("[yellow]warning:[/] a reduced cloud stops with the host of RabbitMQ")
@@ -229,6 +238,8 @@ def deploy(
             send_found(context, found, _speaker(status))
         build, basis = found.nearly | found.missing, _basis(consul, intent, found)
         operation = _have_it_run(context, target, intent, brought, build, **basis)
+    for request in switches:
+        operation = follow(context, request) or operation
     with console.err.status("") as status:
         outcome = await_answer(intent, asked, nomad, consul, _speaker(status), context.folder)
         if monitoring.SERVICE in asked and monitoring.is_deployed(consul):
@@ -240,6 +251,8 @@ def deploy(
             _deploy_cloud.boot_test_vm(context, _speaker(status))
     seconds = round(time.monotonic() - began, 1)
     view = _view(context, asked, intent, outcome, operation, seconds)
+    if optional:
+        view |= {"wished": [*optional, *asked], "changes": [*view["changes"], *more]}
     console.emit(view, output, lambda: _deploy_cloud.draw(context) if cloud else _draw(view))
 
 

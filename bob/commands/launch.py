@@ -53,6 +53,12 @@ def launch(
     no_wait: options.NoWaitOption = False,
     cluster: CloudOption = None,
     output: OutputOption = Format.TEXT,
+    shared_ip: Annotated[
+        bool,
+        typer.Option(
+            "--shared-ip", help="Forward its ports from the project's shared floating IP."
+        ),
+    ] = False,
 ) -> None:
     """Boot a VM and wait until SSH login works."""
     from bob.actions import direct
@@ -60,6 +66,7 @@ def launch(
     from bob.cloud.defaults import Size
     from bob.cloud.user_data import read
     from bob.diskimages.files import workspace
+    from bob.project_services import on_vms
     from bob.vms import installing, launching
 
     if iso and image:
@@ -89,11 +96,14 @@ def launch(
         found = None if iso else session.image(image, size)
         if found and found.disk_format == "iso" and access.has(session.cloud, access.VOLUMES):
             iso = found.id
+        request, forward = on_vms.sharing(session, request) if shared_ip else (request, None)
         if iso:
             with workspace(values.parse_limit(max_unpacked), session.say) as work:
-                launched = iter(installing.install(session, request, iso, chosen, work))
+                launched = iter(installing.install(session, request, iso, chosen, work, forward))
         else:
-            launched = launching.run(session, request, found, chosen, wait=not no_wait)
+            launched = launching.run(
+                session, request, found, chosen, wait=not no_wait, connect=forward
+            )
         for each in launched:
             made.append(_row(each, own, began))
             if output is Format.TEXT:

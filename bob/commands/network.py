@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from bob import console
+from bob.commands import _network_services
 from bob.commands._cloud import login
 from bob.commands._cluster import ClusterOption, load_context
 from bob.commands._vm_network import parse_network
@@ -19,7 +20,9 @@ SCHEMA = "bob/network/1"
 
 NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="The name of the network.")]
 
-app = typer.Typer(no_args_is_help=True, help="Manage VM networks on your own VLANs.")
+app = typer.Typer(
+    no_args_is_help=True, help="Manage VM networks on your own VLANs, and trace traffic."
+)
 
 
 def register(parent: typer.Typer) -> None:
@@ -96,6 +99,10 @@ def rm(name: NameArgument, cluster: ClusterOption = None, yes: YesOption = False
         console.confirm(f"Remove the network {found.name}?", yes=yes)
         networks.remove(cloud, found)
     console.out.print(f"{found.name} removed.", markup=False)
+
+
+app.command()(_network_services.trace)
+app.command()(_network_services.quota)
 
 
 def _row(network: Network, default: Network | None) -> dict[str, Any]:

@@ -15,6 +15,7 @@ from bob.commands import (
     _vm_disks,
     _vm_export,
     _vm_import,
+    _vm_services,
     _vm_settings,
     _vm_snapshots,
     _vm_view,
@@ -37,7 +38,8 @@ def register(app: typer.Typer) -> None:
     group = typer.Typer(no_args_is_help=True, help="Manage VMs: power, size, snapshots, backups.")
     own = ls, show, start, stop, restart, resize, move, rm
     more = *_vm_snapshots.COMMANDS, *_vm_backups.COMMANDS, *_vm_access.COMMANDS
-    for command in (*own, *more, *_vm_settings.COMMANDS, _vm_import.import_, _vm_export.export):
+    settings = *_vm_settings.COMMANDS, *_vm_services.COMMANDS
+    for command in (*own, *more, *settings, _vm_import.import_, _vm_export.export):
         group.command(command.__name__.rstrip("_"))(command)
     group.add_typer(_vm_disks.app, name="disk")
     group.add_typer(_vm_settings.app, name="nic")

@@ -5,11 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from http import HTTPStatus
 
+from bob.clients.consul import Consul
 from bob.clients.openstack import COMPUTE, IDENTITY, NETWORK, Json
 from bob.cloud.defaults import SHIPPED_QUOTA
 from bob.cloud.room import in_words
 from bob.environments import decide
 from bob.environments.record import Environment
+from bob.project_services import features
+from bob.project_services.tenant import Tenant
 from bob.projects.api import Api
 from bob.projects.purge import SERVERS, is_deleting
 from bob.waiting import Deadline, wait_for
@@ -52,6 +55,15 @@ def ensure_project(api: Api, known: Environment) -> str:
         body = {"security_group_rule": rule}
         api.ask(NETWORK, "POST", "/security-group-rules", body, accept=EXISTS)
     return project
+
+
+def balance(api: Api, consul: Consul, project: str, count: int) -> None:
+    """Make the VMs that `shrink` would keep the members of the environment's load balancers."""
+    if features.LB in features.deployed(consul):
+        from bob.project_services.balancers import changes
+
+        surplus = {each["id"] for each in decide.differences(SERVERS.owned(api, project), count)[1]}
+        changes.follow(Tenant(api, project), lambda vm: vm not in surplus)
 
 
 def shrink(api: Api, project: str, count: int, deadline: Deadline) -> None:

@@ -15,6 +15,7 @@ from sidecars.openstack.keystone_logins import DISABLED
 
 DEFAULT, DIRECTORY = "default", "bob_directory"
 USER, GROUP = "user", "group"
+WIREGUARD = "wireguard"  # the credential type of a VPN device
 
 
 @dataclass(frozen=True)
@@ -156,6 +157,7 @@ def revoke_credentials(api: Client, user: Actor) -> int:
         (f"{user.path}/application_credentials", "application_credentials", {}),
         (f"{user.path}/OS-OAUTH1/access_tokens", "access_tokens", {}),
         ("/credentials", "credentials", {"user_id": user.id, "type": "ec2"}),
+        ("/credentials", "credentials", {"user_id": user.id, "type": WIREGUARD}),
         ("/OS-TRUST/trusts", "trusts", {}),
     ):
         for each in api.listed(IDENTITY, path, key, **query):

@@ -9,9 +9,7 @@ from typing import Any
 
 from bob.clients.consul import Consul
 from bob.errors import Conflict, UsageError
-from bob.keys import HEALTH_REPORTS
-from healthcheck import records
-from healthcheck.findings import Finding
+from bob.operations.reports import report as report
 
 ATTEMPTS = 5
 NAME = r"[a-z0-9][a-z0-9_-]{0,62}"
@@ -50,15 +48,3 @@ def check_name(name: str) -> None:
         raise UsageError(
             f"{name!r} is not a valid name", cure="Use up to 63 lowercase letters, digits, - and _."
         )
-
-
-def report(consul: Consul, name: str, *findings: Finding | None) -> None:
-    """Replace the findings that `bob doctor` shows under `name`. Pass none to clear them."""
-    key = HEALTH_REPORTS + name
-    known = consul.kv.get(key)
-    if found := tuple(filter(None, findings)):
-        content = records.dump(records.Record("", True, found))
-        if known is None or known.value != content:
-            consul.kv.put(key, content)
-    elif known:
-        consul.kv.delete(key)

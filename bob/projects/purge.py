@@ -6,9 +6,12 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from http import HTTPStatus
 
+from bob.clients.consul import Consul
 from bob.clients.http import Refused
 from bob.clients.openstack import COMPUTE, IDENTITY, IMAGE, NETWORK, VOLUME, Json
 from bob.errors import Temporary
+from bob.project_services import features
+from bob.project_services.tenant import Tenant
 from bob.projects.api import Api
 from bob.waiting import Deadline, sleep
 
@@ -74,6 +77,19 @@ def purge(api: Api, project: str, deadline: Deadline, say: Callable[[str], None]
     for service in services & QUOTAS.keys():
         api.delete(service, f"{QUOTAS[service]}/{project}")
     api.delete(IDENTITY, f"/projects/{project}")
+
+
+def purge_services(api: Api, consul: Consul, project: str) -> None:
+    """Delete a project's load balancers, VPNs and firewalls, before `purge`. Raises `Temporary`.
+
+    Barbican deletes a certificate only for a login to its project, which must still be enabled.
+    """
+    if deployed := features.deployed(consul):
+        from bob.project_services import removal
+
+        found = api.ask(IDENTITY, "GET", f"/projects/{project}")["project"]
+        inside = api.in_project(project) if found["enabled"] else None
+        removal.purge(Tenant(inside or api, project), deployed)
 
 
 def is_deleting(item: Json) -> bool:

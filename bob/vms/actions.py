@@ -109,8 +109,18 @@ def restart(session: Session, server: Any, *, hard: bool) -> Any:
     return act(session, server, "restarting", {"reboot": {"type": kind}}, ACTIVE)
 
 
-def resize(session: Session, server: Any, cores: int, memory: int, disk: int) -> Any:
-    """Resize a VM; 0 keeps the current value. A rerun finishes an interrupted resize."""
+def resize(
+    session: Session,
+    server: Any,
+    cores: int,
+    memory: int,
+    disk: int,
+    specs: dict[str, str] | None = None,
+) -> Any:
+    """Resize a VM; 0 keeps the current value. A rerun finishes an interrupted resize.
+
+    `specs` changes the flavor's extra specs, and "" removes one.
+    """
     server = _confirmed(session, _ready(session, server))
     old, cloud = machines.size_of(server), session.cloud
     new = Size(cores or old.cores, memory or old.memory, disk or old.disk)
@@ -126,14 +136,17 @@ def resize(session: Session, server: Any, cores: int, memory: int, disk: int) ->
             f"the flavor of {server.name} has an ephemeral or swap disk",
             cure="Choose one that has too: openstack server resize --flavor",
         )
-    if new == old:
+    before = server.flavor.get("extra_specs") or {}
+    merged = (before | (specs or {})).items()
+    after = {key: value for key, value in merged if value or key not in (specs or ())}
+    if (new, after) == (old, before):
         return server
     if access.is_admin(cloud):
         room.refuse(new, rooms := room.look(cloud))
         if session.on_ceph and new.disk > old.disk:
             room.refuse_shared_disk(new.disk - old.disk, rooms)
-    flavor = sizes.flavor_for(cloud, new, server.flavor.get("extra_specs") or {})
-    if (new := sizes.of_flavor(flavor)) == old:
+    flavor = sizes.flavor_for(cloud, new, after)
+    if (new := sizes.of_flavor(flavor)) == old and after == before:
         session.warn("no smaller flavor is large enough")
         return server
     more = Size(new.cores - old.cores, new.memory - old.memory, new.disk - old.disk)

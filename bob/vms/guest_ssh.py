@@ -29,7 +29,9 @@ def ssh_line(machine: Machine, key: Key) -> str:
     """Return the ssh command to show the user, omitting a key that ssh finds by default."""
     usual = key.file is None or (key.file.name in KEYS and key.file.parent.name == ".ssh")
     words = *openssh.proxy_options(routes.proxy()), *_identity(None if usual else key.file)
-    return shlex.join(["ssh", *words, f"{_user(machine) or 'USER'}@{machine.address}"])
+    return shlex.join(
+        ["ssh", *words, *_port(machine), f"{_user(machine) or 'USER'}@{machine.address}"]
+    )
 
 
 def untested(machine: Machine, key: Key) -> str:
@@ -43,11 +45,11 @@ def await_login(machine: Machine, key: Key, say: Say) -> bool:
     If the login cannot be tested, returns False as soon as sshd responds. Raises `DeadlinePassed`
     with the last error.
     """
-    forget(machine.address)
+    forget(f"[{machine.address}]:{machine.ssh_port}" if _port(machine) else machine.address)
     blind, limit = untested(machine, key), Deadline(BOOT_SECONDS)
     how = ("-oPubkeyAuthentication=no",) if key.obstacle else _identity(key.file)
     login = f"{_user(machine) or 'root'}@{machine.address}"
-    argv = *SSH, *openssh.proxy_options(routes.proxy()), *how, login, "true"
+    argv = *SSH, *openssh.proxy_options(routes.proxy()), *how, *_port(machine), login, "true"
     while True:
         try:
             tried = attempt(*argv, seconds=TRY_SECONDS)
@@ -90,7 +92,8 @@ def options(machine: Machine, key: Path | None, keypair: str | None) -> list[str
         "LogLevel=ERROR",
     )
     identity = _identity(key or (Path(noted.decode()) if noted else None))
-    return [*(f"-o{each}" for each in settings), *openssh.proxy_options(routes.proxy()), *identity]
+    route = *openssh.proxy_options(routes.proxy()), *_port(machine)
+    return [*(f"-o{each}" for each in settings), *route, *identity]
 
 
 def destination(machine: Machine, user: str = "") -> str:
@@ -109,6 +112,10 @@ def destination(machine: Machine, user: str = "") -> str:
 def _user(machine: Machine) -> str:
     """Return the login user if valid: the VM's or image's owner could inject an ssh option."""
     return machine.user if USER.fullmatch(machine.user) else ""
+
+
+def _port(machine: Machine) -> tuple[str, ...]:
+    return (f"-oPort={machine.ssh_port}",) if machine.ssh_port != 22 else ()
 
 
 def _identity(file: Path | None) -> tuple[str, ...]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
@@ -25,6 +26,7 @@ def install(
     iso: str,
     chosen: hardware.Choices,
     work: Workspace,
+    connect: Callable[[machines.Machine], machines.Machine] | None = None,
 ) -> list[Launched]:
     """Launch VMs that boot an installer. `iso` is a file, a URL or a Glance image."""
     cloud = session.cloud
@@ -55,6 +57,7 @@ def install(
         )
         metadata = {machines.IMAGE: name[:255], machines.USER: ""}
         made = session.create(replace(request, disks=(drive,), metadata=metadata), empty, flavor)
+    made = [*map(connect, made)] if connect else made
     now = time.monotonic()
     return [Launched(each, now, now, "it runs an installer") for each in made]
 

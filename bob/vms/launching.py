@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import time
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
@@ -94,8 +94,12 @@ def run(
     chosen: Choices | None,
     *,
     wait: bool,
+    connect: Callable[[Machine], Machine] | None = None,
 ) -> Iterator[Launched]:
-    """Launch the VMs and yield each when it is ready. With `wait`, wait for SSH."""
+    """Launch the VMs and yield each when it is ready. With `wait`, wait for SSH.
+
+    `connect` makes a running VM reachable, and returns it with that address.
+    """
     cloud, say, key = session.cloud, session.say, request.key
     if chosen:
         request = replace(request, specs={**request.specs, **hardware_specs(image, chosen)})
@@ -105,6 +109,7 @@ def run(
     running = [(launch.await_running(cloud, s, request, say), time.monotonic()) for s in servers]
     for machine, started in running:
         launch.await_floating_ip(cloud, machine, request)
+        machine = connect(machine) if connect else machine
         untested = "Bob did not wait for the guest"
         if wait and key and image.os_type != "windows" and image.disk_format != "iso":
             machine = launch.with_address(cloud, machine, request.nics[0].network, say)

@@ -53,6 +53,7 @@ class Machine:
     fault: str = ""
     project: str = ""
     macs: tuple[str, ...] = ()
+    ssh_port: int = 22
 
 
 def title(image: Any) -> str:

@@ -30,7 +30,7 @@ TONES = {
     "good": "ok up alive running done healthy granted resolved on active restarts migrates moves",
     "warn": "warning degraded pending paused impaired aborting clearing disabled left interrupted",
     "bad": "critical down failed firing refused no-room stops absent fencing evacuating fenced",
-    "busy": "approved building working maintenance migrating unfencing joining leaving",
+    "busy": "approved building changing working maintenance migrating unfencing joining leaving",
 }
 size = units.binary
 _VISIT: ContextVar[Visit | None] = ContextVar("visit")  # macros have no access to the context

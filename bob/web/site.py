@@ -36,6 +36,7 @@ from bob.monitoring import documents, settings
 from bob.monitoring.database import Database
 from bob.operations.record import ConsulStore, Operation, find
 from bob.paths import write_private
+from bob.project_services import features
 from bob.services.catalogue import own_catalogue
 from bob.services.nova import NovaReader
 from bob.services.tls import endpoint
@@ -219,6 +220,9 @@ class Site:
             each.address for each in self.consul.catalog.service(endpoint.HAPROXY)
         ]
         return [f"https://{host}:*" for host in hosts if endpoint.HOST.fullmatch(host)]
+
+    def features(self) -> list[str]:
+        return sorted(features.deployed(self.consul))
 
     def records(self) -> Records:
         """Read the slow-changing records."""

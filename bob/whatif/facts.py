@@ -23,12 +23,14 @@ from bob.cloud import tokens
 from bob.errors import BobError
 from bob.incidents.record import Failure, read_all
 from bob.monitoring import documents
+from bob.project_services.netns.sense import status as namespace_status
 from bob.services.nova import NovaReader
 from bob.state import cluster_records
 from bob.state.operator_context import Context
 from bob.state.pause import parse_pause
 from bob.state.view import ClusterView
 from computeha.fencing import NOT_ASKED, OWN
+from sidecars.netns.records import Status
 
 
 @dataclass(frozen=True)
@@ -45,6 +47,7 @@ class Healing:
     robot_paused: bool = False
     failures: Sequence[Failure] = ()
     rehearsal: Mapping[str, Any] = field(default_factory=dict)
+    namespaces: Status = field(default_factory=Status)
 
 
 @dataclass(frozen=True)
@@ -77,6 +80,7 @@ def read_healing(consul: Consul, now: float) -> Healing:
         robot_paused=pause is not None and parse_pause(pause.value).in_force(now),
         failures=list(read_all(consul).values()),
         rehearsal=documents.read(consul, keys.REHEARSAL_KEY),
+        namespaces=namespace_status(consul),
     )
 
 

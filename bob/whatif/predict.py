@@ -9,7 +9,7 @@ from typing import Any
 
 from bob.durations import rounded
 from bob.state.view import ClusterView
-from bob.whatif import fencing, services, vms
+from bob.whatif import fencing, namespaces, services, vms
 from bob.whatif.facts import Facts, Healing
 from bob.whatif.scenario import MGMT, Scenario, after, parse
 from bob.whatif.services import STOPS, ServiceFate
@@ -77,6 +77,9 @@ def predict(facts: Facts, target: str) -> Prediction:
     view = after(facts.view, scenario)
     jobs = services.fates(view, scenario, facts.reserved)
     fates = list(filter(None, (*jobs, services.storage(view, scenario))))
+    has_neutron = not any(e.outcome == STOPS and e.name in NEEDED[1:] for e in fates)
+    repairs = has_neutron and bool(view.consul[MGMT].leader) and not healing.robot_paused
+    fates += namespaces.fates(view, scenario, healing.namespaces, repairs=repairs)
     stopped = [each.name for each in fates if each.outcome == STOPS]
     wanted, idle = view.cluster.compute_ha, _idle(view, healing)
     records = fencing.simulate(view, healing, scenario, wanted) if wanted and not idle else {}

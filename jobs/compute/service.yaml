@@ -10,6 +10,7 @@ packages:
   - {program: /usr/share/OVMF, name: ovmf}
   - {program: swtpm_setup, name: swtpm-tools}
 pull: compute
+pull_variants: [compute-extras]
 ports: {state: dynamic}
 access: {}
 port_ranges:
@@ -28,11 +29,12 @@ parameters:
   memory_ratio: {type: number, default: 1, minimum: 0.5, maximum: 4, title: Memory overcommit ratio}
   disk_ratio: {type: number, default: 2, minimum: 0.5, maximum: 20, title: "Overcommit ratio of thin disks on Ceph"}
   reserved_memory: {type: integer, default: 4608, minimum: 512, maximum: 1048576, unit: MiB, sized: reserved_memory, title: "Reserved for the system and the services; the OSDs' memory is added"}
+  extensions: {type: text, default: "", pattern: "((firewall|port-forwarding|qos|vpn)(,|$))*", title: "Optional network services; set by bob deploy and bob undeploy"}
   service_password: {type: text, secret: true, generate: password, shared_with: {keystone: compute}}
   messaging_password: {type: text, secret: true, generate: password, shared_with: {rabbitmq: compute}}
   metadata_secret: {type: text, secret: true, generate: password, shared_with: {nova: metadata}, title: Shared secret of the metadata proxy}
   consul_token: {type: text, secret: true, title: "Reads the inventory and publishes the host's capabilities"}
-templates: [nova.conf, neutron.conf, capacity.json]
+templates: [nova.conf, neutron.conf, router.conf, capacity.json]
 consul_rules: |
   key "bob/cluster" { policy = "read" }
   key_prefix "bob/nodes/" { policy = "read" }

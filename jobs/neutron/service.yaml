@@ -5,6 +5,7 @@ count: {by_size: {"1": 1, "2": 2, "30": 3, "100": 5}}
 depends: [haproxy, mariadb, keystone, rabbitmq]
 routed_by: haproxy
 pull: neutron
+pull_variants: [neutron-extras]
 ports: {api: dynamic}
 access: {}
 https: [api]
@@ -17,6 +18,7 @@ upgrade:
 parameters:
   workers: {type: integer, default: 1, minimum: 1, maximum: 64, sized: workers, title: Worker processes per instance}
   mtu: {type: integer, default: 1500, minimum: 1280, maximum: 9216, unit: bytes, title: MTU of the physical network}
+  extensions: {type: text, default: "", pattern: "((firewall|port-forwarding|qos|vpn)(,|$))*", title: "Optional network services; set by bob deploy and bob undeploy"}
   database_password: {type: text, secret: true, generate: password, shared_with: {mariadb: neutron}}
   service_password: {type: text, secret: true, generate: password, shared_with: {keystone: neutron}}
   messaging_password: {type: text, secret: true, generate: password, shared_with: {rabbitmq: neutron}}

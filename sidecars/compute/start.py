@@ -28,6 +28,7 @@ from sidecars.compute import (
     leftovers,
     remotefs,
     snapshots,
+    volume_limits,
 )
 from sidecars.runtime.files import write_durably
 
@@ -102,6 +103,7 @@ def main() -> None:
     leftovers.install()
     remotefs.install()
     snapshots.install()
+    volume_limits.install()
     sys.exit(compute.main())
 
 

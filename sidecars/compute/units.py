@@ -68,6 +68,7 @@ BindReadOnlyPaths=/etc/hosts {config}/resolv.conf:/etc/resolv.conf {config}:/etc
 """
 EMULATED, START, TRANSFER = "emulated.py", "start.py", "transfer.py"
 SWITCH_START = "switch.py"
+EXTENSIONS, IPSEC = "router.conf", "bob_ipsec.py"  # of the L3 agent, once they are deployed
 WRAPPERS = {COMPUTE: START, SWITCH: SWITCH_START}
 TPM_STATE = Path("/var/lib/libvirt/swtpm")
 # Nova chooses among the host's firmware, and moves a TPM's state with its VM.
@@ -214,6 +215,7 @@ def units(
         emulated: bool = False,
     ) -> str:
         files = [name for name in sorted(config) if name.startswith(kind)]
+        files += [EXTENSIONS] if unit == ROUTER and EXTENSIONS in config else []
         words = [f"/usr/bin/{program}", *(f"--config-file /etc/bob/{name}" for name in files)]
         place = ALONE if alone else INSIDE.format(root=root, config=CONFIG)
         if alone:
@@ -224,6 +226,9 @@ def units(
             files.append(wrapper)
         if unit == COMPUTE:
             place += OF_LIBVIRT
+        if unit == ROUTER and IPSEC in config:
+            place += "Environment=PYTHONPATH=/etc/bob\n"
+            files.append(IPSEC)
         if emulated:
             place += DRIVER
             files.append(EMULATED)

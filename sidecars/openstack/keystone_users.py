@@ -31,6 +31,7 @@ TYPES = {
     "keystone": ("identity", "/v3"),
     "neutron": ("network", "/"),
     "nova": ("compute", "/v2.1"),
+    "octavia": ("load-balancer", "/"),
     "placement": ("placement", "/"),
 }
 ROLES = ("admin", "service")

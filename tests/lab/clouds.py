@@ -192,7 +192,7 @@ def given_or_new(word: str, hosts: int = 3) -> Iterator[Cloud]:
 
 
 @contextmanager
-def given_or_reduced(word: str) -> Iterator[Cloud]:
+def given_or_reduced(word: str, *options: str) -> Iterator[Cloud]:
     """Yield the cloud of BOB_TESTS_CLOUD, or a new one as `make cloud` builds it."""
     if ready := given():
         yield ready
@@ -201,7 +201,9 @@ def given_or_reduced(word: str) -> Iterator[Cloud]:
     with TemporaryDirectory() as state:
         try:
             environment = {**os.environ, "BOB_STATE": state}
-            subprocess.run([REDUCED, name], env=environment, check=True, timeout=2 * BUILD_SECONDS)
+            subprocess.run(
+                [REDUCED, name, *options], env=environment, check=True, timeout=2 * BUILD_SECONDS
+            )
             yield Cloud(Lab(Sandbox.load(name), Path(state)))
         finally:
             bob.sandbox.down(name)

@@ -24,14 +24,15 @@ for each in $(cat /modules); do
 done
 mount /dev/vda1 /root
 until mount -r /dev/sr0 /cd; do sleep 0.2; done
-grep -o 'ssh-ed25519 [A-Za-z0-9+/=]*' /cd/openstack/latest/meta_data.json >>/root/.keys
+grep -Eo '(ssh|ecdsa)-[a-z0-9-]+ [A-Za-z0-9+/=]*' /cd/openstack/latest/meta_data.json >>/root/.keys
 cp /root/.keys /etc/ssh/keys
 umount /cd
 printf '#!/bin/sh\nsync; poweroff -f' >/etc/acpi/PWRF/00000080
 printf '#!/bin/sh\n[ $1 = bound ] || exit 0
+ip link set eth0 mtu ${mtu:-1500}
 ip address add $ip/$mask dev eth0; ip route add default via $router' >/lease
 chmod +x /lease /etc/acpi/PWRF/*
-acpid -l /dev/null; ip link set eth0 up; udhcpc -q -T 1 -t 600 -s /lease
+acpid -l /dev/null; ip link set eth0 up; udhcpc -O mtu -q -T 1 -t 600 -s /lease
 printf '#!/bin/sh\n[ $1 = thaw ] || sleep $(cat /root/freeze-seconds || echo 0)' >/hook
 chmod +x /hook; /usr/sbin/qemu-ga -d -t /run -f /run/agent -F/hook -p /dev/vport*
 /usr/sbin/sshd
@@ -49,7 +50,8 @@ boot
 """
 
 
-def disk(directory: Path) -> Path:
+def disk(directory: Path, programs: str = "", script: str = "") -> Path:
+    """`programs` are more of Debian's, and `script` changes the root file system in `ram`."""
     debian = building.build(guest._recipes(), [guest.NAME], fresh=False, say=print)[-1].diff
     for name, text in {"init": INIT, "sshd_config": SSHD, "grub.cfg": GRUB}.items():
         (directory / name).write_text(text)
@@ -61,11 +63,12 @@ def disk(directory: Path) -> Path:
         ssh-keygen -qt ed25519 -N '' -f ram/etc/ssh/host
         chroot {debian} modprobe -aD -S $(ls {debian}/usr/lib/modules) {MODULES} |
           awk '$1 == "insmod" && !seen[$2]++ {{ print $2 }}' >ram/modules
-        libraries=$(for each in {PROGRAMS}; do
+        libraries=$(for each in {PROGRAMS} {programs}; do
           chroot {debian} env LD_TRACE_LOADED_OBJECTS=1 $each
         done | grep -o '/[^ ]*' | sort -u)
-        chroot {debian} tar -ch {PROGRAMS} $libraries $(cat ram/modules) | tar -xC ram
+        chroot {debian} tar -ch {PROGRAMS} {programs} $libraries $(cat ram/modules) | tar -xC ram
         find ram -name '*.ko.xz' -exec busybox unxz {{}} +; sed -i 's/[.]xz$//' ram/modules
+        {script}
         (cd ram; find . | busybox cpio -o -H newc) >boot/initrd
         cp {debian}/boot/vmlinuz-* boot/linux; cp grub.cfg boot
         chroot {debian} grub-mkimage -O i386-pc -p '(hd0,msdos1)/' \\

@@ -41,6 +41,7 @@ def test_an_older_release_can_migrate_every_service(release):
     recipes, catalogue = Recipes(release=release.name), own_catalogue()
     assert releases.named(release.upgrade.to).version > release.version
     migrated = {name for name in catalogue.names() if catalogue.service(name).upgrade}
+    migrated.discard("octavia")  # `bob deploy` refuses it on Zed
     for version in release.upgrade.through:
         chain = recipes.chain(releases.migration_recipe(version))
         assert migrated <= {user for recipe in chain for user in recipe.users}

@@ -1,4 +1,4 @@
-"""The web console's equivalent of `bob project set`."""
+"""The web console's equivalent of `bob project set`, `bob lb`, `bob firewall` and `bob vpn`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from bob.actions.calling import OpenStackCall
 
 
 class ProjectCall(OpenStackCall):
-    """Sets a project's quota, directly or for a granted quota request."""
+    """Changes a project's quota or its network services."""
 
     name = "project"
 

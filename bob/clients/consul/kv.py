@@ -115,6 +115,11 @@ class Kv(Calls):
             answered, found = since(index, wait, self._consul.any_server.kv.get, leader, key)
         return Indexed(_entry(found) if found else None, next_index(index, answered))
 
+    def await_change(self, prefix: str, index: int, wait: float) -> int:
+        """Wait for a change under a prefix, without reading its values. Return the new index."""
+        readers = self._consul.any_server.kv.get, self._consul.kv.get
+        return next_index(index, since(index, wait, *readers, prefix, keys=True)[0])
+
     def read_all(
         self, prefix: str, *, index: int = 0, wait: float = WAIT_SECONDS
     ) -> Indexed[tuple[KvEntry, ...]]:

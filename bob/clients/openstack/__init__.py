@@ -13,9 +13,10 @@ Json = dict[str, Any]
 Query = Mapping[str, str | int]
 COMPUTE, IDENTITY, IMAGE, NETWORK = "compute", "identity", "image", "network"
 PLACEMENT, VOLUME = "placement", "volumev3"
+BALANCER, KEY_MANAGER = "load-balancer", "key-manager"
 NOVA_VERSION = "2.93"  # Debian 12's; from 2.95 on, an evacuated VM stays off
 ANSWER_SECONDS = 60.0
-PREFIXES = {NETWORK: "/v2.0", IMAGE: "/v2"}
+PREFIXES = {NETWORK: "/v2.0", IMAGE: "/v2", BALANCER: "/v2/lbaas", KEY_MANAGER: "/v1"}
 
 
 class Page(NamedTuple):

@@ -11,7 +11,7 @@ from bob.operations.kind import Kind
 from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.projects.api import Api
-from bob.projects.purge import purge
+from bob.projects.purge import purge, purge_services
 from bob.state.view import ClusterView
 from bob.waiting import Deadline
 
@@ -40,6 +40,7 @@ class Remove(Step[OperationContext]):
         if (known := _due(context)) and known.removing:
             api = Api(context)
             if project := resources.project_id(api, known):
+                purge_services(api, context.consul, project)
                 purge(api, project, deadline, context.say)
             api.delete(COMPUTE, f"/flavors/{known.label}")
             api.delete(COMPUTE, f"/os-keypairs/{known.label}")

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import time
+from contextlib import suppress
 
 from bob.environments import record, resources
-from bob.errors import Permanent, UsageError
+from bob.errors import BobError, Permanent, UsageError
 from bob.operations.kind import Kind
 from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
@@ -37,9 +38,11 @@ class Scale(Step[OperationContext]):
         _note(context, known)
         api = Api(context)
         project = resources.ensure_project(api, known)
+        resources.balance(api, context.consul, project, count)
         resources.shrink(api, project, count, deadline)
         resources.grow(Api(context, known.project), known, project, count, deadline, context.say)
         resources.shrink(api, project, count, deadline)  # a former leader's request may be late
+        resources.balance(api, context.consul, project, count)
         _note(context, known, count=count, operation=context.operation.id)
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
@@ -49,6 +52,8 @@ class Scale(Step[OperationContext]):
             api = Api(context)
             if known.operation and (project := resources.project_id(api, known)):
                 resources.shrink(api, project, known.count, deadline)
+                with suppress(BobError):  # Octavia may be why it failed
+                    resources.balance(api, context.consul, project, known.count)
 
 
 def _note(context: OperationContext, known: record.Environment, **changes: object) -> None:

@@ -11,6 +11,7 @@ from bob.members.maintenance.vms import MoveVms, Reopen
 from bob.operations.kind import Kind, SafetyCheck
 from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
+from bob.project_services.netns.draining import MoveNamespaces
 from bob.services.catalogue import Catalogue, own_catalogue
 from bob.state.view import MAINTENANCE, MEMBER, ClusterView
 from bob.storage.hosts import Rest, Wake, rests
@@ -91,7 +92,7 @@ class Maintain(Kind):
             return (Wake(), Admit(), Unmark(), Reopen())
         drain = Drain(float(request.params.get("deadline", DEADLINE_SECONDS)))
         vms = () if request.params.get("leave_vms") else (MoveVms(),)
-        return (*vms, Rest(), Mark(), drain)
+        return (*vms, Rest(), Mark(), MoveNamespaces(), drain)
 
 
 def _vms(view: ClusterView, node: str) -> int:

@@ -11,6 +11,7 @@ from bob.members.servers.judge import substitute
 from bob.operations.kind import Kind, SafetyCheck
 from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
+from bob.project_services.netns.draining import MoveNamespaces
 from bob.services.catalogue import Catalogue, own_catalogue
 from bob.state.view import ClusterView
 from bob.storage import record
@@ -54,6 +55,7 @@ class RemoveNode(Kind):
         node = request.target
         return (
             MarkLeaving(),
+            MoveNamespaces(),
             Vacate(float(request.params.get("deadline", DRAIN_SECONDS))),
             SeeNoVms(),
             *as_server.before(),

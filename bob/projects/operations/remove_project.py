@@ -12,7 +12,7 @@ from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.projects.api import Api
 from bob.projects.naming import RESERVED
-from bob.projects.purge import purge
+from bob.projects.purge import purge, purge_services
 from bob.state.view import ClusterView
 from bob.waiting import Deadline
 
@@ -23,7 +23,7 @@ def _project(api: Api, ident: str) -> Json:
 
 
 class Purge(Step[OperationContext]):
-    """Purges the project, disabling it first so that members cannot create more resources."""
+    """Purges the project, disabling it early so that members cannot create more resources."""
 
     name = "purge"
     title = "Delete the project with its VMs, volumes, images and networks"
@@ -37,6 +37,7 @@ class Purge(Step[OperationContext]):
         if project := _project(api, context.target):
             if project["name"] in RESERVED and project["domain_id"] == "default":
                 raise Permanent(f"the cloud needs the project {project['name']}")
+            purge_services(api, context.consul, context.target)
             _enable(api, context.target, False)
             purge(api, context.target, deadline, context.say)
 

@@ -253,6 +253,8 @@ class Service(Part):
     """Name of the image built from the directory `image`; its tag is a content hash."""
     pull: Name | None = None
     """Name of the image that hosts pull from the registry."""
+    pull_variants: tuple[Name, ...] = ()
+    """Images with optional parts. A service that runs one keeps it through updates."""
     pull_needs: tuple[str, ...] = ()
     """Debian packages that this image must have, though an instance would start without them."""
     ports: Mapping[Label, Port] = {}
@@ -299,6 +301,11 @@ class Service(Part):
             for name, each in self.parameters.items()
         }
         return self.model_copy(update={"parameters": parameters})
+
+    def running(self, image: str | None) -> Service:
+        """Return a copy that pulls the same variant as `image`, if that is one."""
+        found = [each for each in self.pull_variants if f"/{each}@" in (image or "")]
+        return self.model_copy(update={"pull": found[0]}) if found else self
 
     def least(self, count: int) -> int:
         """Return how many of `count` instances must run for the service to stay available.

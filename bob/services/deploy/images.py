@@ -97,6 +97,8 @@ def find(
         if before and is_own(before) and known[service.name].openstack != release:
             before = None
         repository = f"{NAMESPACE}/{service.pull}"
+        if service.pull in service.pull_variants and f"/{repository}@" not in (before or ""):
+            before = None
         image = given.get(service.name)
         if named and not image and (image := newest(named, repository, release)):
             _refuse_outdated(named, image, service, release)

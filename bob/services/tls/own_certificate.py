@@ -111,7 +111,8 @@ def served(variables: Variables) -> Served | None:
     return Served(bool(items.get(ITEM)), _names(chain[0]), chain[0].issuer.rfc4514_string(), until)
 
 
-def _read(file: Path) -> bytes:
+def read_file(file: Path) -> bytes:
+    """Read a certificate or a key. Raises `UsageError`."""
     try:
         with file.open("rb") as source:
             content = source.read(LARGEST_BYTES + 1)
@@ -127,7 +128,7 @@ def _read(file: Path) -> bytes:
 
 def _chain(file: Path) -> list[x509.Certificate]:
     try:
-        return x509.load_pem_x509_certificates(_read(file))
+        return x509.load_pem_x509_certificates(read_file(file))
     except ValueError:
         raise UsageError(
             f"{file} contains no PEM certificate",
@@ -137,7 +138,7 @@ def _chain(file: Path) -> list[x509.Certificate]:
 
 def _key(file: Path) -> bytes:
     try:
-        key = serialization.load_pem_private_key(_read(file), password=None)
+        key = serialization.load_pem_private_key(read_file(file), password=None)
     except TypeError:
         raise UsageError(
             f"the key in {file} has a passphrase",

@@ -47,7 +47,13 @@ UNCHECKED = (1).to_bytes(4, "little")  # PEP 552 unchecked pyc: source mtimes do
 OPTIMIZE = 2  # stripping docstrings saves 2 MB of memory; must match `-OO` below
 
 # Sidecar packages that the daemons also import.
-IMPORTED = ("sidecars/runtime/", "sidecars/monitoring/", "sidecars/compute/", "sidecars/openstack/")
+IMPORTED = (
+    "sidecars/runtime/",
+    "sidecars/monitoring/",
+    "sidecars/compute/",
+    "sidecars/openstack/",
+    "sidecars/netns/",
+)
 LAUNCHER = "bob-agent"
 # -I -S: import nothing from the host but the standard library. no_debug_ranges: drops columns from
 # tracebacks and saves 10% of memory. After an in-place Debian upgrade, python3 is a newer version,

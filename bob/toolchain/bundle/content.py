@@ -75,6 +75,7 @@ NOT_ON_NODES = (
     "bob/verify/decide.py",
     "bob/verify/guest.py",
     "bob/verify/run.py",
+    "bob/verify/vlans.py",
     "bob/vms/exporting.py",
     "healthcheck/doctor/render.py",
 )
@@ -110,6 +111,9 @@ UNUSED_FILES = re.compile(
     r"|^keystoneauth1/fixture/|^dogpile/cache/backends/(memcached|redis|valkey)"
     r"|^uvicorn/protocols/(websockets/|http/httptools)"  # the web console uses neither
     r"|^apprise/(assets|i18n)/"  # icons and translations
+    r"|^markdown/extensions/(?!__init__|attr_list|codehilite|fenced_code|nl2br|tables)"  # Apprise's
+    r"|^pyghmi/ipmi/private/(serversession|simplesession|spd)|^fastapi/\.agents/"
+    r"|^keystoneauth1/extras/|^click/(_winconsole|shell_completion|testing)"
     r"|^cffi/|^\.\."  # scripts, and all of cffi except its extension
 )
 

@@ -11,8 +11,8 @@ import sys
 from itertools import groupby
 from pathlib import Path
 
-from tests.interop.tempest import report, runner, site
-from tests.lab.clouds import given_or_new
+from tests.interop.tempest import network_services, report, runner, site
+from tests.lab.clouds import given_or_new, given_or_reduced
 
 OUTPUT = Path("dist/tempest")
 API = re.compile(r"tempest\.api\.(identity|image|compute|network|volume)\.")
@@ -22,6 +22,10 @@ LOGIN = re.compile(
 )
 # These need a project network with a router; all others share the external network.
 ROUTED = re.compile(r"\.compute\..*(FloatingIPsAssociation|_dissociate_floating_ip\[)")
+
+
+def is_core(test: str) -> bool:
+    return test.startswith("tempest.") and bool(API.match(test) or report.SMOKE.search(test))
 
 
 def needs(test: str) -> tuple[bool, bool]:
@@ -35,6 +39,7 @@ def main() -> int:
     parser.add_argument("--resume", action="store_true", help="keep earlier passes and skips")
     parser.add_argument("--workers", type=int, default=4)
     parser.add_argument("--hosts", type=int, default=3, help="of a new cloud")
+    parser.add_argument("--network-services", action="store_true", help="run the plugins' tests")
     options = parser.parse_args()
 
     OUTPUT.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -42,10 +47,18 @@ def main() -> int:
     if not options.resume:
         results.unlink(missing_ok=True)
     tempest = runner.Tempest.install(OUTPUT)
-    tests = [test for test in tempest.tests() if API.match(test) or report.SMOKE.search(test)]
+    wanted = network_services.TESTS.match if options.network_services else is_core
+    tests = list(filter(wanted, tempest.tests()))
     tests = [test for test in tests if re.search(options.only, test)]
     todo = [each.test for each in report.outcomes(tests, results) if each.unexplained]
-    if todo:
+    if todo and options.network_services:
+        with (
+            given_or_reduced("tempest", "--network-services") as cloud,
+            site.prepared(cloud) as settings,
+        ):
+            chosen = network_services.settings(cloud, tempest.venv, settings(False, False))
+            tempest.run(todo, chosen, results, options.workers, cloud.lab.sandbox.layout.netns)
+    elif todo:
         with given_or_new("tempest", options.hosts) as cloud, site.prepared(cloud) as settings:
             for needed, part in groupby(sorted(todo, key=needs), needs):
                 tempest.run(list(part), settings(*needed), results, options.workers)

@@ -32,7 +32,9 @@ class Outcome:
 
     @property
     def area(self) -> str:
-        _, kind, area, *_ = self.test.split(".")
+        package, kind, area, *_ = self.test.split(".")
+        if package != "tempest":
+            return package.partition("_")[0]
         return area if kind == "api" else kind
 
 

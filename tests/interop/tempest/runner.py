@@ -47,12 +47,15 @@ class Tempest:
             listed.write_bytes(found)
         return sorted(listed.read_text().split())
 
-    def run(self, tests: Sequence[str], settings: Settings, results: Path, workers: int) -> None:
-        """Appends a JSON line to `results` as each test ends."""
+    def run(
+        self, tests: Sequence[str], settings: Settings, results: Path, workers: int, netns: str = ""
+    ) -> None:
+        """Appends a JSON line to `results` as each test ends. `netns` confines their traffic."""
         with tempfile.TemporaryDirectory() as work:
             command, environment = self._stestr(Path(work), settings)
             Path(work, "tests").write_text("\n".join({*tests, *map(untagged, tests)}))
             command += ["run", "--subunit", "--load-list=tests", f"--concurrency={workers}"]
+            command[:0] = ["nsenter", f"--net=/run/netns/{netns}"] if netns else []
             with subprocess.Popen(
                 command, cwd=work, env=environment, stdout=subprocess.PIPE
             ) as run:

@@ -27,6 +27,7 @@ def actions_of(*modules):
 
 
 OF_VMS = actions_of("vms", "vm_settings", "bulk", "images")
+OF_NETWORKS = actions_of("balancers", "routers", "vm_services")  # see tests/lab/network
 OF_BACKUPS_AND_ALERTS, OF_HOSTS = actions_of("backups", "targets"), actions_of("cluster")
 
 
@@ -271,7 +272,7 @@ def test_the_actions_on_people(cloud, company, member, tmp_path):
         admin.run("remove-directory", name="corp")
     assert "dev1" in done["log"][1]
     performed = admin.performed | member.performed | own.performed | again.performed
-    assert ACTIONS.keys() - OF_VMS - OF_BACKUPS_AND_ALERTS - OF_HOSTS - performed == set()
+    assert ACTIONS.keys() - OF_VMS - OF_BACKUPS_AND_ALERTS - OF_HOSTS - performed == OF_NETWORKS
 
 
 def test_the_actions_on_hosts_and_services(cloud, company):

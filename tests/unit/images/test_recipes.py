@@ -36,7 +36,10 @@ def test_no_two_images_of_the_product_have_one_name_or_give_one_user_two_ids() -
 def test_the_user_of_an_image_of_the_product_is_one_that_it_makes() -> None:
     for name in Recipes().names():
         recipe = Recipes().recipe(name)
-        assert recipe.user in {"root", *recipe.users}
+        assert recipe.user in {
+            "root",
+            *(user for each in Recipes().chain(name) for user in each.users),
+        }
 
 
 def test_a_chain_begins_with_debian(tmp_path: Path) -> None:

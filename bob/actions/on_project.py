@@ -1,0 +1,73 @@
+"""The base of the actions on a project's network services. The CLI and the worker run the same."""
+
+from __future__ import annotations
+
+from typing import Any, ClassVar
+
+from pydantic import Field, SecretStr
+
+from bob.actions.model import Action, Call, Key, Plan, Scene, command
+from bob.actions.users import Role
+from bob.alerts.model import one_line
+from bob.identity.roles import MEMBERS
+from bob.project_services.tenant import Tenant
+
+FUNCTION = "project-service"
+OPTIONS = {"source": "from", "destination": "to", "domain": "host"}
+
+
+class OnProject(Action):
+    """`words` is its command, and `positional` the fields that are that command's arguments."""
+
+    roles: ClassVar[tuple[Role, ...]] = MEMBERS
+    words: ClassVar[str]
+    positional: ClassVar[tuple[str, ...]] = ("name",)
+    warning: ClassVar[str] = ""
+    spends: ClassVar[bool] = False
+
+    project: Key = Field(description="The project's id.")
+
+    def check_input(self) -> None:
+        """Raise `UsageError` for what is wrong whatever the cloud's state."""
+
+    def run(self, tenant: Tenant) -> None:
+        """Make the change. An action whose plan does not call the worker leaves this out."""
+        raise NotImplementedError
+
+    @property
+    def scope(self) -> str:
+        return f"network/{self.project}"
+
+    def _arguments(self) -> list[str]:
+        return [str(getattr(self, each)) for each in self.positional]
+
+    def title(self) -> str:
+        return f"{self.label}: {one_line(' '.join(self._arguments()), 64)}".removesuffix(": ")
+
+    def line(self, project: str) -> str:
+        """Return the command, without any key."""
+        given = self.model_dump(exclude={*self.positional}, exclude_defaults=True)
+        options = {
+            OPTIONS.get(key, key): value if type(self).model_fields[key].repr else "FILE"
+            for key, value in (given | {"project": project}).items()
+            if not isinstance(value, SecretStr)
+        }
+        return command(*self.words.split(), *self._arguments(), **options)
+
+    def plan(self, scene: Scene) -> Plan:
+        project = scene.project(self.project)
+        self.check_input()
+        own = self.model_copy(update={"project": project.id})
+        fields: dict[str, Any] = {
+            key: value.get_secret_value() if isinstance(value, SecretStr) else value
+            for key, value in own
+        }
+        target, arguments = f"{self.words} {project.id}", {"words": self.words, "fields": fields}
+        return Plan(
+            self.title(),
+            self.line(project.full_name),
+            Call("project", target, own.scope, FUNCTION, arguments, repeatable=False),
+            warning=self.warning,
+            project=project.id,
+            spends=self.spends,
+        )

@@ -1,0 +1,1 @@
+"""Optional services for projects: load balancers, port forwarding, firewalls, limits and VPN."""

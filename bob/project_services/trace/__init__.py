@@ -1,0 +1,1 @@
+"""`bob network trace`: follows a connection through Neutron's configuration."""

@@ -1,0 +1,1 @@
+"""IPsec to other sites, and WireGuard for users' devices (ADR 40)."""

@@ -1,0 +1,1 @@
+"""Network namespaces with a Neutron port, and the programs that run in them (ADR 39)."""

@@ -1,0 +1,38 @@
+"""The interface of what runs in a namespace."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+
+from sidecars.netns.namespace import Namespace
+from sidecars.netns.records import Assignment, Json
+from sidecars.netns.units import Limits, Unit
+
+
+class Rejected(ValueError):
+    """A configuration is invalid. The previous one keeps running."""
+
+
+class Program(ABC):
+    """One kind of group. Its `unit`, if it has one, runs in the project's `slice`."""
+
+    unit: Unit | None = None
+
+    def __init__(self, namespace: Namespace, slice_: str, limits: Limits) -> None:
+        self.namespace, self.slice, self.limits = namespace, slice_, limits
+
+    def forwarding(self, wanted: Assignment) -> str:
+        """Return nftables chains, if the namespace is to route."""
+        return ""
+
+    @abstractmethod
+    def apply(self, wanted: Assignment) -> None:
+        """Start or reconfigure it. Idempotent. Raises `Rejected` or `OSError`."""
+
+    @abstractmethod
+    def check(self) -> dict[str, bool]:
+        """Return the results of its health checks. Raises `OSError` if it does not work."""
+
+    def counters(self) -> Json:
+        """Return its statistics as of the last check."""
+        return {}

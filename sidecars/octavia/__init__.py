@@ -1,0 +1,1 @@
+"""Bob's provider for Octavia: checks in the API, and a daemon that publishes load balancers."""
