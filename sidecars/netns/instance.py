@@ -88,7 +88,8 @@ class Instance:
         if self.program is None:
             limited = slice_of(wanted.group.project, self._limits)
             self.program = PROGRAMS[wanted.group.kind](self.namespace, limited, self._limits)
-        if self._plumbed != (settings := (wanted.subnet, wanted.protected)):
+        settings = wanted.subnet, wanted.protected
+        if self._plumbed != settings or not self.namespace.has_link:
             self.namespace.configure(wanted, self.program.forwarding(wanted))
             self._plumbed = settings
         return self.program

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import shutil
+from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
@@ -71,6 +72,13 @@ class Namespace:
     @property
     def exists(self) -> bool:
         return self.path.exists() and (NICS / self.name).exists()
+
+    @property
+    def has_link(self) -> bool:
+        """Whether both ends of its veth pair are up."""
+        with suppress(OSError):
+            return (NICS / self.name / "carrier").read_text().strip() == "1"
+        return False
 
     def run(self, *argv: str, check: bool = True) -> str:
         """Run a command inside. Raises `OSError`."""

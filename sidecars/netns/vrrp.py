@@ -76,6 +76,8 @@ class Vrrp:
 
     def role(self, vip: str) -> str:
         """Return the role, or "" if it has none. Stops a keepalived that hangs."""
+        if not self.unit.namespace.has_link:  # it is in FAULT, and could not take over
+            return ""
         try:
             process = Path("/proc", str(int((self._directory / "vrrp.pid").read_text())))
             switches = (process / "status").read_text().partition("voluntary_ctxt_switches")[2]

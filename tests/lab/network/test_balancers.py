@@ -148,6 +148,10 @@ def test_changes_drop_no_request_and_its_parts_heal(cloud, shop, office):
         (master, _), (node, namespace) = pair(cloud, group)
         assert re.search(f"fast of shop.*fails over to {node}", str(cloud.asked("what-if", master)))
         cloud.lab.on(node, f"ip link set {namespace} down")
+        eventually(lambda: "LOWER_UP" in cloud.lab.on(node, f"ip link show {namespace}"), "a link")
+        for hook in ("input", "output"):
+            chain = f"cut_{hook} {{ type filter hook {hook} priority 0; policy drop; }}"
+            cloud.lab.on(node, f"ip netns exec {namespace} nft 'add chain ip bob {chain}'")
         eventually(lambda: "both hold its VIP" in doctor(cloud), "a finding")
         cloud.lab.on(node, f"ip link del {namespace}")
         pair(cloud, group)
