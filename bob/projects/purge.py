@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from http import HTTPStatus
 
@@ -69,18 +69,32 @@ IN_ORDER = (
 )
 
 
-def purge(api: Api, project: str, deadline: Deadline, say: Callable[[str], None]) -> None:
-    """Delete a project and its resources. Raises `Temporary` with what could not be deleted."""
+def purge(
+    api: Api,
+    project: str,
+    deadline: Deadline,
+    say: Callable[[str], None],
+    deployed: Collection[str] = (),
+) -> None:
+    """Delete a project and its resources. Raises `Temporary` with what could not be deleted.
+
+    `deployed` is the result of `purge_services`.
+    """
     services = api.service_types()
     for kind in (each for each in IN_ORDER if each.service in services):
         _delete_all(api, kind, project, deadline, say)
+    if features.FIREWALL in deployed:
+        from bob.project_services import removal
+
+        # Each change of a router makes FWaaS create the project's default group again.
+        removal.purge(Tenant(api, project), [features.FIREWALL])
     for service in services & QUOTAS.keys():
         api.delete(service, f"{QUOTAS[service]}/{project}")
     api.delete(IDENTITY, f"/projects/{project}")
 
 
-def purge_services(api: Api, consul: Consul, project: str) -> None:
-    """Delete a project's load balancers, VPNs and firewalls, before `purge`. Raises `Temporary`.
+def purge_services(api: Api, consul: Consul, project: str) -> set[str]:
+    """Delete a project's load balancers, VPNs and firewalls. Return the deployed features.
 
     Barbican deletes a certificate only for a login to its project, which must still be enabled.
     """
@@ -90,6 +104,7 @@ def purge_services(api: Api, consul: Consul, project: str) -> None:
         found = api.ask(IDENTITY, "GET", f"/projects/{project}")["project"]
         inside = api.in_project(project) if found["enabled"] else None
         removal.purge(Tenant(inside or api, project), deployed)
+    return deployed
 
 
 def is_deleting(item: Json) -> bool:

@@ -40,8 +40,8 @@ class Remove(Step[OperationContext]):
         if (known := _due(context)) and known.removing:
             api = Api(context)
             if project := resources.project_id(api, known):
-                purge_services(api, context.consul, project)
-                purge(api, project, deadline, context.say)
+                deployed = purge_services(api, context.consul, project)
+                purge(api, project, deadline, context.say, deployed)
             api.delete(COMPUTE, f"/flavors/{known.label}")
             api.delete(COMPUTE, f"/os-keypairs/{known.label}")
             context.records.put(ENVIRONMENTS + known.name, None)

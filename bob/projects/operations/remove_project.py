@@ -37,9 +37,9 @@ class Purge(Step[OperationContext]):
         if project := _project(api, context.target):
             if project["name"] in RESERVED and project["domain_id"] == "default":
                 raise Permanent(f"the cloud needs the project {project['name']}")
-            purge_services(api, context.consul, context.target)
+            deployed = purge_services(api, context.consul, context.target)
             _enable(api, context.target, False)
-            purge(api, context.target, deadline, context.say)
+            purge(api, context.target, deadline, context.say, deployed)
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
         """Re-enable the project with whatever is left in it."""

@@ -89,7 +89,10 @@ class Project:
 @contextmanager
 def founded(cloud, name, directory):
     with ExitStack() as undo:
-        yield Project(cloud, name, directory, undo)
+        yield (made := Project(cloud, name, directory, undo))
+    neutron = cloud.openstack().network
+    for kind in (neutron.firewall_rules, neutron.vpn_services, neutron.networks):
+        assert not [each for each in kind() if each.project_id == made.id]
 
 
 def pair(cloud, prefix, without=""):

@@ -19,9 +19,6 @@ def mall(cloud, tmp_path_factory):
     with project.founded(cloud, "mall", tmp_path_factory.mktemp("mall")) as made:
         made.launch("till", "--shared-ip", "--open=80")
         yield made
-    neutron = cloud.openstack().network
-    for kind in (neutron.firewall_rules, neutron.vpn_services, neutron.networks):
-        assert not [each for each in kind() if each.project_id == made.id]
 
 
 def test_everything_survives_the_power_loss_of_its_host(cloud, mall, office, laptop, tmp_path):
