@@ -41,5 +41,5 @@ def fates(
         elif any(state.role == MASTER for state in left.values()):
             yield ServiceFate(each.title, MOVES if to else DEGRADED, to, "it loses its standby")
         else:
-            detail = f"it fails over to {min(left)} in 3 s"
+            detail = f"it fails over to {min(left)} within seconds"
             yield ServiceFate(each.title, MOVES if to else DEGRADED, to, detail)
