@@ -15,7 +15,7 @@ import pecan
 from octavia.api import app
 from octavia.api.drivers import driver_factory, utils
 from octavia.api.v2.controllers.load_balancer import LoadBalancersController
-from octavia.common import exceptions
+from octavia.common import exceptions, keystone
 from octavia_lib.api.drivers.provider_base import ProviderDriver
 
 from sidecars.netns.records import PROTECTED_KEY, Json
@@ -124,4 +124,5 @@ def application(environ: Json, start_response: Callable[..., Any]) -> Any:
 
 driver_factory.get_driver, utils.call_provider = get_driver, call_provider
 LoadBalancersController._create_vip_port_if_not_exist = staticmethod(create_port)
+keystone._NOAUTH_PATHS.append("/octavia/")  # version discovery needs no token
 _octavia = app.setup_app(argv=["octavia-api"])
