@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import threading
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -49,11 +49,13 @@ class Settings:
     region: str
     admin_password: str
     passwords: Mapping[str, str]
+    enabled: Mapping[str, bool] = field(default_factory=dict)
+    """Whether each optional service is deployed, and so belongs in the catalog."""
 
     @classmethod
     def parse(cls, body: dict[str, Any]) -> Settings:
         """Build the settings, ignoring any extra keys in an operator's own file."""
-        return cls(**{key: body[key] for key in cls.__dataclass_fields__})
+        return cls(**{key: body[key] for key in cls.__dataclass_fields__ if key in body})
 
 
 def connect(settings: Settings) -> Any:
@@ -122,6 +124,8 @@ def ensure_endpoints(keystone: Any, settings: Settings, name: str, kind: str, pa
     if not services():
         keystone.create_service(name=name, type=kind)
     service = first(services(), keystone.delete_service)
+    if name in settings.enabled and service.is_enabled != settings.enabled[name]:
+        keystone.update_service(service, is_enabled=settings.enabled[name])
     region = settings.region
     found = list(keystone.endpoints(service_id=service.id, region_id=region))
     known = {

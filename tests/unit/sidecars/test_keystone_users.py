@@ -26,6 +26,7 @@ class Thing:
     url: str = ""
     service_id: str = ""
     password: str = ""
+    is_enabled: bool = True
 
 
 @dataclass
@@ -143,3 +144,10 @@ def test_it_may_run_again_and_follows_another_address_and_another_password() -> 
     assert keystone.urls("glance")["public"] == "http://elsewhere/glance/"
     assert keystone.urls("glance")["internal"] == "http://inside:8080/glance/"
     assert [u.password for u in keystone.things["user"] if u.name == "glance"] == ["changed"]
+
+
+def test_an_undeployed_service_leaves_the_catalog():
+    keystone, settings = Keystone(), replace(SETTINGS, passwords={"octavia": "secret"})
+    for deployed in (True, False, True):
+        ensure_all(keystone, replace(settings, enabled={"octavia": deployed}))
+        assert keystone.find_service("octavia").is_enabled == deployed
