@@ -60,10 +60,11 @@ def ensure_project(api: Api, known: Environment) -> str:
 def balance(api: Api, consul: Consul, project: str, count: int) -> None:
     """Make the VMs that `shrink` would keep the members of the environment's load balancers."""
     if features.LB in features.deployed(consul):
-        from bob.project_services.balancers import changes
+        from bob.project_services.balancers import changes, outage
 
         surplus = {each["id"] for each in decide.differences(SERVERS.owned(api, project), count)[1]}
-        changes.follow(Tenant(api, project), lambda vm: vm not in surplus)
+        with outage.tolerated(consul, project):
+            changes.follow(Tenant(api, project), lambda vm: vm not in surplus)
 
 
 def shrink(api: Api, project: str, count: int, deadline: Deadline) -> None:

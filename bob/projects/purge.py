@@ -82,28 +82,38 @@ def purge(
     """
     services = api.service_types()
     for kind in (each for each in IN_ORDER if each.service in services):
+        if kind is ROUTERS:
+            _purge_firewalls(api, project, deployed)
         _delete_all(api, kind, project, deadline, say)
-    if features.FIREWALL in deployed:
-        from bob.project_services import removal
-
-        # Each change of a router makes FWaaS create the project's default group again.
-        removal.purge(Tenant(api, project), [features.FIREWALL])
+    # Each change of a router makes FWaaS create the project's default group again.
+    _purge_firewalls(api, project, deployed)
     for service in services & QUOTAS.keys():
         api.delete(service, f"{QUOTAS[service]}/{project}")
     api.delete(IDENTITY, f"/projects/{project}")
 
 
+def _purge_firewalls(api: Api, project: str, deployed: Collection[str]) -> None:
+    if features.FIREWALL in deployed:
+        from bob.project_services import removal
+
+        removal.purge(Tenant(api, project), [features.FIREWALL])
+
+
 def purge_services(api: Api, consul: Consul, project: str) -> set[str]:
-    """Delete a project's load balancers, VPNs and firewalls. Return the deployed features.
+    """Delete a project's load balancers and VPNs. Return the deployed features.
 
     Barbican deletes a certificate only for a login to its project, which must still be enabled.
     """
     if deployed := features.deployed(consul):
         from bob.project_services import removal
+        from bob.project_services.balancers import outage
 
         found = api.ask(IDENTITY, "GET", f"/projects/{project}")["project"]
         inside = api.in_project(project) if found["enabled"] else None
-        removal.purge(Tenant(inside or api, project), deployed)
+        tenant = Tenant(inside or api, project)
+        with outage.tolerated(consul, project):
+            removal.purge(tenant, deployed & {features.LB})
+        removal.purge(tenant, deployed & {features.VPN})
     return deployed
 
 
