@@ -11,7 +11,7 @@ from typing import Any
 
 from bob.actions import audit
 from bob.actions.model import command
-from bob.actions.on_project import OnProject
+from bob.actions.on_project import InProject
 from bob.actions.vms import OnVm, new_vm_scope, vm_scope
 from bob.errors import ScopeHeld
 from bob.operations.record import new_id, requester
@@ -64,7 +64,7 @@ def changing(
 
 
 @contextmanager
-def on_project(session: Session, action: OnProject, project: str) -> Iterator[None]:
+def on_project(session: Session, action: InProject, project: str) -> Iterator[None]:
     """Lock the network services of the project of this name, and record an action on them."""
     if session.context is None:
         yield

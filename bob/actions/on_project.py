@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from abc import abstractmethod
+from dataclasses import replace
 from typing import Any, ClassVar
 
 from pydantic import Field, SecretStr
@@ -16,7 +18,7 @@ FUNCTION = "project-service"
 OPTIONS = {"source": "from", "destination": "to", "domain": "host"}
 
 
-class OnProject(Action):
+class InProject(Action):
     """`words` is its command, and `positional` the fields that are that command's arguments."""
 
     roles: ClassVar[tuple[Role, ...]] = MEMBERS
@@ -29,10 +31,6 @@ class OnProject(Action):
 
     def check_input(self) -> None:
         """Raise `UsageError` for what is wrong whatever the cloud's state."""
-
-    def run(self, tenant: Tenant) -> None:
-        """Make the change. An action whose plan does not call the worker leaves this out."""
-        raise NotImplementedError
 
     @property
     def scope(self) -> str:
@@ -57,17 +55,26 @@ class OnProject(Action):
     def plan(self, scene: Scene) -> Plan:
         project = scene.project(self.project)
         self.check_input()
-        own = self.model_copy(update={"project": project.id})
+        line = self.line(project.full_name)
+        return Plan(
+            self.title(), line, None, warning=self.warning, project=project.id, spends=self.spends
+        )
+
+
+class OnProject(InProject):
+    """An action that the worker carries out."""
+
+    @abstractmethod
+    def run(self, tenant: Tenant) -> None:
+        """Make the change."""
+
+    def plan(self, scene: Scene) -> Plan:
+        plan = super().plan(scene)
+        own = self.model_copy(update={"project": plan.project})
         fields: dict[str, Any] = {
             key: value.get_secret_value() if isinstance(value, SecretStr) else value
             for key, value in own
         }
-        target, arguments = f"{self.words} {project.id}", {"words": self.words, "fields": fields}
-        return Plan(
-            self.title(),
-            self.line(project.full_name),
-            Call("project", target, own.scope, FUNCTION, arguments, repeatable=False),
-            warning=self.warning,
-            project=project.id,
-            spends=self.spends,
-        )
+        target, arguments = f"{self.words} {plan.project}", {"words": self.words, "fields": fields}
+        work = Call("project", target, own.scope, FUNCTION, arguments, repeatable=False)
+        return replace(plan, work=work)

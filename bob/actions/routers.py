@@ -8,7 +8,7 @@ from typing import Annotated, Literal
 from pydantic import Field, SecretStr
 
 from bob.actions.model import Line, Outcome, Plan, Scene, Text
-from bob.actions.on_project import OnProject
+from bob.actions.on_project import InProject, OnProject
 from bob.actions.own_account import in_person, owner
 from bob.actions.users import Role
 from bob.clients.openstack import Json
@@ -120,7 +120,7 @@ class SetQuota(OnProject):
         quotas.change(tenant, self.model_dump(exclude={"project"}, exclude_none=True))
 
 
-class AddDevice(OnProject):
+class AddDevice(InProject):
     label, words, spends = "Add a device", "vpn config", True
 
     name: Line = Field(title="Name", examples=["laptop"])
@@ -139,10 +139,10 @@ class AddDevice(OnProject):
             text = devices.add(Tenant(api, plan.project), user, self.name, self.router)
             return Outcome(secrets={devices.file_name(self.name): text})
 
-        return replace(plan, work=None, first=add)
+        return replace(plan, first=add)
 
 
-class RevokeDevice(OnProject):
+class RevokeDevice(InProject):
     label, words, destructive = "Revoke the device", "vpn revoke", True
     roles = OPERATORS
 
@@ -152,6 +152,5 @@ class RevokeDevice(OnProject):
         plan, user = super().plan(scene), "" if scene.user.has(MANAGERS) else scene.user.id
         return replace(
             plan,
-            work=None,
             first=lambda: devices.revoke(Tenant(scene.api(), plan.project), user, self.name),
         )

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from bob import console, logs
-from bob.commands import _deploy_cloud
+from bob.commands import _deploy_cloud, _deploy_output
 from bob.commands._cluster import ClusterOption, load_context
 from bob.commands._operation import AcceptOption, follow
 from bob.console import Format, OutputOption, YesOption
@@ -26,12 +26,9 @@ if TYPE_CHECKING:
     from bob.services.catalogue import Catalogue
     from bob.services.deploy.images import Found
     from bob.services.deploy.intent import Intent
-    from bob.services.deploy.run import Outcome
     from bob.state.operator_context import Context
 
-SCHEMA = "bob/deploy/2"
 DAY = 24 * 3600
-SHOWN = 200  # characters of a response to print
 KEEPALIVED, HAPROXY = "keepalived", "haproxy"
 CEPH, STORAGE = "ceph", "deploy-storage"
 CLOUD = "cloud"
@@ -156,9 +153,9 @@ def deploy(
     cloud = CLOUD in services and CLOUD not in known.names()
     ceph, disks = CEPH in services and CEPH not in known.names(), _disks(wipe or ())
     services = [name for name in services if not (ceph and name == CEPH)]
-    optional = features.among(services, known)
+    optional, release = features.among(services, known), release_of(consul, release)
     if checked := optional + [features.LB] * (features.OCTAVIA in services):
-        features.check(consul, checked[0], release_of(consul, release), with_cloud=cloud)
+        features.check(consul, checked[0], release, with_cloud=cloud)
     services = features.expand(services, optional)
     if cloud:
         services = [*(name for name in services if name != CLOUD), *CLOUD_SERVICES]
@@ -173,7 +170,6 @@ def deploy(
     needed, target = known.in_order(*asked), CLOUD if cloud else " ".join(asked)
     brought = brought_along(consul, needed, catalogue)
     inventory = context.inventory()
-    release = release_of(consul, release)
     pulled = features.with_images(needed, optional)
     found = find_images(context, pulled, registry or inventory.registry, given, release=release)
     fleet = make_fleet(inventory, context.folder)
@@ -200,7 +196,7 @@ def deploy(
         more += [f"{HAPROXY}: HTTPS on port {port[0]}, because {port[1]} uses 443"] if port else []
         switches = features.switching(consul, on=optional)
         more += [f"{each.target}: restart with the new extensions" for each in switches]
-        _show_plan(first, found, intent, more)
+        _deploy_output.show_plan(first, found, intent, more)
         if reduced:
             console.err.print("[yellow]warning:[/] a reduced cloud stops with the host of RabbitMQ")
         if more or intent.lines():
@@ -250,10 +246,12 @@ def deploy(
         elif cloud:
             _deploy_cloud.boot_test_vm(context, _speaker(status))
     seconds = round(time.monotonic() - began, 1)
-    view = _view(context, asked, intent, outcome, operation, seconds)
+    view = _deploy_output.result(context, asked, intent, outcome, operation, seconds)
     if optional:
         view |= {"wished": [*optional, *asked], "changes": [*view["changes"], *more]}
-    console.emit(view, output, lambda: _deploy_cloud.draw(context) if cloud else _draw(view))
+    console.emit(
+        view, output, lambda: _deploy_cloud.draw(context) if cloud else _deploy_output.draw(view)
+    )
 
 
 def _disks(wipe: Sequence[str]) -> dict[str, list[str]]:
@@ -363,77 +361,3 @@ def _speaker(status: Status) -> Callable[[str], None]:
         status.update(text)
 
     return say
-
-
-def _show_plan(first: Intent | None, found: Found, intent: Intent, more: Sequence[str]) -> None:
-    from rich.markup import escape
-
-    from bob.services.job_diff import summarize
-
-    steps = [
-        *(first.lines() if first else ()),
-        *(f"{name}: upload its image from this workstation" for name in found.here),
-        *(f"{name}: build its image on this workstation" for name in found.nearly),
-        *(f"{name}: build its image on a host (a few minutes)" for name in found.missing),
-        *intent.lines(summarize),
-        *more,
-    ]
-    for error in intent.silent.values():
-        console.err.print(f"[yellow]warning:[/] {escape(str(error))}; skipped for now")
-    for line in dict.fromkeys(steps):
-        console.err.print(f"  [green]+[/] {escape(line)}")
-    for name in intent.full_restarts():
-        console.err.print(
-            f"[yellow]warning:[/] the switch to TLS stops all instances of {name} at once, for "
-            "about a minute. Its clients wait; no data is lost, and VMs keep running."
-        )
-
-
-def _view(
-    context: Context,
-    asked: tuple[str, ...],
-    intent: Intent,
-    outcome: Outcome,
-    operation: str | None,
-    seconds: float,
-) -> dict[str, Any]:
-    return {
-        "schema": SCHEMA,
-        "cluster": context.cluster,
-        "wished": list(asked),
-        "operation": operation,
-        "changes": list(intent.lines()),
-        "skipped_hosts": sorted(intent.silent),
-        "services": [
-            {
-                "name": name,
-                "instances": [
-                    {"node": instance.node, "address": f"{instance.address}:{instance.port}"}
-                    for instance in instances
-                ],
-            }
-            for name, instances in outcome.instances.items()
-        ],
-        "answers": {
-            name: {"url": reply.url, "https_url": reply.https_url, "text": reply.text}
-            for name, reply in outcome.replies.items()
-        },
-        "seconds": seconds,
-    }
-
-
-def _draw(view: dict[str, Any]) -> None:
-    from rich.markup import escape
-
-    for service in view["services"]:
-        places = ", ".join(f"{i['node']} ({i['address']})" for i in service["instances"])
-        console.out.print(f"{service['name']:10} [green]healthy[/] on {places}")
-    for answer in view["answers"].values():
-        text = "".join(c for c in " ".join(answer["text"].split()) if c.isprintable())
-        url = answer["https_url"] or answer["url"]
-        console.out.print(f"{url}\n  {escape(text[:SHOWN])}".rstrip())
-    one = len(view["wished"]) == 1
-    done = f"{'is' if one else 'are'} deployed"
-    if not view["changes"]:
-        done = f"{'was' if one else 'were'} already deployed; nothing to do"
-    console.out.print(f"[bold]{', '.join(view['wished'])}[/] {done} ({view['seconds']:g} s).")
