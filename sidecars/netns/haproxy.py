@@ -6,7 +6,6 @@ import csv
 import json
 import re
 import socket
-import time
 import uuid
 from contextlib import suppress
 
@@ -14,10 +13,11 @@ from sidecars.netns import haproxy_config
 from sidecars.netns.namespace import Namespace
 from sidecars.netns.program import Program, Rejected
 from sidecars.netns.records import Assignment, Json, digest
-from sidecars.netns.units import Limits, Unit
+from sidecars.netns.units import Limits, Unit, has_stopped_parent
 from sidecars.runtime.files import write_durably, write_if_changed
+from sidecars.runtime.waiting import becomes_true
 
-ANSWER_SECONDS, RELOAD_SECONDS, POLL_SECONDS = 2.0, 15.0, 0.05
+ANSWER_SECONDS, RELOAD_SECONDS = 2.0, 15.0
 TOTALS = {
     "bytes_in": "bin", "bytes_out": "bout", "total_connections": "stot", "request_errors": "ereq",
 }  # fmt: skip
@@ -70,11 +70,8 @@ class HaProxy(Program):
             write_durably(self._config, text, 0o600)
             self.check()
             self.unit.signal("USR2")
-        deadline = time.monotonic() + RELOAD_SECONDS
-        while not self._runs(text):
-            if time.monotonic() > deadline:
-                raise OSError(f"HAProxy does not reload: journalctl -u {self.unit.name}")
-            time.sleep(POLL_SECONDS)
+        if not becomes_true(lambda: self._runs(text), RELOAD_SECONDS):
+            raise OSError(f"HAProxy does not reload: journalctl -u {self.unit.name}")
         for file in self._directory.glob("*.pem"):
             if file.stem not in wanted.group.config["certificates"]:
                 file.unlink()
@@ -130,6 +127,8 @@ class HaProxy(Program):
         info, _, table = self._ask("show info;show stat -1 5 -1").partition("\n# ")
         if not (process := re.search(r"(?m)^Pid: (\d+)", info)) or not table.endswith("\n\n"):
             raise OSError("HAProxy's response is incomplete")
+        if has_stopped_parent(process[1]):
+            raise OSError("HAProxy's master process is stopped")
         rows = list(csv.DictReader(table.splitlines()))
         columns = TOTALS | {"active_connections": "scur"}
         frontends = {

@@ -56,6 +56,8 @@ class Group(Record):
     password: str = field(repr=False)
     """Authenticates VRRP, since other projects may be on the same network."""
     config: Json = field(repr=False)
+    fault: str = ""
+    """Why its service cannot bring `config` up to date."""
 
     @cached_property
     def version(self) -> str:

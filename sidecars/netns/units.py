@@ -39,6 +39,17 @@ def slice_of(project: str, limits: Limits) -> str:
     return name
 
 
+def has_stopped_parent(pid: str) -> bool:
+    """Return whether a worker's master process is stopped, and so would ignore a reload."""
+
+    def fields(of: str) -> list[str]:
+        return Path("/proc", of, "stat").read_text().rpartition(")")[2].split()
+
+    with suppress(OSError):
+        return fields(fields(pid)[1])[0] == "T"
+    return False
+
+
 @dataclass(frozen=True)
 class Unit:
     """One program of a namespace."""

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from sidecars.netns.namespace import NIC, Namespace
 from sidecars.netns.records import BACKUP, MASTER, Assignment
-from sidecars.netns.units import Unit
+from sidecars.netns.units import Unit, has_stopped_parent
 from sidecars.runtime.files import write_if_changed
 from sidecars.runtime.log import LOG
 
@@ -30,6 +30,7 @@ vrrp_instance vip {{
   virtual_router_id 1
   priority {wanted.priority}
   advert_int 1
+  down_timer_adverts 2
   garp_master_delay 1
   garp_master_refresh 10
   authentication {{
@@ -66,6 +67,7 @@ class Vrrp:
             [
                 "keepalived", "--dont-fork", "--vrrp", f"--use-file={place}/keepalived.conf",
                 f"--pid={place}/keepalived.pid", f"--vrrp_pid={place}/vrrp.pid",
+                "--no_bfd",  # or version 2.3 needs a third PID file, in the read-only /run
             ],
             "CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_RAW",
             "PrivateTmp=yes",
@@ -82,6 +84,7 @@ class Vrrp:
             process = Path("/proc", str(int((self._directory / "vrrp.pid").read_text())))
             switches = (process / "status").read_text().partition("voluntary_ctxt_switches")[2]
             routes = (process / "net/fib_trie").read_text()
+            switches = "" if has_stopped_parent(process.name) else switches
         except (OSError, ValueError):
             switches = routes = ""
         if switches != self._progress[0]:

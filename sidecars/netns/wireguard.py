@@ -13,11 +13,12 @@ from sidecars.netns.records import Assignment, Json
 from sidecars.netns.units import Unit
 from sidecars.runtime.files import write_durably
 from sidecars.runtime.process import run
+from sidecars.runtime.waiting import becomes_true
 
 PORT, OVERHEAD = 51820, 80
 CLIENTS = "198.18.0.0/15"  # reserved for benchmarks (RFC 2544), so no laptop's network uses it
 KEY = re.compile(r"[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=")
-START_SECONDS, POLL_SECONDS, CHECK_SECONDS, ANSWER_SECONDS = 10.0, 0.1, 10.0, 3.0
+START_SECONDS, CHECK_SECONDS, ANSWER_SECONDS = 10.0, 10.0, 3.0
 
 
 def render(config: Json) -> str:
@@ -76,12 +77,12 @@ class WireGuard(Program):
             "CapabilityBoundingSet=CAP_NET_ADMIN",
             f"Slice={self.slice}",
         )
-        deadline = time.monotonic() + START_SECONDS
-        while time.monotonic() < deadline:
-            with suppress(OSError):
-                self._wg("show", self._device, "listen-port")
-                return
-            time.sleep(POLL_SECONDS)
+        becomes_true(self._answers, START_SECONDS)
+
+    def _answers(self) -> bool:
+        with suppress(OSError):
+            return bool(self._wg("show", self._device, "listen-port"))
+        return False
 
     def _wg(self, *words: str) -> str:
         return run("nsenter", f"--net={self.namespace.path}", "wg", *words, seconds=ANSWER_SECONDS)

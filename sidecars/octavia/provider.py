@@ -11,6 +11,7 @@ import secrets
 import threading
 import time
 from contextlib import suppress
+from dataclasses import replace
 from types import SimpleNamespace
 
 from octavia.certificates.manager.barbican import BarbicanCertManager
@@ -176,20 +177,10 @@ class Provider(Daemon):
         return found
 
     def _publish(self, tree: Tree, config: Json) -> str:
-        """Write the group with its certificates, and return its version."""
+        """Write the group and return its version. A fault is stored with the old configuration."""
         root, (vip,) = tree.root, tree.rows["vip"]
         key = f"kv/{records.GROUPS}{PREFIX}{root['id']}"
         old = (found := self._root.call("GET", f"{key}?raw&consistent")) and Group.of(found)
-        known = old.config["certificates"] if old else {}
-        pems = {
-            digest(each): known.get(digest(each)) or _certificate(root["project_id"], each)
-            for listener in config["listeners"]
-            for each in listener["certificates"]
-        }
-        listeners = [
-            e | {"certificates": [*map(digest, e["certificates"])]} for e in config["listeners"]
-        ]
-        expires = min((checks.expiry(each).timestamp() for each in pems.values()), default=None)
         new = Group(
             BALANCER,
             f"load balancer {root['name'] or root['id']}",
@@ -197,12 +188,16 @@ class Provider(Daemon):
             vip["subnet_id"],
             vip["ip_address"],
             old.password if old else secrets.token_urlsafe(6),
-            config | {"listeners": listeners, "certificates": pems, "expires": expires},
+            old.config if old else {"listeners": [], "pools": [], "certificates": {}},
         )
-        if len(new.dump()) > records.LARGEST:
-            raise ValueError(f"its configuration exceeds {records.LARGEST} bytes")
-        if not old or new.dump() != old.dump():
-            self._root.call("PUT", key, new.dump())
+        try:
+            new = _configured(new, config)
+        except (APIException, ValueError) as error:
+            new = replace(new, fault=str(error))
+            raise
+        finally:
+            if not old or new.dump() != old.dump():
+                self._root.call("PUT", key, new.dump())
         return new.version
 
     def _store_statistics(self) -> None:
@@ -215,6 +210,26 @@ class Provider(Daemon):
             if replicas != self._statistics.get(name):
                 database.write_statistics(replicas)
         self._statistics = found
+
+
+def _configured(group: Group, config: Json) -> Group:
+    """Return the group with a new configuration, and with the certificates that this needs."""
+    known = group.config["certificates"]
+    pems = {
+        digest(each): known.get(digest(each)) or _certificate(group.project, each)
+        for listener in config["listeners"]
+        for each in listener["certificates"]
+    }
+    listeners = [
+        e | {"certificates": [*map(digest, e["certificates"])]} for e in config["listeners"]
+    ]
+    expires = min((checks.expiry(each).timestamp() for each in pems.values()), default=None)
+    new = replace(
+        group, config=config | {"listeners": listeners, "certificates": pems, "expires": expires}
+    )
+    if len(new.dump()) > records.LARGEST:
+        raise ValueError(f"its configuration exceeds {records.LARGEST} bytes")
+    return new
 
 
 def _certificate(project: str, reference: str) -> str:

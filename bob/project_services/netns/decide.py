@@ -9,7 +9,8 @@ from bob.durations import timestamp
 from healthcheck.findings import Finding, Level
 from sidecars.netns.records import MASTER, Assignment, Group, Placement, State
 
-REPLICAS, PRIORITY, HIGHEST = 2, 240, 254
+REPLICAS = 2
+PRIORITY, HIGHEST = 192, 224  # VRRP waits (256 - priority) / 256 s more for a late advertisement
 EXPIRY_SECONDS = 14 * 86400
 
 
@@ -99,7 +100,7 @@ def findings(
     subject, masters = placement.title, [e for e in states if states[e].role == MASTER]
     errors = [f"{name}: {each.error}" for name, each in states.items() if each.error]
     reason = next(filter(None, (placement.error, *errors)), "")
-    cure = " ".join(reason.split())[:300] or "See: bob service show netns"
+    cure = _one_line(reason) or "See: bob service show netns"
     down = tuple(name for name in states if name in hosts and hosts[name].lost)
     wanted = min(REPLICAS, sum(not each.draining for each in hosts.values()))
     if any(each.rejected == group.version for each in states.values()):
@@ -115,6 +116,13 @@ def findings(
         yield Finding(Level.WARNING, subject, "a host cannot update it", cure)
     elif (health := states[masters[0]].health) and not any(health.values()):
         yield Finding(Level.NOTE, subject, "all its members fail their checks", "See: bob lb show")
+    if group.fault:
+        what = "its last change is not applied"
+        yield Finding(Level.WARNING, subject, what, _one_line(group.fault), code="change")
     if (expires := group.config.get("expires")) and expires - now < EXPIRY_SECONDS:
         what = f"its certificate expires at {timestamp(expires)}"
         yield Finding(Level.WARNING, subject, what, "bob lb set --certificate", code="certificate")
+
+
+def _one_line(text: str) -> str:
+    return " ".join(text.split())[:300]

@@ -97,3 +97,10 @@ def test_one_host_needs_no_standby_but_a_current_certificate():
     group = replace(GROUP, config={"expires": 86400})
     (found,) = decide.findings(group, placed("a"), {"a": MASTER}, {"a": Host()}, 0)
     assert found.code == "certificate"
+
+
+def test_a_change_that_its_service_cannot_publish_is_reported():
+    group = replace(GROUP, fault="Could not retrieve\ncertificate")
+    (found,) = decide.findings(group, placed("a"), {"a": MASTER}, {"a": Host()}, 0)
+    assert (found.bad, found.cure) == (True, "Could not retrieve certificate")
+    assert group.version == GROUP.version
