@@ -23,9 +23,21 @@ TESTS = re.compile(
     r"|api\.test_qos\w*\.Qos(TestJSON|NegativeTestJSON|BandwidthLimitRule))"
 )
 IMAGE = "small-linux-for-tempest"
-# The tests expect CirrOS, with sudo, screen and /dev/shm.
+# The tests expect CirrOS, with a hostname, a login prompt, sudo, screen, nc for UDP, and /dev/shm.
+PROGRAMS = "/usr/bin/scp /usr/bin/dash /usr/bin/perl"
 LIKE_CIRROS = r"""
-printf '#!/bin/sh\nexec "$@"' >ram/bin/sudo
+printf '#!/bin/sh\n[ $1 != sh ] || { shift; exec dash "$@"; }\nexec "$@"' >ram/bin/sudo
+cat >ram/usr/bin/nc <<'END'
+#!/usr/bin/perl
+($port, $text) = "@ARGV" =~ /-u -p (\d+) -lk -e echo (.*)/ or exec "/bin/nc", @ARGV;
+close STDOUT; close STDERR; socket S, 2, 2, 0; bind S, pack "Snx12", 2, $port;
+send S, "$text\n", 0, $peer while $peer = recv S, $_, 99, 0;
+END
+cat >ram/name <<'END'
+hostname $(grep -o '"hostname": "[^".]*' /cd/openstack/latest/meta_data.json | cut -d'"' -f4)
+echo login:
+END
+chmod +x ram/usr/bin/nc; sed -i 's|^umount /cd|sh /name; &|' ram/init
 printf '#!/bin/sh\nshift 2; setsid "$@" </dev/null >/dev/null 2>&1 &' >ram/bin/screen
 chmod +x ram/bin/sudo ram/bin/screen; mkdir ram/tmp
 sed -i 's|^/usr/sbin/sshd|mkdir /dev/shm; &|' ram/init; sed -i /Kex/d ram/etc/ssh/sshd_config
@@ -36,7 +48,7 @@ def _image(api):
     if found := defaults.find_image(api, IMAGE):
         return found
     with tempfile.TemporaryDirectory() as work:
-        disk = ssh_guest.disk(Path(work), "/usr/bin/scp", LIKE_CIRROS)
+        disk = ssh_guest.disk(Path(work), PROGRAMS, LIKE_CIRROS)
         return api.image.create_image(
             IMAGE, filename=str(disk), disk_format="raw", container_format="bare",
             visibility="public", wait=True, img_config_drive="mandatory",
@@ -59,7 +71,9 @@ def settings(cloud: Cloud, venv: Path, base: Settings) -> Settings:
     flavor = defaults.ensure_size(api, defaults.Size(1, 256, 1))
     own: Settings = {
         "auth": {"tempest_roles": "member"},
+        "identity": {"v2_admin_endpoint_type": "public"},
         "service_available": {"load_balancer": True, "barbican": True},
+        "neutron_vpnaas_plugin_options": {"skip_4in6_6in4_tests": True, "skip_6in6_tests": True},
         "enforce_scope": {"octavia": True},
         "compute": {"image_ref": _image(api).id, "flavor_ref": flavor.id},
         "validation": {
