@@ -153,6 +153,9 @@ def _left(api: Api, kind: Resource, project: str) -> list[Json]:
 
 def _delete(api: Api, kind: Resource, item: Json) -> None:
     path = f"{kind.base}/{item['id']}"
+    if item.get("port_forwardings"):  # those to a port that has outlived its VM
+        for each in api.listed(NETWORK, f"{path}/port_forwardings", "port_forwardings"):
+            api.delete(NETWORK, f"{path}/port_forwardings/{each['id']}")
     if kind is ROUTERS:
         for port in api.listed(NETWORK, PORTS.path, PORTS.key, device_id=item["id"]):
             if port["device_owner"] in ROUTER_INTERFACES:

@@ -31,3 +31,12 @@ def test_the_firewall_outlasts_the_vms(monkeypatch):
     api = SimpleNamespace(service_types=lambda: {COMPUTE, NETWORK}, delete=lambda *_: None)
     purge.purge(api, "p", None, print, ["firewall"])
     assert order.index("servers") < order.index("firewall") < order.index("routers")
+
+
+def test_forwarded_ports_are_deleted_before_their_address():
+    deleted = []
+    api = SimpleNamespace(listed=lambda *_: [{"id": "f"}], delete=lambda _, e: deleted.append(e))
+    purge._delete(
+        api, purge.Resource(NETWORK, "/floatingips"), {"id": "a", "port_forwardings": [{}]}
+    )
+    assert deleted == ["/floatingips/a/port_forwardings/f", "/floatingips/a"]
