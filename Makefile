@@ -8,9 +8,9 @@ BIN := .venv/bin
 PYTHON ?= /usr/bin/python3
 APT_RUN := ca-certificates curl gcc libc6-dev qemu-utils util-linux
 APT_TEST := busybox-static bzip2 chromium chromium-driver ethtool fonts-inter gdisk haproxy influxdb iputils-ping keepalived libvirt-clients mtools \
-  openssh-server openvswitch-switch pebble python3-libnbd qemu-system-x86 rclone redis-tools restic \
+  netcat-openbsd openssh-server openvswitch-switch pebble python3-libnbd qemu-system-x86 rclone redis-tools restic \
   samba-ad-dc samba-ad-provision samba-dsdb-modules slapd sshfs systemd-boot-efi \
-  netcat-openbsd wireguard-go wireguard-tools wrk xorriso xz-utils zstd
+  wireguard-go wireguard-tools wrk xorriso xz-utils zstd
 
 # Time budget for all tests on two busy cores, in minutes.
 BUDGET := $(if $(BOB_TESTS),480,35)

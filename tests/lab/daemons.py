@@ -37,7 +37,7 @@ def on(node) -> dict[Daemon, list[processes.HostProcess]]:
         unit = dict(line.split("=") for line in block.splitlines())
         name, main = unit["Id"].removesuffix(".service"), inside.get(int(unit["MainPID"]))
         if main and not OF_DEBIAN.fullmatch(name):
-            found[Daemon(name)] = [main]
+            found[Daemon(re.sub(r"bns\w{12}", "netns", name))].append(main)
     return dict(found)
 
 

@@ -83,5 +83,5 @@ def disk(directory: Path, programs: str = "", script: str = "") -> Path:
 
 def add(cloud, directory: Path) -> None:
     """Add its image to a cloud, unless it is there."""
-    if NAME not in cloud.bob("images", "ls", "--vm"):
+    if NAME not in cloud.bob("images", "ls", "--vm").split():
         cloud.bob("images", "add", str(disk(directory)), "--name", NAME, "--user", "root")

@@ -7,12 +7,15 @@ from pathlib import Path
 
 import pytest
 
+from bob.project_services.features import FEATURES
 from bob.sandbox.equipment import Equipment
 from tests.lab import ssh_guest
 from tests.lab.capture import capturing
-from tests.lab.clouds import Cloud, given, of_bare_hosts
+from tests.lab.clouds import BUILD_SECONDS, Cloud, given, of_bare_hosts
 from tests.lab.everyday import removing_new_vms
 from tests.lab.harness import Lab
+from tests.lab.network import outside
+from tests.lab.network.project import founded, pair
 from tests.lab.sandboxes import sandboxes
 
 
@@ -45,3 +48,17 @@ def small_vm(cloud, key, tmp_path):
     ssh_guest.add(cloud, tmp_path)
     with removing_new_vms(cloud):
         yield cloud.asked("launch", "small", "--key", key, *ssh_guest.SIZE)["machines"][0]
+
+
+@pytest.fixture(scope="module")
+def network_services(cloud, tmp_path_factory):
+    """A project with a load balancer, a firewall, an IPsec tunnel and a WireGuard gateway."""
+    directory = tmp_path_factory.mktemp("services")
+    cloud.bob("deploy", *FEATURES, "--yes", seconds=BUILD_SECONDS)
+    with outside.machine(cloud, 150, directory) as office, founded(cloud, "all", directory) as own:
+        own.lb("add", "web", "--port=80", "--to", *office.serve(8001))
+        own.bob("firewall", "add", "reject", "25")
+        own.bob("vpn", "config", "laptop", "--file", directory / "laptop.conf")
+        own.connect(office)
+        pair(cloud, "wg-")
+        yield

@@ -24,6 +24,7 @@ pytestmark = [
     pytest.mark.services,
     pytest.mark.alone,
     pytest.mark.full,
+    pytest.mark.usefixtures("network_services"),
     pytest.mark.timeout(2 * BUILD_SECONDS),
 ]
 
@@ -243,6 +244,8 @@ def test_horizon_logs_in_with_secure_cookies(cloud: Cloud, guest: dict) -> None:
             "csrfmiddlewaretoken": browser.cookies["csrftoken"], "region": "default",
         }  # fmt: skip
         browser.post(f"{page}/auth/login/", data=login, timeout=LONG).raise_for_status()
+        own = cloud.openstack().current_project_id  # Horizon starts in any of a user's projects
+        browser.get(f"{page}/auth/switch/{own}/", timeout=LONG).raise_for_status()
         assert guest["name"] in browser.get(f"{page}/project/instances/", timeout=LONG).text
         assert "sessionid" in browser.cookies
         assert all(cookie.secure for cookie in browser.cookies)

@@ -28,7 +28,7 @@ from tests.lab.monitored import forget_alerts, receiving
 
 pytestmark = [
     pytest.mark.services, pytest.mark.alone, pytest.mark.full,
-    pytest.mark.timeout(4 * BUILD_SECONDS),
+    pytest.mark.timeout(4 * BUILD_SECONDS), pytest.mark.usefixtures("network_services"),
 ]  # fmt: skip
 # One of these going down hides the others on its host, or restarts them.
 ALONE = ("containerd", "docker", "nomad", "consul-mgmt", "healthcheck", "bob-agent", "computeha")

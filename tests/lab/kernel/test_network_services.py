@@ -111,9 +111,15 @@ def start(host, kind, vip, config, numbers):
         python(host, REPLICA, each.dump().decode())
 
 
-def test_a_load_balancer_fails_over(host):
+def test_a_load_balancer_is_limited_and_fails_over(host):
     rows = tree(member={"ip_address": "10.5.0.10", "protocol_port": 80}, health_monitor={})
     start(host, "lb", "10.5.0.8", configuration(rows, ()) | {"certificates": {}}, "34")
+    limited = host.run("systemctl show -P Slice bob-bns3-haproxy")
+    hog = host.attempt(
+        f"systemd-run --wait --slice {limited} dd if=/dev/zero bs=400M count=1 of=/dev/null"
+    )
+    assert "oom-kill" in hog.stderr
+    assert host.run(f"cat /sys/fs/cgroup/*/{limited}/cpu.max") == "100000 100000"
     for name in ("bns3", "bns4"):
         await_true(lambda: fetches(host, "laptop", "10.5.0.8"), what=name, deadline=LONG)
         host.run(f"systemctl stop bob-{name}-haproxy")
