@@ -6,17 +6,19 @@
 import sys
 import time
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
 
 from tests.lab.clouds import given_or_reduced
+from tests.lab.company import eventually
 from tests.lab.everyday import forget_failures
 from tests.lab.network import outside, project
 from tests.lab.network.outside import PLAIN, Load
 from tests.lab.network.project import pair
 
-ROUNDS, SECONDS = 5, 3
+ROUNDS, SECONDS = 11, 2
 SINK = """import socket
 server = socket.create_server(('', 5001))
 while each := server.accept()[0]:
@@ -74,7 +76,9 @@ def throughput(cloud, client, address, group, member):
 def router(cloud, client, *balancers):
     for _, group in balancers:
         beside(cloud, group, "sink", f'python3 -c "{SINK}"')
-    time.sleep(SECONDS)  # until both listen
+    for address, _ in balancers:
+        connect = "timeout", 2, "bash", "-c", f": </dev/tcp/{address}/5001 && echo open"
+        eventually(partial(client.run, *connect, check=False), "the sink")
     rounds = [
         [float(client.run(sys.executable, "-c", SOURCE, e)) for e, _ in balancers] for _ in range(3)
     ]
