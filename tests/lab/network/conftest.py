@@ -15,10 +15,17 @@ def cloud(without_orphans):
 
 @pytest.fixture(scope="package")
 def shop(cloud, tmp_path_factory):
-    """`web1` has a floating IP, and `web2` the shared address."""
+    """`web1` has a floating IP, and `web2` a forwarded port of the project's."""
     with founded(cloud, "shop", tmp_path_factory.mktemp("shop")) as made:
         made.launch("web1")
         made.launch("web2", "--shared-ip")
+        yield made
+
+
+@pytest.fixture
+def depot(cloud, tmp_path):
+    """A project without VMs."""
+    with founded(cloud, "depot", tmp_path) as made:
         yield made
 
 

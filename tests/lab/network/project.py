@@ -3,8 +3,11 @@
 import json
 import subprocess
 from contextlib import ExitStack, contextmanager
+from pathlib import Path
 
+import openstack
 import pytest
+import yaml
 
 from bob.cloud.defaults import Size, ensure_size
 from bob.project_services.netns import sense
@@ -31,11 +34,18 @@ class Project:
         self.id = cloud.asked("project", "add", name, *QUOTA)["projects"][0]["id"]
         self.login = self.add_user(f"{name}-member")
 
-    def add_user(self, name):
+    def add_user(self, name, *words):
         self.undo.callback(run, self.cloud, "user", "rm", name, "--yes")
         file = str(self.directory / f"{name}.yaml")
-        self.cloud.bob("user", "add", name, "--project", self.name, "--file", file)
+        self.cloud.bob("user", "add", name, "--project", self.name, "--file", file, *words)
         return file
+
+    def openstack(self, login):
+        (own,) = yaml.safe_load(Path(login).read_text())["clouds"].values()
+        trust = self.cloud.environment()["OS_CACERT"]
+        return openstack.connect(
+            load_envvars=False, load_yaml_config=False, cacert=trust, **own["auth"]
+        )
 
     def bob(self, *words, code=0, text="", login=None):
         """What a member's command prints; its errors if it is to fail."""
@@ -151,9 +161,9 @@ def move_router(cloud, router, host):
 
 
 @contextmanager
-def apis_down(cloud, hosts):
+def apis_down(cloud, hosts, tasks="keystone|neutron|octavia|provider|nova"):
     """Freeze OpenStack's APIs on these hosts."""
-    script = "docker ps -qf 'name=^(keystone|neutron|octavia|provider|nova)-' | xargs -r docker %s"
+    script = f"docker ps -qf 'name=^({tasks})-' | xargs -r docker %s"
     with ExitStack() as undo:
         for each in hosts:
             cloud.lab.on(each, script % "pause")

@@ -117,14 +117,14 @@ def test_it_follows_an_environment_and_ends_with_it(cloud, key):
     assert "front" not in cloud.bob("lb", "ls")
 
 
-def test_changes_drop_no_request_and_its_parts_heal(cloud, shop, office):
+def test_changes_drop_no_request_and_its_parts_heal(cloud, depot, office):
     first, second = office.serve(8001, 8002)
-    with shop.balancer("fast", "--port=80", f"--to={first}") as made:
+    with depot.balancer("fast", "--port=80", f"--to={first}") as made:
         url, group = f"http://{made['address']}/", f"lb-{made['id']}"
         office.await_page(url)
         with office.loading(made["address"]) as load:
             for to in (f"{first},{second}", second, first, f"{first},{office.address}:8003"):
-                shop.lb("set", "fast", f"--to={to}")
+                depot.lb("set", "fast", f"--to={to}")
         assert (load.requests > 100, load.errors) == (True, 0), load
 
         for program, signal in (("haproxy", "KILL"), ("haproxy", "STOP"), ("vrrp", "STOP")):
@@ -146,7 +146,9 @@ def test_changes_drop_no_request_and_its_parts_heal(cloud, shop, office):
         eventually(lambda: len([*neutron.ports(name=group)]) == 2, "no orphaned port")
 
         (master, _), (node, namespace) = pair(cloud, group)
-        assert re.search(f"fast of shop.*fails over to {node}", str(cloud.asked("what-if", master)))
+        assert re.search(
+            f"fast of depot.*fails over to {node}", str(cloud.asked("what-if", master))
+        )
         cloud.lab.on(node, f"ip link set {namespace} down")
         eventually(lambda: "LOWER_UP" in cloud.lab.on(node, f"ip link show {namespace}"), "a link")
         for hook in ("input", "output"):
