@@ -192,8 +192,8 @@ class Provider(Daemon):
         )
         try:
             new = _configured(new, config)
-        except (APIException, ValueError) as error:
-            new = replace(new, fault=str(error))
+        except Exception as error:
+            new = replace(new, fault=str(error) or type(error).__name__)
             raise
         finally:
             if not old or new.dump() != old.dump():

@@ -68,7 +68,9 @@ def test_the_support_bundle_has_no_secret(cluster, tmp_path):
 def test_metrics_need_a_login_and_https(cluster, tmp_path):
     for node in NODES:
         query(cluster, f"SELECT last(cpu_percent) FROM host WHERE host = '{node}'")
-    query(cluster, "SELECT last(nodes) FROM nomad")
+    names = ("host", "nic", "filesystem", "daemon", "haproxy", "consul", "nomad", "relay")
+    for name in names:  # each source sends its first point in its own time
+        query(cluster, f"SELECT * FROM {name} LIMIT 1")
     assert sorted(each["host"] for each in cluster.asked("top")["hosts"]) == NODES
     (tmp_path / "ca").write_text(cluster.bob("certificate", "ca"))
     password = cluster.bob("config", "get", "monitoring", "--reveal", "reader_password").strip()
@@ -76,7 +78,7 @@ def test_metrics_need_a_login_and_https(cluster, tmp_path):
     with requests.Session() as session:
         session.trust_env, session.verify = False, str(tmp_path / "ca")
         text = session.get(f"https://{address}/monitoring/metrics", auth=login, timeout=60).text
-        for name in ("host", "nic", "filesystem", "daemon", "haproxy", "consul", "nomad", "relay"):
+        for name in names:
             assert f"\nbob_{name}_" in text
         for url, auth, status in [
             (f"https://{address}/monitoring/metrics", None, 401),

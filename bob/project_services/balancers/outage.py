@@ -13,9 +13,9 @@ from sidecars.netns.records import BALANCER, GROUPS, Group
 @contextmanager
 def tolerated(consul: Consul, project: str) -> Iterator[None]:
     """Ignore a temporary failure, unless a load balancer of the project is published."""
+    published = consul.kv.list(f"{GROUPS}{BALANCER}-")  # first: the block may remove the last one
     try:
         yield
     except Temporary:
-        published = consul.kv.list(f"{GROUPS}{BALANCER}-")
         if any(Group.parse(each.value).project == project for each in published):
             raise

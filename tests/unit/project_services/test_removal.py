@@ -20,8 +20,13 @@ def test_an_outage_of_octavia_stops_only_projects_with_a_balancer():
     consul.kv.put(f"{GROUPS}lb-1", Group("lb", "web", "shop", "s", "10.0.0.9", "", {}).dump())
     with outage.tolerated(consul, "other"):
         raise Temporary("503")
+
+    def remove():
+        consul.kv.delete(f"{GROUPS}lb-1")
+        raise Temporary("Barbican: 503")
+
     with pytest.raises(Temporary), outage.tolerated(consul, "shop"):
-        raise Temporary("503")
+        remove()
 
 
 def test_the_firewall_outlasts_the_vms(monkeypatch):
