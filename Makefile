@@ -7,7 +7,7 @@ BIN := .venv/bin
 # Debian's Python, as on the hosts. A locally compiled one usually lacks its optimizations.
 PYTHON ?= /usr/bin/python3
 APT_RUN := ca-certificates curl gcc libc6-dev qemu-utils util-linux
-APT_TEST := busybox-static bzip2 chromium chromium-driver ethtool fonts-inter gdisk haproxy influxdb iputils-ping keepalived libvirt-clients mtools \
+APT_TEST := awscli busybox-static bzip2 chromium chromium-driver ethtool fonts-inter gdisk haproxy influxdb iputils-ping keepalived libvirt-clients mtools \
   netcat-openbsd openssh-server openvswitch-switch pebble python3-libnbd qemu-system-x86 rclone redis-tools restic \
   samba-ad-dc samba-ad-provision samba-dsdb-modules slapd sshfs systemd-boot-efi \
   wireguard-go wireguard-tools wrk xorriso xz-utils zstd
@@ -116,13 +116,14 @@ bench: setup apt-test ## Measure commands, init, failover, services and operatio
 	@$(BIN)/python -m tests.bench.scale
 	@$(BIN)/python -m tests.bench.cloud
 	@$(BIN)/python -m tests.bench.network_services
+	@$(BIN)/python -m tests.bench.storage_services
 	@$(BIN)/python tests/bench/ha_decision.py
 	@$(BIN)/python tests/bench/ha_peer.py
 	@$(BIN)/python tests/bench/ha_healing.py
 	@$(BIN)/python tests/bench/commands.py
 
-tempest: setup ## Tempest on a new cloud, or on that of BOB_TESTS_CLOUD (ONLY=regex, RESUME=1, NETWORK=1)
-	@$(BIN)/python -m tests.interop.tempest $(if $(NETWORK),--network-services) $(if $(RESUME),--resume) '$(ONLY)'
+tempest: setup ## Tempest on a new cloud, or on that of BOB_TESTS_CLOUD (ONLY=regex, RESUME=1, NETWORK=1, STORAGE=1)
+	@$(BIN)/python -m tests.interop.tempest $(if $(NETWORK),--network-services) $(if $(STORAGE),--storage-services) $(if $(RESUME),--resume) '$(ONLY)'
 
 deb: $(BIN)/.ready ## Build dist/bob_VERSION_ARCH.deb, the command for Debian and Ubuntu
 	@$(BIN)/python scripts/deb.py

@@ -191,10 +191,10 @@ class Serving:
         """Create the Nova client, which is imported only once credentials are stored."""
         from computeha.evacuation.nova import NovaApi
 
-        return NovaApi(login, lambda host: self._config.shared_disks or self._on_ceph(host))
+        return NovaApi(login, lambda host: self._config.shared_disks or self._shares_disks(host))
 
-    def _on_ceph(self, host: str) -> bool:
-        """Return whether all the host's VMs, even stopped ones, have their disks on Ceph.
+    def _shares_disks(self, host: str) -> bool:
+        """Return whether all the host's VMs, even stopped ones, have their disks on Ceph or a NAS.
 
         The compute service publishes this. Raises `BobError`.
         """
@@ -202,7 +202,7 @@ class Serving:
             entry = self._consul.kv.get(COMPUTE_HOSTS + host)
         except Refused:  # in the middle of an upgrade
             return False
-        return bool(entry and entry.json().get("storage"))
+        return bool(entry and (entry.json().get("storage") or entry.json().get("nas")))
 
     def _refresh_accounts(self) -> None:
         """Update the BMC accounts in place, since the BMC controller shares the mapping."""

@@ -312,7 +312,7 @@ class Node(Part):
     """`compute` puts the node under compute HA."""
     bmc: Bmc | None = None
     disks: tuple[Disk, ...] = ()
-    """Disks for Ceph: paths, `empty`, `empty>=1TB`, or `file:20GB` for trials."""
+    """Disks for Ceph: paths, `empty`, `empty>=1TB`, `db:PATH` for DBs, `file:20GB` for trials."""
     vm_nic: Nic | None = None
     """A NIC without an address, dedicated to VMs. Default: they share that of mgmt."""
     vm_nic_vlan: Vlan | None = None

@@ -36,7 +36,7 @@ WATCHDOG = r"^(/dev/[A-Za-z0-9._/-]+|ipmi|none)$"
 UNIT = r"^[A-Za-z0-9_:.@-]+$"
 HOST_FILE = r"^(/[A-Za-z0-9._/+@-]+|none)$"
 DISK = (
-    r"^(/dev/[A-Za-z0-9._/:+@=#-]+"  # a specific device
+    r"^((db:)?/dev/[A-Za-z0-9._/:+@=#-]+"  # a specific device, for data or for the HDDs' DBs
     r"|empty([<>]=[0-9]+(\.[0-9]+)?[GT]B)?"  # all empty disks, optionally filtered by size
     r"|file:[0-9]+GB)$"  # a file on the system disk
 )

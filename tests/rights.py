@@ -10,7 +10,7 @@ AUDITOR = {"auditor"}
 # Paths and actions. Those with a * concern one project.
 TABLE = (
     (EVERYONE, """/ /session /openapi.json /vms /vms/{vm}* /graphs/{kind}* /images /backups
-        /backups/{subject}* /projects/{project}* /networks/{project}*
+        /backups/{subject}* /projects/{project}* /networks/{project}* /storage/{project}*
         /account /requests /requests/{ticket}* /usage
         /usage.csv /tasks /tasks/{task}* change-password enroll-totp add-token revoke-token"""),
     (OPERATORS, """/vms/{vm}/console* vm-start* vm-stop* vm-restart* vms-start* vms-stop*
@@ -21,14 +21,16 @@ TABLE = (
         vm-label* vms-delete* import-vm* add-image* delete-image* restore* open-backup* comment*
         withdraw* vm-forward* vm-unforward* add-lb* set-lb* route-lb* unroute-lb* remove-lb*
         add-firewall-rule* set-firewall-default* remove-firewall-rule* clear-firewall*
-        connect-site* disconnect-site* add-device*"""),
+        connect-site* disconnect-site* add-device* vm-move-disk* add-bucket* remove-bucket* s3-keys*
+        add-share* grow-share* snapshot-share* remove-share*"""),
     (MEMBERS - ADMIN, "request-quota"),
     (MANAGERS, "approve* refuse* add-role* remove-role*"),
     (MANAGERS | AUDITOR, "/people /audit /audit.csv"),
     (DEPARTMENT, "set-quota* add-project"),
     (ADMIN | AUDITOR, """/overview /wall /hosts /hosts/{host} /storage /services /alerts /users
-        /what-if /incidents"""),
+        /what-if /incidents /tiers"""),
     (ADMIN, """/actions/{name} vm-move maintain end-maintenance check-updates update balance
+        add-tier attach-nas remove-tier set-storage-quota
         replace-disk scale restart-service silence end-silence control-operation back-up
         verify-backups drill grant-quota refuse-quota set-department-quota set-prices set-budget
         remove-budget set-approval remove-approval add-user disable-user enable-user remove-user

@@ -27,6 +27,8 @@ class SetPrices(Action):
     disk_gib_hour: Price = Field(title="GiB of root disk, per hour")
     volume_gib_hour: Price = Field(Decimal(0), title="GiB of volumes, per hour")
     snapshot_gib_hour: Price = Field(Decimal(0), title="GiB of snapshots, per hour")
+    share_gib_hour: Price = Field(Decimal(0), title="GiB of shares, per hour")
+    bucket_gib_hour: Price = Field(Decimal(0), title="GiB in buckets, per hour")
     image_gib_hour: Price = Field(Decimal(0), title="GiB of images, per hour")
     floating_ip_hour: Price = Field(Decimal(0), title="Floating IP, per hour")
     traffic_gib: Price = Field(Decimal(0), title="GiB sent")

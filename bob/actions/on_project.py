@@ -1,4 +1,4 @@
-"""The base of the actions on a project's network services. The CLI and the worker run the same."""
+"""The base of the actions on a project's services. The CLI and the worker run the same."""
 
 from __future__ import annotations
 
@@ -11,11 +11,12 @@ from pydantic import Field, SecretStr
 from bob.actions.model import Action, Call, Key, Plan, Scene, command
 from bob.actions.users import Role
 from bob.alerts.model import one_line
+from bob.approvals.rules import RequestKind
 from bob.identity.roles import MEMBERS
 from bob.project_services.tenant import Tenant
 
 FUNCTION = "project-service"
-OPTIONS = {"source": "from", "destination": "to", "domain": "host"}
+OPTIONS = {"source": "from", "destination": "to", "domain": "host", "on": "network"}
 
 
 class InProject(Action):
@@ -26,6 +27,8 @@ class InProject(Action):
     positional: ClassVar[tuple[str, ...]] = ("name",)
     warning: ClassVar[str] = ""
     spends: ClassVar[bool] = False
+    needs: ClassVar[tuple[RequestKind, ...]] = ()
+    subject: ClassVar[str] = "network"
 
     project: Key = Field(description="The project's id.")
 
@@ -34,7 +37,7 @@ class InProject(Action):
 
     @property
     def scope(self) -> str:
-        return f"network/{self.project}"
+        return f"{self.subject}/{self.project}"
 
     def _arguments(self) -> list[str]:
         return [str(getattr(self, each)) for each in self.positional]
@@ -57,7 +60,13 @@ class InProject(Action):
         self.check_input()
         line = self.line(project.full_name)
         return Plan(
-            self.title(), line, None, warning=self.warning, project=project.id, spends=self.spends
+            self.title(),
+            line,
+            None,
+            warning=self.warning,
+            project=project.id,
+            spends=self.spends,
+            needs=self.needs,
         )
 
 

@@ -236,12 +236,26 @@ class AddDisk(OnVm):
     needs, spends = (RequestKind.DISK,), True
 
     size: Text = Field("10GB", title="Size")
+    tier: Text = Field("", title="Tier", examples=["standard"])
+    encrypted: bool = Field(False, title="Encrypted")
 
     def arguments(self) -> dict[str, Any]:
-        return {"vm": self.vm, "size": values.parse_disk(self.size, "size")}
+        size = values.parse_disk(self.size, "size")
+        return self.model_dump(exclude_defaults=True) | {"size": size}
 
     def line(self, vm: str) -> str:
-        return command("vm", "disk", "add", vm, self.size)
+        return command("vm", "disk", "add", vm, self.size, tier=self.tier, encrypted=self.encrypted)
+
+
+class MoveDisk(OnVm):
+    label, function = "Move a disk", "move-disk"
+    needs, spends = (RequestKind.DISK,), True
+
+    disk: Text = Field(title="Disk", examples=["vdb"])
+    tier: Text = Field(title="To the tier", examples=["bulk"])
+
+    def line(self, vm: str) -> str:
+        return command("vm", "disk", "move", vm, self.disk, self.tier)
 
 
 class GrowDisk(OnVm):

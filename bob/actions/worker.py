@@ -155,7 +155,8 @@ AS_OWNER: Mapping[str, Callable[..., object]] = {
     "forward": on_vms.forward,
     "unforward": on_vms.unforward,
     "add-nic": plugging.add,
-    "add-disk": lambda session, server, size: volumes.add(session, server, size),
+    "add-disk": volumes.add,
+    "move-disk": volumes.move,
 }
 WITHOUT_WRITES = (
     "stop", "password", "quota", "add-project", "label", "open", "close", "forward", "unforward",

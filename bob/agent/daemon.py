@@ -25,6 +25,7 @@ from bob.agent import (
     kernel,
     local_disks,
     names,
+    nas,
     neighbours,
     storage,
 )
@@ -81,6 +82,7 @@ class Daemon:
         self._firewall = firewall.works(
             self._consul, config.node, Machine(), data_dir / "firewall.json"
         )
+        self._nas = nas.Nas(self._consul, config.node)
         self._metrics = MetricsServer(LOOPBACK, BOB_METRICS_PORT, self._samples)
 
     def run(self) -> int:
@@ -124,6 +126,7 @@ class Daemon:
             "check": reporter.run,
             "metrics": self._metrics.run,
             **self._images,
+            **self._nas.works(),
             **storage.works(self._consul, Machine()),
             **(self._leading.works() if self._leading else self._demoted()),
         }

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 import tempfile
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -46,22 +46,23 @@ def _domain(guest: Guest) -> ET.Element:
     return ET.fromstring(described.output)  # noqa: S314 - libvirt has written it
 
 
-def of(guest: Guest) -> list[Disk]:
-    """List a VM's local disks, without its config drive. Raises `Permanent` if it has none."""
-    found = []
+def _files(guest: Guest) -> Iterator[Disk]:
     for each in _domain(guest).iterfind("devices/disk[@type='file']"):
         values = {key: value for child in each for key, value in child.attrib.items()}
-        driver = each.find("driver")
-        if OWN_FILE.fullmatch((file := Path(values.get("file", ""))).name) and driver is not None:
-            found.append(Disk(file, values["dev"], driver.attrib["type"]))
-    if not found:
+        if (driver := each.find("driver")) is not None and "file" in values:
+            yield Disk(Path(values["file"]), values["dev"], driver.attrib["type"])
+
+
+def of(guest: Guest) -> list[Disk]:
+    """List a VM's local disks, without its config drive. Raises `Permanent` if it has none."""
+    if not (found := [each for each in _files(guest) if OWN_FILE.fullmatch(each.name)]):
         raise Permanent("its disk is neither on Ceph nor a file on its host")
     return found
 
 
 def named(guest: Guest, name: str) -> Disk:
-    """Return the VM's local disk with this name. Raises `Permanent` if there is none."""
-    if found := [each for each in of(guest) if each.name == name]:
+    """Return the VM's local disk or NAS volume by name. Raises `Permanent` if there is none."""
+    if found := [each for each in _files(guest) if each.name == name]:
         return found[0]
     raise Permanent(f"the VM has no local disk {name}")
 

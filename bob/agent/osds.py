@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import shutil
+from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from bob.agent import ceph_daemons as daemons
+from bob.agent.db_partitions import DbPartition
 from bob.agent.units import Units
 from bob.agent.work import Work
 from bob.errors import Permanent, Temporary
@@ -28,6 +32,7 @@ class Spec:
     size: int = 0
     identity: str = ""
     worked: bool = True
+    db: Mapping[str, Any] | None = None
 
 
 class LocalOsd:
@@ -42,6 +47,7 @@ class LocalOsd:
         self._unit = f"ceph-osd@{self._number}"
         self.directory = daemons.directory_of(work, "osd", self._number)
         self._block = self.directory / "block"
+        self._db = DbPartition(work, spec.uuid, spec.db) if spec.db else None
 
     def start(self, key: str) -> bool:
         """Start the OSD. Return False if its disk is present but blank, so its data is lost."""
@@ -67,9 +73,12 @@ class LocalOsd:
             self._units.stop(self._unit, disable=True)
 
     def remove(self) -> None:
-        """Stop the OSD and delete its directory. A block device is left untouched."""
+        """Stop the OSD and delete its directory and DB partition. Its disk is left untouched."""
         if not self._belongs_to_another():
             daemons.remove(self._work, self._units, "osd", self._number)
+        if self._db:
+            with suppress(Refused, OSError):  # the SSD has failed
+                self._db.release()
 
     def erase(self) -> str:
         """Stop the OSD and erase the disk with its label. Return an error message, or ""."""
@@ -100,10 +109,14 @@ class LocalOsd:
                 "ceph-bluestore-tool", "prime-osd-dir", "--no-mon-config",
                 "--dev", str(disk), "--path", str(self.directory),
             )  # fmt: skip
-            daemons.own(*self.directory.iterdir())
+            daemons.own(*self._files())
         daemons.keep_key(self.directory, f"osd.{self._number}", key)
         relink(self._block, disk)
         daemons.own(disk)
+        if self._db:
+            self._db.check() if spec.worked else self._db.create()
+            relink(self.directory / "block.db", self._db.path)
+            daemons.own(self._db.path)
         if not spec.worked:
             self._format()
         self._work.check_output("sync", *map(str, self._files()), str(self.directory))

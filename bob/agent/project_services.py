@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from bob import keys
+from bob.agent import storage_services
 from bob.clients.consul import Consul
 from bob.clients.nomad import Nomad
 from bob.clients.openstack import Client
@@ -22,7 +23,7 @@ UNUSED_SECONDS, FOLLOWER_SECONDS, WATCH_SECONDS, ANSWER_SECONDS = 15.0, 3.0, 5.0
 
 
 class ProjectServices:
-    """A server's workers for namespaces, and for VPNs and firewalls."""
+    """A server's workers for namespaces, VPNs, firewalls and storage services."""
 
     def __init__(self, consul: Consul, nomad: Callable[[], Nomad], elector: Elector) -> None:
         self._consul, self._nomad, self._elector = consul, nomad, elector
@@ -32,7 +33,8 @@ class ProjectServices:
         self._epoch = 0
 
     def works(self) -> Works:
-        return {**paced("namespaces", self._place), **paced("routers", self._watch)}
+        storage = storage_services.works(self._consul, self._elector, self._api)
+        return {**paced("namespaces", self._place), **paced("routers", self._watch), **storage}
 
     def _api(self) -> Client:
         from bob.census import access

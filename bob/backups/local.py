@@ -19,6 +19,7 @@ from bob.errors import BobError, DeadlinePassed, Temporary
 from bob.operations.record import new_id
 from bob.operations.step import OperationContext
 from bob.provision.agents import BIN_DIR, BOB_UNIT
+from bob.storage import tiers
 from bob.waiting import Deadline
 from inventory import NetworkName
 
@@ -66,7 +67,13 @@ def discard(context: OperationContext, host: str, prefix: str) -> None:
 
 
 def _ask(context: OperationContext, host: str, action: str, **args: Any) -> Json:
-    return steps.on_host(context, host, TASK, SECONDS, action=action, **args)
+    return steps.on_host(context, host, TASK, SECONDS, action=action, **args, **_place(context))
+
+
+def _place(context: OperationContext) -> dict[str, str]:
+    """Stage disks beside the VMs' own, unless they are only for browsing."""
+    primary = tiers.read(context.consul).primary
+    return {"nas": primary} if primary and "files" not in context.request.params else {}
 
 
 def _alone(context: OperationContext, host: str) -> AbstractContextManager[None]:
@@ -92,6 +99,7 @@ def _transfer(
         {"PATH": os.environ["PATH"], nbd_diffs.KEY: key},
     )
     args |= {"action": action, "address": str(address), "seconds": SECONDS, "nonce": new_id()}
+    args |= _place(context)
     with _alone(context, host):
         limit = Deadline(SECONDS, context.clock)
         told = context.tasks.run(host, "transfer", TASK, limit, args, key.encode())

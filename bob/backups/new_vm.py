@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from http import HTTPStatus
 
 from bob.backups.subjects import MISSING, OPT_OUT, attachments, opts_out
+from bob.backups.volumes import type_for
 from bob.clients.openstack import COMPUTE, IMAGE, NETWORK, VOLUME, Json
 from bob.cloud import site_dhcp
 from bob.errors import Permanent
@@ -60,8 +61,7 @@ def create(api: Api, request: Request, description: Json, deadline: Deadline) ->
 def _body(api: Api, request: Request, description: Json) -> Json:
     old, image = description["server"], _blank_image(api, request.label, description["hardware"])
     if volumes_of(description) and VOLUME not in api.service_types():
-        raise Permanent("the VM has volumes, which need Ceph")
-    types = _volume_types(api) if volumes_of(description) else set()
+        raise Permanent("the VM has volumes, which need Ceph or a NAS")
     disks = [
         {
             "source_type": "blank",
@@ -69,7 +69,7 @@ def _body(api: Api, request: Request, description: Json) -> Json:
             "volume_size": each["size"],
             "delete_on_termination": True,
             "boot_index": -1,
-            **({"volume_type": each["volume_type"]} if each.get("volume_type") in types else {}),
+            **type_for(api, each),
         }
         for each in volumes_of(description)
     ]
@@ -99,15 +99,6 @@ def _body(api: Api, request: Request, description: Json) -> Json:
         if api.ask(COMPUTE, "GET", f"/os-server-groups/{group}", accept=MISSING):
             return {"server": server, "os:scheduler_hints": {"group": group}}
     return {"server": server}
-
-
-def _volume_types(api: Api) -> set[str]:
-    """Return the names of the unencrypted volume types.
-
-    A type may have become encrypted since the backup, but the restored data is plaintext.
-    """
-    known = api.listed(VOLUME, "/types", "volume_types")
-    return {t["name"] for t in known if not api.ask(VOLUME, "GET", f"/types/{t['id']}/encryption")}
 
 
 def _blank_image(api: Api, label: str, hardware: Json) -> str:

@@ -1,4 +1,4 @@
-"""Manages Ceph images through the `rbd` CLI. Image names are POOL/IMAGE."""
+"""Manages Ceph images through the `rbd` CLI, and NAS volumes likewise. Names are POOL/IMAGE."""
 
 from __future__ import annotations
 
@@ -10,8 +10,11 @@ from typing import Any
 
 from bob.backups.processes import Command, Runner
 from bob.errors import BobError, Permanent, Temporary
+from bob.machine.programs import own_module
+from bob.storage import tiers
 
 SECONDS, LONG_SECONDS = 300.0, 86400.0
+NAS_FILES = "bob.backups.nas_files"
 SNAPSHOT = "backup.bob-"
 """Cinder, and Nova with `sidecars.compute.backups`, delete such snapshots with their disk."""
 
@@ -32,6 +35,10 @@ def _explain(errors: str) -> BobError:
     return Gone(said) if absent else Temporary(f"Ceph: {said}", delay=5.0)
 
 
+def _explain_nas(errors: str) -> BobError:
+    return Temporary(f"NAS: {errors.strip()[-300:]}", delay=5.0)
+
+
 @dataclass(frozen=True)
 class Rbd:
     """A wrapper around `rbd` that uses this server's admin key."""
@@ -41,6 +48,8 @@ class Rbd:
 
     def command(self, *words: str) -> Command:
         """Build an `rbd` command without running it, for use in a pipe."""
+        if any(tiers.kind_of(each) == tiers.NFS for each in words):
+            return Command((*own_module(NAS_FILES), *words), _explain_nas)
         return Command(("rbd", *words), _explain, self.environment)
 
     def do(self, *words: str, seconds: float = SECONDS) -> None:

@@ -218,7 +218,8 @@ def adapt(consul: Consul, name: str, target: Target) -> None:
     if entry := consul.kv.get(storage.RECORD):
         old = storage.Storage.model_validate(entry.json() | {"osds": {}})
         few = {"copies": 1, "min_copies": 1} if old.copies < COPIES else {}
-        empty = storage.Storage(fsid=old.fsid).model_copy(update=few)
+        kept = {key: getattr(old, key) for key in ("pools", "services", "window", "window_zone")}
+        empty = storage.Storage(fsid=old.fsid, classes=old.classes, **kept).model_copy(update=few)
         cluster.put(storage.RECORD, empty.model_dump_json())
         cluster.delete_tree(STORAGE + shards.DIRECTORY)
     for prefix in (OPERATIONS, ACTIVE, TASKS, BACKUPS, HA_HOSTS, HA_EVACUATIONS, HA_ASKED):

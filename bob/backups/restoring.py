@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping
 from http import HTTPStatus
 
-from bob.backups import decide, local, new_vm, records, steps, subjects
+from bob.backups import decide, local, luks, new_vm, records, steps, subjects, volumes
 from bob.backups.catalog import Backup, Part
 from bob.backups.restic import Damaged
 from bob.backups.steps import StoreStep
@@ -21,6 +21,7 @@ from bob.errors import Permanent, UsageError
 from bob.operations.once import Once, note, recall, run_task
 from bob.operations.step import OperationContext
 from bob.projects.api import Api
+from bob.storage import tiers
 from bob.waiting import Deadline, wait_for
 from computeha.evacuation.nova import host_name
 
@@ -36,11 +37,11 @@ def label(context: OperationContext) -> str:
 
 def data_disks(backup: Backup, description: Json) -> list[Part]:
     """Return a backup's disks, excluding the config drive, rescue disk and CD."""
-    volumes = {volume_image(each) for each in new_vm.volumes_of(description)}
+    images = {volume_image(each) for each in new_vm.volumes_of(description)}
     return [
         each
         for each in backup.parts
-        if each.source in volumes
+        if each.source in images
         or (each.source.startswith("vms/") and not each.source.endswith((".config", ".rescue")))
     ]
 
@@ -68,7 +69,32 @@ def staged(context: OperationContext) -> dict[Part, str]:
     backup, old = Backup.model_validate(recall(context, "backup")), recall(context, "description")
     word = context.request.params.get("disk")
     disks = enumerate([choose_disk(backup, old, word)] if word else data_disks(backup, old))
-    return {p: steps.scratch(context, p.source.partition("/")[0], f"{n:03}") for n, p in disks}
+    pools = {p.source: p.source.partition("/")[0] for p in backup.parts} | (
+        recall(context, "pools") or {}
+    )
+    return {p: steps.scratch(context, pools[p.source], f"{n:03}") for n, p in disks}
+
+
+def _pairs(context: OperationContext, server: Json) -> dict[str, tuple[Json, Json]]:
+    """Map the image of each volume in the backup to that volume, and to the one that it goes to."""
+    if not (old := new_vm.volumes_of(recall(context, "description"))):
+        return {}
+    now = subjects.describe_vm(Api(context), server)["volumes"]
+    if context.request.params.get("in_place"):
+        return {volume_image(a): (a, b) for a in old for b in now if a["id"] == b["id"]}
+    return {volume_image(a): (a, b) for a, b in zip(old, now, strict=True)}
+
+
+def _choose_pools(context: OperationContext, server: Json) -> None:
+    """Note where the copy of each volume goes. `server` is the VM of a restore in place."""
+    pairs, pools = _pairs(context, server) if server else {}, {}
+    for source in (each.source for each in staged(context) if not each.source.startswith("vms/")):
+        if source in pairs:
+            luks.check(*pairs[source])
+        image = volume_image(pairs[source][1]) if source in pairs else source
+        is_read = "files" in context.request.params
+        pools[source] = tiers.DEFAULT_POOL if is_read else volumes.staging_pool(context, image)
+    note(context, "pools", pools)
 
 
 def is_local(context: OperationContext, server: Json) -> bool:
@@ -190,19 +216,19 @@ class Fetch(StoreStep):
                 note(context, "ran", False)
         note(context, "backup", backup.model_dump())
         note(context, "description", description)
-        disks, files, host = staged(context), dict[Part, str](), params.get("files", "")
+        files, host, server = dict[Part, str](), params.get("files", ""), {}
         if params.get("in_place"):
             note(context, "vm", backup.subject)
             if server := server_of(context, Api(context)):
-                check_fit(server, description, disks)
-                files, host = (
-                    _own(disks) if is_local(context, server) else {},
-                    host_name(server[HOST]),
-                )
-        elif any(each["encrypted"] for each in description["volumes"]):
+                check_fit(server, description, staged(context))
+        elif any(map(luks.is_bound, description["volumes"])):
             raise Permanent(f"{backup.name} has an encrypted volume: it restores only in place")
+        _choose_pools(context, server)
+        disks = staged(context)
+        if server:
+            files, host = _own(disks) if is_local(context, server) else {}, host_name(server[HOST])
         if not steps.has_ceph(context):
-            files = disks
+            files = {p: image for p, image in disks.items() if tiers.kind_of(image) != tiers.NFS}
         for part in (each for each in disks if each not in files):
             steps.stage(context, store, part, disks[part])
         if files and host:
@@ -273,16 +299,17 @@ class Swap(StoreStep):
         params, old, disks = context.request.params, recall(context, "description"), staged(context)
         if recall(context, "local") is None:  # check only once: a Ceph swap renames the root disk
             note(context, "local", is_local(context, server))
-        files, volumes = _own(disks) if recall(context, "local") else {}, {}
-        if not params.get("in_place"):
-            now = subjects.describe_vm(api, server)
-            pairs = zip(new_vm.volumes_of(old), now["volumes"], strict=True)
-            volumes = {volume_image(before): volume_image(after) for before, after in pairs}
+        files, pairs = _own(disks) if recall(context, "local") else {}, _pairs(context, server)
+        backup = Backup.model_validate(recall(context, "backup"))
         if files:
             self._swap_files(context, store, server, files)
         for part in (each for each in disks if each not in files):
-            own = part.source.replace(old["server"]["id"], server["id"])
-            store.rbd.replace(volumes.get(part.source, own), disks[part])
+            if pair := pairs.get(part.source):
+                volumes.replace(context, store, backup, part, disks[part], pair)
+            else:
+                store.rbd.replace(
+                    part.source.replace(old["server"]["id"], server["id"]), disks[part]
+                )
         if not params.get("disk"):
             restore_firmware(context, server, old)
 

@@ -28,6 +28,9 @@ from bob.provision.agents import BOB_DATA_DIR, BOB_RUN_DIR, BOB_UNIT
 from bob.state.routines import DAY
 from bob.state.view import RECOVERY, ClusterView
 from bob.storage import record as storage
+from bob.storage import tiers
+from bob.storage.placement import POOLS
+from bob.tiers import exports
 from bob.waiting import Deadline, wait_for
 
 HOME = Path(BOB_DATA_DIR / "backups")
@@ -178,6 +181,11 @@ def has_ceph(context: OperationContext) -> bool:
     return storage.working(context.consul) is not None
 
 
+def ceph_pools(context: OperationContext) -> list[str]:
+    """Return the pools with RBD images."""
+    return found[0].image_pools if (found := storage.working(context.consul)) else []
+
+
 def publish(context: OperationContext, store: Store) -> None:
     """Sync the index with all repositories, then raise if any was unreadable."""
     listing = (whole := repositories(context, store)).refresh()
@@ -209,7 +217,8 @@ def scratch(context: OperationContext, pool: str, suffix: object) -> str:
 
 def stage(context: OperationContext, store: Store, part: Part, image: str) -> None:
     """Restore a disk as `image`, aborting before a full Ceph blocks every VM's writes."""
-    store.restore(part, image, f"{image}-part", lambda: _check_room(context))
+    on_ceph = tiers.kind_of(image) == tiers.CEPH
+    store.restore(part, image, f"{image}-part", lambda: _check_room(context) if on_ceph else None)
 
 
 def _check_room(context: OperationContext) -> None:
@@ -227,7 +236,7 @@ def free_bytes(context: OperationContext) -> int:
 
     def reported() -> int:
         pools = storage.ceph(context).get("df")["pools"]
-        return int(min((each["stats"]["max_avail"] for each in pools), default=0))
+        return int(min((e["stats"]["max_avail"] for e in pools if e["name"] in POOLS), default=0))
 
     limit = Deadline(120.0, context.clock)
     return wait_for(reported, what="Ceph's report of free space", deadline=limit, interval=2.0)
@@ -245,10 +254,13 @@ def mark_damaged(context: OperationContext, ids: Iterable[str], clean: Iterable[
 
 def remove_scratch(context: OperationContext) -> None:
     """Delete this operation's temporary images, and orphaned ones more than a day old."""
-    if not has_ceph(context):
-        return
-    rbd, unfinished = rbd_of(context), set(context.view().held.values())
-    for image in (*rbd.images("vms"), *rbd.images("volumes"), *rbd.images("images")):
+    rbd, known = rbd_of(context), tiers.read(context.consul)
+    images = [each for pool in ceph_pools(context) for each in rbd.images(pool)]
+    for name in known.of(tiers.NFS):
+        if not exports.read(context.consul, name).get(own_node(), exports.Result()).is_down:
+            images += rbd.images(known.pool(name))
+    unfinished = set(context.view().held.values())
+    for image in images:
         if owner := image.partition(f"/{SCRATCH}")[2].partition("-")[0]:
             stale = owner not in unfinished and time.time() - time_of(owner) > DAY
             if stale or owner == context.operation.id:

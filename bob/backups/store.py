@@ -259,10 +259,13 @@ class Store:
         return lost
 
     def sweep(
-        self, bases: Collection[Part], spare: Callable[[str], bool] = lambda _: False
+        self,
+        bases: Collection[Part],
+        spare: Callable[[str], bool] = lambda _: False,
+        pools: Iterable[str] = ("vms", "volumes"),
     ) -> None:
         """Delete this target's RBD snapshots, except those of `bases` and of ids to `spare`."""
-        for pool in ("vms", "volumes"):
+        for pool in pools:
             found = (e for e in self.rbd.all_snapshots(pool) if not spare(e[1].rpartition(".")[2]))
             self._remove_snapshots(found, bases)
 

@@ -10,6 +10,7 @@ from bob.backups import catalog
 from bob.clients.openstack import COMPUTE, IMAGE, NETWORK, VOLUME, Json
 from bob.errors import Permanent
 from bob.projects.api import Api
+from bob.storage import tiers
 from computeha.evacuation.nova import NO
 
 OPT_OUT, DRILL = "backup", "drill"
@@ -70,21 +71,32 @@ def survey(api: Api) -> Survey:
     A volume's own property overrides its VM's. A shelved VM's root disk is an image, so the VM is
     covered through that image and its volumes.
     """
-    found, vm_is_off = Survey(), dict[str, bool]()
+    found, vm_is_off, volumes = Survey(), dict[str, bool](), _volumes(api)
+    unreadable = {
+        (a["server_id"], a["device"])
+        for e in volumes
+        if not is_readable(e)
+        for a in e["attachments"]
+    }
     for each in api.listed(COMPUTE, "/servers/detail", "servers", all_tenants=1):
         if each["status"] == "UNKNOWN":
             raise Permanent("Nova cannot read all its VMs: see bob doctor")
         found.existing.add(each["id"])
         if each["OS-SRV-USG:launched_at"] and each["status"] != "SHELVED_OFFLOADED":
-            found.add(of_server(each), off=(off := opts_out(each["metadata"])))
-            for volume in each[ATTACHED]:
+            off, lost = (
+                opts_out(each["metadata"]),
+                (each["id"], each.get(ROOT_DEVICE)) in unreadable,
+            )
+            found.add(of_server(each), off=off or lost)
+            for volume in () if lost else each[ATTACHED]:
                 vm_is_off[volume["id"]] = off and vm_is_off.get(volume["id"], True)
-    for each in _volumes(api):
+    for each in volumes:
         found.existing.add(ident := each["id"])
         project = each["os-vol-tenant-attr:tenant_id"]
-        subject = Subject(catalog.VOLUME, ident, each["name"] or ident, project)
+        kind = tiers.SHARE if tiers.kind_of(tiers.pool_of(each)) == tiers.CEPHFS else catalog.VOLUME
+        subject = Subject(kind, ident, each["name"] or ident, project)
         inherited = OPT_OUT not in each["metadata"] and vm_is_off.get(ident, False)
-        off = inherited or opts_out(each["metadata"])
+        off = inherited or opts_out(each["metadata"]) or not is_readable(each)
         empty = each["status"] in ("creating", "downloading", "deleting", "error")
         if not empty and (off or vm_is_off.get(ident, True)):
             found.add(subject, off=off)
@@ -152,8 +164,14 @@ def describe_vm(api: Api, server: Json) -> Json:
 
 
 def volume_image(volume: Json) -> str:
-    """Return a volume's RBD image name."""
-    return f"volumes/volume-{volume.get('os-vol-mig-status-attr:name_id') or volume['id']}"
+    """Return a volume's image name, with the pool of its tier."""
+    ident = volume.get("os-vol-mig-status-attr:name_id") or volume["id"]
+    return f"{tiers.pool_of(volume)}/volume-{ident}"
+
+
+def is_readable(volume: Json) -> bool:
+    """Return whether backups can hold a volume: not a share, and not one on an array."""
+    return tiers.kind_of(tiers.pool_of(volume)) in (tiers.CEPH, tiers.NFS)
 
 
 def root_image(server: Json) -> str:
@@ -191,6 +209,6 @@ def disks_of(description: Json, images: Collection[str]) -> list[str]:
 
 
 def excluded(description: Json) -> list[Json]:
-    """Return a VM's volumes with backup=off. The boot volume is never excluded."""
+    """Return a VM's volumes with backup=off or on an array. The boot volume is never excluded."""
     data = description["volumes"][0 if description["server"]["image"] else 1 :]
-    return [each for each in data if opts_out(each.get("metadata", {}))]
+    return [each for each in data if opts_out(each.get("metadata", {})) or not is_readable(each)]

@@ -6,8 +6,9 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from functools import partial
 
-from bob.backups import catalog, claims, local, steps, subjects
+from bob.backups import catalog, claims, local, luks, steps, subjects
 from bob.backups.catalog import Backup, Part, stream_name
+from bob.backups.processes import Command
 from bob.backups.rbd import snapshot_name
 from bob.backups.repositories import Repositories
 from bob.backups.restic import Locked, TargetFault
@@ -19,6 +20,7 @@ from bob.operations.once import INTERRUPTIONS
 from bob.operations.record import new_id
 from bob.operations.step import OperationContext
 from bob.projects.api import Api
+from bob.storage import tiers
 from bob.waiting import Deadline, wait_for
 from computeha.evacuation.nova import host_name
 
@@ -63,6 +65,10 @@ def take(
             run=run,
         )
         found = subjects.describe_vm(api, found) if subject.kind == catalog.VM else found
+        luks.add_passphrases(
+            api,
+            {catalog.VM: found.get("volumes", []), catalog.VOLUME: [found]}.get(subject.kind, []),
+        )
         return _take(context, target, backup, found)
     except (*INTERRUPTIONS, TargetFault):
         raise
@@ -82,6 +88,8 @@ def _take(context: OperationContext, target: Repositories, backup: Backup, found
         images, size = [subjects.volume_image(found)], found["size"] * 2**30
     else:
         images, size = [f"images/{backup.subject}"], found["size"]
+    if any(tiers.kind_of(each) == tiers.ARRAY for each in images):
+        raise Permanent("it boots from an array, whose volumes Bob does not back up")
     with target.writing(backup, size, (backup.subject, *map(stream_name, images))) as store:
         save = partial(_save, context, target, store, backup, found, images, is_local=is_local)
         try:
@@ -102,19 +110,30 @@ def _save(
     is_local: bool,
 ) -> Backup:
     backup = backup.model_copy(update={"id": new_id()})
+    files = [each for each in images if tiers.kind_of(each) == tiers.NFS]
+    images = [each for each in images if each not in files]
     snapshots = [f"{each}@{snapshot_name(store.name, backup.id)}" for each in images]
     with ExitStack() as stack:
         stack.enter_context(claims.hold((store.name, "backup", backup.id), context.clock, ""))
         exports: Mapping[str, Export] = {}
         if backup.kind == catalog.VM:
-            held = _snapshot_vm(context, store, found["server"], snapshots, is_local=is_local)
+            held = _snapshot_vm(
+                context, store, found["server"], snapshots, files, is_local=is_local
+            )
             frozen, exports = stack.enter_context(held)
             backup = backup.model_copy(update={"frozen": frozen, **_settings(found)})
             found = found | _firmware(context, found)
+        elif files:
+            exports = {each: partial(_at_rest_on_nas, store, each) for each in files}
         elif backup.kind == catalog.VOLUME:
             store.rbd.do("snap", "create", snapshots[0])
         target.add(backup := store.save(backup, images, found, exports))
     return backup
+
+
+@contextmanager
+def _at_rest_on_nas(store: Store, image: str) -> Iterator[tuple[Command, int]]:
+    yield store.rbd.command("export-diff", image, "-"), store.rbd.ask("info", image)["size"]
 
 
 def _settings(description: Json) -> Json:
@@ -149,26 +168,39 @@ def _at_rest(context: OperationContext, api: Api, subject: Subject) -> Json:
 
 @contextmanager
 def _snapshot_vm(
-    context: OperationContext, store: Store, server: Json, snapshots: list[str], *, is_local: bool
+    context: OperationContext,
+    store: Store,
+    server: Json,
+    snapshots: list[str],
+    files: list[str],
+    *,
+    is_local: bool,
 ) -> Iterator[tuple[bool, Mapping[str, Export]]]:
-    """Snapshot a VM; yield whether its file systems were frozen, and its local disk exports."""
+    """Snapshot a VM; yield whether its file systems were frozen, and the exports of its files.
+
+    `files` are its volumes on a NAS.
+    """
     host, vm = host_name(server[HOST]), server["id"]
     is_up, args = context.view().alive(host), {"snapshots": snapshots, "local": is_local}
+    resting = {each: partial(_at_rest_on_nas, store, each) for each in files}
+    sources = {each.partition("/")[2]: each for each in files}
+    args |= {"files": [*sources]} if files else {}
     if is_local and not is_up:
         raise Permanent(f"its disk is on {host}, which is down")
     if not (is_local or (is_up and server["status"] in RUNNING)):
         for each in snapshots:
             store.rbd.do("snap", "create", each)
-        yield False, {}
+        yield False, resting
         return
     with ExitStack() as stack:
-        if is_local:  # a VM has only one backup job, across all targets
+        if is_local or files:  # a VM has only one backup job, across all targets
             stack.enter_context(claims.hold(("job", vm), context.clock, "another backup reads it"))
             stack.callback(local.release, context, host, vm)
         told = steps.on_host(
             context, host, GUEST, SNAPSHOT_SECONDS, action="snapshot", vm=vm, **args
         )
-        if is_local and not told.get("local"):
+        if (is_local or files) and not told.get("local"):
             raise Permanent(f"{host} has an older Bob, which cannot read local disks: bob upgrade")
         export = partial(local.exported, context, host, vm, running=told.get("running", True))
-        yield told["frozen"], {f"vms/{vm}_{e}": partial(export, e) for e in told.get("local", ())}
+        held = {sources.get(e, f"vms/{vm}_{e}"): partial(export, e) for e in told.get("local", ())}
+        yield told["frozen"], held

@@ -35,6 +35,8 @@ try:
     if pool := asked.get("images"):
         import rbd
         answers = rbd.RBD().list(cluster.open_ioctx(pool))
+    if pool := asked.get("objects"):
+        answers = next(cluster.open_ioctx(pool).list_objects(), None) is not None
     for command, data, manager, may_fail in asked["commands"]:
         ask = cluster.mgr_command if manager else cluster.mon_command
         words = json.dumps(command)
@@ -117,6 +119,10 @@ class Ceph:
     def images(self, pool: str) -> list[str]:
         """List the RBD images in a pool. Raises `Silent`."""
         return list(self._run(1, commands=[], images=pool))
+
+    def has_objects(self, pool: str) -> bool:
+        """Return whether a pool holds anything, as its OSDs say. Raises `Silent`."""
+        return bool(self._run(1, commands=[], objects=pool))
 
     def _run(self, answers: int, **asked: Any) -> Any:
         conf = {

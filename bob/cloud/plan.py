@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 from pydantic import BaseModel, ConfigDict
 
 from bob.keys import HA_NOVA_LOGIN_KEY
+from bob.storage import tiers
 from bob.storage.placement import COPIES
 from bob.storage.record import stored
 
@@ -74,6 +75,11 @@ def has_ceph(consul: Consul) -> bool:
     """Return whether Ceph is deployed."""
     known = stored(consul)
     return known is not None and known.ready
+
+
+def has_shared_storage(consul: Consul) -> bool:
+    """Return whether Ceph is deployed, or a NAS takes its place."""
+    return has_ceph(consul) or bool(tiers.read(consul).primary)
 
 
 def can_have_ceph(cluster: Cluster, *, new: bool = False) -> bool:

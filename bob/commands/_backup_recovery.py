@@ -54,6 +54,7 @@ def recover(
     from bob.commands.init import init
     from bob.discovery.writing import write
     from bob.state.operator_context import Context
+    from bob.storage import tiers
     from bob.storage.record import RECORD
     from bob.upkeep.backup.run import know_again
     from inventory import load
@@ -88,7 +89,9 @@ def recover(
     _rebuild(context := Context.load(name), cluster, state, target, params)
     state.close()
     tell(f"{name} is back as of {when}. See: bob vm ls")
-    if state.disks and not context.consul().kv.get(RECORD):
+    if state.disks and not (
+        context.consul().kv.get(RECORD) or tiers.read(context.consul()).primary
+    ):
         cure = "Restore each VM: bob vm restore NAME --as NEW, then delete the old one."
         raise Degraded("the VMs' local disks are not restored", cure=cure)
     if losses := records.read_all(context.consul())[state.target].errors.get(decide.RESTORE):

@@ -41,19 +41,20 @@ def wants_ceph(consul: Consul) -> bool:
     Raises `UsageError` if the inventory has no addresses for VMs.
     """
     from bob.cloud.defaults import site_of
-    from bob.cloud.plan import can_have_ceph, has_ceph
+    from bob.cloud.plan import can_have_ceph, has_shared_storage
     from bob.keys import SERVICES
     from bob.state.cluster_records import ClusterRecords
     from bob.storage.placement import COPIES
 
     cluster = ClusterRecords(consul).cluster()
     site_of(cluster)
-    if has_ceph(consul):
+    if has_shared_storage(consul):
         return False
     if not (possible := can_have_ceph(cluster, new=not consul.kv.get(f"{SERVICES}compute"))):
         console.err.print(
             "[yellow]warning:[/] VM disks are local and are lost with their host: Ceph needs "
-            f"`disks` in the inventory, on {COPIES} hosts or on a new cloud's only one"
+            f"`disks` in the inventory, on {COPIES} hosts or on a new cloud's only one. For a NAS, "
+            "first: bob storage attach"
         )
     return possible
 

@@ -28,7 +28,7 @@ SUBJECTS = {
     "People": ("project", "user", "role", "department", "directory", "token"),
     "Approvals and bills": ("approval", "request", "usage", "budget", "audit"),
     "Monitoring": ("alert", "top", "metrics", "logs", "report", "monitoring"),
-    "Storage and database": ("storage", "disk", "db"),
+    "Storage and database": ("storage", "disk", "bucket", "share", "db"),
     "Backup and recovery": ("backups", "backup", "restore", "recover-quorum"),
     "Access and security": ("ui", "shellenv", "certificate", "rotate", "tunnel"),
     "Operations": ("op", "pause", "resume"),

@@ -1,4 +1,4 @@
-"""What `bob lb`, `bob firewall` and `bob vpn` share: the project, its lock and the audit log."""
+"""What the commands on a project's services share: the project, its lock and the audit log."""
 
 from __future__ import annotations
 

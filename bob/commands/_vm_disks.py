@@ -21,7 +21,7 @@ SCHEMA = "bob/vm-disks/1"
 DiskArgument = Annotated[str, typer.Argument(metavar="DISK", help="Like root, vdb or cd.")]
 SizeArgument = Annotated[str, typer.Argument(metavar="SIZE", help="The total size, like 50GB.")]
 
-app = typer.Typer(no_args_is_help=True, help="List, add, grow and delete a VM's disks.")
+app = typer.Typer(no_args_is_help=True, help="List, add, grow, move and delete a VM's disks.")
 
 
 @app.command()
@@ -37,6 +37,8 @@ def add(
     size: SizeArgument,
     cluster: CloudOption = None,
     output: OutputOption = Format.TEXT,
+    tier: Annotated[str, typer.Option(metavar="NAME", help="See: bob storage tier ls")] = "",
+    encrypted: Annotated[bool, typer.Option("--encrypted", help="With LUKS.")] = False,
 ) -> None:
     """Add an empty disk. It is deleted with the VM."""
     from bob.actions import direct, vms
@@ -44,8 +46,10 @@ def add(
 
     gigabytes = parse_disk(size, "SIZE")
     with vm_of(cluster, name) as (session, server):
-        with direct.changing(session, [server], vms.AddDisk, size=size) as (server,):
-            volumes.add(session, server, gigabytes)
+        with direct.changing(
+            session, [server], vms.AddDisk, size=size, tier=tier, encrypted=encrypted
+        ) as (server,):
+            volumes.add(session, server, gigabytes, tier, encrypted)
         _show(session, server, output)
 
 
@@ -65,6 +69,24 @@ def grow(
     with vm_of(cluster, name) as (session, server):
         with direct.changing(session, [server], vms.GrowDisk, disk=disk, size=size) as (server,):
             volumes.grow(session, server, volumes.find(session.cloud, server, disk), gigabytes)
+        _show(session, server, output)
+
+
+@app.command()
+def move(
+    name: NameArgument,
+    disk: DiskArgument,
+    tier: Annotated[str, typer.Argument(help="See: bob storage tier ls")],
+    cluster: CloudOption = None,
+    output: OutputOption = Format.TEXT,
+) -> None:
+    """Move a disk to another tier, while its VM runs."""
+    from bob.actions import direct, vms
+    from bob.vms import volumes
+
+    with vm_of(cluster, name) as (session, server):
+        with direct.changing(session, [server], vms.MoveDisk, disk=disk, tier=tier) as (server,):
+            volumes.move(session, server, disk, tier)
         _show(session, server, output)
 
 
@@ -93,6 +115,9 @@ def _show(session: Session, server: Any, output: Format) -> None:
     from bob.vms.volumes import drives
 
     found = drives(session.cloud, session.cloud.compute.get_server(server.id))
-    drawn = table(("DISK", "SIZE", "VOLUME"), ((d.name, f"{d.size} GiB", d.volume) for d in found))
+    cells = (
+        (d.name, f"{d.size} GiB", d.volume, d.tier + ", encrypted" * d.encrypted) for d in found
+    )
+    drawn = table(("DISK", "SIZE", "VOLUME", "TIER"), cells)
     view = {"schema": SCHEMA, "disks": [asdict(each) for each in found]}
     console.emit(view, output, lambda: console.out.print(drawn))

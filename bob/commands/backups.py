@@ -63,7 +63,7 @@ def ls(
     output: OutputOption = Format.TEXT,
 ) -> None:
     """List the newest backup of everything, or all backups of one name."""
-    from bob.backups import decide, records
+    from bob.backups import decide, inside, records
     from bob.state.routines import in_zone
 
     context, target = chosen(cluster, target)
@@ -85,10 +85,15 @@ def ls(
         for backup, row in zip(found, rows, strict=True)
     )
     drawn = table(("KIND", "NAME", "TIME", "SIZE", "READ", "NOTES", "ID"), cells)
-    view = {"schema": "bob/backups/1", "target": target, "backups": rows}
-    console.emit(
-        view, output, lambda: console.out.print(drawn if rows else "There are no backups.")
-    )
+    missing = inside.not_backed_up(context.consul())
+    view = {"schema": "bob/backups/1", "target": target, "backups": rows, "not_backed_up": missing}
+
+    def draw() -> None:
+        console.out.print(drawn if rows else "There are no backups.")
+        if missing and not name:
+            console.out.print(f"Not backed up: {', '.join(missing)}.")
+
+    console.emit(view, output, draw)
 
 
 def _row(backup: Backup) -> dict[str, Any]:

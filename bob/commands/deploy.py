@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from bob.services.deploy.intent import Intent
     from bob.state.operator_context import Context
 
+SCHEMA, SHOWN = _deploy_output.SCHEMA, _deploy_output.SHOWN  # released under this module
 DAY = 24 * 3600
 KEEPALIVED, HAPROXY = "keepalived", "haproxy"
 CEPH, STORAGE = "ceph", "deploy-storage"
@@ -97,7 +98,7 @@ def deploy(
         typer.Argument(
             metavar="SERVICE...",
             help="Services from the catalogue, like demo; cloud for OpenStack; ceph; or lb, "
-            "port-forwarding, firewall, qos and vpn for projects.",
+            "port-forwarding, firewall, qos, vpn, s3, shares and encryption for projects.",
         ),
     ],
     catalogue: CatalogueOption = None,
@@ -119,7 +120,7 @@ def deploy(
     workstation or built on a host.
     """
     from bob.clients.ssh import make_fleet
-    from bob.cloud.plan import SINGLE_WHEN_REDUCED, has_ceph
+    from bob.cloud.plan import SINGLE_WHEN_REDUCED, has_shared_storage
     from bob.commands._cluster import brought_along, catalogue_of
     from bob.commands._registry import find_images, planned, send_found
     from bob.monitoring import settings as monitoring
@@ -154,14 +155,14 @@ def deploy(
     ceph, disks = CEPH in services and CEPH not in known.names(), _disks(wipe or ())
     services = [name for name in services if not (ceph and name == CEPH)]
     optional, release = features.among(services, known), release_of(consul, release)
-    if checked := optional + [features.LB] * (features.OCTAVIA in services):
-        features.check(consul, checked[0], release, with_cloud=cloud)
+    for feature in (*optional, *filter(None, map(features.PARTS.get, services))):
+        features.check(consul, feature, release, with_cloud=cloud)
     services = features.expand(services, optional)
     if cloud:
         services = [*(name for name in services if name != CLOUD), *CLOUD_SERVICES]
         services += [] if monitoring.is_replaced(consul) else [monitoring.SERVICE]
         ceph = _deploy_cloud.wants_ceph(consul) or ceph
-        services += [CINDER] if ceph or has_ceph(consul) else []
+        services += [CINDER] if ceph or has_shared_storage(consul) else []
     elif ceph:
         _deploy_storage(cluster, disks, Format.TEXT if services else output, yes=yes)
         if not services:
@@ -210,6 +211,8 @@ def deploy(
         fleet.close()
     if port:
         follow(context, Request("configure", HAPROXY, {"values": {"https_port": str(port[0])}}))
+    for request in features.preparing(asked):
+        follow(context, request)
     if cloud:
         plan = _deploy_cloud.plan_of(
             context,
@@ -234,7 +237,7 @@ def deploy(
             send_found(context, found, _speaker(status))
         build, basis = found.nearly | found.missing, _basis(consul, intent, found)
         operation = _have_it_run(context, target, intent, brought, build, **basis)
-    for request in switches:
+    for request in (*switches, *features.finishing(optional)):
         operation = follow(context, request) or operation
     with console.err.status("") as status:
         outcome = await_answer(intent, asked, nomad, consul, _speaker(status), context.folder)

@@ -51,6 +51,10 @@ def replace(
         str,
         typer.Option(metavar="DISK", help="The new disk. Default: an empty one of similar size."),
     ] = "",
+    wipe: Annotated[
+        list[str] | None,
+        typer.Option(metavar="DISK", help="For an SSD with DBs: each HDD that is rebuilt with it."),
+    ] = None,
     *,
     options: Options,
 ) -> None:
@@ -59,11 +63,17 @@ def replace(
     Insert the new disk at any time: the robot waits for it.
     """
     from bob.storage.listing import names_of
-    from bob.storage.requests import replace_disk
+    from bob.storage.requests import replace_db, replace_disk
 
     host, name = host_and_disk(disk)
     context = load_context(options.cluster)
     rows, _ = _look(context, host)
+    if ssd := next((row for row in rows if row.get("db_of") and name in names_of(row)), None):
+        for each in replace_db(rows, _storage(context)[0], ssd, by, wipe or ()):
+            options.submit(each, f"Erase {each.target}, and rebuild it with its DB on {by}?")
+        return
+    if wipe:
+        raise UsageError("--wipe applies only to an SSD with DBs", cure="Leave it out.")
     found = [row for row in rows if row["osd"] and name in names_of(row)]
     if not found:
         raise UsageError(
@@ -118,13 +128,15 @@ def _look(context: Context, host: str | None) -> tuple[list[dict[str, Any]], dic
 def _draw(rows: list[dict[str, Any]], silent: Collection[str]) -> None:
     table = console.table("HOST", "DISK", "SIZE", "STATE", "STABLE NAME")
     for row in rows:
-        state = f"{row['state']} ({row['osd']})" if row["osd"] else row["state"]
+        osds = row["osd"] or ", ".join(row.get("db_of", ()))
+        state = f"{row['state']} ({osds})" if osds else row["state"]
         if row["works"] is False:
             state += ", [red]failed[/]"
         size = units.decimal(row["size"])
         table.add_row(row["host"], escape(row["name"]), size, state, escape(row["disk"]))
     console.out.print(table)
     failed = [r for r in rows if r["works"] is False and r["host"] not in silent]
+    failed = [r for r in rows if r.get("db_of") and r["state"] == "missing"] or failed
     if failed:
         place = f"{failed[0]['host']}:{failed[0]['name']}"
         console.out.print(f"If a disk has failed: bob disk replace {escape(place)}")

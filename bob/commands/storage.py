@@ -9,6 +9,7 @@ import typer
 from rich.markup import escape
 
 from bob import console, units
+from bob.commands import _storage_tiers
 from bob.commands._cluster import ClusterOption, load_context
 from bob.commands._operation import Options, operation
 from bob.console import Format, OutputOption
@@ -20,7 +21,10 @@ if TYPE_CHECKING:
 
 STATUS_SCHEMA, EXPLAIN_SCHEMA = "bob/storage/1", "bob/storage-explain/1"
 
-app = typer.Typer(no_args_is_help=True, help="Inspect and repair Ceph.")
+app = typer.Typer(no_args_is_help=True, help="Manage Ceph, tiers, and an existing NAS or SAN.")
+app.add_typer(_storage_tiers.app, name="tier")
+app.command()(_storage_tiers.attach)
+app.command()(_storage_tiers.quota)
 
 
 def register(parent: typer.Typer) -> None:
@@ -79,6 +83,19 @@ def place(
 
 @app.command()
 @operation()
+def window(
+    hours: Annotated[str, typer.Argument(help="Like '22:00-06:00 Europe/Berlin', or always.")],
+    *,
+    options: Options,
+) -> None:
+    """Confine rebalancing to some hours, in UTC by default. Repairs never wait for them."""
+    span, _, zone = hours.strip().partition(" ")
+    params = {"window": "" if span == "always" else span, "zone": zone.strip()}
+    options.run("set-window", "ceph", params=params, question=f"Let Ceph rebalance {hours}?")
+
+
+@app.command()
+@operation()
 def purge(*, options: Options) -> None:
     """Purge the OSDs of replaced disks and removed hosts now.
 
@@ -132,6 +149,7 @@ def _status_view(name: str, storage: Storage, report: Report) -> dict[str, Any]:
         "may_fail": judged.fails,
         "repairs": judged.repairs or None,
         "troubles": [{"what": each.what, "cure": each.cure} for each in judged.troubles],
+        "window": f"{storage.window} {storage.window_zone or 'UTC'}" if storage.window else None,
         "size": report.size,
         "used": report.used,
         "free": report.free,
@@ -164,6 +182,8 @@ def _draw_status(view: dict[str, Any]) -> None:
             "more fit, with all replicas"
         )
         console.out.print(f"Recovery: {escape(view['repairs'] or 'none')}")
+        if view["window"]:
+            console.out.print(f"Rebalancing window: {escape(view['window'])}")
         table = console.table("HOST", "MONITOR", "MANAGER", "DISKS", "USED", "SIZE")
         for each in view["hosts"]:
             monitor = {None: "-", True: "up", False: "[red]down[/]"}[each["monitor"]]

@@ -25,25 +25,36 @@ def undeploy(
 
 
 def _undeploy_feature(name: str, options: Options) -> bool:
-    """Undeploy an unused network service. Return False if the name is a custom service's."""
+    """Undeploy an unused optional service. Return False if the name is a custom service's."""
     from dataclasses import replace
 
     from bob.commands._cloud import connect
+    from bob.operations.record import Request
     from bob.project_services import features, removal
     from bob.project_services.on_vms import tenant_of
+    from bob.project_services.s3 import accounts
+    from bob.storage.tiers import SHARE
 
     consul = (context := load_context(options.cluster)).consul()
     if not features.among([name], catalogue_of(consul)):
         return False
-    if name in features.deployed(consul):
+    if name == features.ENCRYPTION:
+        cure = "To offer no more of them: openstack volume type set --private TYPE"
+        raise PreflightRefused("encrypted volumes and their backups need it", cure=cure)
+    if name == features.S3 and (used := accounts.read(consul)):
+        raise PreflightRefused(f"{len(used)} projects have buckets", cure="Remove them first.")
+    if name in features.deployed(consul) - {features.S3}:
         with connect(context) as session:
             if count := removal.uses(tenant_of(session, ""), name):
-                cure = (
-                    "Remove them first. A WireGuard gateway goes 3 minutes after its last device."
-                )
+                late = " A WireGuard gateway goes 3 minutes after its last device."
+                cure = "Remove them first." + late * (name == features.VPN)
                 raise PreflightRefused(f"{count} resources of projects use {name}", cure=cure)
-    if name == features.LB:
-        options.run("undeploy", features.OCTAVIA, question=f"Undeploy {name}?")
+    if name == features.SHARES and name in features.deployed(consul):
+        console.confirm(f"Undeploy {name}?", yes=options.yes)
+        follow(context, Request("remove-tier", SHARE))
+        options = replace(options, yes=True)
+    if name in features.PARTS.values():
+        options.run("undeploy", features.FEATURES[name].services[0], question=f"Undeploy {name}?")
     elif requests := features.switching(consul, off=[name]):
         console.confirm(f"Restart Neutron and its agents without {name}?", yes=options.yes)
         for each in requests[:-1]:

@@ -13,7 +13,7 @@ from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 
 from bob.clients.ssh import Host
 from bob.errors import Permanent
-from bob.machine.blockdev import EDGE, HEAD, IDENTITY_FILES, VIRTUAL
+from bob.machine.blockdev import DB_TYPE, EDGE, HEAD, IDENTITY_FILES, VIRTUAL
 from bob.provision.host_report import CLAIM_FILE, SANDBOX_MARK, STACK
 from bob.storage.disks import EMPTY, EMULATED, EMULATED_BYTES, Disk, one_per_wwid, stable_name
 
@@ -59,6 +59,9 @@ for at in /sys/block/*; do
     state=unreadable
   fi
   for part in "$at"/*/partition "$at"/holders/*; do [ -e "$part" ] && state=data; done
+  [ $state = data ] && [ "$(partx -gro TYPE "$node" 2>/dev/null | sort -u)" = {DB_TYPE} ] &&
+    state=db
+  say rotational "$node $(one "$at/queue/rotational")"
   [ "$(one "$at/ro")" = 0 ] || state=read-only
   say disk "$node $size $state"
   say identity "$node $identity"
@@ -207,7 +210,10 @@ def _disks(found: dict[str, list[list[str]]]) -> Iterable[Disk]:
             int(sectors) * SECTOR,
             state,
             links,
-            *("".join(of(path, key)) for key in ("identity", "label", "fingerprint")),
+            "".join(of(path, "identity")),
+            "".join(of(path, "label")),
+            "".join(of(path, "fingerprint")),
+            of(path, "rotational") == ("1",),
         )
     if found["container"] and not found["disk"]:
         yield Disk(EMULATED, EMULATED, EMULATED_BYTES, EMPTY)

@@ -69,7 +69,7 @@ def _ports(
     view: ClusterView, catalogue: Catalogue, specs: Mapping[str, ServiceSpec], before: Policy | None
 ) -> Iterator[tuple[Port, tuple[str, ...]]]:
     """Yield each port with the nodes that listen on it; an empty tuple means all nodes."""
-    yield from ((port, ()) for port in (*AGENTS, *(STORAGE if view.storage else ())))
+    yield from ((port, ()) for port in (*AGENTS, *(STORAGE if CEPH in view.storage else ())))
     for name, spec in specs.items():
         for port in ports_of(catalogue.service(name)):
             yield port, spec.nodes if port.owner == name and not port.all_nodes else ()

@@ -30,6 +30,9 @@ SPARE_LABELS = tuple(count * 2**30 for count in (1, 10, 100, 1000))  # BlueStore
 LABEL = re.compile(rb"bluestore block device\n([0-9a-f-]{36})\n")
 IDENTITY_FILES = ("wwid", "device/wwid", "dm/uuid", "serial", "device/serial")
 VIRTUAL = ("loop", "ram", "zram", "sr", "fd", "md", "nbd", "drbd", "rbd", "bcache")
+PARTITIONS = "/dev/disk/by-partuuid"
+DB_TYPE = "b0bdb000-5c1e-4f3a-9d27-6a41e8c3f052"
+"""The GPT type of a partition with an OSD's DB and WAL."""
 LOCK_SECONDS = 2.0  # udev locks a disk for a moment while it probes it
 
 
@@ -111,6 +114,12 @@ class Devices:
             os.fsync(device)
             _zero(device, 0, min(HEAD, size))
             os.fsync(device)
+
+    def clear(self, disk: Path) -> None:
+        """Erase space for DBs that the caller has just found to be unused. Raises like `erase`."""
+        with _opened(disk, os.O_RDONLY) as device:
+            found = _fingerprint(device)
+        self.erase(Target(str(disk), fingerprint=found))
 
     def link(self, directory: Path) -> Path:
         """Point an OSD's `block` at the disk with its label. Raises `Refused` without one."""
@@ -242,10 +251,11 @@ def main(verb: str, *directories: str) -> int:
             continue
         try:
             disk = devices.link(directory)
-            if verb == "erase":
-                devices.erase(Target(str(disk), osd=_text(directory / "fsid").strip()))
-            else:
-                shutil.chown(disk, "ceph", "ceph")  # ownership reverts to root at each boot
+            for each in (disk, *filter(Path.is_symlink, [directory / "block.db"])):
+                if verb == "erase":
+                    devices.erase(Target(str(each), osd=_text(directory / "fsid").strip()))
+                else:
+                    shutil.chown(each, "ceph", "ceph")  # ownership reverts to root at each boot
         except (Refused, OSError) as error:
             sys.stderr.write(f"{directory}: {error}\n")
             failed = True

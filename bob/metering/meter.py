@@ -21,6 +21,7 @@ from bob.metering.queue import Notifications
 from bob.monitoring import documents, webhooks
 from bob.monitoring.database import Database
 from bob.monitoring.settings import Settings
+from bob.project_services.s3 import accounts
 from bob.services.catalogue import own_catalogue
 from bob.services.configuration.store import reveal
 from bob.services.nova import NovaReader
@@ -154,6 +155,7 @@ class Meter:
         if self._must_wait():
             return RETRY_SECONDS
         now, seen = int(time.time()), resources.sense(self._api())
+        seen |= resources.of_buckets(accounts.read(self._consul), now)
         newest = (each[-1] for each in resources.histories(database))
         known = {each.resource: each for each in newest if each.size or each.resource in seen}
         before = documents.read(self._consul, METERING_KEY).get("resources", 0)

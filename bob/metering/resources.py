@@ -1,4 +1,4 @@
-"""The ledger of volumes, snapshots, images and floating IPs, kept by polling their APIs."""
+"""The ledger of volumes, shares, buckets, snapshots, images and floating IPs, kept by polling."""
 
 from __future__ import annotations
 
@@ -8,18 +8,23 @@ from dataclasses import asdict, dataclass, fields, replace
 from decimal import Decimal
 from functools import partial
 from typing import Any
+from urllib.parse import quote
 
 from bob.clients.openstack import IMAGE, NETWORK, VOLUME, Client, Json, Query, pages
 from bob.metering import usage
 from bob.metering.ledger import unix
 from bob.metering.usage import PriceLists
 from bob.monitoring.database import Database
+from bob.project_services.s3.accounts import Account
+from bob.storage.tiers import SHARE
 from sidecars.runtime.influx import METERING, NANOSECONDS, line
 
 GIB = 2**30
 PRICES = {
     "volume": "volume_gib_hour",
     "snapshot": "snapshot_gib_hour",
+    "share": "share_gib_hour",
+    "bucket": "bucket_gib_hour",
     "image": "image_gib_hour",
     "floating_ip": "floating_ip_hour",
 }
@@ -66,7 +71,8 @@ def sense(api: Client) -> dict[str, Holding]:
     for kind, owner in OWNERS.items() if VOLUME in api.service_types() else ():
         for each in listed(VOLUME, f"/{kind}s/detail", all_tenants=1):
             if each["status"] not in ("creating", "error"):
-                add(each, kind, each["name"], each[owner], each["size"] * GIB)
+                its = "share" if each.get("volume_type") == SHARE else kind
+                add(each, its, each["name"], each[owner], each["size"] * GIB)
     for hidden in ("false", "true"):
         for each in listed(IMAGE, "/images", visibility="all", os_hidden=hidden):
             kind = "snapshot" if "instance_uuid" in each else "image"
@@ -74,6 +80,18 @@ def sense(api: Client) -> dict[str, Holding]:
     for each in listed(NETWORK, "/floatingips"):
         add(each, "floating_ip", each["floating_ip_address"], each["project_id"], 1)
     return found
+
+
+def of_buckets(accounts: Mapping[str, Account], now: int) -> dict[str, Holding]:
+    """Convert the buckets. Sizes keep two digits, so that few polls add an entry. Pure."""
+    return {
+        f"{project}/{e.name}": Holding(
+            f"{project}/{e.name}", now, "bucket", e.name, project, int(float(f"{e.size:.2g}"))
+        )
+        for project, account in accounts.items()
+        for e in (replace(each, name=quote(each.name, safe="")) for each in account.buckets)
+        if e.size
+    }
 
 
 def changes(

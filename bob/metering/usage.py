@@ -34,6 +34,8 @@ class Prices(BaseModel):
     image_gib_hour: Price = Decimal(0)
     floating_ip_hour: Price = Decimal(0)
     traffic_gib: Price = Decimal(0)
+    share_gib_hour: Price = Decimal(0)
+    bucket_gib_hour: Price = Decimal(0)
 
     def cost(self, amounts: Sequence[Decimal]) -> Decimal:
         """Return the total cost of `amounts`, which are in the order of `HOURS`."""

@@ -13,8 +13,11 @@ from bob.operations.record import Request
 from bob.services.catalogue import Catalogue
 from bob.services.catalogue.model import Service
 from bob.services.configuration.store import newest
+from bob.storage import record, tiers
+from bob.storage.optional import GATEWAY, MDS, NEEDS
 
 LB, FORWARDING, FIREWALL, QOS, VPN = "lb", "port-forwarding", "firewall", "qos", "vpn"
+S3, SHARES, ENCRYPTION = "s3", "shares", "encryption"
 OCTAVIA, PARAMETER = "octavia", "extensions"
 
 
@@ -34,7 +37,12 @@ FEATURES = {
     FIREWALL: Feature("router firewalls", ("compute",), "fwaas_v2", extras=True),
     QOS: Feature("bandwidth limits", ("compute",), "qos"),
     VPN: Feature("VPN", ("netns",), "vpnaas", extras=True),
+    S3: Feature("S3", (GATEWAY,)),
+    SHARES: Feature("shares", (MDS, "cinder", "netns")),
+    ENCRYPTION: Feature("encrypted volumes", ("barbican", "cinder", "compute")),
 }
+PARTS = {OCTAVIA: LB, GATEWAY: S3, MDS: SHARES}
+"""The services that exist only for one feature."""
 
 
 def among(names: Iterable[str], catalogue: Catalogue) -> list[str]:
@@ -60,6 +68,24 @@ def check(consul: Consul, feature: str, release: str, *, with_cloud: bool) -> No
     if release == releases.UNRECORDED:
         cure = "Upgrade it first: bob upgrade cloud"
         raise UsageError(f"{feature} needs a later OpenStack than this cloud's", cure=cure)
+    if feature in (S3, SHARES, ENCRYPTION) and not ((ceph := record.stored(consul)) and ceph.ready):
+        raise UsageError(f"{feature} needs Ceph", cure="First: bob deploy ceph")
+
+
+def preparing(services: Collection[str]) -> list[Request]:
+    """Return the operation that creates the pools and users of these services, if they need any."""
+    names = sorted(NEEDS.keys() & {*services})
+    params = {"services": names, "same_disks": True}
+    return [Request("deploy-storage", record.NAME, params)] if names else []
+
+
+def finishing(features: Collection[str]) -> list[Request]:
+    """Return the operations that offer these features in Cinder, once their services run."""
+    known = {
+        SHARES: Request("add-tier", tiers.SHARE, {"kind": tiers.CEPHFS}),
+        ENCRYPTION: Request("offer-encryption", ENCRYPTION),
+    }
+    return [request for name, request in known.items() if name in features]
 
 
 def switching(consul: Consul, on: Collection[str] = (), off: Collection[str] = ()) -> list[Request]:
@@ -80,4 +106,7 @@ def deployed(consul: Consul) -> set[str]:
     """Return the deployed features."""
     entry = consul.kv.get(NETWORK_EXTENSIONS_KEY)
     found = {*filter(None, entry.value.decode().split(","))} if entry else set()
-    return found | ({LB} if consul.kv.get(SERVICES + OCTAVIA) else set())
+    known = tiers.read(consul)
+    stored = {SHARES: tiers.SHARE in known.tiers, ENCRYPTION: known.encryption}
+    served = (PARTS[each] for each in (OCTAVIA, GATEWAY) if consul.kv.get(SERVICES + each))
+    return found.union(served, filter(stored.get, stored))

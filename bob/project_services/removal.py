@@ -8,6 +8,7 @@ from bob.clients.openstack import BALANCER, IDENTITY
 from bob.errors import Temporary, UsageError
 from bob.project_services import features, firewalls, forwarding
 from bob.project_services.balancers.changes import Balancer
+from bob.project_services.shares import shares
 from bob.project_services.tenant import Tenant
 from bob.project_services.vpn import devices, sites
 
@@ -18,6 +19,8 @@ def uses(cloud: Tenant, feature: str) -> int:
         return 0
     if feature == features.LB:
         return len(cloud.own("loadbalancers"))
+    if feature == features.SHARES:
+        return len(shares.volumes(cloud))
     if feature == features.FORWARDING:
         return len(forwarding.of(cloud.own("floatingips")))
     if feature == features.FIREWALL:
@@ -37,6 +40,9 @@ def purge(tenant: Tenant, deployed: Collection[str]) -> None:
             for each in tenant.own("loadbalancers"):
                 Balancer(tenant, each).remove()
             tenant.send(BALANCER, "DELETE", f"quotas/{tenant.project}")
+        for each in shares.volumes(tenant) if features.SHARES in deployed else ():
+            if each[shares.OWNER] == tenant.project:
+                shares.release(tenant, each["id"])
         if features.VPN in deployed:
             for device in devices.listed(tenant.api, tenant.project):
                 tenant.api.delete(IDENTITY, f"/credentials/{device.id}")

@@ -1,4 +1,4 @@
-"""One project's resources in Neutron and Octavia, with refusals as messages for its members."""
+"""One project's resources in OpenStack, with refusals as messages for its members."""
 
 from __future__ import annotations
 
@@ -10,11 +10,13 @@ from functools import cached_property
 from http import HTTPStatus
 from typing import Any
 
-from bob.clients.openstack import BALANCER, COMPUTE, NETWORK, Client, Json
+from bob.clients.openstack import BALANCER, COMPUTE, NETWORK, OBJECTS, VOLUME, Client, Json
 from bob.errors import Permanent, UsageError
 from bob.machine.caching import Say
-from bob.project_services.features import FEATURES
+from bob.project_services.features import ENCRYPTION, FEATURES, S3, SHARES
+from bob.storage import tiers
 
+TYPES = {SHARES: tiers.SHARE, ENCRYPTION: tiers.STANDARD + tiers.ENCRYPTED}
 REFUSALS = 400, 403, 404, 409, 413, 501
 OCTAVIAS = "loadbalancers", "listeners", "pools", "healthmonitors", "l7policies"
 ROUTER_PORTS = "network:router_interface", "network:ha_router_replicated_interface"
@@ -71,8 +73,10 @@ class Tenant:
         with suppress(ValueError, KeyError, TypeError):
             said = got.json()
             reason = said.get("faultstring") or said.get("description") or reason
-            reason = said["NeutronError" if service == NETWORK else "error"]["message"]
-        cure = "Ask the operator: bob network quota, bob project set" * ("quota" in reason.lower())
+            reason = said.get("Code") or reason
+            (reason,) = (each["message"] for each in said.values())
+        kind = "storage" if service == VOLUME else "network"
+        cure = f"Ask the operator: bob {kind} quota, bob project set" * ("quota" in reason.lower())
         raise UsageError(reason.removeprefix("Validation failure: ").rstrip("."), cure=cure)
 
     def visible(self, path: str, **query: str) -> list[Json]:
@@ -119,8 +123,16 @@ class Tenant:
 
     def offers(self, feature: str) -> bool:
         """Return whether a feature is deployed."""
-        extension = FEATURES[feature].extension
-        return extension in self._extensions if extension else self.has(BALANCER)
+        if extension := FEATURES[feature].extension:
+            return extension in self._extensions
+        if feature in TYPES:
+            return any(each["name"] == TYPES[feature] for each in self.volume_types)
+        return self.has(OBJECTS if feature == S3 else BALANCER)
+
+    @cached_property
+    def volume_types(self) -> list[Json]:
+        """The volume types that the login can use."""
+        return self.api.listed(VOLUME, "/types", "volume_types") if self.has(VOLUME) else []
 
     def require(self, feature: str) -> None:
         if not self.offers(feature):

@@ -113,7 +113,7 @@ def purge_services(api: Api, consul: Consul, project: str) -> set[str]:
         tenant = Tenant(inside or api, project)
         with outage.tolerated(consul, project):
             removal.purge(tenant, deployed & {features.LB})
-        removal.purge(tenant, deployed & {features.VPN})
+        removal.purge(tenant, deployed & {features.VPN, features.SHARES})
     return deployed
 
 

@@ -7,6 +7,7 @@ from contextlib import suppress
 from ipaddress import IPv4Network
 from typing import Any
 
+from bob.clients.openstack import OBJECTS
 from bob.cloud import access, defaults, guest, networks
 from bob.cloud.connection import in_project, light_client
 from bob.cloud.defaults import Cloud
@@ -14,6 +15,8 @@ from bob.cloud.networks import PROJECT_TAG, Network
 from bob.errors import Temporary, UsageError
 from bob.identity import accounts, departments, grants
 from bob.identity.departments import DEFAULT_QUOTA as DEFAULT_QUOTA
+from bob.project_services.s3 import buckets
+from bob.project_services.tenant import Tenant
 from bob.projects import naming
 from bob.vms import machines, sizes
 
@@ -163,4 +166,9 @@ def holdings(cloud: Cloud, project: Any) -> str:
         found["volumes"] = list(
             cloud.block_storage.volumes(all_projects=True, project_id=project.id)
         )
+    if access.has(cloud, OBJECTS):
+        found["buckets"] = ["unknown"]  # a disabled project allows no login
+        if project.is_enabled:
+            with in_project(cloud, project.id) as inside:
+                found["buckets"] = buckets.listed(Tenant(light_client(inside), project.id))
     return ", ".join(f"{kind} ({len(items)})" for kind, items in found.items() if items)

@@ -36,6 +36,7 @@ from bob.keys import (
     HEALTH_PAUSES,
     HISTORY,
     LEADER_KEY,
+    NAS_REPORTS,
     NODES,
     OPERATIONS,
     PAUSE_KEY,
@@ -44,6 +45,7 @@ from bob.keys import (
     SERVICES,
     STORAGE,
     TASKS,
+    TIERS_KEY,
 )
 from bob.provision.agents import CEPH_SERVICES, FIREWALL_SERVICE, HA_UNIT, STORE_SERVICE
 from inventory import Cluster, NetworkName, Node
@@ -111,6 +113,8 @@ def node_policy(node: str) -> Policy:
                 ("key", LEADER_KEY, "read"),
                 ("key", PAUSE_KEY, "read"),
                 ("key", FIREWALL_KEY, "read"),
+                ("key", TIERS_KEY, "read"),
+                ("key", f"{NAS_REPORTS}{node}", "write"),
                 ("key_prefix", NODES, "read"),
                 ("node", node, "read"),
                 ("service", "bob", "write"),

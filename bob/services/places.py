@@ -103,7 +103,7 @@ def places_of(view: ClusterView) -> Places:
         members=frozenset(n for n, spec in view.specs.items() if spec.state == MEMBER),
         open={name: view.nodes[name].drivers for name in may_hold(view)},
         running=running,
-        storage=any(found.get("ready") for found in view.storage.values()),
+        storage=any(found.get("ready") or found.get("primary") for found in view.storage.values()),
     )
 
 

@@ -19,6 +19,7 @@ SIMILAR_SIZE = 0.9  # of the old disk: "1 TB" is 960 GB for some vendors
 
 EMPTY, DATA, UNREADABLE, READ_ONLY = "empty", "data", "unreadable", "read-only"
 REMOVABLE, SHARED = "removable", "shared"
+DB, DB_PREFIX = "db", "db:"  # the state, and the inventory entry, of an SSD with DBs
 BLANK = (EMPTY, REMOVABLE, SHARED)
 """The states of a disk without data. USB disks and shared LUNs are used only when named."""
 
@@ -39,6 +40,7 @@ class Disk:
     identity: str = ""
     osd: str = ""
     fingerprint: str = ""
+    rotational: bool = False
 
     @classmethod
     def parse(cls, found: Mapping[str, Any]) -> Disk:
@@ -149,7 +151,7 @@ def choose(
         if word.startswith(EMPTY):
             fitting = (disk for disk in found if _is_free(disk) and _fits(word, disk.size))
             chosen = dict.fromkeys(fitting, "") | chosen
-        elif not is_file(word):
+        elif not is_file(word) and not word.startswith(DB_PREFIX):
             disk = next((disk for disk in found if disk.called(word)), None)
             if disk is None:
                 refused.append(f"{word} does not exist")
@@ -159,9 +161,18 @@ def choose(
                 chosen[disk] = chosen.get(disk) or word
             else:
                 refused.append(f"{disk.name} is not empty ({disk.state})")
-    new = {disk: word for disk, word in chosen.items() if disk not in in_use}
+    new = {
+        disk: word
+        for disk, word in chosen.items()
+        if disk not in in_use and not is_db(disk, wanted)
+    }
     files = dict.fromkeys(_files(wanted, satisfied), "")
     return Choice(new | files, tuple(dict.fromkeys(refused)))
+
+
+def is_db(disk: Disk, wanted: Iterable[str]) -> bool:
+    """Return whether a host's inventory entries reserve this disk for DBs."""
+    return any(e.startswith(DB_PREFIX) and disk.called(e.removeprefix(DB_PREFIX)) for e in wanted)
 
 
 def successor(old: Osd, by: str, free: Iterable[Disk], wanted: Sequence[str]) -> Disk | None:
@@ -171,6 +182,7 @@ def successor(old: Osd, by: str, free: Iterable[Disk], wanted: Sequence[str]) ->
     """
     if is_file(old.disk):
         return Disk(old.disk, old.disk, _file_size(old.disk), EMPTY)
+    free = [disk for disk in free if not is_db(disk, wanted)]
     if by:
         return next((disk for disk in free if disk.state in BLANK and disk.called(by)), None)
     filters = [word for word in wanted if word.startswith(EMPTY)]

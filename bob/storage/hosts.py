@@ -13,7 +13,7 @@ from bob.state.view import ClusterView
 from bob.storage import osds, record, report
 from bob.storage.capacity import BACKFILL_FULL
 from bob.storage.monitors import CEPH, forget_monitor, monitors
-from bob.storage.placement import COPIES
+from bob.storage.placement import COPIES, PARITY
 from bob.storage.pools import Pools
 from bob.storage.record import Osd
 from bob.waiting import Deadline, wait_for
@@ -51,6 +51,14 @@ def leaves(view: ClusterView, node: str) -> Iterator[SafetyCheck]:
             "would block all writes",
             cure="Add a host with disks first (bob add-node).",
         )
+    left = [each for each in report.of_view(view).disks if each.node != node]
+    for name, pool in known.pools.items():
+        hosts = {e.node for e in left if known.classes.get(name, "") in ("", e.device_class)}
+        if pool.chunks and len(hosts) < pool.chunks + PARITY:
+            what = f"the erasure-coded pool {name} needs {pool.chunks + PARITY} hosts"
+            yield SafetyCheck(
+                STORAGE, what, cure="Add a host with such disks first (bob add-node)."
+            )
     yield from overfills(view, known.disks_of(node).values())
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from bob.durations import rounded
-from bob.storage import capacity
+from bob.storage import capacity, db_devices
 from bob.storage.placement import COPIES
 from bob.storage.record import Storage
 from bob.storage.report import FULL, NEAR_FULL, RESERVE, DiskFacts, Report, Trouble, by_class
@@ -46,11 +46,15 @@ def judge(report: Report, storage: Storage, now: float) -> Judged:
         )
         lost = Trouble(f"{up} ({report.silent})", cure, code="no-quorum", critical=True)
         return Judged((lost,), "nothing else may fail", "")
-    troubles = (*_troubles(report, now), *_replicas(report, storage), *_unused(report, storage))
+    troubles = (
+        *_troubles(report, storage, now),
+        *_replicas(report, storage),
+        *_unused(report, storage),
+    )
     return Judged(troubles, _may_fail(report), _repairs(report))
 
 
-def _troubles(report: Report, now: float) -> Iterator[Trouble]:
+def _troubles(report: Report, storage: Storage, now: float) -> Iterator[Trouble]:
     if (age := now - report.at) > STALE_SECONDS:
         cure = "Check that the robot is running: bob status"
         yield Trouble(f"the report is {age:.0f} s old", cure, code="stale")
@@ -69,8 +73,14 @@ def _troubles(report: Report, now: float) -> Iterator[Trouble]:
     for host, osds in down.items():
         count, every = len(osds), sum(disk.node == host for disk in report.disks)
         which = "no OSD" if count == every else f"only {every - count} of {every} OSDs"
+        own = storage.disks_of(host)
+        shared = "".join(
+            f"; all with their DB on {ssd} are down"
+            for ssd, keys in db_devices.carried(own).items()
+            if all(f"osd.{own[key].id}" in osds for key in keys)
+        )
         yield Trouble(
-            f"{host}: {which} up",
+            f"{host}: {which} up{shared}",
             "Check that it is on: bob status. If it is: bob disk ls",
             host,
             code=f"osd-down-{host}",
@@ -185,7 +195,8 @@ def _repairs(report: Report) -> str:
     """Describe any recovery or rebalancing in progress, with a time estimate if possible."""
     if not report.missing_copies:
         moving = sum(count for state, count in report.states.items() if "remapped" in state)
-        return f"{moving} placement groups are rebalancing" if moving else ""
+        doing = "wait for the rebalancing window" if report.paused else "are rebalancing"
+        return f"{moving} placement groups {doing}" if moving else ""
     part = report.missing_copies / max(report.copies, 1)
     what = f"{part:.1%} of all replicas are missing"
     if report.speed:

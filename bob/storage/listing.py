@@ -6,7 +6,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from bob.state.view import ClusterView
-from bob.storage.disks import Disk, is_file, locate
+from bob.storage import db_devices
+from bob.storage.disks import DB, Disk, is_file, locate
 from bob.storage.record import NAME, Storage, of_view
 from bob.storage.report import Report
 
@@ -26,6 +27,13 @@ def rows_of(
             "works": None if osd.id is None else works.get(osd.id),
             "uuid": key,
         }
+    own = storage.disks_of(host)
+    for name, keys in db_devices.carried(own).items():
+        disk = next((each for each in others if db_devices.is_on(own[keys[0]].db, each)), None)
+        others = [each for each in others if each != disk]
+        state = "missing" if found is not None and disk is None else DB
+        shown = disk or Disk(name.rpartition("/")[2], name, 0, "")
+        yield _row(host, shown, state) | {"db_of": [f"osd.{own[key].id}" for key in keys]}
     for disk in others:
         yield _row(host, disk, "retired" if disk.osd in storage.retired else disk.state)
 
@@ -37,7 +45,7 @@ def names_of(row: Mapping[str, Any]) -> tuple[str, ...]:
 
 def replacement(storage: Storage, row: Mapping[str, Any], by: str) -> dict[str, Any]:
     """Build the parameters of a `replace-disk` request."""
-    old = storage.osds[row["uuid"]].model_dump(exclude={"id", "drained"})
+    old = storage.osds[row["uuid"]].model_dump(exclude={"id", "drained"}, exclude_none=True)
     return {**old, "osd": row["uuid"], "by": by, "reuse": by in names_of(row)}
 
 

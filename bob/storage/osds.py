@@ -117,7 +117,8 @@ def _numbered(context: OperationContext) -> Storage:
 
 def spec(key: str, osd: Osd) -> dict[str, Any]:
     """Convert an OSD to the argument format of the agent task."""
-    return {"uuid": key, **osd.model_dump(include={"id", "disk", "size", "identity"})}
+    fields = {"id", "disk", "size", "identity", *["db"] * bool(osd.db)}
+    return {"uuid": key, **osd.model_dump(include=fields)}
 
 
 def numbers_of(osds: Collection[Osd]) -> list[str]:

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 
 MANAGERS = 2  # one active, one standby
 COPIES = 3
+PARITY = 2  # chunks of an erasure-coded pool: it outlasts as many failures as three replicas
 ON_FEW_HOSTS = 2  # replicas, on different disks, until there are three hosts
 RACK, HOST, OSD = "rack", "host", "osd"  # CRUSH failure domains
 RULE = "bob"
@@ -41,10 +42,10 @@ def rule_name(domain: str, device_class: str) -> str:
 def default_class(pool: str, hosts_by_class: Mapping[str, int]) -> str:
     """Choose the device class of a new pool, or "" if no class is on enough hosts.
 
-    With both classes, volumes go to HDDs. Root disks are clones of images, so those two pools share
-    the SSDs.
+    With both classes, volumes, objects and files go to HDDs. Root disks are clones of images, so
+    those two pools share the SSDs, with all metadata.
     """
-    order = (HDD, SSD) if pool == "volumes" else (SSD, HDD)
+    order = (HDD, SSD) if pool == "volumes" or pool.endswith(".data") else (SSD, HDD)
     return next((each for each in order if hosts_by_class.get(each, 0) >= COPIES), "")
 
 
@@ -59,6 +60,14 @@ def groups(disks: int, *, small: bool = False) -> dict[str, int]:
     all_parts = sum(POOLS.values())
     total = max(disks, 1) * GROUPS_PER_DISK / COPIES
     return {pool: _power_of_two(total * part / all_parts) for pool, part in POOLS.items()}
+
+
+def optional_groups(disks: int, width: int, *, bulk: bool, small: bool) -> int:
+    """Return the placement groups of another pool, each of which is on `width` disks."""
+    if small:
+        return FEWEST_GROUPS // 2 if bulk else 1
+    share = disks * GROUPS_PER_DISK / width / (4 if bulk else 128)
+    return _power_of_two(share) if bulk or disks > FEWEST_GROUPS else FEWEST_GROUPS // 2
 
 
 def _power_of_two(number: float) -> int:

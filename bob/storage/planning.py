@@ -10,7 +10,7 @@ from bob.errors import Permanent
 from bob.machine.blockdev import Target
 from bob.operations.record import ROBOT
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
-from bob.storage import disks, placement, record
+from bob.storage import db_devices, disks, optional, placement, record
 from bob.storage.disks import Disk
 from bob.storage.monitors import addresses, hosts
 from bob.storage.record import Host, Osd, Storage
@@ -18,7 +18,7 @@ from bob.waiting import Deadline
 
 DISKS, ERASE = "disks", "erase"  # agent task kinds
 SAME_DISKS = "same_disks"  # a request parameter: add no disk, even if one is listed and empty
-WIPE = "wipe"
+WIPE, SERVICES = "wipe", "services"
 
 
 class PlanDisks(Step[OperationContext]):
@@ -50,7 +50,8 @@ class PlanDisks(Step[OperationContext]):
         }
         if context.request.params.get(SAME_DISKS):
             wanted = {name: [] for name in wanted}
-        known = record.find(context) or Storage()
+        services = context.request.params.get(SERVICES, ())
+        known = optional.adding(record.find(context) or Storage(), services)
         osds, refused = plan(known, found, wanted, wipe)
         reasons = "; ".join(f"{name}: {why}" for name, each in refused.items() for why in each)
         if reasons and context.operation.requested_by == ROBOT:
@@ -77,6 +78,8 @@ class PlanDisks(Step[OperationContext]):
             mons=known.mons if known.founded else addresses(view, view.servers),
             hosts={**known.hosts, **reports},
             osds=osds,
+            services=known.services,
+            pools=known.pools,
             **({"copies": 1, "min_copies": 1} if is_single and not known.founded else {}),
         )
 
@@ -100,10 +103,14 @@ def plan(
         own = {key: osd for key, osd in osds.items() if osd.node == name}
         elsewhere = {wwid for wwid, user in users.items() if user != name}
         choice = disks.choose(wanted[name], seen, own, wipe.get(name, ()), elsewhere)
-        refused[name] = choice.refused
+        every = [*own.values(), *(each for each in known.retired.values() if each.node == name)]
+        ssds, unusable = db_devices.named(wanted[name], seen, every, wipe.get(name, ()))
+        refused[name], hdds = (*choice.refused, *unusable), dict[str, Osd]()
         for disk, word in choice.disks.items():
-            osds[str(uuid.uuid4())] = osd_on(name, disk, word)
-            users[disk.wwid] = name
+            if not (disk.rotational and unusable):  # it could not get its DB later
+                (hdds if disk.rotational else osds)[str(uuid.uuid4())] = osd_on(name, disk, word)
+                users[disk.wwid] = name
+        osds |= db_devices.assign(hdds, ssds, every)
     return osds, refused
 
 
@@ -124,7 +131,7 @@ def _renamed(key: str, osd: Osd, found: Sequence[Disk]) -> Osd:
     if disk is None:
         return osd
     named = osd.inventory_name or (osd.disk if osd.disk != disk.alias else "")
-    return osd_on(osd.node, disk, named).model_copy(update={"id": osd.id})
+    return osd_on(osd.node, disk, named).model_copy(update={"id": osd.id, "db": osd.db})
 
 
 def _refuse_few(names: set[str], fewest: int) -> None:
@@ -175,6 +182,12 @@ def _named(context: OperationContext, deadline: Deadline) -> dict[str, list[Disk
             disk = next((disk for disk in found if disk.called(word)), None)
             if disk is None or disks.is_file(disk.path):
                 raise Permanent(f"{node}: {word} does not exist", cure=f"bob disk ls {node}")
+            own = (*known.osds.values(), *retired.values()) if known else ()
+            if disk.state == disks.DB and any(
+                e.node == node and e.id is not None and db_devices.is_on(e.db, disk) for e in own
+            ):
+                cure = f"bob disk replace {node}:{word}"
+                raise Permanent(f"{node}: {word} holds the DBs of OSDs", cure=cure)
             if disk.osd in retired:
                 raise Permanent(
                     f"{node}: {word} holds osd.{retired[disk.osd].id}, whose data is not fully "

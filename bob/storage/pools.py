@@ -10,12 +10,16 @@ from typing import Any
 
 from bob.clients.ceph import Ask, CephRefused
 from bob.errors import Temporary
+from bob.machine.programs import run
+from bob.operations.record import ROBOT
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.storage import capacity, files, placement, record
 from bob.storage.monitors import zones
-from bob.storage.placement import COPIES, HOST, ON_FEW_HOSTS, OSD, POOLS, RACK
+from bob.storage.placement import COPIES, HOST, ON_FEW_HOSTS, OSD, PARITY, POOLS, RACK
+from bob.storage.record import Pool
 from bob.waiting import Deadline
 
+DATA_POOL = "rbd_default_data_pool"
 LEAST_KEPT = 0.5  # share of the capacity that must remain after switching from hosts to zones
 MOST_FILLED = 0.7  # maximum utilization after that switch
 
@@ -38,11 +42,13 @@ class Layout:
     device_class: str
     groups: int
     copies: int = COPIES
+    chunks: int = 0
 
     @property
     def rule(self) -> str:
-        """The name of its CRUSH rule."""
-        return placement.rule_name(self.domain, self.device_class)
+        """The name of its CRUSH rule, and of any erasure code profile."""
+        name = placement.rule_name(self.domain, self.device_class)
+        return f"{name}-k{self.chunks}" if self.chunks else name
 
 
 def hosts_by_class(devices: Iterable[Device]) -> Counter[str]:
@@ -71,6 +77,7 @@ def layout(
     *,
     small: bool = False,
     copies: int = COPIES,
+    optional: Pool | None = None,
 ) -> Layout:
     """Choose a pool's layout. Pure.
 
@@ -78,8 +85,17 @@ def layout(
     `stored` the bytes in all pools. A small third zone would cap the capacity at its own size, so
     an existing pool switches to zones only when they are large enough.
     """
+
+    def groups(disks: int, width: int = COPIES) -> int:
+        if optional:
+            return placement.optional_groups(disks, width, bulk=optional.bulk, small=small)
+        return placement.groups(disks, small=small)[pool]
+
+    if optional and optional.chunks:
+        count = sum(wanted in ("", each.device_class) for each in devices)
+        return Layout(HOST, wanted, groups(count, optional.chunks + PARITY), chunks=optional.chunks)
     if copies < COPIES:
-        return Layout(OSD, "", placement.groups(len(devices), small=small)[pool], copies)
+        return Layout(OSD, "", groups(len(devices)), copies)
     device_class = wanted if hosts_by_class(devices)[wanted] >= COPIES else ""
     used = [each for each in devices if device_class in ("", each.device_class)]
     by_zone, by_host = Counter[str](), Counter[str]()
@@ -91,7 +107,7 @@ def layout(
     return Layout(
         HOST if domain == HOST and not roomy else best,
         device_class,
-        placement.groups(len(used), small=small)[pool],
+        groups(len(used)),
     )
 
 
@@ -103,7 +119,7 @@ class Pools(Step[OperationContext]):
     """
 
     name = "pools"
-    title = "Create the pools images, volumes and vms, replicated across hosts or zones"
+    title = "Create the pools, spread across hosts or zones"
 
     def __init__(self, leaving: str = "") -> None:
         self._leaving = leaving
@@ -115,7 +131,7 @@ class Pools(Step[OperationContext]):
             return needed("the zones are not recorded")
         for name, wanted in layouts.items():
             found = pools.get(name)
-            if found is None or "rbd" not in found["application_metadata"]:
+            if found is None or not found["application_metadata"]:
                 return needed(f"there is no pool {name}")
             if found["rule"] != wanted.rule or found["pg_num_target"] < wanted.groups:
                 return needed(f"{name} has an outdated CRUSH rule")
@@ -128,23 +144,14 @@ class Pools(Step[OperationContext]):
         there = _pools(context)
         layouts, classes = self._layouts(context, there)
         record.update(context, classes=classes, zones=_zones_in_use(context, layouts))
+        known, first = record.read(context), next(iter(layouts.values()))
         asked = [Ask("config assimilate-conf", data=files.ini(files.TUNED))]
         for wanted in {each.rule: each for each in layouts.values()}.values():
-            rule = {"name": wanted.rule, "root": "default", "type": wanted.domain}
-            only = {"class": wanted.device_class} if wanted.device_class else {}
-            asked.append(Ask("osd crush rule create-replicated", rule | only))
+            asked += _rule(wanted)
         for name, wanted in layouts.items():
-            if name not in there:
-                new = {"pool": name, "pg_num": wanted.groups, "rule": wanted.rule}
-                asked.append(Ask("osd pool create", new | {"size": wanted.copies}))
-            else:
-                asked.append(_set(name, "crush_rule", wanted.rule))
-                if there[name]["pg_num_target"] < wanted.groups:
-                    asked.append(_set(name, "pg_num", str(wanted.groups)))
-            asked.append(Ask("osd pool application enable", {"pool": name, "app": "rbd"}))
-        known, first = record.read(context), next(iter(layouts.values()))
+            asked += _pool(name, wanted, there.get(name, {}), known.all_pools[name].application)
         if known.copies < COPIES:
-            asked += _resized(there, first)
+            asked += _resized(there, first, layouts)
         try:
             record.ceph(context).ask(*asked)
         except CephRefused as error:
@@ -166,7 +173,8 @@ class Pools(Step[OperationContext]):
             if osd.node != self._leaving
         ]
         spread = hosts_by_class(devices)
-        new = {name: placement.default_class(name, spread) for name in POOLS if name not in pools}
+        unplaced = (*POOLS, *known.pools.keys() - known.classes.keys())
+        new = {e: placement.default_class(e, spread) for e in unplaced if e not in pools}
         classes = {**known.classes, **new}
         stored = sum(pool["stats"]["stored"] for pool in df["pools"])
         small = view.cluster.size == "small"
@@ -180,8 +188,9 @@ class Pools(Step[OperationContext]):
                 stored,
                 small=small,
                 copies=copies,
+                optional=known.pools.get(name),
             )
-            for name in POOLS
+            for name in known.all_pools
         }
         return layouts, classes
 
@@ -201,21 +210,74 @@ class RaiseMinSize(Step[OperationContext]):
         return needed("one is enough so far") if min(acting, default=0) >= COPIES - 1 else DONE
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
-        record.ceph(context).ask(*(_set(name, "min_size", str(COPIES - 1)) for name in POOLS))
+        names = (name for name, each in record.read(context).all_pools.items() if not each.chunks)
+        record.ceph(context).ask(*(_set(name, "min_size", str(COPIES - 1)) for name in names))
         record.update(context, min_copies=COPIES - 1)
 
 
-def _resized(there: Mapping[str, Mapping[str, Any]], wanted: Layout) -> Iterator[Ask]:
+class DataPools(Step[OperationContext]):
+    """Make each erasure-coded pool hold the data of new images in its replicated twin."""
+
+    name = "data-pools"
+    title = "Link the erasure-coded pools, if there are any"
+
+    def _unlinked(self, context: OperationContext) -> Iterator[tuple[str, str]]:
+        for data in (name for name, each in record.read(context).pools.items() if each.chunks):
+            pool = data.removesuffix(".data")
+            if run("rbd", "config", "pool", "get", pool, DATA_POOL, check=False).strip() != data:
+                yield pool, data
+
+    def probe(self, context: OperationContext) -> Probe:
+        if context.operation.requested_by == ROBOT:
+            return DONE  # the robot's repairs must not wait for an unavailable pool
+        return needed("one is not linked") if any(self._unlinked(context)) else DONE
+
+    def apply(self, context: OperationContext, deadline: Deadline) -> None:
+        for pool, data in self._unlinked(context):
+            run("rbd", "config", "pool", "set", pool, DATA_POOL, data)
+
+
+def _rule(wanted: Layout) -> Iterator[Ask]:
+    name, only = wanted.rule, wanted.device_class
+    if wanted.chunks:
+        profile = [f"k={wanted.chunks}", f"m={PARITY}", f"crush-device-class={only}"]
+        yield Ask("osd erasure-code-profile set", {"name": name, "profile": profile})
+        yield Ask("osd crush rule create-erasure", {"name": name, "profile": name})
+    else:
+        rule = {"name": name, "root": "default", "type": wanted.domain}
+        yield Ask("osd crush rule create-replicated", rule | ({"class": only} if only else {}))
+
+
+def _pool(name: str, wanted: Layout, found: Mapping[str, Any], application: str) -> Iterator[Ask]:
+    """Yield the commands that create or adapt a pool. The last one marks it as complete."""
+    if not found:
+        new: dict[str, Any] = {"pool": name, "pg_num": wanted.groups, "rule": wanted.rule}
+        coded = {"pool_type": "erasure", "erasure_code_profile": wanted.rule}
+        new |= {"yes_i_really_mean_it": True} if name.startswith(".") else {}
+        yield Ask("osd pool create", new | (coded if wanted.chunks else {"size": wanted.copies}))
+    else:
+        if found["rule"] != wanted.rule:
+            yield _set(name, "crush_rule", wanted.rule)
+        if found["pg_num_target"] < wanted.groups:
+            yield _set(name, "pg_num", str(wanted.groups))
+    if not found.get("application_metadata"):
+        yield from [_set(name, "allow_ec_overwrites", "true")] * bool(wanted.chunks)
+        yield Ask("osd pool application enable", {"pool": name, "app": application})
+
+
+def _resized(
+    there: Mapping[str, Mapping[str, Any]], wanted: Layout, own: Mapping[str, Layout]
+) -> Iterator[Ask]:
     """Yield the commands that raise the pools' replica count.
 
     Ceph raises `min_size` along with `size`, so it is lowered again. At full replication, Ceph's
     internal pools get the same CRUSH rule.
     """
-    for name in POOLS:
+    for name in (each for each in own if not own[each].chunks):
         if name in there and there[name]["size"] < wanted.copies:
             yield _set(name, "size", str(wanted.copies))
         yield _set(name, "min_size", "1")
-    for name in there.keys() - POOLS.keys() if wanted.copies == COPIES else ():
+    for name in there.keys() - own.keys() if wanted.copies == COPIES else ():
         yield _set(name, "crush_rule", wanted.rule)
 
 

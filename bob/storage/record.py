@@ -26,7 +26,7 @@ from bob.operations.step import LeaderContext
 from bob.state.cluster_records import ClusterRecords
 from bob.state.view import ClusterView
 from bob.storage import shards
-from bob.storage.placement import COPIES
+from bob.storage.placement import COPIES, POOLS
 
 NAME = "ceph"
 RECORD = f"{STORAGE}{NAME}"
@@ -35,6 +35,26 @@ SCOPE = f"service/{NAME}"
 KEY_BYTES = 16
 VERSION = 1
 """Increment to make the robot redeploy an existing Ceph. Version 1 finds OSDs by label."""
+
+
+class Db(BaseModel):
+    """The partition of `size` bytes on an SSD that holds an OSD's DB and WAL."""
+
+    model_config = ConfigDict(frozen=True, extra="ignore")
+
+    disk: str
+    size: int
+    identity: str = ""
+
+
+class Pool(BaseModel):
+    """A pool besides `POOLS`. A `bulk` one holds data; with data `chunks` it is erasure-coded."""
+
+    model_config = ConfigDict(frozen=True, extra="ignore")
+
+    application: str = "rbd"
+    bulk: bool = False
+    chunks: int = 0
 
 
 class Osd(BaseModel):
@@ -56,6 +76,7 @@ class Osd(BaseModel):
     """The inventory entry that selected the disk, even if it now resolves to another one."""
     drained: bool = False
     """For a retired OSD: Ceph reported it safe to destroy just before it was stopped."""
+    db: Db | None = None
 
 
 class Host(BaseModel):
@@ -107,6 +128,22 @@ class Storage(BaseModel):
     """The pools' `min_size`. Raised once the new replicas exist."""
     version: int = 0
     """The `VERSION` that the hosts were last deployed with."""
+    pools: Mapping[str, Pool] = Field(default_factory=dict)
+    services: tuple[str, ...] = ()
+    """The services of `optional.NEEDS` that have been deployed."""
+    window: str = ""
+    """When Ceph may rebalance, like 22:00-06:00."""
+    window_zone: str = ""
+
+    @property
+    def all_pools(self) -> dict[str, Pool]:
+        """Every pool that Bob manages."""
+        return {**dict.fromkeys(POOLS, Pool(bulk=True)), **self.pools}
+
+    @property
+    def image_pools(self) -> list[str]:
+        """The pools that list RBD images."""
+        return [n for n, e in self.all_pools.items() if e.application == "rbd" and not e.chunks]
 
     @property
     def mon_host(self) -> str:

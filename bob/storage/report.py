@@ -106,6 +106,10 @@ class Report(BaseModel):
     pools: Mapping[str, int] = Field(default_factory=dict)
     io: Mapping[str, int] = Field(default_factory=dict)
     """Client operations and bytes per second."""
+    room: Mapping[str, int] = Field(default_factory=dict)
+    """The bytes that still fit into each pool. `free` is the least of the three standard ones."""
+    paused: bool = False
+    """Rebalancing is paused."""
     reserve_open: bool = False
     needed: tuple[str, ...] = ()
     outdated: tuple[str, ...] = ()

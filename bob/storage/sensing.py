@@ -49,6 +49,7 @@ def _look(ceph: Ceph, storage: Storage, now: float) -> Report:
     except Silent as error:
         return Report(at=now, silent=error.message)
     groups, checks = status["pgmap"], status["health"]["checks"]
+    room = {pool["name"]: pool["stats"]["max_avail"] for pool in df["pools"]}
     return Report(
         at=now,
         health=status["health"]["status"],
@@ -68,7 +69,9 @@ def _look(ceph: Ceph, storage: Storage, now: float) -> Report:
         speed=groups.get("recovering_bytes_per_sec", 0),
         size=df["stats"]["total_bytes"],
         used=df["stats"]["total_used_raw_bytes"],
-        free=min((pool["stats"]["max_avail"] for pool in df["pools"]), default=0),
+        free=min((free for name, free in room.items() if name not in storage.pools), default=0),
+        room=room,
+        paused="norebalance" in osds.get("flags", ""),
         pools={pool["name"]: pool["stats"]["stored"] for pool in df["pools"]},
         io={name: groups.get(key, 0) for name, key in IO.items()},
         by_class=all(storage.classes.get(pool) for pool in POOLS),

@@ -7,25 +7,25 @@ from abc import abstractmethod
 from collections.abc import Mapping
 from typing import Any
 
-from bob.clients.ceph import Ask, Silent
+from bob.clients.ceph import Silent
 from bob.errors import Temporary
 from bob.keys import STORAGE_REPORT_KEY
 from bob.operations.record import ROBOT
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.provision.policies import node_policy
-from bob.services.catalogue.render import given
-from bob.services.configuration.store import keep_items
 from bob.state.node_material import encode_files
-from bob.storage import files, record
+from bob.storage import files, optional, record
+from bob.storage.cephfs import FileSystem
+from bob.storage.clients import Capabilities as Capabilities
+from bob.storage.clients import Clients as Clients
 from bob.storage.judging import judge
 from bob.storage.monitors import LOOK_SECONDS, Managers, Monitors, addresses, hosts
 from bob.storage.osds import StartOsds
 from bob.storage.planning import PlanDisks, WipeDisks
-from bob.storage.pools import Pools, RaiseMinSize
+from bob.storage.pools import DataPools, Pools, RaiseMinSize
 from bob.storage.sensing import look
 from bob.storage.trash import PurgeSchedule
 from bob.waiting import Deadline, sleep
-from computeha import ceph as compute_ha
 
 CONFIGURE, PACKAGES = "configure", "packages"  # agent task kinds
 NAMES = (
@@ -76,7 +76,11 @@ class Install(OnEveryHost):
     timeout = INSTALL_SECONDS
 
     def work(self, context: OperationContext, node: str) -> tuple[dict[str, Any], bytes | None]:
-        return {"names": [*NAMES], "mask": [*MASKED], "seconds": INSTALL_SECONDS}, None
+        known = record.read(context)
+        more = optional.of(known).values()
+        names = [*NAMES, *(name for each in more for name in each.packages)]
+        masked = [*MASKED, *(unit for each in more for unit in each.masked)]
+        return {"names": names, "mask": masked, "seconds": INSTALL_SECONDS}, None
 
 
 class Configure(OnEveryHost):
@@ -151,50 +155,6 @@ class Ready(Step[OperationContext]):
             sleep(LOOK_SECONDS, deadline.clock)
 
 
-class Capabilities(Step[OperationContext]):
-    """Updates the caps of users that an older Bob created. Their keys stay."""
-
-    name = "caps"
-    title = "Set the caps of Ceph's clients"
-
-    def probe(self, context: OperationContext) -> Probe:
-        return needed(f"{', '.join(stale)} differs") if (stale := self._stale(context)) else DONE
-
-    def apply(self, context: OperationContext, deadline: Deadline) -> None:
-        for user in self._stale(context):
-            caps = [word for pair in files.CAPS[user].items() for word in pair]
-            record.ceph(context).ask(Ask("auth caps", {"entity": user, "caps": caps}))
-
-    def _stale(self, context: OperationContext) -> list[str]:
-        ceph, users = record.ceph(context), sorted({*files.CLIENTS.values(), compute_ha.USER})
-        return [u for u in users if ceph.get("auth get", entity=u)[0]["caps"] != files.CAPS[u]]
-
-
-class Clients(Step[OperationContext]):
-    """Give each service its Ceph configuration in a Nomad variable that only it can read."""
-
-    name = "clients"
-    title = "Configure Glance, Cinder and Nova for Ceph"
-
-    def probe(self, context: OperationContext) -> Probe:
-        for service, text in self._wanted(context).items():
-            known = context.nomad.variables.get(given(service))
-            if known is None or known.items.get(files.CLIENT_ITEM) != text:
-                return needed(f"{service} is not configured")
-        return DONE
-
-    def apply(self, context: OperationContext, deadline: Deadline) -> None:
-        for service, text in self._wanted(context).items():
-            keep_items(context.nomad.variables, given(service), {files.CLIENT_ITEM: text})
-
-    def _wanted(self, context: OperationContext) -> dict[str, str]:
-        known, keys = record.read(context), record.keys_of(context, files.CLIENTS.values())
-        return {
-            service: files.client_config(known, keys[user])
-            for service, user in files.CLIENTS.items()
-        }
-
-
 def lacking(status: Mapping[str, Any], *, new: bool = False) -> str:
     """Return why Ceph is not ready, or "" if it is.
 
@@ -227,5 +187,7 @@ DEPLOYING: tuple[Step[OperationContext], ...] = (
     RaiseMinSize(),
     Capabilities(),
     Clients(),
+    DataPools(),
+    FileSystem(),
     PurgeSchedule(),
 )

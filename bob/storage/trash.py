@@ -14,7 +14,6 @@ from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.storage import record
 from bob.waiting import Deadline
 
-POOLS = ("images", "volumes")
 INTERVAL = "1h"
 SCHEDULE = "rbd trash purge schedule"
 
@@ -39,7 +38,8 @@ class PurgeSchedule(Step[OperationContext]):
 def _unscheduled(context: OperationContext) -> list[str]:
     levels = json.loads(_ask(context, "list") or "{}")
     scheduled = {level["name"] for level in levels.values()}
-    return [pool for pool in POOLS if f"{pool}/" not in scheduled]
+    pools = record.read(context).image_pools
+    return [pool for pool in pools if pool != "vms" and f"{pool}/" not in scheduled]
 
 
 def _ask(context: OperationContext, verb: str, **args: str) -> str:

@@ -113,6 +113,7 @@ def take(session: Session, server: Any, name: str) -> Snapshot:
     sizes.check_image(cloud, sizes.root_disks([server]))
     warn_of_ephemeral(session, server)
     disks = volumes.attached(cloud, server) if (server.image or {}).get("id") else []
+    volumes.check_snapshots(cloud, disks)
     full = f"{server.name[:150]}@{name}"
     metadata = {
         MARK: f"{full}/{secrets.token_hex(4)}",

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
@@ -12,12 +12,13 @@ from openstack.exceptions import NotFoundException, raise_from_response
 from bob.cloud import access
 from bob.cloud.defaults import Cloud, Size
 from bob.errors import Permanent, UsageError
+from bob.storage import tiers
 from bob.vms import actions, machines, sizes
 from bob.vms.session import Session
 from bob.waiting import wait_for
 
 ROOT, CD = "root", "cd"
-SECONDS = 3600.0
+SECONDS, MOVE_SECONDS = 3600.0, 86400.0
 BUSY = ("reserved", "creating", "attaching", "detaching", "extending", "reverting", "deleting")
 STOP_FIRST = "SATA and IDE drives change only while the VM is stopped: bob vm stop"
 
@@ -30,6 +31,8 @@ class Drive:
     size: int
     volume: str = ""
     owned: bool = True
+    tier: str = tiers.STANDARD
+    encrypted: bool = False
 
 
 def mapping(source: str, size: int, ident: str = "", **more: Any) -> dict[str, Any]:
@@ -51,9 +54,11 @@ def attached(cloud: Cloud, server: Any) -> list[Drive]:
     return [
         Drive(
             CD if each.tag == CD else each.device.removeprefix("/dev/"),
-            cloud.block_storage.get_volume(each.volume_id).size,
+            (volume := cloud.block_storage.get_volume(each.volume_id)).size,
             each.volume_id,
             each.delete_on_termination,
+            tiers.tier_name(volume.volume_type),
+            bool(volume.is_encrypted),
         )
         for each in sorted(found, key=lambda each: (len(each.device), each.device))
     ]
@@ -99,13 +104,38 @@ def idle(get: Callable[[str], Any], ident: str) -> Any:
     return found
 
 
-def add(session: Session, server: Any, size: int) -> Drive:
+def type_of(cloud: Cloud, tier: str, *, encrypted: bool) -> str:
+    """Return a tier's volume type. Raises `UsageError`."""
+    known = {each.name for each in cloud.block_storage.types()} - {tiers.SHARE}
+    if tier not in (names := sorted({*map(tiers.tier_name, known)})):
+        cure = f"Available: {', '.join(names)}. The operator adds one by: bob storage tier add"
+        raise UsageError(f"there is no tier {tier!r}", cure=cure)
+    if (found := tiers.type_name(tier, encrypted=encrypted)) not in known:
+        cure = "Tiers on Ceph get them by: bob deploy encryption"
+        raise UsageError(f"the tier {tier} has no encrypted volumes", cure=cure)
+    return found
+
+
+def check_snapshots(cloud: Cloud, disks: Sequence[Drive]) -> None:
+    """Raise `UsageError` if a disk is on a tier without snapshots."""
+    types = cloud.block_storage.types() if disks else ()
+    plain = {tiers.tier_name(each.name) for each in types if each.description == tiers.ON_NFS}
+    if found := [each.name for each in disks if each.tier in plain and each.name != CD]:
+        raise UsageError(
+            f"{found[0]} is on a NAS, which has no snapshots", cure="Use: bob vm backup"
+        )
+
+
+def add(session: Session, server: Any, size: int, tier: str = "", encrypted: bool = False) -> Drive:
     """Create an empty volume and attach it, deleting it again if that fails."""
     cloud = session.cloud
     access.require(cloud, access.VOLUMES, "another disk")
+    new = {"size": size, "name": f"{server.name}-data"}
+    if tier or encrypted:
+        new["volume_type"] = type_of(cloud, tier or tiers.STANDARD, encrypted=encrypted)
     sizes.check_quota(cloud, Size(0, 0, size))
     session.say(f"adding a disk to {server.name}")
-    volume = cloud.block_storage.create_volume(size=size, name=f"{server.name}-data")
+    volume = cloud.block_storage.create_volume(**new)
     try:
         _await_created(cloud, volume.id)
         return Drive(attach(cloud, server, volume.id), size, volume.id)
@@ -162,6 +192,38 @@ def grow(session: Session, server: Any, drive: Drive, size: int) -> None:
         session.cloud.block_storage.extend_volume(drive.volume, size)
         if idle(session.cloud.block_storage.get_volume, drive.volume).size != size:
             raise Permanent(f"Cinder did not grow {drive.name}", cure="See: bob storage status")
+
+
+def move(session: Session, server: Any, disk: str, tier: str) -> None:
+    """Copy a running VM's volume to another tier. After a failure it stays where it was."""
+    cinder, drive = session.cloud.block_storage, find(session.cloud, server, disk)
+    if not drive.volume or drive.name == CD:
+        raise UsageError(f"{drive.name} cannot change its tier", cure="Only added disks can.")
+    wanted = type_of(session.cloud, tier, encrypted=drive.encrypted)
+    if drive.tier == tier:
+        return
+    if drive.encrypted:
+        cure = "Add a disk on that tier, and copy the data in the guest."
+        raise UsageError("Nova cannot move an encrypted disk", cure=cure)
+    if server.status != "ACTIVE":
+        raise UsageError("only a running VM's disk can move", cure=f"bob vm start {server.name}")
+    if any(cinder.snapshots(volume_id=drive.volume)):
+        cure = f"Delete them first: bob vm snapshots {server.name}"
+        raise UsageError(f"{drive.name} has snapshots", cure=cure)
+    session.say(f"moving {drive.name} to {tier}")
+    cinder.retype_volume(drive.volume, wanted, migration_policy="on-demand")
+
+    def ended() -> Any:
+        return (found := cinder.get_volume(drive.volume)).status != "retyping" and found
+
+    wait_for(ended, what="the copy", deadline=MOVE_SECONDS, interval=1, longest=10)
+    wait_for(
+        lambda: (found := ended()) and (found.volume_type, found.status) == (wanted, "in-use"),
+        what=f"{drive.name} on {tier}",
+        deadline=30.0,
+        interval=1,
+        cure="The tier may be too small. See: bob service logs cinder",
+    )
 
 
 def remove(session: Session, server: Any, drive: Drive) -> None:

@@ -51,7 +51,7 @@ class State:
         self.approvals = Source("Requests", site.approvals, 600, on("approvals"))
         self.billing = Source("Prices and budgets", site.billing, 600, on("billing"))
         self.vm_load = Source("Load of VMs", self._vm_load, 30)
-        self.features = Source("Network services", site.features, 60, on("finished"))
+        self.features = Source("Optional services", site.features, 60, on("finished"))
         self.consoles = Source("Consoles", site.consoles, 60)
         self.reserved = Source("Room for services", site.reservations, 30, on("finished"))
         self.load = Source("Load", self._load, 15)

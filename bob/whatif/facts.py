@@ -45,6 +45,7 @@ class Healing:
     on_ceph: frozenset[str] = frozenset()
     ha_paused: bool = False
     robot_paused: bool = False
+    on_nas: frozenset[str] = frozenset()
     failures: Sequence[Failure] = ()
     rehearsal: Mapping[str, Any] = field(default_factory=dict)
     namespaces: Status = field(default_factory=Status)
@@ -76,6 +77,7 @@ def read_healing(consul: Consul, now: float) -> Healing:
         compute_ha(consul),
         frozenset(host for host, each in reported.items() if each["bmc"] in (OWN, NOT_ASKED)),
         frozenset(e.key.rpartition("/")[2] for e in computing if e.json().get("storage")),
+        on_nas=frozenset(e.key.rpartition("/")[2] for e in computing if e.json().get("nas")),
         ha_paused=consul.kv.get(keys.HA_PAUSE_KEY) is not None,
         robot_paused=pause is not None and parse_pause(pause.value).in_force(now),
         failures=list(read_all(consul).values()),

@@ -80,7 +80,8 @@ class Scheduler:
 def unfit(vm: Vm, facts: Facts) -> str:
     """Return why compute HA would not evacuate the VM, or "" if it would."""
     wanted = facts.view.cluster.compute_ha
-    shared = vm.from_volume or vm.host in facts.healing.on_ceph or (wanted and wanted.shared_disks)
+    stored = vm.host in facts.healing.on_ceph or vm.host in facts.healing.on_nas
+    shared = vm.from_volume or stored or (wanted and wanted.shared_disks)
     return vm.ha.unfit or ("" if shared else LOCAL_DISK)
 
 

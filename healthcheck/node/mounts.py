@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from healthcheck.node.facts import Mount
+from sidecars.runtime import nas
 
 MOUNTS = Path("/proc/self/mountinfo")
 TABLE = Path("/etc/fstab")
@@ -45,6 +46,8 @@ def read() -> tuple[Mount, ...]:
 
 
 def _watched(kind: str, place: str) -> bool:
+    if place.startswith(f"{nas.MOUNTS}/"):  # the leader reports an attached export once
+        return False
     if kind in LOCAL or kind in REMOTE or kind.startswith(REMOTE_PREFIX):
         return not kind.startswith("fusectl")
     return place == ROOT  # a full root breaks the host, whatever its type

@@ -24,4 +24,8 @@ parameters:
   database_password: {type: text, secret: true, generate: password, shared_with: {mariadb: cinder}}
   service_password: {type: text, secret: true, generate: password, shared_with: {keystone: cinder}}
   messaging_password: {type: text, secret: true, generate: password, shared_with: {rabbitmq: cinder}}
+  consul_token: {type: text, secret: true, title: Elects the instance that drives the arrays}
 templates: [cinder.conf]
+consul_rules: |
+  key "cinder/arrays" { policy = "write" }
+  session_prefix "" { policy = "write" }

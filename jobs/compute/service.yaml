@@ -29,6 +29,7 @@ parameters:
   memory_ratio: {type: number, default: 1, minimum: 0.5, maximum: 4, title: Memory overcommit ratio}
   disk_ratio: {type: number, default: 2, minimum: 0.5, maximum: 20, title: "Overcommit ratio of thin disks on Ceph"}
   reserved_memory: {type: integer, default: 4608, minimum: 512, maximum: 1048576, unit: MiB, sized: reserved_memory, title: "Reserved for the system and the services; the OSDs' memory is added"}
+  multipath: {type: boolean, default: false, title: "Use all paths to an array's volumes; needs multipath-tools on every host"}
   extensions: {type: text, default: "", pattern: "((firewall|port-forwarding|qos|vpn)(,|$))*", title: "Optional network services; set by bob deploy and bob undeploy"}
   service_password: {type: text, secret: true, generate: password, shared_with: {keystone: compute}}
   messaging_password: {type: text, secret: true, generate: password, shared_with: {rabbitmq: compute}}

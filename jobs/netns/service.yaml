@@ -1,4 +1,4 @@
-title: Namespaces on project networks, for load balancers and WireGuard gateways
+title: Namespaces on project networks, for load balancers, WireGuard and NFS gateways
 driver: raw_exec
 logs: journal
 count: {per_node: 1}

@@ -31,6 +31,8 @@ from sidecars.compute.units import (
     EMULATED,
     HOME,
     IPSEC,
+    ISCSI,
+    ON_HOST,
     RESOLVER,
     RESOLVER_TEXT,
     ROUTER,
@@ -47,6 +49,7 @@ from sidecars.runtime import consul
 from sidecars.runtime.daemon import Daemon, serve
 from sidecars.runtime.files import write_if_changed
 from sidecars.runtime.log import LOG
+from sidecars.runtime.nas import MOUNTS
 from sidecars.runtime.process import run
 from sidecars.runtime.settings import secrets_directory
 
@@ -294,6 +297,7 @@ class ComputeHost(Daemon):
             tenant=node.get("addresses", {}).get("tenant", ""),
             mtu=int((self._task / "mtu").read_text()),
             tpm=can_tpm(root),
+            nas="".join(each.read_text().strip() for each in self._secrets.glob("nas")),
         )
         self._addresses = list(node.get("addresses", {}).values())
         self._inventory_index = 0
@@ -310,7 +314,14 @@ class ComputeHost(Daemon):
         self._began, self._cpus_due = time.monotonic(), 0.0
 
     def start(self) -> None:
-        for place, mode in ((CONFIG, 0o700), (VMS, 0o711), (PORTS, 0o711), (STARTED, 0o755)):
+        for place, mode in (
+            (CONFIG, 0o700),
+            (VMS, 0o711),
+            (PORTS, 0o711),
+            (STARTED, 0o755),
+            (MOUNTS, 0o755),
+            (ISCSI, 0o755),
+        ):
             place.mkdir(mode=mode, parents=True, exist_ok=True)
         TPM_STATE.mkdir(mode=0o711, parents=True, exist_ok=True)
         write_if_changed(CONFIG / RESOLVER, RESOLVER_TEXT, 0o644)
@@ -318,6 +329,8 @@ class ComputeHost(Daemon):
         programs += self._task.glob(IPSEC)
         for file in (*self._secrets.glob("*.conf"), self._secrets / CA, *programs):
             self._install(CONFIG / file.name, file.read_text())
+        for file in self._task.glob(ON_HOST):
+            write_if_changed(HOME / ON_HOST, file.read_text(), 0o755)
         for program in PROGRAMS:
             self._install(HOME / program, (self._task / program).read_text())
 

@@ -26,6 +26,7 @@ from sidecars.compute import (
     evacuations,
     firmware,
     leftovers,
+    nas,
     remotefs,
     snapshots,
     volume_limits,
@@ -101,6 +102,7 @@ def main() -> None:
     evacuations.install()
     firmware.install()
     leftovers.install()
+    nas.install()
     remotefs.install()
     snapshots.install()
     volume_limits.install()

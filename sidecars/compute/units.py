@@ -9,6 +9,7 @@ from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 from pathlib import Path
 
 from sidecars.compute.cpus import Cpu
+from sidecars.runtime import nas
 
 HOME = Path("/var/lib/bob/compute")
 CONFIG = HOME / "etc"  # shared by all units, which see it as /etc/bob
@@ -72,6 +73,11 @@ EXTENSIONS, IPSEC = "router.conf", "bob_ipsec.py"  # of the L3 agent, once they 
 WRAPPERS = {COMPUTE: START, SWITCH: SWITCH_START}
 TPM_STATE = Path("/var/lib/libvirt/swtpm")
 # Nova chooses among the host's firmware, and moves a TPM's state with its VM.
+ON_HOST, ISCSI = "on-host.sh", Path("/etc/iscsi")
+OF_STORAGE = f"BindPaths=-{nas.MOUNTS} -{ISCSI}\n" + "".join(
+    f"BindReadOnlyPaths=-{HOME}/{ON_HOST}:/usr/sbin/{each}\n"
+    for each in ("iscsiadm", "multipath", "multipathd")
+)
 OF_LIBVIRT = f"BindReadOnlyPaths=-/usr/share/qemu/firmware\nBindPaths=-{TPM_STATE}\n"
 DRIVER = f"""\
 BindReadOnlyPaths={HOME}/{EMULATED}:/usr/lib/python3/dist-packages/nova/virt/{EMULATED}
@@ -110,6 +116,8 @@ class Host:
     cpu: Cpu | None = None
     """The CPU that the host offers VMs; None without KVM."""
     tpm: bool = False
+    nas: str = ""
+    """Bob's directory on the export that holds all root disks, if there is one."""
     """Whether the host can emulate a TPM."""
 
     @property
@@ -175,6 +183,12 @@ rbd_secret_uuid = {self.storage}
 disk_cachemodes = network=writeback
 hw_disk_discard = unmap
 """
+        elif self.nas:
+            # Nova would delete the base images of a host that has been down for a day.
+            nova += (
+                f"[DEFAULT]\ninstances_path = {self.nas}/{nas.INSTANCES}\n"
+                "[image_cache]\nmanager_interval = -1\n[libvirt]\nhw_disk_discard = unmap\n"
+            )
         elif not self.kvm:
             # An emulated CPU boots with many small reads, each of which would block if uncached.
             nova += "[libvirt]\ndisk_cachemodes = file=writeback\n"
@@ -225,7 +239,9 @@ def units(
             words.insert(0, f"/usr/bin/python3 /etc/bob/{wrapper}")
             files.append(wrapper)
         if unit == COMPUTE:
-            place += OF_LIBVIRT
+            place += OF_LIBVIRT + OF_STORAGE
+            if host.nas:  # or Nova would create the directory on the system disk
+                place += f"ExecStartPre=/usr/bin/test -d {host.nas}/{nas.INSTANCES}\n"
         if unit == ROUTER and IPSEC in config:
             place += "Environment=PYTHONPATH=/etc/bob\n"
             files.append(IPSEC)

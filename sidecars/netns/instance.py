@@ -7,14 +7,15 @@ from dataclasses import replace
 
 from sidecars.netns.haproxy import HaProxy
 from sidecars.netns.namespace import Namespace
-from sidecars.netns.program import Program, Rejected
-from sidecars.netns.records import BALANCER, WIREGUARD, Assignment, State
+from sidecars.netns.nfs import Nfs
+from sidecars.netns.program import Program, Rejected, Resign
+from sidecars.netns.records import BALANCER, NFS, WIREGUARD, Assignment, State
 from sidecars.netns.units import Limits, slice_of
 from sidecars.netns.vrrp import Vrrp
 from sidecars.netns.wireguard import WireGuard
 from sidecars.runtime.log import LOG
 
-PROGRAMS: dict[str, type[Program]] = {BALANCER: HaProxy, WIREGUARD: WireGuard}
+PROGRAMS: dict[str, type[Program]] = {BALANCER: HaProxy, WIREGUARD: WireGuard, NFS: Nfs}
 HUNG_SECONDS, RETRY_SECONDS = 10.0, 3.0
 UNWIRED = "Neutron's agent has not connected its port: journalctl -u bob-vm-switch"
 
@@ -43,6 +44,8 @@ class Instance:
         try:
             self._reconcile(wanted)
         except OSError as error:
+            if isinstance(error, Resign):
+                self._vrrp.unit.stop()
             if str(error) != self.state.error:
                 LOG.warning("%s: %s", self.namespace.name, error)
             self._applied, self._retry = "", time.monotonic() + RETRY_SECONDS
@@ -75,6 +78,7 @@ class Instance:
             else:
                 problem = problem or UNWIRED
         role = self._vrrp.role(group.vip)
+        health = health | program.follow(wanted, role)
         self.state = replace(self.state, role=role, health=health, error=problem)
 
     def _plumb(self, wanted: Assignment) -> Program:

@@ -13,6 +13,10 @@ class Rejected(ValueError):
     """A configuration is invalid. The previous one keeps running."""
 
 
+class Resign(OSError):
+    """This replica cannot serve, so its peer should get the VIP."""
+
+
 class Program(ABC):
     """One kind of group. Its `unit`, if it has one, runs in the project's `slice`."""
 
@@ -32,6 +36,10 @@ class Program(ABC):
     @abstractmethod
     def check(self) -> dict[str, bool]:
         """Return the results of its health checks. Raises `OSError` if it does not work."""
+
+    def follow(self, wanted: Assignment, role: str) -> dict[str, bool]:
+        """Act on its VRRP role, and return more results like `check`. Raises `OSError`."""
+        return {}
 
     def counters(self) -> Json:
         """Return its statistics as of the last check."""

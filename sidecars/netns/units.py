@@ -66,11 +66,11 @@ class Unit:
         """Whether systemd has it running. This starts no process."""
         return (INVOCATIONS / f"invocation:{self.name}").is_symlink()
 
-    def start(self, argv: list[str], *properties: str) -> None:
-        """Start or restart it. Raises `OSError`."""
+    def start(self, argv: list[str], *properties: str, inside: bool = True) -> None:
+        """Start or restart it, in its namespace unless told otherwise. Raises `OSError`."""
         self.stop()
         place = (
-            f"NetworkNamespacePath={self.namespace.path}",
+            *[f"NetworkNamespacePath={self.namespace.path}"] * inside,
             f"ReadWritePaths={self.namespace.directory}",
         )
         options = (f"--property={each}" for each in (*CONFINED, *place, *properties))

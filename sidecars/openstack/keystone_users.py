@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlsplit
 
 import openstack
 
@@ -33,9 +34,11 @@ TYPES = {
     "nova": ("compute", "/v2.1"),
     "octavia": ("load-balancer", "/"),
     "placement": ("placement", "/"),
+    "radosgw": ("object-store", "/swift/v1/AUTH_%(project_id)s"),
 }
+OWN_PORTS = {"radosgw": 7780}
 ROLES = ("admin", "service")
-VALIDATORS = ("glance", "placement")  # these only validate tokens, for which "service" suffices
+VALIDATORS = ("glance", "placement", "radosgw")  # "service" suffices to validate tokens
 RETRY_SECONDS, IDLE_SECONDS, WAKE_SECONDS = 2, 3600, 15
 REQUEST_SECONDS = 30  # healthcheck restarts a task that is blocked for longer
 
@@ -134,6 +137,8 @@ def ensure_endpoints(keystone: Any, settings: Settings, name: str, kind: str, pa
     }
     for interface in ("admin", "internal", "public"):
         url = f"{settings.public if interface == 'public' else settings.internal}/{name}{path}"
+        if interface == "public" and name in OWN_PORTS:
+            url = f"https://{urlsplit(settings.public).hostname}:{OWN_PORTS[name]}{path}"
         if interface not in known:
             keystone.create_endpoint(
                 service_id=service.id, interface=interface, url=url, region_id=region

@@ -32,7 +32,7 @@ PROGRAMS = {
     r"beam\.smp|erl_child_setup|epmd|inet_gethost": "rabbitmq",
     r"galera_bootstrap": "galera sidecar",
     r"jobs\.(\w+)": r"\1 sidecar",
-    r"supervisor\.py \S+ (\S+)": r"\1",
+    r"(?:supervisor|/local/start)\.py \S+ (\S+)": r"\1",
     r"/((?:nova|neutron|keystone|placement|glance|cinder|heat)-[\w-]+)": r"\1",
     r"keystone_wsgi": "keystone",
     r"fake/compute\.py": "nova-compute",

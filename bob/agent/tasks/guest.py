@@ -1,7 +1,8 @@
 """Act on the VM with the id `vm` on this host. `action` is one of:
 
 snapshot  take the RBD `snapshots` at one instant; result {"frozen": bool}. With `local`, also
-          snapshot the local disks, and add {"running": bool, "local": their names}
+          snapshot the local disks, and likewise the NAS volumes named in `files`. That adds
+          {"running": bool, "local": their names}
 firmware  result {"firmware": UEFI variables and TPM state}; `domain` is the VM's libvirt name
 restore   restore a saved `firmware`
 look      result {"agent": whether the guest agent responds, "written": bytes since VM start}
@@ -74,6 +75,7 @@ def _snapshot(work: Work, guest: Guest) -> dict[str, Any]:
         guest.virsh("resume")
     running = state.output != "shut off"
     local = local_disks.of(guest) if work.args.get("local") else []
+    local += [local_disks.named(guest, each) for each in work.names("files")]
     several = sum(".config@" not in each for each in snapshots) + bool(local) > 1
     with ExitStack() as undo:
         frozen = running and guest.ask_agent("ping", 5) and undo.enter_context(_frozen(guest))

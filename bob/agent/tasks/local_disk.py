@@ -7,7 +7,8 @@ release  stop serving, and end the job of `vm`
 swap     put the `staged` disk in place of the disk `name` of the stopped VM `vm`
 discard  delete the staged disks that begin with `staged`
 
-`address` is where to listen, and the payload is the transfer's pre-shared key.
+`address` is where to listen, and the payload is the transfer's pre-shared key. With `nas`, disks
+are staged on that export.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ from bob.backups.nbd_diffs import PORT, STAGING
 from bob.errors import Permanent
 from bob.paths import private_folder, write_private
 from bob.provision.agents import BOB_RUN_DIR
+from sidecars.runtime import nas
 
 NAME = "local-disk"
 UNIT, KEYS = "bob-disk-transfer", Path(BOB_RUN_DIR / "disk-transfer")
@@ -35,7 +37,8 @@ KEPT_FREE = 2**30  # bytes; a full file system would pause the host's other VMs
 def run(work: Work) -> dict[str, Any]:
     """Run the action."""
     action, guest = work.args["action"], Guest(work.machine, work.args.get("vm", ""))
-    staged = work.machine.path(STAGING / Path(work.args.get("staged", "")).name)
+    home = nas.home(Path(name).name) / STAGING.name if (name := work.args.get("nas")) else STAGING
+    staged = work.machine.path(home / Path(work.args.get("staged", "")).name)
     if action not in ("swap", "discard"):
         work.machine.run("systemctl", "stop", UNIT, timeout=work.deadline.left())
     match action:

@@ -12,14 +12,17 @@ from __future__ import annotations
 
 import os
 import shutil
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from bob.agent.machine import Machine
 from bob.agent.work import Work
 from bob.clients.ssh import Result
 from bob.errors import Temporary
 from bob.machine.programs import attempt
 from bob.provision.host import packages
+from bob.waiting import Deadline
 
 NAME = "packages"
 LOOK_SECONDS = 60.0
@@ -51,14 +54,27 @@ def run(work: Work) -> dict[str, Any]:
     names = (*work.names("names"), *(each["name"] for each in absent))
     if not names:
         return {}
-    known = work.machine.run(
-        "dpkg-query", "-W", "-f", "${Package} ${db:Status-Status}\n", *names, timeout=LOOK_SECONDS
-    )
-    there = {line.split()[0] for line in known.output.splitlines() if line.endswith(" installed")}
-    packages.install(_Here(work.node), sorted(set(names) - there), work.say, work.deadline)
+    install(work.machine, work.node, names, work.deadline, work.say)
     for unit in filter(None, (each["disable"] for each in absent)):
         work.machine.run("systemctl", "disable", "--now", unit, timeout=STOP_SECONDS)
     return {}
+
+
+def install(
+    machine: Machine,
+    node: str,
+    names: Sequence[str],
+    deadline: Deadline,
+    say: Callable[[str], None] = lambda _: None,
+) -> None:
+    """Install those that are missing. NFS packages bring rpcbind, which NFS 4 does not need."""
+    known = machine.run(
+        "dpkg-query", "-W", "-f", "${Package} ${db:Status-Status}\n", *names, timeout=LOOK_SECONDS
+    )
+    there = {line.split()[0] for line in known.output.splitlines() if line.endswith(" installed")}
+    if any(each.startswith("nfs-") for each in names) and not _has("rpcbind"):
+        machine.run("systemctl", "mask", "rpcbind.socket", "rpcbind.service", timeout=LOOK_SECONDS)
+    packages.install(_Here(node), sorted(set(names) - there), say, deadline)
 
 
 def _has(program: str) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shutil
 import time
 
-from bob.backups import cloud_state, records, schedule, steps
+from bob.backups import cloud_state, inside, records, schedule, steps
 from bob.backups.append_only import refuses_deletes
 from bob.backups.catalog import CLOUD
 from bob.backups.steps import OnTarget, StoreStep
@@ -42,6 +42,8 @@ class Open(StoreStep):
     def use(self, context: OperationContext, store: Store) -> None:
         target, params = store.repository.target, context.request.params
         read_only = bool(params.get("read_only"))
+        if not read_only:
+            inside.refuse(context.consul, target.url)
         if not target.scheme:
             self._on_all_servers(context, target.url)
         store.repository.probe() if read_only else store.repository.ensure()

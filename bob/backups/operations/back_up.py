@@ -34,7 +34,9 @@ def _sweep(context: OperationContext, store: Store, only: Collection[str] | None
         spare = taking.begun(store.name)
         newest = records.newest(context.consul, store.name)
         kept = (each for each in newest if only is None or each.subject in only)
-        store.sweep([part for backup in kept for part in backup.parts], spare)
+        store.sweep(
+            [part for backup in kept for part in backup.parts], spare, steps.ceph_pools(context)
+        )
 
 
 def _keys(context: OperationContext) -> Sequence[str]:

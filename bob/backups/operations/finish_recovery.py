@@ -16,6 +16,7 @@ from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
 from bob.projects.api import Api
 from bob.state.view import RECOVERY, ClusterView
+from bob.storage import tiers
 from bob.updates.health import await_health
 from bob.waiting import Deadline
 
@@ -62,9 +63,13 @@ class Finish(Once):
     def run(self, context: OperationContext, deadline: Deadline) -> None:
         if "cinder" in context.view().services:
             api = Api(context)
-            there = {name for _, name in steps.rbd_of(context).all_snapshots("volumes")}
+            rbd, pools = steps.rbd_of(context), steps.ceph_pools(context)
+            there = {name for pool in pools for _, name in rbd.all_snapshots(pool)}
+            volumes = api.listed(VOLUME, "/volumes/detail", "volumes", all_tenants=1)
+            restored = {each["id"] for each in volumes if tiers.pool_of(each) in pools}
             for each in api.listed(VOLUME, "/snapshots", "snapshots", all_tenants=1):
-                if each["status"] == "available" and f"snapshot-{each['id']}" not in there:
+                is_lost = each["volume_id"] in restored and f"snapshot-{each['id']}" not in there
+                if each["status"] == "available" and is_lost:
                     api.delete(VOLUME, f"/snapshots/{each['id']}")
         context.records.put(ROUTINES + RECOVERY, None)
 

@@ -26,7 +26,7 @@ from bob.operations.kind import Kind
 from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
 from bob.state.view import ClusterView
-from bob.storage.placement import POOLS
+from bob.storage import tiers
 from bob.waiting import Deadline
 from computeha.evacuation.nova import host_name
 
@@ -75,7 +75,7 @@ class RestoreDisks(StoreStep):
                         context, backup, partial(self._all_or_none, context, store, backup)
                     )
             except Damaged:
-                for pool_name in POOLS:
+                for pool_name in {each.source.partition("/")[0] for each in backup.parts}:
                     for image in target.first.rbd.images(pool_name):
                         if image.startswith(steps.scratch(context, pool_name, backup.id)):
                             target.first.rbd.remove(image)
@@ -100,7 +100,7 @@ class RestoreDisks(StoreStep):
         for part, image in missing.items():
             store.rbd.do("rename", image, part.source)
         for part in backup.excluded:  # the VM would not start without it
-            if not store.rbd.exists(part.source):
+            if tiers.kind_of(part.source) != tiers.ARRAY and not store.rbd.exists(part.source):
                 store.rbd.do("create", f"--size={part.size}B", part.source)
         for part in backup.parts:
             snapshot = f"{part.source}@{GLANCE_SNAPSHOT}"
@@ -114,9 +114,10 @@ def _check_space(context: OperationContext, store: Store, backups: Sequence[Back
 
     Clones are restored as full copies, so even identical hardware may be too small.
     """
-    there = {image for name in POOLS for image in store.rbd.images(name)}
-    parts = (part for each in backups for part in each.parts if part.source not in there)
-    needed = sum(min(each.length, each.size) for each in parts)
+    parts = [p for each in backups for p in each.parts if tiers.kind_of(p.source) == tiers.CEPH]
+    pools = {each.source.partition("/")[0] for each in parts}
+    there = {image for name in pools for image in store.rbd.images(name)}
+    needed = sum(min(each.length, each.size) for each in parts if each.source not in there)
     if needed and needed > (free := steps.free_bytes(context)):
         raise PreflightRefused(
             f"the disks need up to {units.decimal(needed)}, and Ceph has {units.decimal(free)}; "

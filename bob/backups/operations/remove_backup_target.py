@@ -21,7 +21,7 @@ class Forget(Once):
     def run(self, context: OperationContext, deadline: Deadline) -> None:
         if steps.has_ceph(context) and context.consul.kv.get(BACKUP_TARGETS + context.target):
             with steps.store_of(context) as store:
-                store.sweep(())
+                store.sweep((), pools=steps.ceph_pools(context))
         forget(context)
 
 

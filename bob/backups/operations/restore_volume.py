@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from bob.backups import decide, records, steps
+from bob.backups import decide, luks, records, steps, volumes
 from bob.backups.restoring import ORIGIN, choose_disk, fetch_or_mark, label
 from bob.backups.steps import OnTarget, StoreStep
 from bob.backups.store import Store
@@ -30,7 +30,7 @@ class Restore(StoreStep):
 
     def use(self, context: OperationContext, store: Store) -> None:
         params, target = context.request.params, steps.repositories(context, store)
-        backup, image = target.find(params["backup"]), steps.scratch(context, "volumes", 0)
+        backup = target.find(params["backup"])
         with target.reading(backup) as its:
             described = its.description(backup)
             part = (
@@ -38,16 +38,19 @@ class Restore(StoreStep):
                 if "disk" in params
                 else backup.parts[0]
             )
-            volumes = described["volumes"] if "disk" in params else [described]
-            if any(v.get("encrypted") and volume_image(v) == part.source for v in volumes):
-                raise Permanent("an encrypted volume cannot be restored as a new one")
+            known = described["volumes"] if "disk" in params else [described]
+            old: Json = next((each for each in known if volume_image(each) == part.source), {})
+            if luks.is_bound(old):
+                raise Permanent("this backup lacks the key, so it restores only in place")
+            image = steps.scratch(context, volumes.staging_pool(context, part.source), 0)
             fetch_or_mark(context, backup, lambda: steps.stage(context, its, part, image))
         api = (admin := Api(context)).in_project(params.get("project", backup.project)) or admin
         if not _made(context, api):
             new = {
                 "name": params["name"],
                 "description": label(context),
-                "size": -(-part.size // 2**30),
+                "size": old["size"] if old.get("encrypted") else -(-part.size // 2**30),
+                **volumes.type_for(api, old),
                 "metadata": {ORIGIN: backup.subject} if "project" in params else {},
             }
             api.ask(VOLUME, "POST", "/volumes", {"volume": new})
@@ -60,7 +63,7 @@ class Restore(StoreStep):
         if volume["status"] != "available":
             raise Permanent(f"the new volume is {volume['status']}: see bob service logs cinder")
         store.rbd.remove(f"{image}-old")
-        store.rbd.replace(volume_image(volume), image)
+        volumes.replace(context, store, backup, part, image, (old, volume))
         steps.remove_scratch(context)
         records.report(context.records, store.name, self.work, "")
 

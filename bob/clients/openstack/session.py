@@ -113,6 +113,8 @@ class ServiceClient:
             headers = {"X-Auth-Token": entry.token}
             if isinstance(body, bytes | Stream):
                 headers["Content-Type"] = "application/octet-stream"
+            if path.endswith("/payload"):  # of a secret in Barbican
+                headers["Accept"] = "application/octet-stream"
             if version:
                 headers["OpenStack-API-Version"] = f"{self._kind} {version}"
             url = urlsplit(entry.endpoint + path)

@@ -11,7 +11,17 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from bob.clients.consul import Consul
-from bob.keys import CERTIFICATES, FACTS, HA_LEASES, HA_ORDERS, HEALTH, NODES, PAYLOADS, TASKS
+from bob.keys import (
+    CERTIFICATES,
+    FACTS,
+    HA_LEASES,
+    HA_ORDERS,
+    HEALTH,
+    NAS_REPORTS,
+    NODES,
+    PAYLOADS,
+    TASKS,
+)
 from bob.members.servers.retire import leave
 from bob.operations.step import LeaderContext
 from bob.provision.access import node_accessors, node_policies
@@ -148,7 +158,7 @@ def _folders(node: str) -> tuple[str, ...]:
 
 
 def _keys(node: str) -> tuple[str, ...]:
-    own = (FACTS, CERTIFICATES, f"{HEALTH}nodes/", *HA_FOLDERS, NODES)
+    own = (FACTS, NAS_REPORTS, CERTIFICATES, f"{HEALTH}nodes/", *HA_FOLDERS, NODES)
     return tuple(f"{folder}{node}" for folder in own)
 
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from bob.durations import timestamp
 from healthcheck.findings import Finding, Level
-from sidecars.netns.records import MASTER, Assignment, Group, Placement, State
+from sidecars.netns.records import MASTER, NFS, Assignment, Group, Placement, State
 
 REPLICAS = 2
 PRIORITY, HIGHEST = 192, 224  # VRRP waits (256 - priority) / 256 s more for a late advertisement
@@ -114,6 +114,10 @@ def findings(
         yield Finding(Level.WARNING, subject, "it has no standby", cure, down)
     elif errors:
         yield Finding(Level.WARNING, subject, "a host cannot update it", cure)
+    elif group.kind == NFS and not all(states[masters[0]].health.values()):
+        yield Finding(
+            Level.CRITICAL, subject, "it does not serve all shares", "See: bob logs ganesha"
+        )
     elif (health := states[masters[0]].health) and not any(health.values()):
         yield Finding(Level.NOTE, subject, "all its members fail their checks", "See: bob lb show")
     if group.fault:

@@ -10,10 +10,13 @@ from bob.errors import Permanent
 from bob.operations.kind import DATA_LOSS, Kind, SafetyCheck
 from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
+from bob.project_services.s3 import accounts
 from bob.projects.api import Api
 from bob.projects.naming import RESERVED
 from bob.projects.purge import purge, purge_services
 from bob.state.view import ClusterView
+from bob.storage import record
+from bob.storage.optional import GATEWAY
 from bob.waiting import Deadline
 
 
@@ -39,6 +42,9 @@ class Purge(Step[OperationContext]):
                 raise Permanent(f"the cloud needs the project {project['name']}")
             deployed = purge_services(api, context.consul, context.target)
             _enable(api, context.target, False)
+            if (ceph := record.find(context)) and GATEWAY in ceph.services:
+                context.say("deleting its buckets")
+                accounts.remove(context.records, context.target)
             purge(api, context.target, deadline, context.say, deployed)
 
     def undo(self, context: OperationContext, deadline: Deadline) -> None:

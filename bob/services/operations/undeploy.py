@@ -27,7 +27,7 @@ class Undeploy(ServiceOperation):
     def check(self, request: Request, view: ClusterView) -> None:
         """Reject storage and unknown services. A known service need not be deployed."""
         known = {*self.known(view).names(), *view.services}
-        if request.target in view.storage and request.target not in known:
+        if request.target == "ceph" in view.storage and request.target not in known:
             raise UsageError(
                 f"{request.target} holds data that would be lost",
                 cure="Remove its hosts one by one (bob remove-node), or destroy the cluster: bob "

@@ -9,7 +9,7 @@ from bob.operations.kind import Kind
 from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
 from bob.state.view import ClusterView
-from bob.storage import record
+from bob.storage import record, tiers
 from bob.storage.placement import COPIES
 from bob.storage.planning import WIPE
 from bob.storage.steps import DEPLOYING, choosing
@@ -19,7 +19,8 @@ from inventory import NetworkName
 class DeployStorage(Kind):
     """Deploy or extend Ceph. Idempotent: a rerun adds new disks and moves monitors to servers.
 
-    The target is `ceph`. The parameter `wipe` lists, by host, the disks to erase and use.
+    The target is `ceph`. The parameter `wipe` lists, by host, the disks to erase and use, and
+    `services` the optional services to prepare for.
     """
 
     name = "deploy-storage"
@@ -32,6 +33,11 @@ class DeployStorage(Kind):
             raise UsageError(f"unknown storage {request.target}", cure="bob deploy ceph")
         if strangers := sorted(set(request.params.get(WIPE, {})) - set(view.specs)):
             raise UsageError(f"there is no node {', '.join(strangers)}")
+        if primary := tiers.of_view(view).primary:
+            raise PreflightRefused(
+                f"the NAS {primary} takes Ceph's place in this cluster",
+                cure="To move to Ceph, build a new cloud and use bob backups import.",
+            )
         known = record.of_view(view)
         is_new_single = len(view.specs) == 1 and "compute" not in view.services
         if len(view.specs) < COPIES and not (known.copies < COPIES if known else is_new_single):

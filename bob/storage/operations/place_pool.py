@@ -51,10 +51,11 @@ class PlacePool(Kind):
         return (record.SCOPE,)
 
     def check(self, request: Request, view: ClusterView) -> None:
-        if record.of_view(view) is None:
+        if (known := record.of_view(view)) is None:
             raise UsageError("this cluster has no Ceph", cure="Deploy it: bob deploy ceph")
-        if request.target not in POOLS:
-            raise UsageError(f"there is no pool {request.target}", cure=f"Use {', '.join(POOLS)}.")
+        pools = [*POOLS, *(name for name, each in known.pools.items() if each.application != "rbd")]
+        if request.target not in pools:
+            raise UsageError(f"there is no pool {request.target}", cure=f"Use {', '.join(pools)}.")
         if (wanted := request.params[CLASS]) not in (SSD, HDD, ANY):
             raise UsageError(f"{wanted} is not a device class", cure=f"Use {SSD}, {HDD} or {ANY}.")
         if (count := len({disk.node for disk in _disks(request, view)})) < COPIES:
@@ -66,7 +67,7 @@ class PlacePool(Kind):
     def guards(self, request: Request, view: ClusterView) -> Iterable[SafetyCheck]:
         known, seen = record.of_view(view), report.of_view(view)
         classes = {**(known.classes if known else {}), request.target: _class(request)}
-        beside = [pool for pool in POOLS if classes.get(pool, "") in ("", _class(request))]
+        beside = [pool for pool in seen.pools if classes.get(pool, "") in ("", _class(request))]
         stored = sum(seen.pools.get(pool, 0) for pool in beside)
         room = capacity.usable(capacity.domain_sizes(_disks(request, view)))
         if stored > report.NEAR_FULL * room:

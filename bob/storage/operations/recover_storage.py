@@ -13,6 +13,8 @@ from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.state.view import ClusterView
 from bob.storage import files, osds, record
+from bob.storage.cephfs import FileSystem
+from bob.storage.clients import Capabilities
 from bob.storage.monitors import Managers, Monitors, addresses, hosts, monitors
 from bob.storage.pools import Pools
 from bob.storage.steps import Clients, Configure, Install, Ready
@@ -130,7 +132,9 @@ class RecoverStorage(Kind):
             osds.StartOsds(stale_map=True),
             Pools(),
             Ready(),
+            Capabilities(),
             Clients(),
+            FileSystem(),
         )
 
 

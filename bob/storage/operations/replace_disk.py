@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import uuid
 from collections.abc import Iterable
+from functools import partial
 from itertools import count
 
 from bob.clients.ceph import Ask
@@ -12,7 +13,7 @@ from bob.operations.kind import DATA_LOSS, Kind, SafetyCheck
 from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.state.view import ClusterView
-from bob.storage import disks, osds, record, report, sensing
+from bob.storage import db_devices, disks, osds, record, report, sensing
 from bob.storage.capacity import BACKFILL_FULL
 from bob.storage.disks import Disk
 from bob.storage.hosts import COPY_SECONDS, STORAGE, overfills
@@ -24,7 +25,7 @@ from bob.waiting import Deadline, wait_for
 from inventory import Cluster
 
 LOOK_SECONDS = 5.0
-OSD, BY, REUSE = "osd", "by", "reuse"
+OSD, BY, REUSE, NEW_DB = "osd", "by", "reuse", "new_db"
 
 
 class Retire(Step[OperationContext]):
@@ -83,7 +84,7 @@ class AwaitNew(Step[OperationContext]):
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         old, by = _old(context.request), str(context.request.params.get(BY, ""))
-        node, looks = old.node, count(1)
+        node, looks, found = old.node, count(1), list[Disk]()
         if not osds.purge(context, [context.request.params[OSD]], deadline, erase=True):
             context.say(f"{old.disk} is stopped but not erased: its data has one replica fewer")
 
@@ -92,7 +93,7 @@ class AwaitNew(Step[OperationContext]):
                 return None  # a task would time out at once and blame the host
             args = {"look": next(looks), "light": old.disk, "on": True}
             told = context.tasks.run(node, self.name, DISKS, deadline, args)
-            found = [Disk.parse(disk) for disk in told["disks"]]
+            found[:] = [Disk.parse(disk) for disk in told["disks"]]
             known = record.read(context).osds
             used = {disks.locate(key, o, found) for key, o in known.items() if o.node == node}
             others = {osd.identity for osd in known.values()}
@@ -112,9 +113,34 @@ class AwaitNew(Step[OperationContext]):
             interval=LOOK_SECONDS,
         )
         new = {_next(context.request): osd_on(node, disk, old.inventory_name or old.disk)}
+        if disk.rotational:
+            new = _with_db(context, new, found)
         context.tasks.run(node, self.name, DISKS, deadline, {"light": disk.alias, "on": False})
         context.records.change_cluster(lambda now: _with_disk(now, old, disk.alias))
         record.change(context, lambda now: now.model_copy(update={"osds": {**now.osds, **new}}))
+
+
+def _with_db(context: OperationContext, new: dict[str, Osd], found: list[Disk]) -> dict[str, Osd]:
+    """Give the new OSD a DB. With `new_db`, that SSD first takes the old one's inventory entry."""
+    old, known = _old(context.request), record.read(context)
+    own = {k: e for k, e in {**known.osds, **known.retired}.items() if e.node == old.node}
+    following: dict[str, Osd] = {}
+    if old.db and (ssd := context.request.params.get(NEW_DB)):
+        former = (e for e in found if db_devices.is_on(old.db, e))
+        for name in {old.db.disk, *(link for e in former for link in (e.path, *e.links))}:
+            entry = Osd(node=old.node, disk=disks.DB_PREFIX + name, size=0)
+            context.records.change_cluster(
+                partial(_with_disk, old=entry, new=disks.DB_PREFIX + ssd)
+            )
+        following = {k: e for k, e in own.items() if e.db and e.db.disk == old.db.disk}
+        wanted: Iterable[str] = [disks.DB_PREFIX + ssd]
+    else:
+        wanted = context.view().cluster.node(old.node).disks
+    ssds, _ = db_devices.named(wanted, found, own.values())
+    (key,), assigned = new, db_devices.assign(new | following, ssds, own.values())
+    if old.db and not assigned[key].db:
+        context.say("warning: no SSD has room for its DB, which stays on the HDD")
+    return {key: assigned[key]}
 
 
 def _next(request: Request) -> str:
@@ -143,7 +169,7 @@ class ReplaceDisk(Kind):
     """Replace the disk of one OSD. The target, such as "n2:sdb", is for display only.
 
     Parameters: `osd` (the old OSD's UUID) plus the fields of its record, `by` (the replacement
-    disk) and `reuse` (true if that is the old disk itself).
+    disk), `reuse` (true if that is the old disk itself) and `new_db` (another SSD for its DB).
     """
 
     name = "replace-disk"

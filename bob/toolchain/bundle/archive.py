@@ -18,6 +18,7 @@ import importlib.util
 import json
 import marshal
 import platform
+import re
 import shutil
 import struct
 import sys
@@ -221,7 +222,9 @@ def members(entries: Iterable[Entry], texts: Mapping[str, bytes], *, compiled: b
     newline, and other empty files are omitted. `compiled` adds bytecode for the running Python
     version.
     """
-    texts = {entry.place: loaded(entry.source.read_bytes()) for entry in entries} | dict(texts)
+    texts = {
+        entry.place: _trimmed(entry.place, loaded(entry.source.read_bytes())) for entry in entries
+    } | dict(texts)
     parts: list[bytes] = []
     for place, text in sorted(texts.items()):
         module = place.endswith(".py")
@@ -238,6 +241,13 @@ def _of_a_task(place: str) -> bool:
     """Whether the file is a job template, or a sidecar that is shipped but never imported."""
     shipped = place.startswith(("jobs/", "sidecars/")) and not place.startswith(IMPORTED)
     return shipped and place not in ("jobs/__init__.py", "sidecars/__init__.py")
+
+
+def _trimmed(place: str, content: bytes) -> bytes:
+    """Empty the docstrings of InfluxDB's generated code, which are half of it. Lines stay."""
+    if not place.startswith(("influxdb_client/domain/", "influxdb_client/service/")):
+        return content
+    return re.sub(rb'(?s)""".*?"""', lambda e: b'"""%s"""' % (b"\n" * e[0].count(b"\n")), content)
 
 
 def _cached(place: str) -> str:

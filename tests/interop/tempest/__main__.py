@@ -11,7 +11,7 @@ import sys
 from itertools import groupby
 from pathlib import Path
 
-from tests.interop.tempest import network_services, report, runner, site
+from tests.interop.tempest import network_services, report, runner, site, storage_services
 from tests.lab.clouds import given_or_new, given_or_reduced
 
 OUTPUT = Path("dist/tempest")
@@ -40,6 +40,7 @@ def main() -> int:
     parser.add_argument("--workers", type=int, default=4)
     parser.add_argument("--hosts", type=int, default=3, help="of a new cloud")
     parser.add_argument("--network-services", action="store_true", help="run the plugins' tests")
+    parser.add_argument("--storage-services", action="store_true", help="Swift and tiers")
     options = parser.parse_args()
 
     OUTPUT.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -48,6 +49,7 @@ def main() -> int:
         results.unlink(missing_ok=True)
     tempest = runner.Tempest.install(OUTPUT)
     wanted = network_services.TESTS.match if options.network_services else is_core
+    wanted = storage_services.TESTS.match if options.storage_services else wanted
     tests = list(filter(wanted, tempest.tests()))
     tests = [test for test in tests if re.search(options.only, test)]
     todo = [each.test for each in report.outcomes(tests, results) if each.unexplained]
@@ -58,6 +60,13 @@ def main() -> int:
         ):
             chosen = network_services.settings(cloud, tempest.venv, settings(False, False))
             tempest.run(todo, chosen, results, options.workers, cloud.lab.sandbox.layout.netns)
+    elif todo and options.storage_services:
+        with (
+            given_or_reduced("tempest", "--storage-services") as cloud,
+            site.prepared(cloud) as settings,
+            storage_services.settings(cloud, settings(False, False)) as chosen,
+        ):
+            tempest.run(todo, chosen, results, options.workers)
     elif todo:
         with given_or_new("tempest", options.hosts) as cloud, site.prepared(cloud) as settings:
             for needed, part in groupby(sorted(todo, key=needs), needs):

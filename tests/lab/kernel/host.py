@@ -22,7 +22,7 @@ from tests.lab.nova.nova_layers import installed
 PACKAGES = ("linux-image-amd64", "lvm2", "multipath-tools")
 SERVER = (
     "linux-image-amd64", "linux-sysctl-defaults", "apparmor", "chrony", "dhcpcd-base", "e2fsprogs",
-    "libvirt-daemon-system", "libvirt-clients", "swtpm-tools", *NAMES,
+    "fdisk", "libvirt-daemon-system", "libvirt-clients", "swtpm-tools", *NAMES,
 )  # fmt: skip
 BOOT_SECONDS = 600.0
 # Runs in a mount namespace of its own. The image is made for containers, which have no udev.

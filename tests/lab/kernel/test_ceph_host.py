@@ -42,6 +42,14 @@ for spec, key in {osds}:
 """
 
 
+SPARES, SPARE = ("db", "a", "b", "c"), "virtio-blk-pci,drive={0},serial={0}"
+TASK = """
+from bob.agent.tasks import osds
+from bob.agent.work import Deadline, Machine, Work
+print(osds.run(Work("big", "site", {}, {!r}, Deadline(600), Machine(), lambda _: None)))
+"""
+
+
 @pytest.fixture(scope="module")
 def site(tmp_path_factory):
     """A small Ceph, a host with Bob's files for it, and its record."""
@@ -58,6 +66,7 @@ def site(tmp_path_factory):
             *host.drive("ssd"), "-device", "nvme,drive=ssd,serial=SSD",
             "-drive", f"{host.drive('hdd')[1]},throttling.iops-total=100", "-device",
             "virtio-scsi-pci", "-device", "scsi-hd,drive=hdd,serial=HDD,rotation_rate=7200",
+            *(word for e in SPARES for word in (*host.drive(e), "-device", SPARE.format(e))),
         )  # fmt: skip
         host.run(f"modprobe kvm_amd; ip address add {OTHER}/24 dev eth1; ip link set eth1 up")
         host.run("echo 127.0.0.1 localhost $(hostname) >/etc/hosts")
@@ -119,7 +128,11 @@ def test_a_kvm_guest_boots_from_rbd_with_tls_and_a_tpm(site, tmp_path):
 def test_a_saturated_rotating_disk_stays_up_beside_an_ssd(site):
     ceph, host, _ = site
     osds = []
-    for disk in (each for each in host.disks().values() if each.state == "empty"):
+    for disk in (
+        each
+        for each in host.disks().values()
+        if each.state == "empty" and each.identity not in SPARES
+    ):
         ident, key = str(uuid.uuid4()), new_key()
         number = int(ceph.ask("osd new", json.dumps({"cephx_secret": key}), uuid=ident))
         osds.append(((number, ident, disk.alias), key))
@@ -161,3 +174,45 @@ def test_a_saturated_rotating_disk_stays_up_beside_an_ssd(site):
         )[-650:]
     )
     assert (len(before), starts()) == (2, before)
+
+
+@pytest.mark.storage_services
+def test_osds_share_an_ssd_that_outlives_them_and_fail_with_it(site):
+    ceph, host, _ = site
+    host.install_bob()
+    disks, specs, keys = host.disks(), {}, {}
+    db = {"disk": disks["virtio-db"].alias, "identity": "db", "size": 4 * 2**30}
+    for name in "abc":
+        keys[ident := str(uuid.uuid4())] = new_key()
+        number = int(ceph.ask("osd new", json.dumps({"cephx_secret": keys[ident]}), uuid=ident))
+        specs[name] = {"id": number, "uuid": ident, "disk": disks[f"virtio-{name}"].alias, "db": db}
+
+    def task(verb, names, worked=True):
+        args = {verb: [specs[each] | {"worked": worked} for each in names]}
+        return host.python(TASK.format(args, json.dumps(keys).encode()))
+
+    def tool(verb, name):
+        task("stop", name)
+        return host.run(
+            f"ceph-bluestore-tool {verb} --path /var/lib/ceph/osd/ceph-{specs[name]['id']}"
+        )
+
+    task("start", "ab", worked=False)
+    assert host.disks()["virtio-db"].state == "db"
+    task("remove", "a")
+    task("start", "c", worked=False)  # only the place of the first is free
+    task("stop", "b")
+    host.run(f"rm -r /var/lib/ceph/osd/ceph-{specs['b']['id']}")  # as after a reinstallation
+    assert "stays down" not in task("start", "b")
+
+    def dedicated():
+        return [e["id"] for e in ceph.get("osd metadata") if e.get("bluefs_dedicated_db") == "1"]
+
+    await_true(lambda: specs["c"]["id"] in dedicated(), what="its start", deadline=LONG, interval=5)
+    assert all("success" in tool("fsck", each) for each in "bc")
+    host.run(f"echo 1 >/sys/block/{disks['virtio-db'].name}/device/../remove; udevadm settle")
+    assert task("start", "bc").count("its DB on") == 2
+    assert host.disks()["virtio-b"].osd == specs["b"]["uuid"]
+    host.run("echo 1 >/sys/bus/pci/rescan; udevadm wait -t 60 " + db["disk"])
+    task("remove", "bc")
+    assert host.disks()["virtio-db"].state == "empty"

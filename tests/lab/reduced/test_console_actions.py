@@ -26,7 +26,8 @@ def actions_of(*modules):
     return {name for name, kind in ACTIONS.items() if kind.__module__.split(".")[-1] in modules}
 
 
-OF_VMS = actions_of("vms", "vm_settings", "bulk", "images")
+OF_VMS = actions_of("vms", "vm_settings", "bulk", "images") - {"vm-move-disk"}
+OF_STORAGE = actions_of("storage", "tiers") | {"vm-move-disk"}  # see tests/lab/storage
 OF_NETWORKS = actions_of("balancers", "routers", "vm_services")  # see tests/lab/network
 OF_BACKUPS_AND_ALERTS, OF_HOSTS = actions_of("backups", "targets"), actions_of("cluster")
 
@@ -272,7 +273,10 @@ def test_the_actions_on_people(cloud, company, member, tmp_path):
         admin.run("remove-directory", name="corp")
     assert "dev1" in done["log"][1]
     performed = admin.performed | member.performed | own.performed | again.performed
-    assert ACTIONS.keys() - OF_VMS - OF_BACKUPS_AND_ALERTS - OF_HOSTS - performed == OF_NETWORKS
+    assert (
+        ACTIONS.keys() - OF_VMS - OF_BACKUPS_AND_ALERTS - OF_HOSTS - performed
+        == OF_NETWORKS | OF_STORAGE
+    )
 
 
 def test_the_actions_on_hosts_and_services(cloud, company):

@@ -31,6 +31,7 @@ class CephTruth:
         self.behind: dict[str, float] = {}  # OSDs that hear clients, and no monitor
         self.marked: dict[str, float] = {}  # when an OSD was last marked down
         self.elsewhere: set[str] = set()
+        self.both: set[str] = set()  # those of them that also have a disk on Ceph
         self.address = {host: f"10.0.0.{number}" for number, host in enumerate(world.hosts, 1)}
         self.used = {host: {address} for host, address in self.address.items()}
         self.clients: dict[tuple[str, str], str] = {}

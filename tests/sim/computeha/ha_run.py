@@ -166,6 +166,10 @@ def check(seed: int, *, crashes: bool = True) -> Run:
     isolation = Isolation.FENCE if seed % 8 else Isolation.KEEP
     run = Run(seed, isolation=isolation, ceph=seed % 3 > 0)
     run.world.crashes = crashes
+    if seed % 5 < 2:  # each VM has its disks on Ceph, on a NAS, or on both
+        kinds = {vm: seed // 15 // 3**n % 3 for n, vm in enumerate(sorted(run.world.copies))}
+        run.world.ceph.elsewhere = {vm for vm, kind in kinds.items() if kind}
+        run.world.ceph.both = {vm for vm, kind in kinds.items() if kind == 1}
     try:
         run.go(run.chance.uniform(2.0, 5.0))
         left = chaos(run, run.chance.choice((3.0, 10.0, 30.0)))

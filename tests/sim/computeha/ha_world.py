@@ -135,7 +135,7 @@ class World:
         self.forgotten_crashes.discard(vm)
         self.copies[vm].add(host)
         address = self.ceph.clients[vm, host] = self.ceph.address[host]
-        if address in self.ceph.entries and vm not in self.ceph.elsewhere:
+        if address in self.ceph.entries and vm not in self.ceph.elsewhere - self.ceph.both:
             raise Broken(f"{vm} starts on {host}, where it cannot write")
         self.judge_copies()
 

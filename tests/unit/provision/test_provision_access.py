@@ -21,7 +21,7 @@ from tests.unit.provision.provision_samples import NETWORKS, SERVERS
 
 # What part of the keys below `bob/` each kind of policy may write.
 WRITTEN = {
-    "bob-node": {"tasks", "facts"},
+    "bob-node": {"tasks", "facts", "nas"},
     "bob-requ": {"ops", "active", "services", "history", "pause"},
     "bob-heal": {"nodes", "pauses"},  # below `health/`, like the next one
     "bob-clus": {"cluster", "leader"},
@@ -116,7 +116,7 @@ def test_only_the_robot_may_do_everything(cluster: Cluster, some_secrets: Secret
 def test_a_bob_agent_gets_nothing_of_another_node() -> None:
     keys = re.findall(r'^key\S* "([^"]+)" \{ policy = "(\w+)" \}', node_policy("n1").rules, re.M)
     own = {key for key, _ in keys if "n1" in key}
-    assert own == {"bob/tasks/n1/", "bob/facts/n1", "bob/secret/nodes/n1/"}
+    assert own == {"bob/tasks/n1/", "bob/facts/n1", "bob/nas/n1", "bob/secret/nodes/n1/"}
     assert {policy for key, policy in keys if key not in own} == {"read"}
     assert not [key for key, _ in keys if key.startswith("bob/secret") and key not in own]
 

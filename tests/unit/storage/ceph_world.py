@@ -110,8 +110,8 @@ class FakeCeph:
                 }
             case "df":
                 return {"stats": {"total_bytes": 1, "total_used_raw_bytes": 0}, "pools": []}
-            case "auth get":
-                return [{"caps": self.caps[args["entity"]]}]
+            case "auth ls":
+                return {"auth_dump": [{"entity": k, "caps": e} for k, e in self.caps.items()]}
             case "auth caps":
                 words = args["caps"]
                 self.caps[args["entity"]] = dict(zip(words[::2], words[1::2], strict=True))

@@ -1,0 +1,142 @@
+"""Keeps an NFS gateway for each project with shares."""
+
+from __future__ import annotations
+
+import errno
+import json
+import secrets
+import time
+from collections import defaultdict
+from contextlib import suppress
+from dataclasses import replace
+
+from bob.clients.ceph import Ask, Ceph, CephRefused
+from bob.clients.consul import Consul
+from bob.clients.openstack import VOLUME, Client, Json
+from bob.errors import Temporary
+from bob.project_services.netns import sense
+from bob.project_services.netns.ports import Ports
+from bob.project_services.shares import decide, shares
+from bob.project_services.tenant import Tenant, ipv4
+from bob.state.cluster_records import ClusterRecords
+from bob.storage import clients, record
+from bob.storage.optional import FILE_SYSTEM
+from healthcheck.findings import Finding
+from sidecars.netns.records import GROUPS, NFS, Group
+
+PREFIX = f"{NFS}-"
+AUDIT_SECONDS, UNUSED_SECONDS = 60.0, 120.0
+
+
+class Gateways:
+    """The robot's side of `shares`. It removes nothing after a failed read."""
+
+    def __init__(self, consul: Consul, store: ClusterRecords) -> None:
+        self._consul, self._store = consul, store
+        self._subvolumes: dict[str, Json] = {}
+        self._private: dict[str, list[str]] = {}
+        self._granted: dict[str, object] = {}
+        self._unused, self._due = sense.Lasting[str](UNUSED_SECONDS), 0.0
+
+    def sync(self, api: Client, ceph: Ceph) -> list[Finding]:
+        """Reconcile all gateways, and return what is wrong with shares. Raises `BobError`."""
+        cloud, now, owned = Tenant(api, ""), time.monotonic(), defaultdict[str, list[Json]](list)
+        every = shares.volumes(cloud)
+        ready = [e for e in every if e["status"] != "creating"]
+        ready = [e for e in ready if e["status"] != "error" or shares.EXPORT in e["metadata"]]
+        for each in ready:
+            owned[each[shares.OWNER]].append(each)
+        if now >= self._due:
+            self._subvolumes, self._private, self._due = {}, {}, now + AUDIT_SECONDS
+            self._granted = {
+                e["entity"]: (e["key"], e["caps"]) for e in ceph.get("auth ls")["auth_dump"]
+            }
+        with suppress(Temporary, CephRefused):  # known exports stay while CephFS is down
+            self._inspect(ceph, [e["id"] for e in ready if e["id"] not in self._subvolumes])
+        found = sorted(
+            cloud.own("ports", device_owner=shares.GATEWAY), key=lambda e: e["created_at"]
+        )
+        ports = {each["project_id"]: each for each in reversed(found) if ipv4(each)}
+        for project in self._unused(ports.keys() - {e[shares.OWNER] for e in every}, now):
+            cloud.delete("ports", ports.pop(project)["id"])
+        old = {e.key: Group.parse(e.value) for e in self._consul.kv.list(GROUPS + PREFIX)}
+        for project, port in ports.items():
+            key = GROUPS + PREFIX + port["id"]
+            group = old.get(key) or _new_group(port)
+            config = decide.exporting(group.config, owned[project], self._subvolumes)
+            if config["exports"]:
+                old.pop(key, None)
+                group = replace(group, config=config | {"clients": self._clients(api, port)})
+                self._publish(ceph, key, group)
+                self._announce(api, PREFIX + port["id"], group, owned[project])
+        for key, group in old.items():
+            ceph.ask(Ask("auth rm", {"entity": f"client.{group.config['user']}"}, may_fail=True))
+            self._store.put(key, None)
+        return self._findings(api, ready)
+
+    def _findings(self, api: Client, volumes: list[Json]) -> list[Finding]:
+        infos = [(each, self._subvolumes.get(each["id"])) for each in volumes]
+        bad = [
+            (e, info, Ports(api).project_name(e[shares.OWNER]))
+            for e, info in infos
+            if decide.finding(e, info, "")
+        ]
+        return [found for each in bad if (found := decide.finding(*each))]
+
+    def _inspect(self, ceph: Ceph, idents: list[str]) -> None:
+        place = {"vol_name": FILE_SYSTEM}
+        asked = {e: Ask("fs subvolume info", place | {"sub_name": e}, manager=True) for e in idents}
+        answers = ceph.ask(*(replace(e, may_fail=True) for e in asked.values())) if asked else ()
+        for ident, answer in zip(idents, answers, strict=True):
+            try:
+                self._subvolumes[ident] = json.loads(answer or ceph.ask(asked[ident])[0])
+            except CephRefused as error:
+                if error.code != errno.ENOENT or ident not in error.message:
+                    raise
+                self._subvolumes[ident] = {}
+
+    def _clients(self, api: Client, port: Json) -> list[str]:
+        """Return the project's private subnets or, on a network with others, its VMs' addresses."""
+        tenant, network = Tenant(api, port["project_id"]), port["network_id"]
+        if port["id"] not in self._private:
+            own = {e["id"] for e in tenant.own("networks") if e["provider:network_type"] == "vxlan"}
+            own -= {each["object_id"] for each in tenant.visible("rbac-policies")}
+            subnets = tenant.own("subnets", ip_version="4") if network in own else ()
+            self._private[port["id"]] = sorted(e["cidr"] for e in subnets if e["network_id"] in own)
+        return self._private[port["id"]] or sorted(
+            ipv4(each)["ip_address"]
+            for each in tenant.own("ports", network_id=network)
+            if ipv4(each) and each["device_owner"].startswith("compute:")
+        )
+
+    def _publish(self, ceph: Ceph, key: str, group: Group) -> None:
+        user, rights = (
+            f"client.{group.config['user']}",
+            (group.config["key"], decide.caps(group.config)),
+        )
+        if self._granted.get(user) != rights:
+            ceph.ask(clients.granting(user, *rights))
+            self._granted[user] = rights
+        self._store.put(key, group.dump())
+
+    def _announce(self, api: Client, name: str, group: Group, volumes: list[Json]) -> None:
+        """Tell each share's owner where to mount it, once that works."""
+        for each in (e for e in volumes if e["id"] in group.config["exports"]):
+            export = f"{group.vip}:/{group.config['exports'][each['id']]['name']}"
+            if each["metadata"].get(shares.EXPORT) != export and any(
+                state.health.get(each["id"])
+                for state in sense.status(self._consul).of(name).values()
+            ):
+                body = {"metadata": {shares.EXPORT: export}}
+                api.ask(VOLUME, "POST", f"/volumes/{each['id']}/metadata", body, accept=(400, 404))
+
+
+def _new_group(port: Json) -> Group:
+    own, user = ipv4(port), PREFIX + secrets.token_hex(8)
+    place = port["project_id"], own["subnet_id"], own["ip_address"], secrets.token_urlsafe(6)
+    return Group(
+        NFS,
+        "NFS gateway",
+        *place,
+        {"user": user, "key": record.new_key(), "exports": {}, "last": 0},
+    )
