@@ -11,12 +11,10 @@ from urllib.parse import urlsplit
 from bob.clients.consul import Consul
 from bob.errors import Permanent
 from bob.project_services import features
-from bob.services.tls.endpoint import public_hosts
+from bob.services.tls.endpoint import S3_PORT, public_hosts
 from bob.state.cluster_records import ClusterRecords
 from bob.storage import tiers
 from sidecars.runtime import nas
-
-S3_PORT = 7780
 
 
 def refuse(consul: Consul, url: str) -> None:

@@ -74,8 +74,14 @@ class Rbd:
 
     def all_snapshots(self, pool: str) -> Iterator[tuple[str, str]]:
         """Yield (image, snapshot name) for every snapshot in a pool."""
-        listed = self.ask("ls", "--long", pool)
-        return ((f"{pool}/{e['image']}", e["snapshot"]) for e in listed if "snapshot" in e)
+        try:
+            listed = self.ask("ls", "--long", pool)
+        except Gone:  # an image is being deleted, which fails the whole listing
+            for image in self.images(pool):
+                with suppress(Gone):
+                    yield from ((image, each["name"]) for each in self.ask("snap", "ls", image))
+        else:
+            yield from ((f"{pool}/{e['image']}", e["snapshot"]) for e in listed if "snapshot" in e)
 
     def remove_snapshot(self, image: str, name: str) -> None:
         """Delete a snapshot, if it exists."""

@@ -28,7 +28,7 @@ class Equipment:
     - `sudo`: log in as `admin` instead of root. These hosts cannot resolve their own name.
     - `one_nic`: only the mgmt network.
     - `spare_drive`: two empty drives instead of one, as `bare` hosts have.
-    - `preload`: hosts with the standard image start with a cloud's packages and image layers.
+    - `preload`: standard and reduced hosts start with a cloud's packages and image layers.
     - `reduced`: the inventory has a single server, plus the settings that a cloud needs.
     """
 
@@ -72,7 +72,8 @@ class Equipment:
     @property
     def is_preloaded(self) -> bool:
         """Whether `preload` applies. Other `layers` may have a package database of their own."""
-        return self.preload and not self.layers and self.recipe == Recipe()
+        is_plain = self.recipe == Recipe() or (self.reduced and not (self.bare or self.resolved))
+        return self.preload and not self.layers and is_plain
 
     @property
     def networks(self) -> tuple[str, ...]:

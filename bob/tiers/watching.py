@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
 
@@ -52,6 +52,15 @@ def findings(known: Tiers, space: Mapping[str, Space]) -> Iterator[tuple[str, Fi
             yield name, Finding(Level.WARNING, subject, what, "Free space on the array.")
 
 
+def slow_moves(volumes: Iterable[Json], now: float) -> Iterator[Finding]:
+    """Yield the volumes whose move takes an hour more than it would at 10 MiB/s. Pure."""
+    for each in volumes:
+        began = datetime.fromisoformat(each["updated_at"]).replace(tzinfo=UTC).timestamp()
+        if now - began > 3600 + 100 * each["size"]:
+            what, cure = "its move to another tier is stuck", "See docs/tiers.md#move-a-disk"
+            yield Finding(Level.WARNING, f"volume {each['id']}", what, cure)
+
+
 class Watcher:
     """Reports at most one finding for each tier."""
 
@@ -70,7 +79,7 @@ class Watcher:
             e: found[e] for e in self._failing(found, now)
         }
         report(self._consul, "tiers", *(shown[name] for name in sorted(shown)))
-        if known.tiers and now >= self._due and self._consul.kv.get(f"{SERVICES}cinder"):
+        if now >= self._due and self._consul.kv.get(f"{SERVICES}cinder"):
             self._due, self._backends = now + CINDER_SECONDS, {}
             with suppress(BobError):  # Cinder's own checks report its API
                 path, query = "/scheduler-stats/get_pools", {"detail": "true"}
@@ -78,6 +87,10 @@ class Watcher:
                 space = capacities(answer, time.time() - SILENT_SECONDS)
                 self._backends = dict(findings(known, space))
                 self._store.put(TIER_SPACE_KEY, json.dumps(space, sort_keys=True))
+                moving = self._api().listed(
+                    VOLUME, "/volumes/detail", "volumes", all_tenants=1, status="retyping"
+                )
+                report(self._consul, "tier-moves", *slow_moves(moving, time.time()))
 
     def _exports(self, known: Tiers) -> Iterator[tuple[str, Finding]]:
         if names := [name for name, each in known.of(tiers.NFS).items() if not each.checking]:

@@ -18,7 +18,7 @@ from pathlib import Path
 
 from sidecars.netns import nfs_config
 from sidecars.netns.namespace import NICS, Namespace
-from sidecars.netns.nfs_config import INSIDE, LOOPBACK, OWN_PORT
+from sidecars.netns.nfs_config import FIRST_UID, INSIDE, LOOPBACK, OWN_PORT
 from sidecars.netns.program import Program, Resign
 from sidecars.netns.records import MASTER, Assignment, Json
 from sidecars.netns.units import Limits, Unit
@@ -26,7 +26,6 @@ from sidecars.runtime.files import write_if_changed
 from sidecars.runtime.process import run
 
 CEPH, MONITOR_PORT = Path("/etc/ceph/ceph.conf"), 3300
-FIRST_UID = 0x7000_0000  # above the ranges of systemd and of containers
 ANSWER_SECONDS, HUNG_SECONDS, START_SECONDS = 1.0, 15.0, 90.0
 NULL_CALL = struct.pack(">11I", 0x8000_0028, 1, 0, 2, 100003, 4, 0, 0, 0, 0, 0)
 AS_NAMED = 'hostname "$0" && exec "$@"'
@@ -157,8 +156,6 @@ class Nfs(Program):
             "Environment=CEPH_USE_RANDOM_NONCE=1 MALLOC_ARENA_MAX=2",
             "SyslogIdentifier=ganesha",
             "TasksMax=2048",
-            "IPAddressDeny=localhost",
-            f"IPAddressAllow={self._address}",
             f"BindPaths={self._home}:{INSIDE}",
             f"Slice={self.slice}",
             inside=False,

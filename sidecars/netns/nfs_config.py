@@ -11,6 +11,8 @@ from sidecars.netns.records import Json
 
 PORT, OWN_PORT, INSIDE = 2049, 12049, "/etc/ganesha"
 LOOPBACK = IPv4Network("127.128.0.0/9")
+FIRST_UID = 0x7000_0000  # above the ranges of systemd and of containers
+USERS = f"meta skuid {FIRST_UID}-{FIRST_UID + LOOPBACK.num_addresses}"
 GUARD = f"""\
 table ip bob-shares
 flush table ip bob-shares
@@ -18,10 +20,12 @@ table ip bob-shares {{
   chain output {{
     type filter hook output priority filter; policy accept;
     ip daddr {LOOPBACK} tcp dport {OWN_PORT} meta skuid != {{ root, haproxy }} reject
+    {USERS} tcp flags & (syn | ack) == syn tcp dport != {{ 3300, 6800-7568 }} reject with tcp reset
+    {USERS} meta l4proto udp reject
   }}
 }}
 """
-"""For the host. NFS trusts its clients, so no other local user may be one."""
+"""For the host: no other local user may be an NFS client, and Ganesha connects only to Ceph."""
 
 
 def _word(text: str) -> str:

@@ -5,15 +5,20 @@ It needs no privileges. It keeps no state besides the files, and locks through t
 
 from __future__ import annotations
 
+import os
+import shutil
 import time
+from contextlib import suppress
+from pathlib import Path
 from typing import Any
 
 from cinder.volume import volume_utils
 from cinder.volume.drivers.nfs import NfsDriver
+from eventlet import tpool
 
 from sidecars.runtime import nas
 
-STATS_SECONDS = 30.0  # each report runs `du`
+STATS_SECONDS = 30.0  # each report reads the size of every volume
 
 
 class Driver(NfsDriver):  # type: ignore[misc]
@@ -34,7 +39,22 @@ class Driver(NfsDriver):  # type: ignore[misc]
         return str(nas.home(self.configuration.nas_host) / nas.VOLUMES)
 
     def _ensure_share_mounted(self, share: str) -> None:
-        self._execute("test", "-d", self._get_mount_point_for_share(share))
+        tpool.execute(os.stat, self._get_mount_point_for_share(share))
+
+    def _get_capacity_info(self, share: str) -> Any:
+        """Return the total, free and provisioned bytes. A thread waits if the export hangs."""
+
+        def measure(place: Path) -> tuple[int, int, int]:
+            space, provisioned = shutil.disk_usage(place), 0
+            for each in place.iterdir():
+                with suppress(FileNotFoundError):
+                    provisioned += each.stat().st_size
+            return space.total, space.free, provisioned
+
+        return tpool.execute(measure, Path(self._get_mount_point_for_share(share)))
+
+    def _get_provisioned_capacity(self) -> float:
+        return float(sum(self._get_capacity_info(e)[2] for e in self._mounted_shares)) / 2**30
 
     def _set_rw_permissions(self, path: str) -> None:
         """Keep access after libvirt has changed the owner. The directory shuts others out."""

@@ -39,9 +39,10 @@ def _patch_scheduler() -> None:
     passes = CapabilitiesFilter.backend_passes
 
     def backend_passes(self: Any, state: Any, wanted: Any) -> bool:
-        specs = (wanted.get("resource_type") or {}).get("extra_specs") or {}
+        kind = wanted.get("resource_type")  # a snapshot has none, and stays with its volume
         name = (state.capabilities or {}).get("volume_backend_name") or ""
-        return is_eligible(name, specs) and bool(passes(self, state, wanted))
+        allowed = not kind or is_eligible(name, kind.get("extra_specs") or {})
+        return allowed and bool(passes(self, state, wanted))
 
     CapabilitiesFilter.backend_passes = backend_passes
 

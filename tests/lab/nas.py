@@ -16,6 +16,11 @@ fi
 [ -b /dev/nas ] || mknod /dev/nas b 7 {minor}
 exec mount -t ext4 /dev/nas "$2"
 """
+# libvirt knows NFS as shared, but not ext4. This setting needs Debian 13.
+SHARED = """grep -q ^shared_filesystems /etc/libvirt/qemu.conf || {
+  echo 'shared_filesystems = ["/srv/bob-nas"]' >>/etc/libvirt/qemu.conf
+  systemctl try-restart libvirtd
+}"""
 
 
 def _run(*argv):
@@ -34,6 +39,7 @@ def serving(lab, directory):
             lab.on(
                 node.name, f"rm -f /dev/nas; install /dev/stdin /sbin/mount.nfs <<'E'\n{helper}E"
             )
+            lab.on(node.name, SHARED)
         yield root
     finally:
         _run("umount", root)

@@ -23,7 +23,10 @@ WRITE, READ = "echo {} | tee note | dd of=/dev/vdb conv=fsync; sync", "head -qn1
 def site(sandbox_factory, tmp_path_factory, key):
     home = tmp_path_factory.mktemp("nas")
     cloud = Cloud(
-        lab := Lab(sandbox_factory("nas", 3, Equipment(one_nic=True, reduced=True)), home / "state")
+        lab := Lab(
+            sandbox_factory("nas", 3, Equipment(one_nic=True, reduced=True, debian="trixie")),
+            home / "state",
+        )
     )
     inventory = yaml.safe_load(lab.inventory.read_text())
     for node in inventory["nodes"]:

@@ -19,6 +19,10 @@ MOST = 16  # of a project: each has its own CephFS client in the gateway
 SECONDS, COPY_SECONDS = 300.0, 86400.0
 
 
+class Failed(Permanent):
+    """A volume or snapshot is in an error state."""
+
+
 @dataclass(frozen=True)
 class Snapshot:
     """A share's snapshot."""
@@ -100,7 +104,7 @@ def _await(
         found = (tenant.api.find(VOLUME, f"/{kind}s/{ident}") or {}).get(kind, {})
         if found.get("status", "").startswith("error"):
             cure = "Ceph may be too small for it. See: bob service logs cinder"
-            raise Permanent(f"Cinder reports {found['status']} for {ident}", cure=cure)
+            raise Failed(f"Cinder reports {found['status']} for {ident}", cure=cure)
         return bool(done(found))
 
     wait_for(look, what="the share", deadline=seconds, interval=0.5, longest=2, cure="bob doctor")
@@ -108,6 +112,15 @@ def _await(
 
 def _is_idle(found: Json) -> bool:
     return not found or found["status"] == "available"
+
+
+def _await_new(tenant: Tenant, kind: str, ident: str, seconds: float = SECONDS) -> None:
+    """Wait for a new volume or snapshot, and delete one that has failed."""
+    try:
+        _await(tenant, kind, ident, _is_idle, seconds)
+    except Failed:
+        tenant.api.ask(VOLUME, "DELETE", f"/{kind}s/{ident}", accept=(400, 404))
+        raise
 
 
 def add(tenant: Tenant, name: str, size: int, network: str = "", source: str = "") -> None:
@@ -126,11 +139,7 @@ def add(tenant: Tenant, name: str, size: int, network: str = "", source: str = "
         body = {"volume": new | {"size": size or origin["size"]}}
         ident = tenant.send(VOLUME, "POST", "volumes", body)["volume"]["id"]
         undo.pop_all()
-    try:
-        _await(tenant, "volume", ident, _is_idle, COPY_SECONDS if source else SECONDS)
-    except Permanent:
-        tenant.api.ask(VOLUME, "DELETE", f"/volumes/{ident}", accept=(400, 404))
-        raise
+    _await_new(tenant, "volume", ident, COPY_SECONDS if source else SECONDS)
     tenant.say("waiting for the NFS gateway")
     _await(tenant, "volume", ident, lambda found: not found or EXPORT in found["metadata"])
 
@@ -180,7 +189,7 @@ def snapshot(tenant: Tenant, name: str, label: str) -> None:
     made = tenant.send(
         VOLUME, "POST", "snapshots", {"snapshot": {"volume_id": ident, "name": label}}
     )
-    _await(tenant, "snapshot", made["snapshot"]["id"], _is_idle)
+    _await_new(tenant, "snapshot", made["snapshot"]["id"])
 
 
 def release(tenant: Tenant, ident: str) -> None:

@@ -20,6 +20,7 @@ from bob.services.deploy.intent import Intent, Item, prepare, refuse_unplaced
 from bob.services.deploy.rollout import await_serving
 from bob.services.tls.endpoint import (
     HAPROXY,
+    S3_PORT,
     Listeners,
     ca_file,
     configured_url,
@@ -177,6 +178,9 @@ def await_answer(
             tls = None if offered.plain else _tls(consul, offered, instances[router], directory)
             reply = ask(instances[router], name, Deadline(HEALTHY_SECONDS), paths, tls)
             replies[name] = _with_https_url(reply, consul, offered)
+            if name == "radosgw":
+                url = https_url((*public_hosts(consul), instances[router][0].address)[0], S3_PORT)
+                replies[name] = Reply(url, "")
     return Outcome(instances, replies)
 
 

@@ -19,6 +19,7 @@ from bob.paths import read_private, write_private
 from bob.services.configuration.store import newest
 from bob.services.specs import read_spec
 
+S3_PORT = 7780
 KEYSTONE, KEEPALIVED, HAPROXY = "keystone", "keepalived", "haproxy"
 PUBLIC_CA, INTERNAL_CA = "public", "internal"
 OWN_CA = "_own"  # root CA of the operator's certificate; not a valid name for Bob's own CAs

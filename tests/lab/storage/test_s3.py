@@ -86,7 +86,10 @@ def test_others_reach_nothing(cloud, studio, other, keys):
     assert http(keys, "GET", bucket).status_code == 403
     page = http(keys, "GET", f"{bucket}/page")
     assert (page.text, page.headers["Content-Security-Policy"]) == ("<script>", "sandbox")
-    assert http(keys, "GET", f"https://{cloud.shared}/radosgw/").status_code == 404
+    assert (
+        http(keys, "GET", f"https://{cloud.shared}/radosgw/{studio.id}:photos/page").status_code
+        == 404
+    )
     token = {"X-Auth-Token": other.openstack(other.login).auth_token}
     swift = f"{keys['AWS_ENDPOINT_URL']}/swift/v1/AUTH_{studio.id}/photos"
     assert http(keys, "GET", swift, headers=token).status_code == 403

@@ -10,6 +10,7 @@ from bob.backups import steps
 from bob.backups.catalog import Backup, Part
 from bob.backups.diffs import HEADER, Framing
 from bob.backups.operations import recover_disks
+from bob.backups.rbd import Gone, Rbd
 from bob.backups.restic import Damaged, NoRepository, TargetFault, explain
 from bob.backups.steps import is_too_full
 from bob.backups.target import Target, checked_url
@@ -89,3 +90,13 @@ def test_a_recovery_that_cannot_fit_is_refused_before_it_copies(monkeypatch):
     monkeypatch.setattr(steps, "free_bytes", lambda _: 7 * 10**9)
     with pytest.raises(PreflightRefused, match="need up to 8 GB, and Ceph has 7 GB"):
         recover_disks._check_space(None, store, [backup])
+
+
+def test_snapshots_are_listed_while_another_image_is_deleted():
+    class Busy(Rbd):
+        def ask(self, *words):
+            if {"--long", "vms/gone"} & {*words}:
+                raise Gone("(2) No such file")
+            return ["gone", "kept"] if words[0] == "ls" else [{"name": "old"}]
+
+    assert [*Busy(None).all_snapshots("vms")] == [("vms/kept", "old")]
