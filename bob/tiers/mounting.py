@@ -86,7 +86,7 @@ class Mounts:
 
 def _mount(name: str, tier: Tier) -> str:
     """Mount an export, so that systemd stops the VMs before it unmounts it. Return any error."""
-    version = "" if "vers=" in tier.options else "vers=4"  # the highest minor version of both
+    version = "" if "vers=" in tier.options else "vers=4.1"  # with 4.2, some servers read zeros
     options, place = ",".join(filter(None, (OPTIONS, version, tier.options))), nas.MOUNTS / name
     ended = attempt(
         "systemd-mount", "--quiet", "--collect", "--fsck=no", "--type=nfs", f"--options={options}",

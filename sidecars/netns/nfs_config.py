@@ -50,7 +50,10 @@ objecter_inflight_op_bytes = 33554432
 
 
 def ganesha(config: Json, address: str) -> str:
-    """Render ganesha.conf. NFS 4.0 is off, because its callbacks would go out from the host."""
+    """Render ganesha.conf, for NFS 4.1 only.
+
+    The callbacks of 4.0 would go out from the host. With 4.2, Ganesha 4.3 answers reads with zeros.
+    """
     user = _word(config["user"])
     exports = "".join(
         f"""\
@@ -69,7 +72,7 @@ NFS_CORE_PARAM {{
   Enable_NLM = false; Enable_RQUOTA = false; RPC_Ioq_ThrdMax = 32; Allow_Set_Io_Flusher_Fail = true;
 }}
 NFSv4 {{
-  Minor_Versions = 1, 2; Lease_Lifetime = 20; Grace_Period = 30; RecoveryBackend = rados_ng;
+  Minor_Versions = 1; Lease_Lifetime = 14; Grace_Period = 30; RecoveryBackend = rados_ng;
   Only_Numeric_Owners = true;
 }}
 NFS_KRB5 {{ Active_krb5 = false; }}

@@ -85,7 +85,7 @@ def test_an_unfit_export_is_refused_with_its_reason(host):
     assert "no_root_squash" in probe(host, checking="n1")
     serve(host)
     becomes(host, "", checking="n1")
-    assert {"vers=4.2", "hard"} <= {*host.run("findmnt -no OPTIONS /srv/bob-nas/filer").split(",")}
+    assert {"vers=4.1", "hard"} <= {*host.run("findmnt -no OPTIONS /srv/bob-nas/filer").split(",")}
 
 
 def test_a_confined_qemu_opens_a_volume_and_backups_see_its_lock(host):

@@ -60,9 +60,12 @@ def client(settings, directory, script):
 
 
 def mounting(share, place="/data"):
-    """BusyBox has no mount.nfs4, which would add the address."""
+    """BusyBox has no mount.nfs4, which would add the address. NFS knows a client by its name."""
     address = share["export"].partition(":")[0]
-    return f"mkdir -p {place}; mount -t nfs4 -o vers=4.2,addr={address} {share['export']} {place}"
+    return (
+        f"hostname $(cat /w/index.html); mkdir -p {place}; "
+        f"mount -t nfs4 -o vers=4.1,addr={address} {share['export']} {place}"
+    )
 
 
 def await_finding(cloud, text):
