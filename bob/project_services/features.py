@@ -75,7 +75,7 @@ def check(consul: Consul, feature: str, release: str, *, with_cloud: bool) -> No
 def preparing(services: Collection[str]) -> list[Request]:
     """Return the operation that creates the pools and users of these services, if they need any."""
     names = sorted(NEEDS.keys() & {*services})
-    params = {"services": names, "same_disks": True}
+    params = {"prepare": names, "same_disks": True}
     return [Request("deploy-storage", record.NAME, params)] if names else []
 
 

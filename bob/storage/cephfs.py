@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from bob.clients.ceph import Ask
+from bob.operations.record import ROBOT
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.storage import files, record, tiers
 from bob.storage.optional import DATA, FILE_SYSTEM, METADATA
@@ -25,8 +26,8 @@ class FileSystem(Step[OperationContext]):
     title = "Start or stop CephFS, for shares"
 
     def probe(self, context: OperationContext) -> Probe:
-        if METADATA not in record.read(context).pools:
-            return DONE
+        if METADATA not in record.read(context).pools or context.operation.requested_by == ROBOT:
+            return DONE  # an operator may have stopped it for a repair
         found = _map(context)
         if not _wanted(context):
             return needed("it is up") if found.get("max_mds") or found.get("up") else DONE

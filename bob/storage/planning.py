@@ -18,7 +18,7 @@ from bob.waiting import Deadline
 
 DISKS, ERASE = "disks", "erase"  # agent task kinds
 SAME_DISKS = "same_disks"  # a request parameter: add no disk, even if one is listed and empty
-WIPE, SERVICES = "wipe", "services"
+WIPE, SERVICES = "wipe", "prepare"
 
 
 class PlanDisks(Step[OperationContext]):

@@ -20,7 +20,7 @@ class DeployStorage(Kind):
     """Deploy or extend Ceph. Idempotent: a rerun adds new disks and moves monitors to servers.
 
     The target is `ceph`. The parameter `wipe` lists, by host, the disks to erase and use, and
-    `services` the optional services to prepare for.
+    `prepare` the optional services to prepare for.
     """
 
     name = "deploy-storage"
