@@ -13,6 +13,8 @@ from bob.waiting import Deadline
 
 TUNED = {
     "global": {"mds_beacon_interval": 1, "mds_beacon_grace": 6},
+    # With the default of 5 s, a monitor would take its own ticks for a delay, and start over.
+    "mon": {"mon_tick_interval": 1},
     # A new MDS serves nobody while it waits for the clients, which may have died with the old one.
     "mds": {"mds_reconnect_timeout": 5, "mds_tick_interval": 1},
 }

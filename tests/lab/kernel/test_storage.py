@@ -55,7 +55,7 @@ def host(tmp_path_factory):
             "-cpu", "max", *made.drive("nas"), "-device", "virtio-blk-pci,drive=nas,serial=nas"
         )
         made.install_bob()
-        made.run("systemctl mask --now rpcbind.socket rpcbind")
+        made.run("systemctl mask --now rpcbind.socket rpcbind; systemctl stop nfs-ganesha")
         made.run("d=/dev/disk/by-id/virtio-nas; mke2fs -qt ext4 -m0 $d 200M; mount -m $d /export")
         yield made
     finally:

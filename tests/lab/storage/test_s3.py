@@ -132,10 +132,12 @@ def test_uploads_and_urls_outlast_a_power_loss(cloud, studio, keys):
     gateways = {each.node for each in cloud.instances("radosgw")}
     spare = gateways - {each.node for each in cloud.instances("keystone")}  # it has one instance
     forget_failures(cloud, victim := min(spare & cloud.holders() or spare))
-    loop = CLIENTS + "until [ -e stop ]; do {0}; touch began; done; {0}"
+    loop = "until [ -e stop ]; do {0}; touch began; done; {0}"
     with ThreadPoolExecutor() as pool:
         uploads = (each.split("\n")[0].split(";")[0] for each in ROUND_TRIPS)
-        loops = [pool.submit(client, keys, studio.directory, loop.format(e)) for e in uploads]
+        loops = [
+            pool.submit(client, keys, studio.directory, CLIENTS + loop.format(e)) for e in uploads
+        ]
         eventually((studio.directory / "began").exists, "the first upload")
         with cloud.without(victim):
             (studio.directory / "stop").touch()
