@@ -20,7 +20,7 @@ class DbPartition:
     """One partition. `db` has the fields of `record.Db`. Methods raise `Refused` or `OSError`."""
 
     def __init__(self, work: Work, osd: str, db: Mapping[str, Any]) -> None:
-        self._work, self._osd, self._db, self._disk = work, osd, db, Path(db["disk"])
+        self._work, self._osd, self._db, self._disk = work, osd, db, Path(db["disk"]).resolve()
         self._devices = Devices(work.machine.path("/"))
         self.path = work.machine.path(PARTITIONS) / osd
 
@@ -29,11 +29,16 @@ class DbPartition:
         if self._osd not in (table := self._table()):
             entry = f"size={self._db['size'] // 1024}KiB, type={DB_TYPE}, uuid={self._osd}\n"
             run(*SFDISK, "--append" if table else "--label=gpt", str(self._disk), text=entry)
-        # Its neighbours are in use, so the kernel cannot reread the whole table.
-        self._work.check_output("partx", "--update", str(self._disk))
-        self._work.check_output("udevadm", "wait", "--timeout=60", str(self.path))
+        self._settle()  # udev rereads the table, and so replaces all nodes, unless one is in use
+        if not Path(node := self._table()[self._osd]).exists():
+            self._work.check_output("partx", "--add", f"--nr={_number(node)}", str(self._disk))
+        self._work.check_output("udevadm", "wait", "--settle", "--timeout=120", str(self.path))
         if self._devices.label(self.path) != self._osd:
             self._devices.clear(self.path)  # of a purged OSD that had this place
+            self._settle()
+
+    def _settle(self) -> None:
+        self._work.check_output("udevadm", "settle")
 
     def check(self) -> None:
         """Raise unless it is there, with its OSD's label."""
@@ -43,13 +48,14 @@ class DbPartition:
     def release(self) -> None:
         """Give up the place of a purged OSD. With the last one, the SSD is blank again."""
         if self._disk.exists() and (node := (table := self._table()).get(self._osd)):
-            number = node[len(node.rstrip("0123456789")) :]
+            number = _number(node)
             if self.path.exists():
                 self._work.check_output("partx", "--delete", f"--nr={number}", str(self._disk))
             if len(table) == 1:
                 self._devices.clear(self._disk)
             else:
                 run(*SFDISK, "--delete", str(self._disk), number)
+            self._settle()
 
     def _table(self) -> dict[str, str]:
         """Return the partitions' nodes by UUID."""
@@ -64,3 +70,7 @@ class DbPartition:
         if {each["type"].lower() for each in found} != {DB_TYPE}:
             raise Refused(f"{self._disk} has other data")
         return {each["uuid"].lower(): each["node"] for each in found}
+
+
+def _number(node: str) -> str:
+    return node[len(node.rstrip("0123456789")) :]

@@ -21,5 +21,6 @@ if [ "${4-}" = prepare ]; then
   setpriv --reuid=42407 --regid=42407 --clear-groups test -w "$home/volumes" ||
     fail "only root can enter it: chmod 755 its top directory"
 fi
-flock -n -E 0 "$home/hosts/$host" dd if=/dev/urandom of="$home/hosts/$host" bs=4k count=1 conv=fsync status=none
+dd if=/dev/urandom of="$home/hosts/$host" bs=4k count=1 conv=fsync status=none
+flock -n -E 0 "$home/hosts/$host" true # QEMU needs locks
 stat -f -c '%S %b %a' "$home"

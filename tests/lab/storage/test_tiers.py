@@ -58,8 +58,8 @@ def write(studio, word):
     studio.ssh("db", f"for d in /dev/vd[b-z]; do echo {word} | dd of=$d conv=fsync; done")
 
 
-def read(cloud):
-    return inside(cloud, "db", "head -qn1 /dev/vd[b-z]")
+def read(studio):
+    return inside(studio.cloud, "db", "head -qn1 /dev/vd[b-z]", "--key", studio.key)
 
 
 def tiers(studio):
@@ -78,16 +78,16 @@ def test_a_disk_moves_through_all_tiers_and_is_restored_there(cloud, studio, exp
         cloud.bob("vm", "backup", "db")
         for name in ("second", "filer"):
             studio.bob("vm", "disk", "move", "db", "vdb", name)
-            assert (tiers(studio), read(cloud)) == ([(name, False)], ["first"])
+            assert (tiers(studio), read(studio)) == ([(name, False)], ["first"])
         assert "1 volumes are on it" in said(cloud, "storage", "tier", "rm", "filer", "--yes")
         assert "no snapshots" in studio.bob("vm", "snapshot", "db", code=2)
         studio.bob("vm", "disk", "grow", "db", "vdb", "2")
         eventually(lambda: studio.ssh("db", "cat /sys/block/vdb/size") == str(2**22), "2 GiB")
         write(studio, "later")
         cloud.bob("vm", "restore", "db", "--yes")
-        assert read(cloud) == ["first"]
+        assert read(studio) == ["first"]
         studio.bob("vm", "disk", "move", "db", "vdb", "standard")
-        assert read(cloud) == ["first"]
+        assert read(studio) == ["first"]
         eventually(lambda: not [*export.glob("bob/volumes/*")], "an empty NAS")
 
 
@@ -103,7 +103,7 @@ def test_a_deleted_vm_comes_back_on_its_tiers_and_with_its_key(cloud, studio, ex
         cloud.bob("vm", "backup", "db")
         cloud.bob("vm", "rm", "db", "--yes")
         cloud.bob("vm", "restore", "db", "--yes")
-        assert read(cloud) == ["plain-text"] * 3
+        assert read(studio) == ["plain-text"] * 3
         assert tiers(studio) == [("second", False), ("filer", False), ("second", True)]
 
 
@@ -117,7 +117,7 @@ def test_an_erasure_coded_disk_is_restored_and_read_without_a_host(cloud, studio
         cloud.lab.on("n5", "systemctl disable --now ceph-osd@$(cat /var/lib/ceph/osd/*/whoami)")
         try:
             cloud.bob("vm", "restore", "db", "--yes")
-            assert read(cloud) == ["coded"]
+            assert read(studio) == ["coded"]
         finally:
             cloud.lab.on("n5", "systemctl enable --now ceph-osd@$(cat /var/lib/ceph/osd/*/whoami)")
         info = cloud.lab.on("n1", "rbd info volumes-archive/$(rbd ls volumes-archive)")
@@ -162,4 +162,4 @@ def test_an_array_has_one_driver_and_is_in_no_backup(cloud, studio, target, tmp_
         cloud.bob("service", "restart", "cinder", "--yes")
         cloud.bob("vm", "move", "db")
         assert consul(cloud.lab).kv.get("cinder/arrays").session not in (before, None)
-        assert read(cloud) == ["on-the-array"]
+        assert read(studio) == ["on-the-array"]
