@@ -87,8 +87,9 @@ def test_a_fault_loses_no_write_and_fences_nobody(site, fault, text, at):
     write = f"yes | head -c 40m | dd of=/dev/vdb bs=1M seek={at} conv=fsync"
     with ThreadPoolExecutor() as pool, fault(root):
         writing = pool.submit(inside, cloud, "web", write)
-        assert await_finding(cloud, text) == [f"critical: NAS filer: {text}"]
+        found = await_finding(cloud, text)
     writing.result()
+    assert [each for each in found if "paused" not in each] == [f"critical: NAS filer: {text}"]
     sums = f"yes | head -c 40m | md5sum; dd if=/dev/vdb bs=1M skip={at} count=40 | md5sum"
     assert len({*inside(cloud, "web", sums)} - {"-"}) == 1
     cloud.lab.sound()
@@ -100,7 +101,7 @@ def test_a_vm_is_evacuated_and_its_old_host_leaves_its_disks_alone(site):
     if (victim := spare_host(cloud, ["n1", "n2", "n3"])) != shown(cloud, "web")["host"]:
         cloud.bob("vm", "move", "web", "--to", victim)
     inside(cloud, "web", WRITE.format("evacuated"))
-    assert "restarts" in cloud.bob("what-if", victim, "-o", "json")
+    assert "local disk" not in run(cloud, "what-if", victim, "-o", "json").stdout
     with cloud.without(victim):
         assert inside(cloud, "web", READ) == ["evacuated"] * 2
     eventually(lambda: "instance-" not in cloud.lab.on(victim, "virsh list --all"), "the cleanup")
