@@ -99,7 +99,7 @@ def test_a_fault_loses_no_write_and_fences_nobody(site, fault, text, at):
 def test_a_vm_is_evacuated_and_its_old_host_leaves_its_disks_alone(site):
     cloud, _ = site
     if (victim := spare_host(cloud, ["n1", "n2", "n3"])) != shown(cloud, "web")["host"]:
-        cloud.bob("vm", "move", "web", "--to", victim)
+        cloud.bob("vm", "move", "web", victim)
     inside(cloud, "web", WRITE.format("evacuated"))
     assert "local disk" not in run(cloud, "what-if", victim, "-o", "json").stdout
     with cloud.without(victim):
