@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
-import time
 from pathlib import Path
 from typing import Any
 
 from sidecars.runtime.nas import MOUNTS
+from sidecars.runtime.waiting import becomes_true
 
 MOUNT_SECONDS = 120.0
 
 
 def await_mount(file: Path) -> None:
     """Wait for a file's export, which the agent mounts some time after a boot."""
-    place, deadline = MOUNTS / file.relative_to(MOUNTS).parts[0], time.monotonic() + MOUNT_SECONDS
-    while f" {place} " not in Path("/proc/self/mountinfo").read_text(errors="replace"):
-        if time.monotonic() > deadline:
-            raise OSError(f"{place} is not mounted: see bob doctor")
-        time.sleep(1)
+    place, table = MOUNTS / file.relative_to(MOUNTS).parts[0], Path("/proc/self/mountinfo")
+    if not becomes_true(
+        lambda: f" {place} " in table.read_text(errors="replace"), MOUNT_SECONDS, 1
+    ):
+        raise OSError(f"{place} is not mounted: see bob doctor")
 
 
 def attach_files(driver: Any) -> None:

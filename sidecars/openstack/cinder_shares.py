@@ -12,6 +12,8 @@ from cinder.volume import driver
 from eventlet import tpool
 from oslo_config import cfg
 
+from sidecars.runtime.waiting import becomes_true
+
 FILE_SYSTEM, POOL, GIB = "shares", "shares.data", 2**30
 CONSENT = "delete"
 CALL_SECONDS, STATS_SECONDS, CLONE_SECONDS = 120, 30.0, 7 * 86400.0
@@ -79,14 +81,15 @@ class Driver(driver.BaseVD):  # type: ignore[misc]
         self._subvolume("snapshot rm", snapshot.volume_id, snap_name=snapshot.id, force=True)
 
     def create_volume_from_snapshot(self, volume: Any, snapshot: Any) -> None:
-        source, deadline = snapshot.volume_id, time.monotonic() + CLONE_SECONDS
+        source = snapshot.volume_id
         self._subvolume("snapshot clone", source, snap_name=snapshot.id, target_sub_name=volume.id)
-        state = "pending"
-        while state in ("pending", "in-progress") and time.monotonic() < deadline:
-            time.sleep(2)
+
+        def progress() -> str:
             found = self._ask("fs clone status", vol_name=FILE_SYSTEM, clone_name=volume.id)
-            state = found["status"]["state"]
-        if state != "complete":
+            return str(found["status"]["state"])
+
+        becomes_true(lambda: progress() not in ("pending", "in-progress"), CLONE_SECONDS, 2)
+        if (state := progress()) != "complete":
             raise exception.VolumeBackendAPIException(data=f"the copy is {state}")
         self.extend_volume(volume, volume.size)
 

@@ -97,7 +97,7 @@ def sync(consul: Consul, store: ClusterRecords) -> dict[str, Account]:
 
 
 def remove(store: ClusterRecords, project: str) -> None:
-    """Delete a project's buckets with their objects. After `Temporary`, a retry goes on."""
+    """Delete a project's buckets with their objects. After `Temporary`, a retry resumes."""
     if _user(project) in _admin("user", "list"):
         _admin("user", "rm", "--purge-data", f"--uid={_user(project)}")
     for prefix in (S3_USAGE, S3_QUOTAS):
