@@ -1,15 +1,19 @@
 """Deregisters instances from Consul's catalog whose allocation has ended.
 
 An agent deregisters an instance with the token that registered it. If Nomad has revoked that token
-first, as when a host returns from a power loss, Consul 1.14 keeps the instance. Its failing check
-would block `bob update` for good. A live instance would be registered again by its agent.
+first, as when a host returns from a power loss, Consul 1.14 keeps the instance, and its check keeps
+its last status. A failing one would block `bob update` for good, and a passing one would attract
+requests. A live instance would be registered again by its agent.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import partial
+from math import inf
 
+from bob import logs
+from bob.clients.consul import Check
 from bob.operations.duty import Action, Do, Memory
 from bob.operations.step import LeaderContext
 from bob.state.status.snapshot import allocation_of
@@ -17,6 +21,7 @@ from bob.state.view import ClusterView
 
 INTERVAL = 10.0
 GRACE_SECONDS = 30.0  # the agent usually deregisters it within a second
+SWEEP_SECONDS = 3600.0  # without a change; this also repeats a sweep that has failed
 
 
 class StaleInstances:
@@ -27,22 +32,48 @@ class StaleInstances:
 
     def decide(self, view: ClusterView, now: float, memory: Memory) -> Sequence[Action]:
         before: dict[tuple[str, str], float] = memory.get("since", {})
-        stale = _stale(view) if view.nomad_known else {}
+        stale = _stale(view, view.failing)
         since = memory["since"] = {instance: before.get(instance, now) for instance in stale}
-        return [
+        actions = [
             Do(f"deregister a stale instance of {name} on {node}", partial(_remove, node, ident))
             for (node, ident), name in stale.items()
             if now - since[node, ident] >= GRACE_SECONDS
         ]
+        if _is_sweep_due(view, now, memory):
+            actions.append(Do("look for stale instances that pass their checks", _sweep))
+        return actions
 
 
-def _stale(view: ClusterView) -> dict[tuple[str, str], str]:
+def _is_sweep_due(view: ClusterView, now: float, memory: Memory) -> bool:
+    """Schedule a sweep after allocations or live nodes change. A view has no passing checks."""
+    if not (view.nomad_known and view.services):
+        return False
+    running = {each.id for job in view.jobs.values() for each in job.allocations if not each.over}
+    if (seen := (running, {*filter(view.alive, view.specs)})) != memory.get("seen"):
+        memory["seen"], memory["due"] = seen, min(memory.get("due", inf), now + GRACE_SECONDS)
+    if now < memory["due"]:
+        return False
+    memory["due"] = now + SWEEP_SECONDS
+    return True
+
+
+def _sweep(context: LeaderContext) -> None:
+    """Deregister the stale instances that pass. Nomad is asked last, so it knows the new ones."""
+    passing = [each for each in context.consul.catalog.checks() if each.status != "critical"]
+    for (node, instance), name in _stale(context.view(), passing).items():
+        if all(each.over for each in context.nomad.state.allocations(name) if each.id in instance):
+            logs.get().info("stale instance", service=name, node=node)
+            _remove(node, instance, context)
+
+
+def _stale(view: ClusterView, checks: Iterable[Check]) -> dict[tuple[str, str], str]:
     """Map each stale instance's node and id to its service. Unknown jobs are ignored."""
     over = {each.id: each.over for job in view.jobs.values() for each in job.allocations}
     return {
         (check.node, check.service_id): check.service_name
-        for check in view.failing
-        if (allocation := allocation_of(check))
+        for check in checks
+        if view.nomad_known
+        and (allocation := allocation_of(check))
         and view.alive(check.node)
         and over.get(allocation, check.service_name in view.services)
     }

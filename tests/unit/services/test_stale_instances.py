@@ -30,13 +30,17 @@ def view(status=None, service="registry", node="n3", **changes):
     )
 
 
-def actions(*views):
-    """What the last of these views leads to."""
+def decided(*views):
     memory = {}
     return [
         StaleInstances().decide(each, number * GRACE_SECONDS, memory)
         for number, each in enumerate(views)
-    ][-1]
+    ]
+
+
+def actions(*views):
+    """The removals that the last of these views leads to."""
+    return [each for each in decided(*views)[-1] if each.title.startswith("deregister")]
 
 
 @pytest.mark.parametrize("stale", [view(), view("complete"), view("lost", service="sidecar")])
@@ -59,3 +63,26 @@ def test_it_is_deregistered_after_the_grace_period(stale):
 )
 def test_others_stay(kept):
     assert actions(kept, kept, kept) == []
+
+
+def test_passing_checks_are_read_once_after_a_change():
+    running, ended = (replace(view(each), failing=()) for each in ("running", "complete"))
+    assert [*map(len, decided(*[running] * 3, *[ended] * 3))] == [0, 1, 0, 0, 1, 0]
+
+
+@pytest.mark.parametrize(
+    ("seen", "now", "removed"),
+    [
+        (view("complete"), "complete", 1),
+        (view(), None, 1),
+        (view(), "running", 0),
+        (view("running"), "running", 0),
+        (view(nomad_known=False), None, 0),
+    ],
+)
+def test_one_whose_check_still_passes_is_deregistered_too(seen, now, removed):
+    context = Mock(view=lambda: seen)
+    context.consul.catalog.checks.return_value = [replace(seen.failing[0], status="passing")]
+    context.nomad.state.allocations.return_value = view(now).jobs["registry"].allocations
+    decided(view(), view())[-1][-1].act(context)
+    assert context.consul.catalog.deregister_service.call_count == removed
