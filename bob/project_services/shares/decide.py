@@ -2,15 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from bob.clients.openstack import Json
-from bob.project_services.shares.shares import MOST
+from bob.project_services.shares.shares import GATEWAY, MOST, OWNER
 from bob.project_services.tenant import NAME
 from bob.storage.optional import DATA
 from healthcheck.findings import Finding, Level
 
 FULL, LAST_NUMBER = 0.98, 65535
+LOST, NO_ADDRESS, IS_FULL = "CephFS does not have it", "has no address", "is full"
+CURES = {
+    LOST: "Backups do not hold shares. Delete it: bob share rm",
+    NO_ADDRESS: f"As a member: openstack port create --device-owner {GATEWAY} "
+    "--network NAME shares",
+    IS_FULL: "Delete files, or: bob share grow",
+}
 
 
 def exporting(old: Json, volumes: Sequence[Json], subvolumes: Mapping[str, Json]) -> Json:
@@ -46,13 +53,21 @@ def caps(config: Json) -> dict[str, str]:
     }
 
 
-def finding(volume: Json, info: Json | None, project: str) -> Finding | None:
-    """Report a share that is full, or that CephFS does not have. `info` is None if unknown."""
+def fault(volume: Json, info: Json | None, served: Collection[str]) -> str:
+    """Return what is wrong with a share, or "". `info` is None if unknown.
+
+    `served` has the projects whose gateway has an address.
+    """
+    if volume["status"] == "deleting":
+        return ""
+    if info == {}:
+        return LOST
+    if volume[OWNER] not in served:
+        return NO_ADDRESS
+    return IS_FULL if info and info["bytes_used"] >= FULL * volume["size"] * 2**30 else ""
+
+
+def finding(volume: Json, project: str, what: str) -> Finding:
+    """Describe a `fault`."""
     subject = f"share {(volume['name'] or volume['id'])[:64]!r} of {project!r}"
-    if info == {} and volume["status"] != "deleting":
-        cure = "Backups do not hold shares. Delete it: bob share rm"
-        return Finding(Level.WARNING, subject, "CephFS does not have it", cure, code=volume["id"])
-    if info and info["bytes_used"] >= FULL * volume["size"] * 2**30:
-        cure = "Delete files, or: bob share grow"
-        return Finding(Level.WARNING, subject, "is full", cure, code=volume["id"])
-    return None
+    return Finding(Level.WARNING, subject, what, CURES[what], code=volume["id"])

@@ -13,7 +13,7 @@ from dataclasses import replace
 from bob.clients.ceph import Ask, Ceph, CephRefused
 from bob.clients.consul import Consul
 from bob.clients.openstack import VOLUME, Client, Json
-from bob.errors import Temporary
+from bob.errors import Temporary, UsageError
 from bob.project_services.netns import sense
 from bob.project_services.netns.ports import Ports
 from bob.project_services.shares import decide, shares
@@ -35,6 +35,7 @@ class Gateways:
         self._consul, self._store = consul, store
         self._subvolumes: dict[str, Json] = {}
         self._private: dict[str, list[str]] = {}
+        self._names: dict[str, str] = {}
         self._granted: dict[str, object] = {}
         self._unused, self._due = sense.Lasting[str](UNUSED_SECONDS), 0.0
 
@@ -47,41 +48,54 @@ class Gateways:
         for each in ready:
             owned[each[shares.OWNER]].append(each)
         if now >= self._due:
-            self._subvolumes, self._private, self._due = {}, {}, now + AUDIT_SECONDS
+            self._subvolumes, self._private, self._names = {}, {}, {}
+            self._due = now + AUDIT_SECONDS
             self._granted = {
                 e["entity"]: (e["key"], e["caps"]) for e in ceph.get("auth ls")["auth_dump"]
             }
         with suppress(Temporary, CephRefused):  # known exports stay while CephFS is down
             self._inspect(ceph, [e["id"] for e in ready if e["id"] not in self._subvolumes])
-        found = sorted(
-            cloud.own("ports", device_owner=shares.GATEWAY), key=lambda e: e["created_at"]
-        )
-        ports = {each["project_id"]: each for each in reversed(found) if ipv4(each)}
-        for project in self._unused(ports.keys() - {e[shares.OWNER] for e in every}, now):
-            cloud.delete("ports", ports.pop(project)["id"])
+        ports = self._ports(cloud, {each[shares.OWNER] for each in every}, now)
         old = {e.key: Group.parse(e.value) for e in self._consul.kv.list(GROUPS + PREFIX)}
-        for project, port in ports.items():
-            key = GROUPS + PREFIX + port["id"]
+        keys, served = {group.project: key for key, group in old.items()}, set()
+        for project, volumes in owned.items():
+            if not (
+                port := _reserved(api, old.get(keys.get(project, "")), ports[project], volumes)
+            ):
+                continue
+            served.add(project)
+            key = keys.get(project, GROUPS + PREFIX + port["id"])
             group = old.get(key) or _new_group(port)
-            config = decide.exporting(group.config, owned[project], self._subvolumes)
+            config = decide.exporting(group.config, volumes, self._subvolumes)
             if config["exports"]:
                 old.pop(key, None)
                 group = replace(group, config=config | {"clients": self._clients(api, port)})
                 self._publish(ceph, key, group)
-                self._announce(api, PREFIX + port["id"], group, owned[project])
+                self._announce(api, key.removeprefix(GROUPS), group, volumes)
         for key, group in old.items():
             ceph.ask(Ask("auth rm", {"entity": f"client.{group.config['user']}"}, may_fail=True))
             self._store.put(key, None)
-        return self._findings(api, ready)
-
-    def _findings(self, api: Client, volumes: list[Json]) -> list[Finding]:
-        infos = [(each, self._subvolumes.get(each["id"])) for each in volumes]
-        bad = [
-            (e, info, Ports(api).project_name(e[shares.OWNER]))
-            for e, info in infos
-            if decide.finding(e, info, "")
+        return [
+            decide.finding(each, self._name(api, each[shares.OWNER]), fault)
+            for each in ready
+            if (fault := decide.fault(each, self._subvolumes.get(each["id"]), served))
         ]
-        return [found for each in bad if (found := decide.finding(*each))]
+
+    def _name(self, api: Client, project: str) -> str:
+        if project not in self._names:
+            self._names[project] = Ports(api).project_name(project)
+        return self._names[project]
+
+    def _ports(self, cloud: Tenant, owners: set[str], now: float) -> dict[str, list[Json]]:
+        """Return each project's reserved addresses, oldest first, and release those not in use."""
+        ports = defaultdict[str, list[Json]](list)
+        found = cloud.own("ports", device_owner=shares.GATEWAY)
+        for each in sorted(filter(ipv4, found), key=lambda each: each["created_at"]):
+            ports[each["project_id"]].append(each)
+        for project in self._unused(ports.keys() - owners, now):
+            for each in ports.pop(project):
+                cloud.delete("ports", each["id"])
+        return ports
 
     def _inspect(self, ceph: Ceph, idents: list[str]) -> None:
         place = {"vol_name": FILE_SYSTEM}
@@ -129,6 +143,21 @@ class Gateways:
             ):
                 body = {"metadata": {shares.EXPORT: export}}
                 api.ask(VOLUME, "POST", f"/volumes/{each['id']}/metadata", body, accept=(400, 404))
+
+
+def _reserved(api: Client, group: Group | None, ports: list[Json], volumes: list[Json]) -> Json:
+    """Return the port that holds a gateway's address, or {}. One that was deleted is recreated."""
+    if group is None:
+        return ports[0] if ports else {}
+    address = {"subnet_id": group.subnet, "ip_address": group.vip}
+    if found := next((each for each in ports if address in each["fixed_ips"]), None):
+        return found
+    if any(each["status"] != "deleting" for each in volumes):
+        tenant = Tenant(api, group.project)
+        with suppress(UsageError):  # another port has taken the address
+            network = tenant.get("subnets", group.subnet)["network_id"]
+            return shares.reserve(tenant, network, fixed_ips=[address])
+    return {}
 
 
 def _new_group(port: Json) -> Group:

@@ -144,6 +144,12 @@ def add(tenant: Tenant, name: str, size: int, network: str = "", source: str = "
     _await(tenant, "volume", ident, lambda found: not found or EXPORT in found["metadata"])
 
 
+def reserve(tenant: Tenant, network: str, **more: Any) -> Json:
+    """Create the port that holds the gateway's address."""
+    idle: Json = {"device_owner": GATEWAY, "admin_state_up": False, "security_groups": []}
+    return tenant.create("ports", name="shares", network_id=network, **idle, **more)
+
+
 def _ensure_gateway(tenant: Tenant, network: str, undo: ExitStack) -> None:
     """Reserve the gateway's address: by default on the project's own network, or else its VMs'."""
     visible = [each for each in tenant.visible("networks") if each["subnets"]]
@@ -160,8 +166,7 @@ def _ensure_gateway(tenant: Tenant, network: str, undo: ExitStack) -> None:
     near = [each["network_id"] for each in tenant.interfaces() or vms]
     if len(found := {*(chosen or near or (each["id"] for each in usable))}) != 1:
         raise UsageError("it is unclear which network gets the shares", cure="Choose: --network")
-    idle: Json = {"device_owner": GATEWAY, "admin_state_up": False, "security_groups": []}
-    port = tenant.create("ports", name="shares", network_id=found.pop(), **idle)
+    port = reserve(tenant, found.pop())
     undo.callback(tenant.delete, "ports", port["id"])
     if not ipv4(port):
         raise UsageError("Bob assigns no IPv4 addresses on that network", cure="Choose: --network")

@@ -69,6 +69,14 @@ def test_bad_input_and_cleanup_scripts_delete_nothing(cloud, studio, data):
     assert studio.ssh("right", "cat /data/kept") == "kept"
 
 
+def test_a_deleted_port_comes_back_under_the_running_gateway(cloud, studio, data):
+    neutron, before = studio.openstack(studio.login).network, sorted(pair(cloud, "nfs-"))
+    neutron.delete_port(old := neutron.find_port("shares"))
+    assert eventually(lambda: neutron.find_port("shares"), "a new port").fixed_ips == old.fixed_ips
+    studio.ssh("left", "echo still >/data/port")
+    assert (studio.ssh("right", "cat /data/port"), sorted(pair(cloud, "nfs-"))) == ("still", before)
+
+
 def test_a_full_share_is_one_finding_until_it_grows(cloud, studio, data):
     write = "dd if=/dev/zero of=/data/more bs=1M count=20 conv=fsync 2>&1; :"
     studio.ssh("left", "truncate -s 1020M /data/large")

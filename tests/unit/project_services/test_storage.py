@@ -7,6 +7,7 @@ from bob.metering import resources
 from bob.project_services.s3 import buckets
 from bob.project_services.s3.accounts import Account
 from bob.project_services.shares import decide
+from bob.project_services.shares.shares import OWNER
 from sidecars.netns import nfs_config
 
 EMPTY = {"user": "nfs-1", "exports": {}, "last": 0}
@@ -33,6 +34,20 @@ def test_a_new_share_gets_neither_the_number_nor_the_rights_of_a_deleted_one():
     assert config["exports"]["b"]["number"] == 2
     assert decide.caps(config)["mds"] == "allow rw path=/volumes/b"
     assert "ns-a" not in decide.caps(config)["osd"]
+
+
+@pytest.mark.parametrize(
+    ("status", "info", "served", "fault"),
+    [
+        ("available", None, ["p"], ""),
+        ("available", None, [], decide.NO_ADDRESS),
+        ("available", {}, [], decide.LOST),
+        ("available", {"bytes_used": 2**30}, ["p"], decide.IS_FULL),
+        ("deleting", {}, [], ""),
+    ],
+)
+def test_a_share_has_at_most_one_fault(status, info, served, fault):
+    assert decide.fault({"status": status, "size": 1, OWNER: "p"}, info, served) == fault
 
 
 @pytest.mark.parametrize(
