@@ -16,8 +16,10 @@ from bob.errors import Temporary
 from bob.keys import CEPH_KEYS
 from bob.operations.kind import DATA_LOSS
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
-from bob.storage import record
+from bob.storage import db_devices, record
+from bob.storage.disks import DB_PREFIX, Disk
 from bob.storage.monitors import hosts
+from bob.storage.planning import DISKS
 from bob.storage.record import Osd, Storage
 from bob.waiting import Deadline, sleep, wait_for
 
@@ -59,7 +61,7 @@ class StartOsds(Step[OperationContext]):
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         while lost := self._start(context, deadline):
             context.say(f"{len(lost)} disks have lost their data and become new OSDs")
-            self._replace(context, lost)
+            self._replace(context, lost, deadline)
         self.wait_until_done(context, deadline, interval=0.5)
 
     def _start(self, context: OperationContext, deadline: Deadline) -> list[str]:
@@ -81,10 +83,14 @@ class StartOsds(Step[OperationContext]):
             _warn(context, name, result)
         return [key for result in told.values() for key in result["lost"]]
 
-    def _replace(self, context: OperationContext, lost: Sequence[str]) -> None:
+    def _replace(self, context: OperationContext, lost: Sequence[str], deadline: Deadline) -> None:
         """Recreate lost OSDs with new ids, so that Ceph expects no data on them."""
         osds = record.read(context).osds
         new = {str(uuid.uuid4()): osds[key].model_copy(update={"id": None}) for key in lost}
+        for node in sorted({each.node for each in new.values() if each.db}):
+            hdds = {key: each for key, each in new.items() if each.db and each.node == node}
+            told = context.tasks.run(node, f"{self.name}-{DISKS}", DISKS, deadline)
+            new |= _with_new_dbs(context, node, hdds, [*map(Disk.parse, told["disks"])])
         _take_out(context, [osds[key] for key in lost])
 
         def replaced(now: Storage) -> Storage:
@@ -92,6 +98,21 @@ class StartOsds(Step[OperationContext]):
             return without.model_copy(update={"osds": {**without.osds, **new}})
 
         record.change(context, replaced)
+
+
+def _with_new_dbs(
+    context: OperationContext, node: str, hdds: Mapping[str, Osd], found: Sequence[Disk]
+) -> dict[str, Osd]:
+    """Find room for the DBs of recreated OSDs. The old partitions stay until the purge."""
+    known = record.read(context)
+    own = [each for each in (*known.osds.values(), *known.retired.values()) if each.node == node]
+    ssds, _ = db_devices.named({DB_PREFIX + e.db.disk for e in hdds.values() if e.db}, found, own)
+    plain = {key: each.model_copy(update={"db": None}) for key, each in hdds.items()}
+    assigned = db_devices.assign(plain, ssds, own)
+    for each in assigned.values():
+        if not each.db:
+            context.say(f"warning: {node}: no SSD has room for the DB of {each.disk}")
+    return assigned
 
 
 def _states(context: OperationContext) -> dict[str, Mapping[str, Any]]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import asdict, replace
 from typing import Any, cast
 
 import pytest
@@ -12,6 +12,7 @@ from bob.operations.duty import Do
 from bob.operations.record import Request
 from bob.services.catalogue.render import given
 from bob.storage import osds
+from bob.storage.disks import GB, Disk
 from bob.storage.duties import osds as osd_duty
 from bob.storage.duties import reserve
 from bob.storage.files import CAPS, CLIENTS, TUNED
@@ -21,7 +22,7 @@ from bob.storage.operations.make_room import KIND as MAKE_ROOM
 from bob.storage.operations.purge_osds import Purge
 from bob.storage.operations.replace_disk import KIND as REPLACE
 from bob.storage.pools import untuned
-from bob.storage.record import change
+from bob.storage.record import Db, change
 from bob.storage.report import FULL, RESERVE
 from bob.storage.sensing import look
 from bob.storage.steps import Capabilities, Clients
@@ -117,6 +118,18 @@ def test_a_dead_disk_is_neither_erased_nor_purged_before_that_is_safe(world: Sto
     Purge().apply(world.context(action.request), Deadline(60, world.clock))
     assert (1 in world.ceph.up, world.storage.retired) == (False, {})
     assert "erase" not in world.osd_tasks()
+
+
+@pytest.mark.parametrize(("ssd_gb", "fits"), [(150, True), (100, False)])
+def test_a_blank_hdd_gets_a_new_db_only_if_that_fits(world, ssd_gb, fits):
+    context, old = world.context(Request("deploy-storage", "ceph")), UUIDS["n2"]
+    db = Db(disk="/dev/ssd", identity="ssd", size=60 * GB)
+    hdd = world.storage.osds[old].model_copy(update={"db": db})
+    change(context, lambda now: now.model_copy(update={"osds": {**now.osds, old: hdd}}))
+    world.told["disks"] = [asdict(Disk(db.disk, db.disk, ssd_gb * GB, "db", identity="ssd"))]
+    osds.StartOsds()._replace(context, [old], Deadline(60, world.clock))
+    (new,) = world.storage.disks_of("n2").values()
+    assert (bool(new.db), world.storage.retired[old].db) == (fits, db)
 
 
 def reported(world: StorageWorld, **changes: Any) -> Any:
