@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any
 
@@ -39,11 +38,13 @@ class Nas:
         except Refused:  # the policy of an earlier Bob, until an export is attached
             return PROBE_SECONDS
         self._index = found.index
-        if found.value and (self._mounts or re.search(b'"(nfs|array)"', found.value.value)):
+        # Not `tiers.parse`: a host without exports need not load its models.
+        kinds = {e["kind"] for e in found.value.json()["tiers"].values()} if found.value else set()
+        if found.value and (self._mounts or kinds & {"nfs", "array"}):
             report = {"index": found.value.modify_index, "exports": self._reconcile(found.value)}
             if not (known := kv.get(key)) or known.json() != report:
                 kv.put(key, json.dumps(report))
-            if b'"kind":"array"' in found.value.value:
+            if "array" in kinds:
                 self._install_initiator()
         return 0.1
 
