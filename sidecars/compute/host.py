@@ -16,7 +16,7 @@ import re
 import shutil
 import sys
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import asdict, replace
 from ipaddress import IPv4Address
@@ -24,6 +24,7 @@ from pathlib import Path
 from typing import Any
 
 from sidecars.compute import capacity, cpus, own_macs, uplink, vm_nic
+from sidecars.compute.systemd import UNITS, bring_up, invocations, write
 from sidecars.compute.units import (
     CA,
     CEPH,
@@ -43,7 +44,6 @@ from sidecars.compute.units import (
     TRANSFER,
     Host,
     units,
-    version_of,
 )
 from sidecars.runtime import consul
 from sidecars.runtime.daemon import Daemon, serve
@@ -55,8 +55,6 @@ from sidecars.runtime.settings import secrets_directory
 
 HOSTS = "compute/hosts/"
 ROOTS = HOME / "root"  # the images, unpacked
-UNITS = Path("/etc/systemd/system")
-AT_BOOT = UNITS / "multi-user.target.wants"
 VMS, PORTS = Path("/var/lib/nova/instances"), Path("/var/lib/neutron")
 MODULE = Path("/sys/module/openvswitch")
 NICS, UP = Path("/sys/class/net"), 1
@@ -68,7 +66,6 @@ KVM, CREATE_VM = Path("/dev/kvm"), 0xAE01
 HYPERVISOR = "hypervisor.py"
 PROGRAMS = ("wire.py", "enter.sh", "guests.py", EMULATED, HYPERVISOR)  # shipped with this script
 CERTIFICATE = Path("/etc/bob/nomad/agent.pem")
-INVOCATIONS = Path("/run/systemd/units")
 CALM_SECONDS = 60.0
 CPU_SECONDS = 600.0  # how often other hosts' CPUs are reread; hosts join far less often
 ROLE_SECONDS = 60.0  # delay until a new server runs routers; the other servers' keep working
@@ -180,54 +177,6 @@ def with_storage(host: Host, ceph: str, any_on_ceph: Callable[[], bool], vms: Pa
     if any(vms.glob("*/disk")):
         return replace(host, closed=any_on_ceph())
     return replace(host, storage=fsid[1], closed=False)
-
-
-def systemctl(*words: str, check: bool = True) -> str:
-    """Run systemctl and return its output."""
-    return run("systemctl", *words, check=check)
-
-
-def write(place: Path, text: str) -> bool:
-    """Write a file with mode 0600, and return whether it changed."""
-    return write_if_changed(place, text, 0o600)
-
-
-def bring_up(wanted: Mapping[str, str]) -> list[str]:
-    """Install, enable and start the units, restarting outdated ones. Return those still down."""
-    changed = [write(UNITS / f"{name}.service", text) for name, text in wanted.items()]
-    if any(changed):
-        systemctl("daemon-reload")
-    if not all((AT_BOOT / f"{name}.service").is_symlink() for name in wanted):
-        systemctl("enable", *wanted)  # always reloads all of systemd's units
-    down = stopped(wanted)
-    for name, text in wanted.items():
-        stamp = STARTED / name
-        known = stamp.read_text().strip() if stamp.exists() else ""
-        if known != version_of(text):
-            LOG.info("starting %s", name)
-            systemctl("restart", name)
-        elif name in down:
-            systemctl("start", name, check=False)
-    return stopped(wanted)
-
-
-def stopped(units: Iterable[str]) -> list[str]:
-    """Return the units that are not running.
-
-    Units with an unmet start condition are excluded, since compute HA may be holding them back.
-    """
-    shown = systemctl("show", "-p", "ActiveState,ConditionResult", *units).split("\n\n")
-    runs = ("ActiveState=active", "ConditionResult=no")
-    return [
-        name
-        for name, lines in zip(units, shown, strict=True)
-        if not any(line in runs for line in lines.splitlines())
-    ]
-
-
-def invocations() -> int:
-    """Return a value that changes whenever a unit on this host starts or stops."""
-    return INVOCATIONS.stat().st_mtime_ns
 
 
 def raise_ends() -> None:
