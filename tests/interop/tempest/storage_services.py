@@ -16,7 +16,11 @@ def settings(cloud, usual):
     cloud.bob("storage", "tier", "add", "tempest", "--yes")
     more = {
         "service_available": {"swift": True},
-        "object-storage-feature-enabled": {"container_sync": False},
+        # Debian 12's gateway signs temporary URLs only with SHA-1.
+        "object-storage-feature-enabled": {
+            "container_sync": False,
+            "tempurl_digest_hashlib": "sha1",
+        },
         "volume": {"backend_names": "ceph,bob-tier-tempest"},
         "volume-feature-enabled": {"multi_backend": True},
     }
