@@ -269,13 +269,15 @@ def _router_host(api: Any, router: Any) -> str:
     return next((str(agent.host) for agent in agents if agent.ha_state == "active"), "")
 
 
-def said(machine: dict[str, Any], key: str, command: str, seconds: float = 60) -> str:
+def said(
+    machine: dict[str, Any], key: str, command: str, seconds: float = 60, user: str = "debian"
+) -> str:
     """What a command prints there; "" when nobody can log in."""
     try:
         done = subprocess.run(
             ["ssh", "-i", key, "-o", "BatchMode=yes", "-o", "ConnectTimeout=20",
              "-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile=/dev/null",
-             f"debian@{machine['address']}", command],
+             f"{user}@{machine['address']}", command],
             capture_output=True, text=True, timeout=seconds, check=False,
         )  # fmt: skip
     except subprocess.TimeoutExpired:  # its host went away under the session

@@ -9,9 +9,10 @@ import boto3
 import pytest
 from botocore.config import Config
 
+from tests.lab.clouds import said
 from tests.lab.company import eventually
 from tests.lab.everyday import MARKS as EVERYDAY
-from tests.lab.everyday import forget_failures, inside, shown
+from tests.lab.everyday import forget_failures, shown
 from tests.lab.harness import LONG
 from tests.lab.network import project
 
@@ -91,6 +92,10 @@ def share_failover(cloud, studio):
     active = cloud.lab.on(victim, "ceph fs dump 2>/dev/null | grep up:active")
     has_mds = f"{cloud.lab.sandbox.node(victim).addresses['mgmt']}:" in active
     stop = "touch /data/$$; touch /stop; until [ -e /ended ]; do sleep 1; done; cat /times"
+
+    def stopped(vm):  # not by `bob vm ssh`: that host may have the only Nova or Neutron
+        return eventually(lambda: said(vm, studio.key, stop, user="root"), "the end of the writes")
+
     with cloud.without(victim):
-        times = [[*map(float, inside(cloud, name, stop))] for name in studio.vms]
+        times = [[*map(float, stopped(vm).split())] for vm in studio.vms.values()]
     return [round(max(b - a for a, b in pairwise(each)), 1) for each in times], has_mds

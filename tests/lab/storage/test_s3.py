@@ -2,6 +2,7 @@
 
 import io
 import random
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -141,7 +142,9 @@ def test_uploads_and_urls_outlast_a_power_loss(cloud, studio, keys):
         eventually((studio.directory / "began").exists, "the first upload")
         with cloud.without(victim):
             (studio.directory / "stop").touch()
+            began = time.monotonic()
             parts.append(api.upload_part(**place, PartNumber=2, Body=b"end"))
+            print(f"the next part took {time.monotonic() - began:.0f} s")
             listed = [{"PartNumber": n, "ETag": each["ETag"]} for n, each in enumerate(parts, 1)]
             api.complete_multipart_upload(**place, MultipartUpload={"Parts": listed})
             assert http(keys, "GET", url).content == DATA + b"end"

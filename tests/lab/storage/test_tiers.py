@@ -1,14 +1,13 @@
 """Volumes on each kind of tier: moves, backups and restores."""
 
-from contextlib import contextmanager
-
 import pytest
 
 from tests.lab import nas
 from tests.lab.company import eventually
 from tests.lab.end_state import consul
-from tests.lab.everyday import inside, run, shown
+from tests.lab.everyday import run, shown
 from tests.lab.storage.site import MARKS
+from tests.lab.storage.volumes import read, tier, tiers, vm, write
 
 pytestmark = MARKS
 # No array's driver runs without its array, so Cinder's RBD driver stands in.
@@ -21,16 +20,6 @@ san_password = very-secret
 """
 
 
-@contextmanager
-def tier(cloud, name, verb, *words):
-    cloud.bob("storage", *verb.split(), name, *words, "--yes")
-    try:
-        yield
-    finally:
-        gone = "storage", "tier", "rm", name, "--yes"
-        eventually(lambda: run(cloud, *gone).returncode == 0, f"the removal of {name}")
-
-
 @pytest.fixture(scope="module")
 def export(cloud, tmp_path_factory):
     with (
@@ -39,33 +28,6 @@ def export(cloud, tmp_path_factory):
         tier(cloud, "second", "tier add"),
     ):
         yield root
-
-
-@contextmanager
-def vm(studio, *disks):
-    studio.launch("db")
-    try:
-        for each in disks:
-            studio.bob("vm", "disk", "add", "db", "1", *each.split())
-        studio.ssh("db", f"until [ -b /dev/vd{'abcdef'[len(disks)]} ]; do sleep 1; done")
-        yield
-    finally:
-        for kind in ("vm", "backups"):
-            run(studio.cloud, kind, "rm", "db", "--yes")
-
-
-def write(studio, word):
-    studio.ssh("db", f"for d in /dev/vd[b-z]; do echo {word} | dd of=$d conv=fsync; done")
-
-
-def read(studio):
-    return inside(studio.cloud, "db", "head -qn1 /dev/vd[b-z]", "--key", studio.key)
-
-
-def tiers(studio):
-    return [
-        (e["tier"], e["encrypted"]) for e in studio.asked("vm", "disk", "ls", "db")["disks"][1:]
-    ]
 
 
 def said(cloud, *words):
@@ -97,9 +59,10 @@ def test_a_deleted_vm_comes_back_on_its_tiers_and_with_its_key(cloud, studio, ex
         search = "rbd export volumes-second/$each - | head -c 30M | grep -ac plain-text"
         found = cloud.lab.on("n1", f"for each in $(rbd ls volumes-second); do {search}; done; :")
         assert sorted(found.split()) == ["0", "1"]
-        before = shown(cloud, "db")["host"]
-        cloud.bob("vm", "move", "db")
-        assert shown(cloud, "db")["host"] != before
+        if cloud.lab.sandbox.equipment.debian == "trixie":  # see nas.SHARED
+            before = shown(cloud, "db")["host"]
+            cloud.bob("vm", "move", "db")
+            assert shown(cloud, "db")["host"] != before
         cloud.bob("vm", "backup", "db")
         cloud.bob("vm", "rm", "db", "--yes")
         cloud.bob("vm", "restore", "db", "--yes")

@@ -137,6 +137,11 @@ def test_a_silent_or_full_array_is_named(said, faults):
     assert len([*watching.findings(known, watching.capacities(answer, 60))]) == faults
 
 
+def test_a_large_volume_has_longer_to_move():
+    moving = [{"id": size, "size": size, "updated_at": "1970-01-01T00:00:00"} for size in (1, 1000)]
+    assert [each.subject for each in watching.slow_moves(moving, 7200)] == ["volume 1"]
+
+
 @pytest.mark.parametrize(
     ("path", "shared"), [("/srv/bob-nas/a/bob/instances", True), ("/var/lib/nova", False)]
 )
