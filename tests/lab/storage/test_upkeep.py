@@ -22,8 +22,8 @@ def test_rebalancing_waits_for_its_window_unless_replicas_are_missing(cloud):
     closed = (time.strftime("%H:%M", time.gmtime(time.time() + 3600 * e)) for e in (3, 4))
     osd = "ceph-osd@$(cat /var/lib/ceph/osd/*/whoami)"
     with ExitStack() as undo:
-        cloud.bob("storage", "window", f"{'-'.join(closed)} UTC")
-        undo.callback(cloud.bob, "storage", "window", "always")
+        cloud.bob("storage", "window", f"{'-'.join(closed)} UTC", "--yes")
+        undo.callback(cloud.bob, "storage", "window", "always", "--yes")
         # Ceph backfills only what its log no longer covers, and is done here within seconds.
         ceph("set nobackfill")
         undo.callback(ceph, "unset nobackfill")
