@@ -1,7 +1,7 @@
 """The host's part in `bob storage recover`. No disk is written to.
 
 args      {}: only report whether there is a monitor
-          {"collect": [OSD]}: stop these OSDs and the monitor, and read their maps
+          {"collect": [OSD]}: stop these OSDs, the monitor and the manager, and read the maps
           {"mon": {"fsid": …, "mons": {node: address}}}: start a monitor with those maps
 payload   {"osds": {uuid: key}} to collect, {"keyring": text} for the monitor
 result    {"monitor": bool} or {"epoch": the newest map, "missing": [numbers of unread OSDs]}
@@ -27,6 +27,7 @@ def run(work: Work) -> dict[str, Any]:
     secrets = json.loads(work.payload or b"{}")
     units, unit = Units(work.machine, work.deadline), f"ceph-mon@{work.node}"
     if "collect" in work.args:
+        units.stop(f"ceph-mgr@{work.node}")  # it would not join the rebuilt monitor
         units.stop(unit, disable=True)
         monitor.set_aside(work)
         return _collect(work, [Spec(**osd) for osd in work.args["collect"]], secrets["osds"])

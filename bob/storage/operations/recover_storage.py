@@ -9,6 +9,7 @@ from typing import Any
 from bob.clients.ceph import Silent
 from bob.errors import Permanent, UsageError
 from bob.operations.kind import DATA_LOSS, Kind, SafetyCheck
+from bob.operations.once import Once
 from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.state.view import ClusterView
@@ -16,6 +17,7 @@ from bob.storage import files, osds, record
 from bob.storage.cephfs import FileSystem
 from bob.storage.clients import Capabilities
 from bob.storage.monitors import Managers, Monitors, addresses, hosts, monitors
+from bob.storage.optional import NEEDS
 from bob.storage.pools import Pools
 from bob.storage.steps import Clients, Configure, Install, Ready
 from bob.waiting import Deadline
@@ -96,6 +98,20 @@ class Rebuild(Step[OperationContext]):
         return dict(told)
 
 
+class RestartServices(Once):
+    """Restart the services on Ceph. An MDS that has outlived the monitors never joins new ones."""
+
+    name = "services"
+    title = "Restart the daemons of shares and S3, if deployed"
+
+    def run(self, context: OperationContext, deadline: Deadline) -> None:
+        view = context.view()
+        for job in sorted(NEEDS.keys() & view.services.keys()):
+            for each in context.nomad.state.allocations(job):
+                if each.running and view.alive(each.node_name):
+                    context.nomad.rollouts.restart(each.id)
+
+
 class RecoverStorage(Kind):
     """Recover Ceph from the loss of all monitors. The target is `ceph`."""
 
@@ -135,6 +151,7 @@ class RecoverStorage(Kind):
             Capabilities(),
             Clients(),
             FileSystem(),
+            RestartServices(),
         )
 
 
