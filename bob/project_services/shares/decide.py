@@ -11,11 +11,11 @@ from bob.storage.optional import DATA
 from healthcheck.findings import Finding, Level
 
 FULL, LAST_NUMBER = 0.98, 65535
-LOST, NO_ADDRESS, IS_FULL = "CephFS does not have it", "has no address", "is full"
+LOST, NO_ADDRESS, IS_FULL = "CephFS does not have it", "has no reserved address", "is full"
 CURES = {
     LOST: "Backups do not hold shares. Delete it: bob share rm",
-    NO_ADDRESS: f"As a member: openstack port create --device-owner {GATEWAY} "
-    "--network NAME shares",
+    NO_ADDRESS: "Check the project's port quota. For a new address, as a member: "
+    f"openstack port create --device-owner {GATEWAY} --network NAME shares",
     IS_FULL: "Delete files, or: bob share grow",
 }
 

@@ -34,7 +34,7 @@ class Gateways:
     def __init__(self, consul: Consul, store: ClusterRecords) -> None:
         self._consul, self._store = consul, store
         self._subvolumes: dict[str, Json] = {}
-        self._private: dict[str, list[str]] = {}
+        self._private: dict[tuple[str, str], list[str]] = {}
         self._names: dict[str, str] = {}
         self._granted: dict[str, object] = {}
         self._unused, self._due = sense.Lasting[str](UNUSED_SECONDS), 0.0
@@ -63,7 +63,8 @@ class Gateways:
                 port := _reserved(api, old.get(keys.get(project, "")), ports[project], volumes)
             ):
                 continue
-            served.add(project)
+            if port["id"]:
+                served.add(project)
             key = keys.get(project, GROUPS + PREFIX + port["id"])
             group = old.get(key) or _new_group(port)
             config = decide.exporting(group.config, volumes, self._subvolumes)
@@ -112,12 +113,12 @@ class Gateways:
     def _clients(self, api: Client, port: Json) -> list[str]:
         """Return the project's private subnets or, on a network with others, its VMs' addresses."""
         tenant, network = Tenant(api, port["project_id"]), port["network_id"]
-        if port["id"] not in self._private:
+        if (key := (tenant.project, network)) not in self._private:
             own = {e["id"] for e in tenant.own("networks") if e["provider:network_type"] == "vxlan"}
             own -= {each["object_id"] for each in tenant.visible("rbac-policies")}
             subnets = tenant.own("subnets", ip_version="4") if network in own else ()
-            self._private[port["id"]] = sorted(e["cidr"] for e in subnets if e["network_id"] in own)
-        return self._private[port["id"]] or sorted(
+            self._private[key] = sorted(e["cidr"] for e in subnets if e["network_id"] in own)
+        return self._private[key] or sorted(
             ipv4(each)["ip_address"]
             for each in tenant.own("ports", network_id=network)
             if ipv4(each) and each["device_owner"].startswith("compute:")
@@ -146,18 +147,25 @@ class Gateways:
 
 
 def _reserved(api: Client, group: Group | None, ports: list[Json], volumes: list[Json]) -> Json:
-    """Return the port that holds a gateway's address, or {}. One that was deleted is recreated."""
+    """Return the port that holds a gateway's address, or {}. One that was deleted is recreated.
+
+    If Neutron refuses that although the address is free, as for a full quota, the port has no id.
+    """
     if group is None:
         return ports[0] if ports else {}
     address = {"subnet_id": group.subnet, "ip_address": group.vip}
     if found := next((each for each in ports if address in each["fixed_ips"]), None):
         return found
-    if any(each["status"] != "deleting" for each in volumes):
-        tenant = Tenant(api, group.project)
-        with suppress(UsageError):  # another port has taken the address
-            network = tenant.get("subnets", group.subnet)["network_id"]
-            return shares.reserve(tenant, network, fixed_ips=[address])
-    return {}
+    tenant, in_use = Tenant(api, group.project), any(e["status"] != "deleting" for e in volumes)
+    if not (in_use and (subnets := tenant.visible("subnets", id=group.subnet))):
+        return {}
+    network = subnets[0]["network_id"]
+    if tenant.visible("ports", network_id=network, fixed_ips=f"ip_address={group.vip}"):
+        return {}
+    try:
+        return shares.reserve(tenant, network, fixed_ips=[address])
+    except UsageError:
+        return {"id": "", "project_id": group.project, "network_id": network}
 
 
 def _new_group(port: Json) -> Group:

@@ -71,7 +71,14 @@ def test_bad_input_and_cleanup_scripts_delete_nothing(cloud, studio, data):
 
 def test_a_deleted_port_comes_back_under_the_running_gateway(cloud, studio, data):
     neutron, before = studio.openstack(studio.login).network, sorted(pair(cloud, "nfs-"))
-    neutron.delete_port(old := neutron.find_port("shares"))
+    admin = cloud.openstack().network
+    quota = admin.get_quota(studio.id).ports
+    admin.put(f"/quotas/{studio.id}", json={"quota": {"port": 0, "force": True}}).raise_for_status()
+    try:
+        neutron.delete_port(old := neutron.find_port("shares"))
+        await_finding(cloud, "has no reserved address")
+    finally:
+        admin.update_quota(studio.id, ports=quota)
     assert eventually(lambda: neutron.find_port("shares"), "a new port").fixed_ips == old.fixed_ips
     studio.ssh("left", "echo still >/data/port")
     assert (studio.ssh("right", "cat /data/port"), sorted(pair(cloud, "nfs-"))) == ("still", before)

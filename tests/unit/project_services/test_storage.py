@@ -1,12 +1,14 @@
 """Shares and buckets."""
 
+from unittest.mock import Mock
+
 import pytest
 
 from bob.errors import UsageError
 from bob.metering import resources
 from bob.project_services.s3 import buckets
 from bob.project_services.s3.accounts import Account
-from bob.project_services.shares import decide
+from bob.project_services.shares import decide, gateways
 from bob.project_services.shares.shares import OWNER
 from sidecars.netns import nfs_config
 
@@ -48,6 +50,17 @@ def test_a_new_share_gets_neither_the_number_nor_the_rights_of_a_deleted_one():
 )
 def test_a_share_has_at_most_one_fault(status, info, served, fault):
     assert decide.fault({"status": status, "size": 1, OWNER: "p"}, info, served) == fault
+
+
+@pytest.mark.parametrize(
+    ("holders", "status", "port"), [([], 201, "new"), ([], 409, ""), ([{"id": "vm"}], 409, None)]
+)
+def test_a_gateway_without_its_port_stops_only_if_the_address_is_taken(holders, status, port):
+    listed = {"subnets": [{"network_id": "n"}], "ports": holders}
+    api = Mock(listed=lambda _service, _path, kind, **_: listed[kind])
+    api.request.return_value = Mock(status=status, json=lambda: {"port": {"id": "new"}})
+    group = Mock(project="p", subnet="s", vip="10.0.0.5")
+    assert gateways._reserved(api, group, [], [{"status": "available"}]).get("id") == port
 
 
 @pytest.mark.parametrize(
