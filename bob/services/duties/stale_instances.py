@@ -9,7 +9,6 @@ requests. A live instance would be registered again by its agent.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from functools import partial
 from math import inf
 
 from bob import logs
@@ -25,45 +24,34 @@ SWEEP_SECONDS = 3600.0  # without a change; this also repeats a sweep that has f
 
 
 class StaleInstances:
-    """Deregisters stale instances. `memory` holds when each was first seen to be stale."""
+    """Schedules a sweep, since a view has no passing checks.
+
+    One is due after allocations or live nodes change, and while a stale instance fails its check.
+    """
 
     name = "stale-instances"
     interval = INTERVAL
 
     def decide(self, view: ClusterView, now: float, memory: Memory) -> Sequence[Action]:
-        before: dict[tuple[str, str], float] = memory.get("since", {})
-        stale = _stale(view, view.failing)
-        since = memory["since"] = {instance: before.get(instance, now) for instance in stale}
-        actions = [
-            Do(f"deregister a stale instance of {name} on {node}", partial(_remove, node, ident))
-            for (node, ident), name in stale.items()
-            if now - since[node, ident] >= GRACE_SECONDS
-        ]
-        if _is_sweep_due(view, now, memory):
-            actions.append(Do("look for stale instances that pass their checks", _sweep))
-        return actions
-
-
-def _is_sweep_due(view: ClusterView, now: float, memory: Memory) -> bool:
-    """Schedule a sweep after allocations or live nodes change. A view has no passing checks."""
-    if not (view.nomad_known and view.services):
-        return False
-    running = {each.id for job in view.jobs.values() for each in job.allocations if not each.over}
-    if (seen := (running, {*filter(view.alive, view.specs)})) != memory.get("seen"):
-        memory["seen"], memory["due"] = seen, min(memory.get("due", inf), now + GRACE_SECONDS)
-    if now < memory["due"]:
-        return False
-    memory["due"] = now + SWEEP_SECONDS
-    return True
+        if not view.nomad_known:
+            return ()
+        running = {e.id for job in view.jobs.values() for e in job.allocations if not e.over}
+        seen = running, {*filter(view.alive, view.specs)}
+        if (view.services and seen != memory.get("seen")) or _stale(view, view.failing):
+            memory["seen"], memory["due"] = seen, min(memory.get("due", inf), now + GRACE_SECONDS)
+        if now < memory.get("due", inf):
+            return ()
+        memory["due"] = now + SWEEP_SECONDS
+        return [Do("look for stale instances", _sweep)]
 
 
 def _sweep(context: LeaderContext) -> None:
-    """Deregister the stale instances that pass. Nomad is asked last, so it knows the new ones."""
-    passing = [each for each in context.consul.catalog.checks() if each.status != "critical"]
-    for (node, instance), name in _stale(context.view(), passing).items():
+    """Deregister the stale instances. Nomad is asked last, so it knows the new ones."""
+    checks = context.consul.catalog.checks()
+    for (node, instance), name in _stale(context.view(), checks).items():
         if all(each.over for each in context.nomad.state.allocations(name) if each.id in instance):
             logs.get().info("stale instance", service=name, node=node)
-            _remove(node, instance, context)
+            context.consul.catalog.deregister_service(node, instance)
 
 
 def _stale(view: ClusterView, checks: Iterable[Check]) -> dict[tuple[str, str], str]:
@@ -77,10 +65,6 @@ def _stale(view: ClusterView, checks: Iterable[Check]) -> dict[tuple[str, str], 
         and view.alive(check.node)
         and over.get(allocation, check.service_name in view.services)
     }
-
-
-def _remove(node: str, instance: str, context: LeaderContext) -> None:
-    context.consul.catalog.deregister_service(node, instance)
 
 
 DUTY = StaleInstances()

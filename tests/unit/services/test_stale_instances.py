@@ -1,7 +1,7 @@
 """An instance that outlives its allocation is taken out of Consul's catalog."""
 
 from dataclasses import replace
-from unittest.mock import Mock
+from unittest.mock import Mock, call
 
 import pytest
 
@@ -38,31 +38,9 @@ def decided(*views):
     ]
 
 
-def actions(*views):
-    """The removals that the last of these views leads to."""
-    return [each for each in decided(*views)[-1] if each.title.startswith("deregister")]
-
-
-@pytest.mark.parametrize("stale", [view(), view("complete"), view("lost", service="sidecar")])
-def test_it_is_deregistered_after_the_grace_period(stale):
-    assert actions(stale) == actions(stale, view("running"), stale) == []
-    (action,), context = actions(stale, stale), Mock()
-    action.act(context)
-    context.consul.catalog.deregister_service.assert_called_once_with("n3", INSTANCE)
-
-
-@pytest.mark.parametrize(
-    "kept",
-    [
-        view("running"),
-        view("pending"),
-        view(service="of-another-namespace"),
-        view(node="not-alive"),
-        view(nomad_known=False),
-    ],
-)
-def test_others_stay(kept):
-    assert actions(kept, kept, kept) == []
+def test_the_sweep_is_repeated_while_a_stale_instance_fails():
+    assert [*map(len, decided(*[view("complete")] * 4))] == [0, 1, 0, 1]
+    assert [*map(len, decided(*[view("running")] * 4))] == [0, 1, 0, 0]
 
 
 def test_passing_checks_are_read_once_after_a_change():
@@ -77,12 +55,17 @@ def test_passing_checks_are_read_once_after_a_change():
         (view(), None, 1),
         (view(), "running", 0),
         (view("running"), "running", 0),
+        (view("lost", service="sidecar"), None, 1),
+        (view("pending"), "pending", 0),
+        (view(service="of-another-namespace"), None, 0),
+        (view(node="not-alive"), None, 0),
         (view(nomad_known=False), None, 0),
     ],
 )
-def test_one_whose_check_still_passes_is_deregistered_too(seen, now, removed):
+@pytest.mark.parametrize("status", ["passing", "critical"])
+def test_only_an_instance_that_has_ended_is_deregistered(seen, now, removed, status):
     context = Mock(view=lambda: seen)
-    context.consul.catalog.checks.return_value = [replace(seen.failing[0], status="passing")]
+    context.consul.catalog.checks.return_value = [replace(seen.failing[0], status=status)]
     context.nomad.state.allocations.return_value = view(now).jobs["registry"].allocations
     decided(view(), view())[-1][-1].act(context)
-    assert context.consul.catalog.deregister_service.call_count == removed
+    assert context.consul.catalog.deregister_service.mock_calls == [call("n3", INSTANCE)] * removed
