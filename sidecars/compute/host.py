@@ -37,11 +37,10 @@ from sidecars.compute.units import (
     RESOLVER,
     RESOLVER_TEXT,
     ROUTER,
-    START,
     STARTED,
-    SWITCH_START,
     TPM_STATE,
     TRANSFER,
+    WRAPPERS,
     Host,
     units,
 )
@@ -274,7 +273,7 @@ class ComputeHost(Daemon):
             place.mkdir(mode=mode, parents=True, exist_ok=True)
         TPM_STATE.mkdir(mode=0o711, parents=True, exist_ok=True)
         write_if_changed(CONFIG / RESOLVER, RESOLVER_TEXT, 0o644)
-        programs = [self._task / name for name in (START, SWITCH_START, TRANSFER)]
+        programs = [self._task / name for name in (*WRAPPERS.values(), TRANSFER)]
         programs += self._task.glob(IPSEC)
         for file in (*self._secrets.glob("*.conf"), self._secrets / CA, *programs):
             self._install(CONFIG / file.name, file.read_text())

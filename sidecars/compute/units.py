@@ -15,10 +15,10 @@ HOME = Path("/var/lib/bob/compute")
 CONFIG = HOME / "etc"  # shared by all units, which see it as /etc/bob
 STARTED = Path("/run/bob/compute")  # <unit>: the version that was started last
 WIRE, SWITCH, COMPUTE = "bob-vm-wire", "bob-vm-switch", "nova-compute"
-ROUTER = "bob-vm-router"
+ROUTER, DHCP = "bob-vm-router", "bob-vm-dhcp"
 ROUTING = {
     ROUTER: ("Neutron L3 agent", "neutron-l3-agent"),
-    "bob-vm-dhcp": ("Neutron DHCP agent", "neutron-dhcp-agent"),
+    DHCP: ("Neutron DHCP agent", "neutron-dhcp-agent"),
     "bob-vm-metadata": ("Neutron metadata agent", "neutron-metadata-agent"),
 }
 MACS = "fa:b0:b0"  # the VMs' MAC prefix; Neutron's `base_mac`
@@ -70,7 +70,7 @@ BindReadOnlyPaths=/etc/hosts {config}/resolv.conf:/etc/resolv.conf {config}:/etc
 EMULATED, START, TRANSFER = "emulated.py", "start.py", "transfer.py"
 SWITCH_START = "switch.py"
 EXTENSIONS, IPSEC = "router.conf", "bob_ipsec.py"  # of the L3 agent, once they are deployed
-WRAPPERS = {COMPUTE: START, SWITCH: SWITCH_START}
+WRAPPERS = {COMPUTE: START, SWITCH: SWITCH_START, ROUTER: "router.py", DHCP: "dhcp.py"}
 TPM_STATE = Path("/var/lib/libvirt/swtpm")
 # Nova chooses among the host's firmware, and moves a TPM's state with its VM.
 ON_HOST, ISCSI = "on-host.sh", Path("/etc/iscsi")
@@ -116,9 +116,9 @@ class Host:
     cpu: Cpu | None = None
     """The CPU that the host offers VMs; None without KVM."""
     tpm: bool = False
+    """Whether the host can emulate a TPM."""
     nas: str = ""
     """Bob's directory on the export that holds all root disks, if there is one."""
-    """Whether the host can emulate a TPM."""
 
     @property
     def wire(self) -> str:
@@ -232,12 +232,12 @@ def units(
         files += [EXTENSIONS] if unit == ROUTER and EXTENSIONS in config else []
         words = [f"/usr/bin/{program}", *(f"--config-file /etc/bob/{name}" for name in files)]
         place = ALONE if alone else INSIDE.format(root=root, config=CONFIG)
-        if alone:
-            words.insert(0, ENTER.format(home=HOME, root=root, config=CONFIG))
-            files.append("enter.sh")
         if wrapper := WRAPPERS.get(unit):
             words.insert(0, f"/usr/bin/python3 /etc/bob/{wrapper}")
             files.append(wrapper)
+        if alone:
+            words.insert(0, ENTER.format(home=HOME, root=root, config=CONFIG))
+            files.append("enter.sh")
         if unit == COMPUTE:
             place += OF_LIBVIRT + OF_STORAGE
             if host.nas:  # or Nova would create the directory on the system disk

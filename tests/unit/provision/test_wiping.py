@@ -108,7 +108,16 @@ def test_what_runs_virtual_machines_ends_with_them(
 ) -> None:
     monkeypatch.setattr(units, "HOME", tmp_path / "home")
     monkeypatch.setattr(units, "CONFIG", tmp_path / "home/etc")
-    names = "nova.conf", "neutron.conf", "wire.py", "enter.sh", "start.py", "switch.py"
+    names = (
+        "nova.conf",
+        "neutron.conf",
+        "wire.py",
+        "enter.sh",
+        "start.py",
+        "switch.py",
+        "router.py",
+        "dhcp.py",
+    )
     config = dict.fromkeys(names, "")
     here = units.Host("n1", "10.0.0.11", "", kvm=True, datapath="system")
     found = units.units(here, Path("/images/1"), config, routes=True)

@@ -37,6 +37,8 @@ CONFIG = {
     "neutron.conf": "b",
     "wire.py": "c",
     "switch.py": "",
+    "router.py": "",
+    "dhcp.py": "",
     "start.py": "",
     "enter.sh": "d",
 }
