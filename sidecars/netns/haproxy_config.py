@@ -50,6 +50,8 @@ global
   hard-stop-after 1h
   mworker-max-reloads 20
   localpeer bob
+  # The HTTP client is unused, and loading the system's CAs for it is most of a reload's CPU time.
+  httpclient.ssl.verify none
 
 defaults
   load-server-state-from-file global

@@ -97,6 +97,8 @@ global
   group haproxy
   nbthread 1
   maxconn 900
+  # Or it would load the system's CAs for its unused HTTP client.
+  httpclient.ssl.verify none
   stats socket {namespace.directory}/haproxy.sock level user
 listen nfs
   mode tcp

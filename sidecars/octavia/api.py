@@ -7,6 +7,7 @@ the database instead.
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
@@ -19,12 +20,16 @@ from octavia.common import exceptions, keystone
 from octavia_lib.api.drivers.provider_base import ProviderDriver
 
 from sidecars.netns.records import PROTECTED_KEY, Json
-from sidecars.octavia import checks
+from sidecars.octavia import checks, graphs
 from sidecars.octavia.ownership import Ownership
 from sidecars.runtime import consul
 from sidecars.runtime.settings import secrets_directory, token_in
 
 NAME, NEW_PORT = "bob", "bob.new_port"
+# The responses at these paths name related objects by id, unlike statuses and statistics.
+SHOW = re.compile(
+    r".*/(loadbalancers|listeners|pools|members|healthmonitors|l7policies|rules)/[0-9a-f-]{36}"
+)
 OWNERSHIP = Ownership()
 CONSUL = consul.Consul(consul.AGENT, token_in(secrets_directory() / "token"), "")
 _call_provider = utils.call_provider
@@ -119,9 +124,12 @@ def application(environ: Json, start_response: Callable[..., Any]) -> Any:
             OWNERSHIP.neutron.delete_port(environ.pop(NEW_PORT))
         return start_response(status, *rest)
 
+    shows = environ["REQUEST_METHOD"] == "GET" and SHOW.fullmatch(environ["PATH_INFO"])
+    graphs.SHALLOW.set(bool(shows) and not environ.get("QUERY_STRING"))
     return _octavia(environ, respond)
 
 
+graphs.install()
 driver_factory.get_driver, utils.call_provider = get_driver, call_provider
 LoadBalancersController._create_vip_port_if_not_exist = staticmethod(create_port)
 keystone._NOAUTH_PATHS.append("/octavia/")  # version discovery needs no token

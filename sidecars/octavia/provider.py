@@ -21,7 +21,7 @@ from octavia.common.tls_utils import cert_parser
 
 from sidecars.netns import records
 from sidecars.netns.records import BALANCER, Group, Json, Status, digest
-from sidecars.octavia import checks, database, decide
+from sidecars.octavia import checks, database, decide, graphs
 from sidecars.octavia.decide import Progress, Tree
 from sidecars.octavia.ownership import Ownership
 from sidecars.runtime import consul
@@ -43,6 +43,7 @@ class Provider(Daemon):
     def __init__(self) -> None:
         super().__init__(address_of("provider"))
         service.prepare_service(["octavia-provider"])
+        graphs.install()
         token = token_in(secrets_directory() / "token")
         self._root, self._groups, self._reports, self._counters = (
             consul.Consul(consul.AGENT, token, each)
