@@ -99,7 +99,10 @@ class Rebuild(Step[OperationContext]):
 
 
 class RestartServices(Once):
-    """Restart the services on Ceph. An MDS that has outlived the monitors never joins new ones."""
+    """Restart the services on Ceph. An MDS that has outlived the monitors never joins new ones.
+
+    This runs even without a rebuild, which an earlier, aborted recovery may have done.
+    """
 
     name = "services"
     title = "Restart the daemons of shares and S3, if deployed"
