@@ -13,10 +13,11 @@ from dataclasses import replace
 from bob.clients.ceph import Ask, Ceph, CephRefused
 from bob.clients.consul import Consul
 from bob.clients.openstack import VOLUME, Client, Json
-from bob.errors import Temporary, UsageError
+from bob.errors import Temporary
 from bob.project_services.netns import sense
 from bob.project_services.netns.ports import Ports
 from bob.project_services.shares import decide, shares
+from bob.project_services.shares.addresses import Addresses
 from bob.project_services.tenant import Tenant, ipv4
 from bob.state.cluster_records import ClusterRecords
 from bob.storage import clients, record
@@ -25,7 +26,7 @@ from healthcheck.findings import Finding
 from sidecars.netns.records import GROUPS, NFS, Group
 
 PREFIX = f"{NFS}-"
-AUDIT_SECONDS, UNUSED_SECONDS = 60.0, 120.0
+AUDIT_SECONDS = 60.0
 
 
 class Gateways:
@@ -37,7 +38,7 @@ class Gateways:
         self._private: dict[tuple[str, str], list[str]] = {}
         self._names: dict[str, str] = {}
         self._granted: dict[str, object] = {}
-        self._unused, self._due = sense.Lasting[str](UNUSED_SECONDS), 0.0
+        self._addresses, self._due = Addresses(), 0.0
 
     def sync(self, api: Client, ceph: Ceph) -> list[Finding]:
         """Reconcile all gateways, and return what is wrong with shares. Raises `BobError`."""
@@ -50,27 +51,33 @@ class Gateways:
         if now >= self._due:
             self._subvolumes, self._private, self._names = {}, {}, {}
             self._due = now + AUDIT_SECONDS
+            self._addresses.retry()
             self._granted = {
                 e["entity"]: (e["key"], e["caps"]) for e in ceph.get("auth ls")["auth_dump"]
             }
         with suppress(Temporary, CephRefused):  # known exports stay while CephFS is down
             self._inspect(ceph, [e["id"] for e in ready if e["id"] not in self._subvolumes])
-        ports = self._ports(cloud, {each[shares.OWNER] for each in every}, now)
+        ports = self._addresses.ports(cloud, {each[shares.OWNER] for each in every}, now)
         old = {e.key: Group.parse(e.value) for e in self._consul.kv.list(GROUPS + PREFIX)}
         keys, served = {group.project: key for key, group in old.items()}, set()
         for project, volumes in owned.items():
-            if not (
-                port := _reserved(api, old.get(keys.get(project, "")), ports[project], volumes)
-            ):
+            key, own = keys.get(project, ""), ports[project]
+            if key:
+                group = old[key]
+            elif own:
+                key, group = GROUPS + PREFIX + own[0]["id"], _new_group(own[0])
+            else:
                 continue
-            if port["id"]:
+            in_use = any(each["status"] != "deleting" for each in volumes)
+            if not (address := self._addresses.ensure(api, group, own, in_use=in_use)):
+                continue
+            if address.reserved:
                 served.add(project)
-            key = keys.get(project, GROUPS + PREFIX + port["id"])
-            group = old.get(key) or _new_group(port)
             config = decide.exporting(group.config, volumes, self._subvolumes)
             if config["exports"]:
                 old.pop(key, None)
-                group = replace(group, config=config | {"clients": self._clients(api, port)})
+                allowed = self._clients(Tenant(api, project), address.network)
+                group = replace(group, config=config | {"clients": allowed})
                 self._publish(ceph, key, group)
                 self._announce(api, key.removeprefix(GROUPS), group, volumes)
         for key, group in old.items():
@@ -87,17 +94,6 @@ class Gateways:
             self._names[project] = Ports(api).project_name(project)
         return self._names[project]
 
-    def _ports(self, cloud: Tenant, owners: set[str], now: float) -> dict[str, list[Json]]:
-        """Return each project's reserved addresses, oldest first, and release those not in use."""
-        ports = defaultdict[str, list[Json]](list)
-        found = cloud.own("ports", device_owner=shares.GATEWAY)
-        for each in sorted(filter(ipv4, found), key=lambda each: each["created_at"]):
-            ports[each["project_id"]].append(each)
-        for project in self._unused(ports.keys() - owners, now):
-            for each in ports.pop(project):
-                cloud.delete("ports", each["id"])
-        return ports
-
     def _inspect(self, ceph: Ceph, idents: list[str]) -> None:
         place = {"vol_name": FILE_SYSTEM}
         asked = {e: Ask("fs subvolume info", place | {"sub_name": e}, manager=True) for e in idents}
@@ -110,9 +106,8 @@ class Gateways:
                     raise
                 self._subvolumes[ident] = {}
 
-    def _clients(self, api: Client, port: Json) -> list[str]:
+    def _clients(self, tenant: Tenant, network: str) -> list[str]:
         """Return the project's private subnets or, on a network with others, its VMs' addresses."""
-        tenant, network = Tenant(api, port["project_id"]), port["network_id"]
         if (key := (tenant.project, network)) not in self._private:
             own = {e["id"] for e in tenant.own("networks") if e["provider:network_type"] == "vxlan"}
             own -= {each["object_id"] for each in tenant.visible("rbac-policies")}
@@ -144,28 +139,6 @@ class Gateways:
             ):
                 body = {"metadata": {shares.EXPORT: export}}
                 api.ask(VOLUME, "POST", f"/volumes/{each['id']}/metadata", body, accept=(400, 404))
-
-
-def _reserved(api: Client, group: Group | None, ports: list[Json], volumes: list[Json]) -> Json:
-    """Return the port that holds a gateway's address, or {}. One that was deleted is recreated.
-
-    If Neutron refuses that although the address is free, as for a full quota, the port has no id.
-    """
-    if group is None:
-        return ports[0] if ports else {}
-    address = {"subnet_id": group.subnet, "ip_address": group.vip}
-    if found := next((each for each in ports if address in each["fixed_ips"]), None):
-        return found
-    tenant, in_use = Tenant(api, group.project), any(e["status"] != "deleting" for e in volumes)
-    if not (in_use and (subnets := tenant.visible("subnets", id=group.subnet))):
-        return {}
-    network = subnets[0]["network_id"]
-    if tenant.visible("ports", network_id=network, fixed_ips=f"ip_address={group.vip}"):
-        return {}
-    try:
-        return shares.reserve(tenant, network, fixed_ips=[address])
-    except UsageError:
-        return {"id": "", "project_id": group.project, "network_id": network}
 
 
 def _new_group(port: Json) -> Group:

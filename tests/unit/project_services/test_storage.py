@@ -8,7 +8,8 @@ from bob.errors import UsageError
 from bob.metering import resources
 from bob.project_services.s3 import buckets
 from bob.project_services.s3.accounts import Account
-from bob.project_services.shares import decide, gateways
+from bob.project_services.shares import decide
+from bob.project_services.shares.addresses import Address, Addresses
 from bob.project_services.shares.shares import OWNER
 from sidecars.netns import nfs_config
 
@@ -52,15 +53,33 @@ def test_a_share_has_at_most_one_fault(status, info, served, fault):
     assert decide.fault({"status": status, "size": 1, OWNER: "p"}, info, served) == fault
 
 
-@pytest.mark.parametrize(
-    ("holders", "status", "port"), [([], 201, "new"), ([], 409, ""), ([{"id": "vm"}], 409, None)]
-)
-def test_a_gateway_without_its_port_stops_only_if_the_address_is_taken(holders, status, port):
+def neutron(holders, status):
     listed = {"subnets": [{"network_id": "n"}], "ports": holders}
     api = Mock(listed=lambda _service, _path, kind, **_: listed[kind])
     api.request.return_value = Mock(status=status, json=lambda: {"port": {"id": "new"}})
-    group = Mock(project="p", subnet="s", vip="10.0.0.5")
-    assert gateways._reserved(api, group, [], [{"status": "available"}]).get("id") == port
+    return api
+
+
+def ensured(addresses, api):
+    return addresses.ensure(api, Mock(project="p", subnet="s", vip="10.0.0.5"), [], in_use=True)
+
+
+@pytest.mark.parametrize(
+    ("holders", "status", "address"),
+    [([], 201, Address("n", True)), ([], 409, Address("n", False)), ([{"id": "vm"}], 409, None)],
+)
+def test_a_gateway_without_its_port_stops_only_if_the_address_is_taken(holders, status, address):
+    assert ensured(Addresses(), neutron(holders, status)) == address
+
+
+def test_a_refused_port_waits_for_the_retry_but_its_address_is_still_watched():
+    ensured(addresses := Addresses(), neutron([], 409))
+    api = neutron([], 201)
+    assert not ensured(addresses, api).reserved
+    api.request.assert_not_called()
+    assert ensured(addresses, neutron([{"id": "vm"}], 201)) is None
+    addresses.retry()
+    assert ensured(addresses, api).reserved
 
 
 @pytest.mark.parametrize(
