@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import uuid
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any
 
 from bob.clients.ceph import Ask, Ceph, CephRefused
@@ -90,7 +90,8 @@ class StartOsds(Step[OperationContext]):
         for node in sorted({each.node for each in new.values() if each.db}):
             hdds = {key: each for key, each in new.items() if each.db and each.node == node}
             told = context.tasks.run(node, f"{self.name}-{DISKS}", DISKS, deadline)
-            new |= _with_new_dbs(context, node, hdds, [*map(Disk.parse, told["disks"])])
+            ssds = sorted({DB_PREFIX + each.db.disk for each in hdds.values() if each.db})
+            new |= with_dbs(context, hdds, ssds, [*map(Disk.parse, told["disks"])])
         _take_out(context, [osds[key] for key in lost])
 
         def replaced(now: Storage) -> Storage:
@@ -100,19 +101,27 @@ class StartOsds(Step[OperationContext]):
         record.change(context, replaced)
 
 
-def _with_new_dbs(
-    context: OperationContext, node: str, hdds: Mapping[str, Osd], found: Sequence[Disk]
+def with_dbs(
+    context: OperationContext,
+    hdds: Mapping[str, Osd],
+    wanted: Iterable[str],
+    found: Sequence[Disk],
+    following: Mapping[str, Osd] | None = None,
 ) -> dict[str, Osd]:
-    """Find room for the DBs of recreated OSDs. The old partitions stay until the purge."""
+    """Give one host's new OSDs a DB on the `wanted` SSDs, and leave room for the `following` ones.
+
+    The partitions of retired OSDs stay until their purge. An OSD that loses its DB is a warning.
+    """
+    (node,) = {each.node for each in hdds.values()}
     known = record.read(context)
     own = [each for each in (*known.osds.values(), *known.retired.values()) if each.node == node]
-    ssds, _ = db_devices.named({DB_PREFIX + e.db.disk for e in hdds.values() if e.db}, found, own)
     plain = {key: each.model_copy(update={"db": None}) for key, each in hdds.items()}
-    assigned = db_devices.assign(plain, ssds, own)
-    for each in assigned.values():
-        if not each.db:
+    ssds, _ = db_devices.named(wanted, found, own)
+    assigned = db_devices.assign({**plain, **(following or {})}, ssds, own)
+    for key, each in hdds.items():
+        if each.db and not assigned[key].db:
             context.say(f"warning: {node}: no SSD has room for the DB of {each.disk}")
-    return assigned
+    return {key: assigned[key] for key in hdds}
 
 
 def _states(context: OperationContext) -> dict[str, Mapping[str, Any]]:

@@ -136,11 +136,8 @@ def _with_db(context: OperationContext, new: dict[str, Osd], found: list[Disk]) 
         wanted: Iterable[str] = [disks.DB_PREFIX + ssd]
     else:
         wanted = context.view().cluster.node(old.node).disks
-    ssds, _ = db_devices.named(wanted, found, own.values())
-    (key,), assigned = new, db_devices.assign(new | following, ssds, own.values())
-    if old.db and not assigned[key].db:
-        context.say("warning: no SSD has room for its DB, which stays on the HDD")
-    return {key: assigned[key]}
+    like_old = {key: each.model_copy(update={"db": old.db}) for key, each in new.items()}
+    return osds.with_dbs(context, like_old, wanted, found, following)
 
 
 def _next(request: Request) -> str:
