@@ -14,14 +14,16 @@ from bob.services.release import recorded
 from bob.upkeep import advice
 from healthcheck.doctor.decide import Diagnosis, decide
 from healthcheck.doctor.facts import Observation
-from healthcheck.findings import Finding
+from healthcheck.findings import Finding, Level
 
 
 def diagnose(seen: Observation, consul: Consul) -> Diagnosis:
-    """Return the observation's findings, plus crashed VMs and advice on the cluster's settings."""
-    more: list[Finding] = []
+    """Return the observation's findings, plus failed operations, crashed VMs and advice."""
+    # Notes, since the cluster may be fine, and each has an alert of its own.
+    cure = "Fix the cause and resume it with bob op retry, or end it with bob op abort."
+    more = [Finding(Level.NOTE, "robot", each, cure) for each in seen.status.failures]
     if seen.told:
-        more = [*crashes.findings(crashes.parse(seen.told.crashes)), *_advice(consul)]
+        more += [*crashes.findings(crashes.parse(seen.told.crashes)), *_advice(consul)]
     found = decide(seen, advice=more)
     # With several failures, use service dependencies to find the root cause.
     return decide(seen, _needs(), more) if len(found.bad) > 1 else found

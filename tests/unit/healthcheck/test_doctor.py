@@ -15,6 +15,7 @@ from bob.provision.secrets import load_or_create
 from bob.state.operator_context import Context
 from bob.state.status.decide import decide as status
 from bob.state.status.view import ServiceStatus
+from bob.upkeep.diagnosis import diagnose
 from healthcheck.doctor import sense
 from healthcheck.doctor.decide import decide
 from healthcheck.doctor.facts import Observation, Told
@@ -60,6 +61,14 @@ def test_a_healthy_cluster_is_healthy() -> None:
     diagnosis = decide(seen())
     assert diagnosis.healthy and found(seen()) == []
     assert len(diagnosis.lines) == 1 + len(NODES)
+
+
+def test_a_failed_operation_is_a_note(monkeypatch) -> None:
+    monkeypatch.setattr("bob.upkeep.diagnosis._advice", lambda _: [])
+    failed = replace(seen().status, failures=("operation deploy shop failed",))
+    diagnosis = diagnose(seen(status=failed), None)
+    notes = [e.finding.what for e in diagnosis.lines if e.finding.level is Level.NOTE]
+    assert (notes, diagnosis.healthy) == ([*failed.failures], True)
 
 
 def test_a_service_whose_backups_are_old_needs_somebody() -> None:
