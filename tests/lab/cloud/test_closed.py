@@ -32,6 +32,7 @@ pytestmark = [
 LOGINS = {
     443: "/keystone/v3/users",
     4646: "/v1/jobs",
+    7780: "/?usage",
     8006: "/api/v1/hosts",
     8501: "/v1/agent/self",
     8511: "/v1/agent/self",
