@@ -117,13 +117,14 @@ bench: setup apt-test ## Measure commands, init, failover, services and operatio
 	@$(BIN)/python -m tests.bench.cloud
 	@$(BIN)/python -m tests.bench.network_services
 	@$(BIN)/python -m tests.bench.storage_services
+	@$(BIN)/python -m tests.bench.s3_relay
 	@$(BIN)/python tests/bench/ha_decision.py
 	@$(BIN)/python tests/bench/ha_peer.py
 	@$(BIN)/python tests/bench/ha_healing.py
 	@$(BIN)/python tests/bench/commands.py
 
 tempest: setup ## Tempest on a new cloud, or on that of BOB_TESTS_CLOUD (ONLY=regex, RESUME=1, NETWORK=1, STORAGE=1)
-	@$(BIN)/python -m tests.interop.tempest $(if $(NETWORK),--network-services) $(if $(STORAGE),--storage-services) $(if $(RESUME),--resume) '$(ONLY)'
+	@$(BIN)/python -m tests.interop.tempest $(if $(NETWORK),--network-services --workers=2) $(if $(STORAGE),--storage-services) $(if $(RESUME),--resume) '$(ONLY)'
 
 deb: $(BIN)/.ready ## Build dist/bob_VERSION_ARCH.deb, the command for Debian and Ubuntu
 	@$(BIN)/python scripts/deb.py

@@ -15,6 +15,7 @@ from tests.lab.clouds import given_or_reduced
 from tests.lab.company import eventually
 from tests.lab.everyday import forget_failures
 from tests.lab.network import outside, project
+from tests.lab.network.octavia_reads import read_costs
 from tests.lab.network.outside import PLAIN, Load
 from tests.lab.network.project import pair
 
@@ -98,7 +99,16 @@ def failover(cloud, client, address, group):
         print(f"power loss, APIs down: traffic resumes after {load.outage:.1f} s", flush=True)
 
 
+def reads(cloud):
+    costs = read_costs(cloud)
+    for size in ("2", "20"):
+        for way, cost in costs[size].items():
+            ratio = cost["cpu_ms"] / costs[size]["stock"]["cpu_ms"]
+            print(f"{size} listeners, {way}: {cost['queries']} queries, {ratio:.2f} of stock's CPU")
+
+
 def measure(cloud, directory):
+    reads(cloud)
     with ExitStack() as undo:
         client = undo.enter_context(outside.machine(cloud, 152, directory))
         own = undo.enter_context(project.founded(cloud, "bench", directory))
