@@ -9,12 +9,19 @@ from bob.operations.record import ROBOT
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.storage import files, record, tiers
 from bob.storage.optional import DATA, FILE_SYSTEM, METADATA
+from bob.storage.pools import untuned
 from bob.waiting import Deadline
 
 TUNED = {
     "global": {"mds_beacon_interval": 1, "mds_beacon_grace": 6},
-    # With the default of 5 s, a monitor would take its own ticks for a delay, and start over.
-    "mon": {"mon_tick_interval": 1},
+    "mon": {
+        # With the default of 5 s, a monitor would take its own ticks for a delay, and start over.
+        "mon_tick_interval": 1,
+        # This replaces `mds_beacon_grace` if the MDS's host had a monitor too. The default is 60 s.
+        "mds_beacon_mon_down_grace": 8,
+        # A dead manager holds CephFS caps, which block a gateway's mount until its failover.
+        "mon_mgr_beacon_grace": 10,
+    },
     # A new MDS serves nobody while it waits for the clients, which may have died with the old one.
     "mds": {"mds_reconnect_timeout": 5, "mds_tick_interval": 1},
 }
@@ -34,18 +41,19 @@ class FileSystem(Step[OperationContext]):
         if not _wanted(context):
             return needed("it is up") if found.get("max_mds") or found.get("up") else DONE
         is_up = found.get("max_mds") and not found["flags"] & NOT_JOINABLE
-        return DONE if is_up else needed("it is down")
+        if not is_up:
+            return needed("it is down")
+        differ = untuned(record.ceph(context).get("config dump"), TUNED)
+        return needed("its settings differ") if differ else DONE
 
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         ceph = record.ceph(context)
+        ceph.ask(Ask("config assimilate-conf", data=files.ini(TUNED)))
         if not _map(context):
             # After a rebuild of the monitors, a plain `fs new` would start with an empty root.
             held = ceph.has_objects(METADATA)
             new = {"fs_name": FILE_SYSTEM, "metadata": METADATA, "data": DATA}
-            ceph.ask(
-                Ask("config assimilate-conf", data=files.ini(TUNED)),
-                Ask("fs new", new | {"force": held, "recover": held}),
-            )
+            ceph.ask(Ask("fs new", new | {"force": held, "recover": held}))
         wanted = _wanted(context)
         settings = {"standby_count_wanted": 0, "max_mds": 1, "joinable": "true"}
         for name, value in (settings if wanted else {"down": "true"}).items():

@@ -306,7 +306,9 @@ def _set(pool: str, name: str, value: str) -> Ask:
     return Ask("osd pool set", {"pool": pool, "var": name, "val": value})
 
 
-def untuned(found: Iterable[Mapping[str, str]]) -> bool:
-    """Return whether a `TUNED` setting is missing. A different value is the operator's choice."""
+def untuned(
+    found: Iterable[Mapping[str, str]], wanted: Mapping[str, Iterable[str]] = files.TUNED
+) -> bool:
+    """Return whether a wanted setting is missing. A different value is the operator's choice."""
     known = {(one["section"], one["name"]) for one in found}
-    return any((who, name) not in known for who, names in files.TUNED.items() for name in names)
+    return any((who, name) not in known for who, names in wanted.items() for name in names)

@@ -70,8 +70,9 @@ def share(cloud, own):
     made = own.asked("share", "add", "data", "--size=1GB")
     own.launch("writer")
     own.ssh("writer", site.mounting(made))
-    (pause,), with_mds = site.share_failover(cloud, own)
-    print(f"power loss of its host{' with the MDS' * with_mds}: writes resume after {pause} s")
+    for daemon in site.DAEMONS:
+        (pause,), lost = site.share_failover(cloud, own, daemon)
+        print(f"power loss of {', '.join(['the gateway', *lost])}: writes resume after {pause} s")
 
 
 if __name__ == "__main__":

@@ -1,5 +1,6 @@
 """Helpers for the tests and the benchmark of the storage services."""
 
+import json
 import os
 import subprocess
 from contextlib import ExitStack, contextmanager
@@ -17,6 +18,7 @@ from tests.lab.harness import LONG
 from tests.lab.network import project
 
 MARKS = [*EVERYDAY[1:], pytest.mark.storage_services]
+DAEMONS = ("mgr", "mds")
 # Appends through one open file, so that its state has to survive. A copy stays in memory.
 WRITER = """rm -f /stop /ended /copy /times
 (while [ ! -e /stop ]; do
@@ -79,9 +81,34 @@ def await_no_finding(cloud, text):
     eventually(lambda: text not in project.doctor(cloud), f"the end of: {text}")
 
 
-def share_failover(cloud, studio):
-    """Cut the power of the gateway's host while all VMs write to /data; return the pauses."""
-    victim = project.spare_host(cloud, dict(project.pair(cloud, "nfs-")))
+def is_active(cloud, daemon, host):
+    """Whether a host has the active "mds" or "mgr"."""
+    ask = {"mds": "fs dump 2>/dev/null | grep up:active", "mgr": "mgr dump | grep active_addr"}
+    address = cloud.lab.sandbox.node(host).addresses["mgmt"]
+    return f"{address}:" in cloud.lab.on(host, f"ceph {ask[daemon]} || :")
+
+
+def set_active(cloud, daemon, host, wanted):
+    """Fail a daemon over, to or from a host."""
+    if is_active(cloud, daemon, host) != wanted:
+        cloud.lab.on(host, {"mds": "ceph mds fail shares:0", "mgr": "ceph mgr fail"}[daemon])
+        eventually(lambda: is_active(cloud, daemon, host) == wanted, f"the {daemon}'s failover")
+        standby = {"mds": "mds stat | grep up:active.*standby", "mgr": "status | grep standbys:"}
+        eventually(lambda: cloud.lab.on(host, f"ceph {standby[daemon]} || :").strip(), "a standby")
+
+
+def share_failover(cloud, studio, daemon):
+    """Cut the power of the gateway's host while all VMs write to /data.
+
+    That host has Ceph's active `daemon` too, if it can. Returns the pauses and the lost daemons.
+    """
+    hosts = dict(project.pair(cloud, "nfs-"))
+    able = [each for each in hosts if cloud.lab.on(each, f"pgrep -x ceph-{daemon} || :").strip()]
+    victim = project.spare_host(cloud, able or hosts)
+    if able:
+        set_active(cloud, daemon, victim, wanted=True)
+    if daemon == "mgr":  # a new MDS would drop the dead manager's session
+        set_active(cloud, "mds", victim, wanted=False)
     for name in studio.vms:
         if shown(cloud, name)["host"] == victim:
             cloud.bob("vm", "move", name)
@@ -89,8 +116,9 @@ def share_failover(cloud, studio):
     forget_failures(cloud, victim)
     for name in studio.vms:
         studio.ssh(name, f"touch /data/{name}; {WRITER.format(name)}")
-    active = cloud.lab.on(victim, "ceph fs dump 2>/dev/null | grep up:active")
-    has_mds = f"{cloud.lab.sandbox.node(victim).addresses['mgmt']}:" in active
+    lost = [each for each in DAEMONS if is_active(cloud, each, victim)]
+    for each in json.loads(cloud.lab.on(victim, "ceph fs subvolume ls shares")):
+        cloud.lab.on(victim, f"ceph fs subvolume info shares {each['name']}")  # takes caps
     stop = "touch /data/$$; touch /stop; until [ -e /ended ]; do sleep 1; done; cat /times"
 
     def stopped(vm):  # not by `bob vm ssh`: that host may have the only Nova or Neutron
@@ -98,4 +126,4 @@ def share_failover(cloud, studio):
 
     with cloud.without(victim):
         times = [[*map(float, stopped(vm).split())] for vm in studio.vms.values()]
-    return [round(max(b - a for a, b in pairwise(each)), 1) for each in times], has_mds
+    return [round(max(b - a for a, b in pairwise(each)), 1) for each in times], lost

@@ -5,7 +5,14 @@ import pytest
 from tests.lab.company import eventually
 from tests.lab.everyday import run
 from tests.lab.network.project import pair
-from tests.lab.storage.site import MARKS, await_finding, await_no_finding, mounting, share_failover
+from tests.lab.storage.site import (
+    DAEMONS,
+    MARKS,
+    await_finding,
+    await_no_finding,
+    mounting,
+    share_failover,
+)
 
 pytestmark = MARKS
 
@@ -103,7 +110,8 @@ def test_its_gateway_heals(cloud, studio, data, program, signal):
     assert studio.ssh("right", f"cat /data/{signal}") == program
 
 
-def test_two_guests_write_through_a_power_loss(cloud, studio, data):
-    print("longest pauses, and whether the MDS was lost too:", share_failover(cloud, studio))
+@pytest.mark.parametrize("daemon", DAEMONS)
+def test_two_guests_write_through_a_power_loss(cloud, studio, data, daemon):
+    print("longest pauses, and what else was lost:", share_failover(cloud, studio, daemon))
     for writer, reader in (("left", "right"), ("right", "left")):
         assert studio.ssh(writer, "md5sum </copy") == studio.ssh(reader, f"md5sum </data/{writer}")
