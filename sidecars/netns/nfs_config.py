@@ -11,6 +11,8 @@ from sidecars.netns.records import Json
 
 PORT, OWN_PORT, INSIDE = 2049, 12049, "/etc/ganesha"
 LOOPBACK = IPv4Network("127.128.0.0/9")
+# Ganesha 4.3 lets a client reclaim its locks only from its former address, so all replicas use one.
+SOURCE = LOOPBACK[1]
 FIRST_UID = 0x7000_0000  # above the ranges of systemd and of containers
 USERS = f"meta skuid {FIRST_UID}-{FIRST_UID + LOOPBACK.num_addresses}"
 GUARD = f"""\
@@ -109,5 +111,5 @@ listen nfs
   bind {vip}:{PORT} namespace {namespace.name}
   tcp-request connection reject unless {{ src -f {namespace.directory}/clients }}
   tcp-request connection reject unless {{ src_port lt 1024 }}
-  server ganesha {address}:{OWN_PORT} source {address}
+  server ganesha {address}:{OWN_PORT} source {SOURCE}
 """

@@ -53,6 +53,11 @@ def test_a_share_has_at_most_one_fault(status, info, served, fault):
     assert decide.fault({"status": status, "size": 1, OWNER: "p"}, info, served) == fault
 
 
+def test_clients_keep_their_source_address_in_a_failover():
+    one, other = (nfs_config.proxy(Mock(), "10.0.0.5", f"127.128.0.{each}") for each in (9, 145))
+    assert one.split(" source ")[1] == other.split(" source ")[1]
+
+
 def neutron(holders, status):
     listed = {"subnets": [{"network_id": "n"}], "ports": holders}
     api = Mock(listed=lambda _service, _path, kind, **_: listed[kind])
