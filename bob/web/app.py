@@ -53,7 +53,7 @@ def server(site: Site, tls: ssl.SSLContext) -> uvicorn.Server:
     X-Forwarded-For is trusted only from the nodes, where the load balancer runs.
     """
     config = uvicorn.Config(
-        Protection(LiveUpdates(create(site))),
+        Protection(failures.Stopping(LiveUpdates(create(site)))),
         ssl_context_factory=lambda *_: tls,
         http="h11",
         ws="none",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import asdict, dataclass
 from http import HTTPStatus
 from math import ceil
@@ -11,6 +12,7 @@ from fastapi import Request, Response
 from fastapi.exceptions import RequestValidationError
 from fastapi.responses import JSONResponse, RedirectResponse
 from starlette.exceptions import HTTPException
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from bob import errors, logs
 from bob.actions.users import Forbidden, NotFound
@@ -41,6 +43,30 @@ class Problem:
 
     error: str
     cure: str = ""
+
+
+class Stopping:
+    """ASGI middleware that answers 503, not 500, to a request that a shutdown cancels."""
+
+    def __init__(self, app: ASGIApp) -> None:
+        self._app = app
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        started = False
+
+        async def noting(message: Message) -> None:
+            nonlocal started
+            started = True
+            await send(message)
+
+        try:
+            await self._app(scope, receive, noting)
+        except asyncio.CancelledError:
+            if started:
+                raise
+            cure = "Check whether the request took effect, and try again."
+            problem = asdict(Problem("the console is restarting", cure))
+            await JSONResponse(problem, HTTPStatus.SERVICE_UNAVAILABLE)(scope, receive, send)
 
 
 def respond(request: Request, error: Exception) -> Response:
