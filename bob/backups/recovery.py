@@ -47,6 +47,7 @@ from bob.state.operator_context import Context
 from bob.state.view import RECOVERY
 from bob.storage import record as storage
 from bob.storage import shards
+from bob.storage.disks import DB_PREFIX
 from bob.storage.placement import COPIES
 from bob.upkeep.backup import content, sealing
 from bob.waiting import wait_for
@@ -187,7 +188,7 @@ def inventory_text(former: Cluster, key: Path | None) -> str:
     for node in found["nodes"]:
         node.pop("bmc", None)
         if disks := node.get("disks"):
-            node["disks"] = [each for each in disks if not each.startswith("/")] or ["empty"]
+            node["disks"] = [e for e in disks if not e.startswith(("/", DB_PREFIX))] or ["empty"]
     return yaml.safe_dump(found, sort_keys=False)
 
 

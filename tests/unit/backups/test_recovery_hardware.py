@@ -2,6 +2,8 @@
 
 import json
 
+import yaml
+
 from bob.backups import recovery
 from bob.keys import CLUSTER_KEY
 from bob.state import bmc_accounts
@@ -44,3 +46,13 @@ def test_nothing_of_the_lost_hardware_stays():
         (False, None, ("empty",)),
     ]
     assert b"secret" not in consul.kv.get(CLUSTER_KEY).value
+
+
+def test_the_proposed_inventory_names_no_lost_device():
+    entries = ["/dev/sdb", "db:/dev/nvme0n1"], ["empty>=1TB", "db:/dev/nvme0n1"], ["/dev/sdb"]
+    text = recovery.inventory_text(inventory(*({"disks": each} for each in entries)), None)
+    assert [e["disks"] for e in yaml.safe_load(text)["nodes"]] == [
+        ["empty"],
+        ["empty>=1TB"],
+        ["empty"],
+    ]
