@@ -9,6 +9,7 @@ requests. A live instance would be registered again by its agent.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from math import inf
 
 from bob import logs
@@ -47,8 +48,11 @@ class StaleInstances:
 
 def _sweep(context: LeaderContext) -> None:
     """Deregister the stale instances. Nomad is asked last, so it knows the new ones."""
-    checks = context.consul.catalog.checks()
-    for (node, instance), name in _stale(context.view(), checks).items():
+    checks, view = [*context.consul.catalog.checks()], context.view()
+    for name in sorted(view.services.keys() - {each.service_name for each in checks}):
+        for found in context.consul.catalog.service(name):  # it has only its node's checks
+            checks += (replace(e, service_id=found.id, service_name=name) for e in found.checks)
+    for (node, instance), name in _stale(view, checks).items():
         if all(each.over for each in context.nomad.state.allocations(name) if each.id in instance):
             logs.get().info("stale instance", service=name, node=node)
             context.consul.catalog.deregister_service(node, instance)

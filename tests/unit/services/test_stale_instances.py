@@ -5,7 +5,7 @@ from unittest.mock import Mock, call
 
 import pytest
 
-from bob.clients.consul import Check
+from bob.clients.consul import Check, ServiceInstance
 from bob.clients.nomad import Allocation, JobState
 from bob.services.duties.stale_instances import GRACE_SECONDS, StaleInstances
 from tests.unit.services.service_world import World
@@ -65,7 +65,23 @@ def test_passing_checks_are_read_once_after_a_change():
 @pytest.mark.parametrize("status", ["passing", "critical"])
 def test_only_an_instance_that_has_ended_is_deregistered(seen, now, removed, status):
     context = Mock(view=lambda: seen)
+    context.consul.catalog.service.return_value = []
     context.consul.catalog.checks.return_value = [replace(seen.failing[0], status=status)]
     context.nomad.state.allocations.return_value = view(now).jobs["registry"].allocations
+    decided(view(), view())[-1][-1].act(context)
+    assert context.consul.catalog.deregister_service.mock_calls == [call("n3", INSTANCE)] * removed
+
+
+@pytest.mark.parametrize(("status", "removed"), [("lost", 1), ("running", 0)])
+def test_a_service_without_a_check_is_swept_too(status, removed):
+    context, alive = (
+        Mock(view=lambda: view(status)),
+        Check("n3", "serfHealth", "", "passing", "", "", ""),
+    )
+    context.consul.catalog.checks.return_value = [alive]
+    context.consul.catalog.service.return_value = [
+        ServiceInstance("n3", INSTANCE, "registry", "", 0, (), (alive,))
+    ]
+    context.nomad.state.allocations.return_value = view(status).jobs["registry"].allocations
     decided(view(), view())[-1][-1].act(context)
     assert context.consul.catalog.deregister_service.mock_calls == [call("n3", INSTANCE)] * removed
