@@ -7,7 +7,6 @@ from contextlib import suppress
 from ipaddress import IPv4Network
 from typing import Any
 
-from bob.clients.openstack import OBJECTS
 from bob.cloud import access, defaults, guest, networks
 from bob.cloud.connection import in_project, light_client
 from bob.cloud.defaults import Cloud
@@ -151,8 +150,11 @@ def row(cloud: Cloud, project: Any) -> dict[str, Any]:
     }
 
 
-def holdings(cloud: Cloud, project: Any) -> str:
-    """Summarize a project's data, e.g. "VMs (2), images (1)"; return "" if it has none."""
+def holdings(cloud: Cloud, project: Any, *, s3: bool = False) -> str:
+    """Summarize a project's data, e.g. "VMs (2), images (1)"; return "" if it has none.
+
+    `s3` says whether S3 is deployed: the catalog in a cached token may be outdated.
+    """
     images = cloud.image.images
     found = {
         "VMs": machines.servers(cloud, project_id=project.id),
@@ -166,7 +168,7 @@ def holdings(cloud: Cloud, project: Any) -> str:
         found["volumes"] = list(
             cloud.block_storage.volumes(all_projects=True, project_id=project.id)
         )
-    if access.has(cloud, OBJECTS):
+    if s3:
         found["buckets"] = ["unknown"]  # a disabled project allows no login
         if project.is_enabled:
             with in_project(cloud, project.id) as inside:
