@@ -27,12 +27,17 @@ restic() {
 }
 """
 ROUND_TRIPS = (
-    """aws s3 cp --quiet data 's3://photos/a b+ü'
+    """aws s3 cp --only-show-errors data 's3://photos/a b+ü'
     curl -fsS --cacert "$AWS_CA_BUNDLE" "$(aws s3 presign 's3://photos/a b+ü')" | cmp - data""",
     """rclone copyto --ignore-times --s3-upload-cutoff 5M data :s3:photos/rclone
     rclone cat :s3:photos/rclone | cmp - data""",
     "restic backup data; restic check --read-data; restic dump latest data | cmp - data",
 )
+# The one error that docs/s3.md allows: a gateway that dies while completing an upload locks it.
+UPLOADING = """until [ -e stop ]; do
+  {0} 2>said$$ || {{ cat said$$ >&2; grep -q 'InternalError.*CompleteMultipartUpload' said$$; }}
+  touch began
+done; {0}"""
 
 
 @pytest.fixture(scope="module")
@@ -71,6 +76,15 @@ def test_boto3_and_swift_see_the_same_objects(studio, keys):
     assert [swift.download_object(each, "photos") for each in ("note", "large")] == [b"hello", DATA]
     api.delete_objects(Bucket="photos", Delete={"Objects": [{"Key": "large"}]})
     assert refusal(api.head_object, Bucket="photos", Key="large") == "404"
+
+
+def test_no_presigned_url_is_logged(cloud, keys):
+    url = s3(keys).generate_presigned_url("put_object", {"Bucket": "photos", "Key": "unlogged"})
+    http(keys, "PUT", url, data=b"x").raise_for_status()
+    for each in cloud.instances("radosgw"):
+        logged = cloud.lab.on(each.node, "journalctl --sync; journalctl -t radosgw.radosgw -o cat")
+        assert logged.strip()
+        assert "unlogged?" not in logged
 
 
 def test_boto3s_default_checksums_never_damage_an_object(keys):
@@ -125,6 +139,15 @@ def test_a_full_quota_is_one_finding_and_removal_leaves_nothing(cloud, tmp_path)
     assert made.id not in cloud.lab.on("n1", "radosgw-admin bucket list; radosgw-admin user list")
 
 
+def test_a_bucket_is_on_its_projects_bill(cloud, studio, keys):
+    s3(keys).put_object(Bucket="photos", Key="billed", Body=DATA)
+
+    def kinds():
+        return [each["kind"] for each in cloud.asked("usage", "--project", studio.id)["kinds"]]
+
+    eventually(lambda: "bucket" in kinds(), "the bucket's line")
+
+
 def test_uploads_and_urls_outlast_a_power_loss(cloud, studio, keys):
     api, place = s3(keys, retries={"max_attempts": 15}), {"Bucket": "photos", "Key": "across"}
     url = api.generate_presigned_url("get_object", place)
@@ -133,11 +156,11 @@ def test_uploads_and_urls_outlast_a_power_loss(cloud, studio, keys):
     gateways = {each.node for each in cloud.instances("radosgw")}
     spare = gateways - {each.node for each in cloud.instances("keystone")}  # it has one instance
     forget_failures(cloud, victim := min(spare & cloud.holders() or spare))
-    loop = "until [ -e stop ]; do {0}; touch began; done; {0}"
     with ThreadPoolExecutor() as pool:
         uploads = (each.split("\n")[0].split(";")[0] for each in ROUND_TRIPS)
         loops = [
-            pool.submit(client, keys, studio.directory, CLIENTS + loop.format(e)) for e in uploads
+            pool.submit(client, keys, studio.directory, CLIENTS + UPLOADING.format(e))
+            for e in uploads
         ]
         eventually((studio.directory / "began").exists, "the first upload")
         with cloud.without(victim):
