@@ -12,13 +12,15 @@ from bob.storage.optional import DATA, FILE_SYSTEM, METADATA
 from bob.storage.pools import untuned
 from bob.waiting import Deadline
 
-TUNED = {
+TUNED: dict[str, dict[str, float]] = {
     "global": {"mds_beacon_interval": 1, "mds_beacon_grace": 6},
     "mon": {
         # With the default of 5 s, a monitor would take its own ticks for a delay, and start over.
         "mon_tick_interval": 1,
         # This replaces `mds_beacon_grace` if the MDS's host had a monitor too. The default is 60 s.
-        "mds_beacon_mon_down_grace": 8,
+        "mds_beacon_mon_down_grace": 6,
+        # A new MDS goes through four states, and each waits for a proposal. The default is 1 s.
+        "paxos_propose_interval": 0.5,
         # A dead manager holds CephFS caps, which block a gateway's mount until its failover.
         "mon_mgr_beacon_grace": 10,
     },
@@ -40,8 +42,7 @@ class FileSystem(Step[OperationContext]):
         found = _map(context)
         if not _wanted(context):
             return needed("it is up") if found.get("max_mds") or found.get("up") else DONE
-        is_up = found.get("max_mds") and not found["flags"] & NOT_JOINABLE
-        if not is_up:
+        if not _is_up(found):
             return needed("it is down")
         differ = untuned(record.ceph(context).get("config dump"), TUNED)
         return needed("its settings differ") if differ else DONE
@@ -49,12 +50,14 @@ class FileSystem(Step[OperationContext]):
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         ceph = record.ceph(context)
         ceph.ask(Ask("config assimilate-conf", data=files.ini(TUNED)))
-        if not _map(context):
+        found, wanted = _map(context), _wanted(context)
+        if wanted and _is_up(found):
+            return
+        if not found:
             # After a rebuild of the monitors, a plain `fs new` would start with an empty root.
             held = ceph.has_objects(METADATA)
             new = {"fs_name": FILE_SYSTEM, "metadata": METADATA, "data": DATA}
             ceph.ask(Ask("fs new", new | {"force": held, "recover": held}))
-        wanted = _wanted(context)
         settings = {"standby_count_wanted": 0, "max_mds": 1, "joinable": "true"}
         for name, value in (settings if wanted else {"down": "true"}).items():
             ceph.ask(Ask("fs set", {"fs_name": FILE_SYSTEM, "var": name, "val": str(value)}))
@@ -63,6 +66,10 @@ class FileSystem(Step[OperationContext]):
 
 def _wanted(context: OperationContext) -> bool:
     return bool(tiers.read(context.consul).of(tiers.CEPHFS))
+
+
+def _is_up(found: dict[str, Any]) -> bool:
+    return bool(found.get("max_mds")) and not found["flags"] & NOT_JOINABLE
 
 
 def _map(context: OperationContext) -> dict[str, Any]:

@@ -18,7 +18,7 @@ from pathlib import Path
 
 from sidecars.netns import nfs_config
 from sidecars.netns.namespace import NICS, Namespace
-from sidecars.netns.nfs_config import FIRST_UID, INSIDE, LOOPBACK, OWN_PORT
+from sidecars.netns.nfs_config import FIRST_UID, INSIDE, LOOPBACK, OWN_PORT, START_SECONDS
 from sidecars.netns.program import Program, Resign
 from sidecars.netns.records import MASTER, Assignment, Json
 from sidecars.netns.units import Limits, Unit
@@ -26,7 +26,7 @@ from sidecars.runtime.files import write_if_changed
 from sidecars.runtime.process import run
 
 CEPH, MONITOR_PORT = Path("/etc/ceph/ceph.conf"), 3300
-ANSWER_SECONDS, HUNG_SECONDS, START_SECONDS = 1.0, 15.0, 90.0
+ANSWER_SECONDS, HUNG_SECONDS = 1.0, 15.0
 NULL_CALL = struct.pack(">11I", 0x8000_0028, 1, 0, 2, 100003, 4, 0, 0, 0, 0, 0)
 AS_NAMED = 'hostname "$0" && exec "$@"'
 
@@ -61,7 +61,11 @@ class Nfs(Program):
         self._address, self._uid = str(LOOPBACK[number]), FIRST_UID + number
         self._server, self._proxy = Unit(namespace, "ganesha"), Unit(namespace, "haproxy")
         self._home, self._good = namespace.directory / "nfs", time.monotonic()
-        self._reached = float("-inf")
+        self._starting, self._reached = namespace.directory / "starting", float("-inf")
+
+    @property
+    def _serving(self) -> bool:
+        return self._proxy.running and not self._starting.exists()
 
     def apply(self, wanted: Assignment) -> None:
         config, owner = wanted.group.config, (0, self._uid)
@@ -69,12 +73,13 @@ class Nfs(Program):
             raise OSError("nfs-ganesha is not installed: bob deploy ceph")
         self._home.mkdir(exist_ok=True)
         self._home.chmod(0o755)
-        write_if_changed(
-            self._home / "ceph.conf", nfs_config.ceph(config, _mon_host()), 0o640, owner
-        )
+        file = self._home / "ceph.conf"
+        if self._server.running and file.exists() and config["key"] not in file.read_text():
+            self._stop()
+        write_if_changed(file, nfs_config.ceph(config, _mon_host()), 0o640, owner)
         text = nfs_config.ganesha(config, self._address)
         if write_if_changed(self._home / "ganesha.conf", text, 0o640, owner):
-            self._server.signal("HUP") if self._proxy.running else self._server.stop()
+            self._server.signal("HUP") if self._serving else self._server.stop()
         if write_if_changed(self.namespace.directory / "clients", nfs_config.clients(config)):
             self._proxy.stop()  # this also disconnects an address that has left the project
 
@@ -90,20 +95,22 @@ class Nfs(Program):
             return {}
         if not self._server.running:
             self._start_server(wanted)
+            self._start_proxy(wanted)
         paths = self._mounted()
         health = {ident: each["path"] in paths for ident, each in exports.items()}
         if paths and all(health.values()):
             self._good = now
             # Only now: a client would get ESTALE for an export that is not there yet.
+            if self._starting.exists():
+                self._guard(serving=True)
+                self._starting.unlink()
             if not self._proxy.running or not self._proxy_answers():
                 self._start_proxy(wanted)
-        elif now - self._good > (
-            HUNG_SECONDS if self._proxy.running and not paths else START_SECONDS
-        ):
+        elif now - self._good > (HUNG_SECONDS if self._serving and not paths else START_SECONDS):
             self._stop()
             self._good = now
             raise Resign(f"Ganesha does not serve all shares: journalctl -u {self._server.name}")
-        return health if self._proxy.running else dict.fromkeys(health, False)
+        return health if self._serving else dict.fromkeys(health, False)
 
     def _mounted(self) -> set[str]:
         """Return the paths that Ganesha serves; none if it hangs or is cut off from Ceph."""
@@ -136,11 +143,16 @@ class Nfs(Program):
         self._proxy.stop()
         self._server.stop()
 
+    def _guard(self, *, serving: bool) -> None:
+        file = self.namespace.directory / "host.nft"
+        file.write_text(nfs_config.guard(self._address, serving=serving))
+        run("nft", "-f", str(file))
+
     def _start_server(self, wanted: Assignment) -> None:
         self._proxy.stop()
         self.apply(wanted)  # the monitors may have moved
-        (guard := self.namespace.directory / "host.nft").write_text(nfs_config.GUARD)
-        run("nft", "-f", str(guard))
+        self._starting.touch()
+        self._guard(serving=False)
         shutil.rmtree(own := self._home / "run", ignore_errors=True)
         own.mkdir(mode=0o700)
         os.chown(own, self._uid, self._uid)

@@ -10,6 +10,7 @@ from sidecars.netns.program import Rejected
 from sidecars.netns.records import Json
 
 PORT, OWN_PORT, INSIDE = 2049, 12049, "/etc/ganesha"
+START_SECONDS = 90
 LOOPBACK = IPv4Network("127.128.0.0/9")
 # Ganesha 4.3 lets a client reclaim its locks only from its former address, so all replicas use one.
 SOURCE = LOOPBACK[1]
@@ -19,15 +20,23 @@ GUARD = f"""\
 table ip bob-shares
 flush table ip bob-shares
 table ip bob-shares {{
+  set starting {{ type ipv4_addr; }}
   chain output {{
     type filter hook output priority filter; policy accept;
     ip daddr {LOOPBACK} tcp dport {OWN_PORT} meta skuid != {{ root, haproxy }} reject
+    ip daddr @starting tcp dport {OWN_PORT} meta skuid haproxy reject with tcp reset
     {USERS} tcp flags & (syn | ack) == syn tcp dport != {{ 3300, 6800-7568 }} reject with tcp reset
     {USERS} meta l4proto udp reject
   }}
 }}
 """
 """For the host: no other local user may be an NFS client, and Ganesha connects only to Ceph."""
+
+
+def guard(address: str, *, serving: bool) -> str:
+    """Render the host's rules. Until a Ganesha is serving, they refuse its proxy, which retries."""
+    element = f"element ip bob-shares starting {{ {address} }}\n"
+    return f"{GUARD}add {element}" + (f"delete {element}" if serving else "")
 
 
 def _word(text: str) -> str:
@@ -106,6 +115,8 @@ listen nfs
   mode tcp
   option clitcpka
   timeout connect 5s
+  # One a second while Ganesha starts. A client that was refused would back off for longer.
+  retries {START_SECONDS}
   timeout client 10m
   timeout server 10m
   bind {vip}:{PORT} namespace {namespace.name}

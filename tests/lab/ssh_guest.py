@@ -13,7 +13,8 @@ NAME = "small-linux"
 SIZE = ("--image", NAME, "--memory", "192MB", "--disk", "1")
 MODULES = "virtio_pci virtio_blk virtio_net virtio_console ata_piix sr_mod isofs evdev button nfsv4"
 PROGRAMS = (
-    "/usr/sbin/sshd /usr/lib/openssh/sshd-session /usr/lib/openssh/sshd-auth /usr/sbin/qemu-ga"
+    "/usr/sbin/sshd /usr/lib/openssh/sshd-session /usr/lib/openssh/sshd-auth /usr/sbin/qemu-ga "
+    "/usr/bin/flock"
 )
 # The switch of emulated hosts cannot complete checksums.
 INIT = r"""#!/bin/busybox sh

@@ -50,11 +50,11 @@ class Gateways:
             owned[each[shares.OWNER]].append(each)
         if now >= self._due:
             self._subvolumes, self._private, self._names = {}, {}, {}
-            self._due = now + AUDIT_SECONDS
             self._addresses.retry()
             self._granted = {
                 e["entity"]: (e["key"], e["caps"]) for e in ceph.get("auth ls")["auth_dump"]
             }
+            self._due = now + AUDIT_SECONDS
         with suppress(Temporary, CephRefused):  # known exports stay while CephFS is down
             self._inspect(ceph, [e["id"] for e in ready if e["id"] not in self._subvolumes])
         ports = self._addresses.ports(cloud, {each[shares.OWNER] for each in every}, now)
@@ -120,10 +120,11 @@ class Gateways:
         )
 
     def _publish(self, ceph: Ceph, key: str, group: Group) -> None:
-        user, rights = (
-            f"client.{group.config['user']}",
-            (group.config["key"], decide.caps(group.config)),
-        )
+        user = f"client.{group.config['user']}"
+        if user not in self._granted:
+            # Rebuilt monitors refuse a Ganesha that outlived the old ones. A new key restarts it.
+            group = replace(group, config=group.config | {"key": record.new_key()})
+        rights = group.config["key"], decide.caps(group.config)
         if self._granted.get(user) != rights:
             ceph.ask(clients.granting(user, *rights))
             self._granted[user] = rights
@@ -148,5 +149,5 @@ def _new_group(port: Json) -> Group:
         NFS,
         "NFS gateway",
         *place,
-        {"user": user, "key": record.new_key(), "exports": {}, "last": 0},
+        {"user": user, "exports": {}, "last": 0},
     )

@@ -111,7 +111,13 @@ def test_its_gateway_heals(cloud, studio, data, program, signal):
 
 
 @pytest.mark.parametrize("daemon", DAEMONS)
-def test_two_guests_write_through_a_power_loss(cloud, studio, data, daemon):
+def test_two_guests_write_and_lock_through_a_power_loss(cloud, studio, data, daemon):
+    attempt = f"flock -n -E 9 /data/{daemon}.lock true; echo $?"
+    studio.ssh("left", f"flock -o /data/{daemon}.lock sleep 9999 </dev/null >/dev/null 2>&1 &")
+    eventually(lambda: studio.ssh("right", attempt) == "9", "the lock")
     print("longest pauses, and what else was lost:", share_failover(cloud, studio, daemon))
+    assert studio.ssh("right", attempt) == "9"
+    studio.ssh("left", "killall flock")
+    eventually(lambda: studio.ssh("right", attempt) == "0", "the unlock")
     for writer, reader in (("left", "right"), ("right", "left")):
         assert studio.ssh(writer, "md5sum </copy") == studio.ssh(reader, f"md5sum </data/{writer}")

@@ -11,11 +11,24 @@ from bob.storage.optional import FILE_SYSTEM, METADATA
 SETTINGS = [{"section": who, "name": e} for who, names in cephfs.TUNED.items() for e in names]
 
 
+def running(monkeypatch, settings):
+    found = {"mdsmap": {"fs_name": FILE_SYSTEM, "max_mds": 2, "flags": 0}}
+    ceph = Mock(get={"fs dump": {"filesystems": [found]}, "config dump": settings}.get)
+    monkeypatch.setattr(
+        cephfs, "record", Mock(read=lambda _: Mock(pools=[METADATA]), ceph=lambda _: ceph)
+    )
+    monkeypatch.setattr(cephfs, "_wanted", lambda _: True)
+    return ceph
+
+
 @pytest.mark.parametrize(("settings", "done"), [(SETTINGS, True), (SETTINGS[1:], False)])
 def test_a_missing_setting_repeats_the_step(monkeypatch, settings, done):
-    running = {"mdsmap": {"fs_name": FILE_SYSTEM, "max_mds": 1, "flags": 0}}
-    answers = {"fs dump": {"filesystems": [running]}, "config dump": settings}
-    record = Mock(read=lambda _: Mock(pools=[METADATA]), ceph=lambda _: answers)
-    monkeypatch.setattr(cephfs, "record", record)
-    monkeypatch.setattr(cephfs, "_wanted", lambda _: True)
+    running(monkeypatch, settings)
     assert (cephfs.FileSystem().probe(Mock()) == DONE) == done
+
+
+def test_the_operators_number_of_ranks_stays(monkeypatch):
+    ceph = running(monkeypatch, [])
+    cephfs.FileSystem().apply(Mock(), Mock())
+    assert "assimilate-conf" in str(ceph.ask.mock_calls)
+    assert "fs set" not in str(ceph.ask.mock_calls)
