@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from bob.clients.ceph import Ask
+from bob.clients.ceph import Ask, Ceph
 from bob.operations.record import ROBOT
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.storage import files, record, tiers
@@ -27,11 +27,12 @@ TUNED: dict[str, dict[str, float]] = {
     # A new MDS serves nobody while it waits for the clients, which may have died with the old one.
     "mds": {"mds_reconnect_timeout": 5, "mds_tick_interval": 1},
 }
+NAME = {"fs_name": FILE_SYSTEM}
 NOT_JOINABLE = 1
 
 
 class FileSystem(Step[OperationContext]):
-    """Keep the file system up exactly while shares are deployed. It is never deleted."""
+    """Keep the file system up exactly while shares are deployed. Its data is never deleted."""
 
     name = "cephfs"
     title = "Start or stop CephFS, for shares"
@@ -41,7 +42,7 @@ class FileSystem(Step[OperationContext]):
             return DONE  # an operator may have stopped it for a repair
         found = _map(context)
         if not _wanted(context):
-            return needed("it is up") if found.get("max_mds") or found.get("up") else DONE
+            return needed("it is up") if found else DONE
         if not _is_up(found):
             return needed("it is down")
         differ = untuned(record.ceph(context).get("config dump"), TUNED)
@@ -50,18 +51,29 @@ class FileSystem(Step[OperationContext]):
     def apply(self, context: OperationContext, deadline: Deadline) -> None:
         ceph = record.ceph(context)
         ceph.ask(Ask("config assimilate-conf", data=files.ini(TUNED)))
-        found, wanted = _map(context), _wanted(context)
-        if wanted and _is_up(found):
-            return
-        if not found:
-            # After a rebuild of the monitors, a plain `fs new` would start with an empty root.
-            held = ceph.has_objects(METADATA)
-            new = {"fs_name": FILE_SYSTEM, "metadata": METADATA, "data": DATA}
-            ceph.ask(Ask("fs new", new | {"force": held, "recover": held}))
-        settings = {"standby_count_wanted": 0, "max_mds": 1, "joinable": "true"}
-        for name, value in (settings if wanted else {"down": "true"}).items():
-            ceph.ask(Ask("fs set", {"fs_name": FILE_SYSTEM, "var": name, "val": str(value)}))
+        found = _map(context)
+        if _wanted(context):
+            _start(ceph, found)
+        elif found:
+            # Not `fs set down`: after a restart from that state, Ceph 18.2.7 writes a journal whose
+            # replay crashes every MDS. `fs rm` only drops the map, and keeps the pools.
+            ceph.ask(Ask("fs fail", NAME), Ask("fs rm", NAME | {"yes_i_really_mean_it": True}))
         self.wait_until_done(context, deadline, interval=1.0)
+
+
+def _start(ceph: Ceph, found: dict[str, Any]) -> None:
+    if not found:
+        # A plain `fs new` would start with an empty root.
+        held = ceph.has_objects(METADATA)
+        pools = {"metadata": METADATA, "data": DATA}
+        ceph.ask(Ask("fs new", NAME | pools | {"force": held, "recover": held}))
+    if not _is_up(found):
+        for name, value in {
+            "standby_count_wanted": "0",
+            "max_mds": "1",
+            "joinable": "true",
+        }.items():
+            ceph.ask(Ask("fs set", NAME | {"var": name, "val": value}))
 
 
 def _wanted(context: OperationContext) -> bool:

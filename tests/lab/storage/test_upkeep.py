@@ -48,6 +48,8 @@ def test_unused_services_are_removed_and_come_back(cloud, studio):
     eventually(lambda: run(cloud, "storage", "status").returncode == 0, "a healthy Ceph")
     cloud.bob("deploy", "s3", "shares", "--yes")
     assert studio.asked("share", "add", "again", "--size=1GB")["export"]
+    cloud.lab.on("n1", "ceph mds fail shares:0")
+    eventually(lambda: "up:active" in cloud.lab.on("n1", "ceph mds stat"), "the journal's replay")
     studio.bob("share", "rm", "again", "--yes")
 
 

@@ -29,6 +29,7 @@ def test_a_missing_setting_repeats_the_step(monkeypatch, settings, done):
 
 def test_the_operators_number_of_ranks_stays(monkeypatch):
     ceph = running(monkeypatch, [])
+    monkeypatch.setattr(cephfs.FileSystem, "wait_until_done", Mock())
     cephfs.FileSystem().apply(Mock(), Mock())
     assert "assimilate-conf" in str(ceph.ask.mock_calls)
     assert "fs set" not in str(ceph.ask.mock_calls)
