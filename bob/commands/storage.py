@@ -109,7 +109,8 @@ def purge(*, options: Options) -> None:
 def recover(*, options: Options) -> None:
     """Rebuild the Ceph monitors from the OSDs, after all servers were reinstalled.
 
-    Run `bob restore` first: the backup has the keys. No disk is erased.
+    Run `bob restore` first: the backup has the keys. No disk is erased. VMs that still run on
+    Ceph are reset.
     """
     options.run("recover-storage", "ceph", question="Rebuild the monitors from the OSDs?")
 

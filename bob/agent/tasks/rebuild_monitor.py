@@ -3,8 +3,9 @@
 args      {}: only report whether there is a monitor
           {"collect": [OSD]}: stop these OSDs, the monitor and the manager, and read the maps
           {"mon": {"fsid": …, "mons": {node: address}}}: start a monitor with those maps
+          {"end_vms": true}: end the VMs that used Ceph when the maps were read
 payload   {"osds": {uuid: key}} to collect, {"keyring": text} for the monitor
-result    {"monitor": bool} or {"epoch": the newest map, "missing": [numbers of unread OSDs]}
+result    {"monitor": bool}, {"epoch": the newest map, "missing": [unread OSDs]} or {"vms": [id]}
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ import json
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from bob.agent import monitor
+from bob.agent import cut_off_vms, monitor
 from bob.agent.osds import LocalOsd, Spec
 from bob.agent.units import Units
 from bob.agent.work import Work
@@ -23,13 +24,16 @@ NAME = "rebuild-monitor"
 
 
 def run(work: Work) -> dict[str, Any]:
-    """Collect the OSD maps, start a rebuilt monitor, or report whether a monitor exists."""
+    """Do the part that the arguments select."""
+    if work.args.get("end_vms"):
+        return {"vms": cut_off_vms.end(work.machine)}
     secrets = json.loads(work.payload or b"{}")
     units, unit = Units(work.machine, work.deadline), f"ceph-mon@{work.node}"
     if "collect" in work.args:
         units.stop(f"ceph-mgr@{work.node}")  # it would not join the rebuilt monitor
         units.stop(unit, disable=True)
         monitor.set_aside(work)
+        cut_off_vms.note(work.machine)
         return _collect(work, [Spec(**osd) for osd in work.args["collect"]], secrets["osds"])
     if mon := work.args.get("mon"):
         monitor.create(work, mon, secrets, rebuild=True)

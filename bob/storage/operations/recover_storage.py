@@ -115,6 +115,21 @@ class RestartServices(Once):
                     context.nomad.rollouts.restart(each.id)
 
 
+class RestartVms(Once):
+    """End the VMs that the rebuilt monitors refuse. Compute HA takes that for a crash."""
+
+    name = "vms"
+    title = "Reset the VMs that kept running without monitors"
+
+    def run(self, context: OperationContext, deadline: Deadline) -> None:
+        names = hosts(context.view())
+        for name in names:
+            context.tasks.start(name, self.name, REBUILD, {"end_vms": True})
+        for name in names:
+            if ended := context.tasks.wait(name, self.name, deadline)["vms"]:
+                context.say(f"{name}: compute HA restarts {', '.join(ended)}")
+
+
 class RecoverStorage(Kind):
     """Recover Ceph from the loss of all monitors. The target is `ceph`."""
 
@@ -155,6 +170,7 @@ class RecoverStorage(Kind):
             Clients(),
             FileSystem(),
             RestartServices(),
+            RestartVms(),
         )
 
 

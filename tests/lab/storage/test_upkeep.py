@@ -7,7 +7,7 @@ from contextlib import ExitStack
 from tests.lab import day_two
 from tests.lab.clouds import BUILD_SECONDS
 from tests.lab.company import eventually
-from tests.lab.everyday import run
+from tests.lab.everyday import inside, run
 from tests.lab.storage.site import MARKS, await_finding, mounting, s3
 from tests.lab.storage.volumes import read, tier, tiers, vm, write
 
@@ -63,7 +63,12 @@ def test_files_and_objects_outlast_the_monitors(cloud, studio):
             cloud.lab.on(host, f"systemctl stop ceph-mon@{host}; rm -rf /var/lib/ceph/mon/*")
         cloud.bob("storage", "recover", "--yes")
         assert bucket.get_object(**NOTE)["Body"].read() == b"kept"
-        assert studio.ssh("db", f"{mounting(share)}; cat /data/note") == "kept"
+        # Only a VM that Ceph accepts can read its disk.
+        reading = f"dd if=/dev/vda of=/dev/null count=1 2>/dev/null && {mounting(share)}"
+        assert inside(studio.cloud, "db", f"{reading}; cat /data/note", "--key", studio.key) == [
+            "kept"
+        ]
+        cloud.lab.sound()
     studio.bob("share", "rm", "files", "--yes")
 
 
