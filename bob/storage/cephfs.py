@@ -28,6 +28,7 @@ TUNED: dict[str, dict[str, float]] = {
     "mds": {"mds_reconnect_timeout": 5, "mds_tick_interval": 1},
 }
 NAME = {"fs_name": FILE_SYSTEM}
+RUNNING = {"standby_count_wanted": "0", "max_mds": "1", "joinable": "true"}
 NOT_JOINABLE = 1
 
 
@@ -68,11 +69,7 @@ def _start(ceph: Ceph, found: dict[str, Any]) -> None:
         pools = {"metadata": METADATA, "data": DATA}
         ceph.ask(Ask("fs new", NAME | pools | {"force": held, "recover": held}))
     if not _is_up(found):
-        for name, value in {
-            "standby_count_wanted": "0",
-            "max_mds": "1",
-            "joinable": "true",
-        }.items():
+        for name, value in RUNNING.items():
             ceph.ask(Ask("fs set", NAME | {"var": name, "val": value}))
 
 

@@ -73,10 +73,10 @@ class Nfs(Program):
             raise OSError("nfs-ganesha is not installed: bob deploy ceph")
         self._home.mkdir(exist_ok=True)
         self._home.chmod(0o755)
-        file = self._home / "ceph.conf"
-        if self._server.running and file.exists() and config["key"] not in file.read_text():
+        if write_if_changed(self._home / "key", config["key"], 0o640, owner):
             self._stop()
-        write_if_changed(file, nfs_config.ceph(config, _mon_host()), 0o640, owner)
+        file = self._home / "ceph.conf"
+        write_if_changed(file, nfs_config.ceph(_mon_host()), 0o640, owner)
         text = nfs_config.ganesha(config, self._address)
         if write_if_changed(self._home / "ganesha.conf", text, 0o640, owner):
             self._server.signal("HUP") if self._serving else self._server.stop()

@@ -45,12 +45,12 @@ def _word(text: str) -> str:
     return text
 
 
-def ceph(config: Json, mon_host: str) -> str:
+def ceph(mon_host: str) -> str:
     """Render the gateway's ceph.conf. Each mount gets an admin socket."""
     return f"""\
 [global]
 mon_host = {mon_host}
-key = {_word(config["key"])}
+keyfile = {INSIDE}/key
 keyring = /dev/null
 log_file = ""
 admin_socket = {INSIDE}/run/$cctid.asok

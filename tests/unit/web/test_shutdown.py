@@ -15,7 +15,7 @@ def test_a_cancelled_request_gets_503(fleet, tmp_path, monkeypatch):
 
     async def slow(scope, receive, send):
         arrived.set()
-        await asyncio.sleep(60)
+        await asyncio.Event().wait()
 
     monkeypatch.setattr(app, "create", lambda _: slow)
     with ThreadPoolExecutor() as pool, requests.Session() as session:
