@@ -118,6 +118,7 @@ bench: setup apt-test ## Measure commands, init, failover, services and operatio
 	@$(BIN)/python -m tests.bench.network_services
 	@$(BIN)/python -m tests.bench.storage_services
 	@$(BIN)/python -m tests.bench.s3_relay
+	@$(BIN)/python -m tests.bench.k8s
 	@$(BIN)/python tests/bench/ha_decision.py
 	@$(BIN)/python tests/bench/ha_peer.py
 	@$(BIN)/python tests/bench/ha_healing.py

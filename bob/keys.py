@@ -79,6 +79,7 @@ TIERS_KEY, TIER_SPACE_KEY, NAS_REPORTS = f"{STORAGE}tiers", "bob/tier-space", "b
 ARRAY_SECTIONS, NEW_ARRAY_SECTIONS = "bob/secret/arrays/", "bob/secret/new-arrays/"
 S3_QUOTAS, S3_USAGE = "bob/s3/quotas/", "bob/s3/usage/"
 NETNS_PLACEMENTS = "netns/status/placements/"  # the others are in sidecars/netns/records.py
+K8S_RELEASES, K8S_CLUSTERS, K8S_STATES = "bob/k8s/releases/", "bob/k8s/clusters/", "bob/secret/k8s/"
 COMPUTE_HOSTS = "compute/hosts/"
 """<node>: how it runs VMs, and their gateway. Written by the compute service."""
 RABBITMQ_HISTORY_KEY = "rabbitmq/bob/history"

@@ -2,12 +2,12 @@
 # Builds the reduced cloud in the sandbox NAME: three hosts with Ceph, Galera and nova-compute, but
 # one network, one server, and one instance of RabbitMQ and of each API. With --network-services it
 # has three servers, so that routers can fail over, and all network services for projects. With
-# --storage-services it has three servers, S3, shares and encryption. Further options go to
-# `bob sandbox up`.
+# --storage-services it has three servers, S3, shares and encryption, and with --k8s Kubernetes.
+# Further options go to `bob sandbox up`.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 PATH="$PWD/.venv/bin:$PATH"
-name=${1:?usage: reduced-cloud.sh NAME [--network-services | --storage-services]}
+name=${1:?usage: reduced-cloud.sh NAME [--network-services | --storage-services | --k8s]}
 images=(cinder compute glance keystone mariadb neutron nova placement rabbitmq)
 features=()
 case ${2-} in
@@ -16,6 +16,7 @@ case ${2-} in
   features=(lb port-forwarding firewall qos vpn)
   ;;
 --storage-services) images+=(barbican) features=(s3 shares encryption) ;;
+--k8s) images+=(barbican octavia) features=(k8s) ;;
 esac
 
 bob images build "${images[@]}" >/dev/null # first, so that the hosts start with their layers

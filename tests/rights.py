@@ -11,7 +11,7 @@ AUDITOR = {"auditor"}
 TABLE = (
     (EVERYONE, """/ /session /openapi.json /vms /vms/{vm}* /graphs/{kind}* /images /backups
         /backups/{subject}* /projects/{project}* /networks/{project}* /storage/{project}*
-        /account /requests /requests/{ticket}* /usage
+        /kubernetes/{project}* /account /requests /requests/{ticket}* /usage
         /usage.csv /tasks /tasks/{task}* change-password enroll-totp add-token revoke-token"""),
     (OPERATORS, """/vms/{vm}/console* vm-start* vm-stop* vm-restart* vms-start* vms-stop*
         vms-restart* revoke-device*"""),
@@ -22,7 +22,8 @@ TABLE = (
         withdraw* vm-forward* vm-unforward* add-lb* set-lb* route-lb* unroute-lb* remove-lb*
         add-firewall-rule* set-firewall-default* remove-firewall-rule* clear-firewall*
         connect-site* disconnect-site* add-device* vm-move-disk* add-bucket* remove-bucket* s3-keys*
-        add-share* grow-share* snapshot-share* remove-share*"""),
+        add-share* grow-share* snapshot-share* remove-share* add-k8s* scale-k8s* upgrade-k8s*
+        remove-k8s* kubeconfig*"""),
     (MEMBERS - ADMIN, "request-quota"),
     (MANAGERS, "approve* refuse* add-role* remove-role*"),
     (MANAGERS | AUDITOR, "/people /audit /audit.csv"),

@@ -11,7 +11,7 @@ from bob.actions.users import NotFound
 from bob.actions.vms import Clone, handle
 from bob.approvals.rules import RequestKind
 from bob.backups import decide, records, requests
-from bob.backups.catalog import IMAGE, VM, VOLUME, Backup
+from bob.backups.catalog import IMAGE, K8S, VM, VOLUME, Backup
 from bob.backups.steps import RESTORES
 from bob.durations import timestamp
 from bob.errors import ScopeHeld
@@ -92,7 +92,7 @@ class OfBackup(Action):
 def describe_restore(backup: Backup, target: str, name: str, disk: str) -> tuple[str, str]:
     """Return the title and the CLI command of a restore."""
     what = f"{disk} of {backup.name}" if disk else backup.name
-    words = "vm" if backup.kind == VM else "backups", "restore", backup.subject
+    words = {VM: "vm", K8S: "k8s"}.get(backup.kind, "backups"), "restore", backup.subject
     line = command(*words, at=backup.id, as_=name, disk=disk, target=target)
     return f"Restore {what} as {name}" if name else f"Restore {what}", line
 
@@ -109,7 +109,7 @@ class Restore(OfBackup):
     )
 
     def plan(self, scene: Scene) -> Plan:
-        found = self.find(scene, VM, VOLUME, IMAGE)
+        found = self.find(scene, VM, VOLUME, IMAGE, K8S)
         is_vm, disk = found.kind == VM, self.disk * (found.kind == VM)
         title, line = describe_restore(found, self.target, self.name, disk)
         vms = scene.vms().ordered if is_vm else ()
@@ -126,7 +126,11 @@ class Restore(OfBackup):
             warning=lost,
             project=found.project,
             vm=found.subject * is_vm,
-            needs=() if lost else Clone.needs if is_vm and not disk else (RequestKind.DISK,),
+            needs=()
+            if lost
+            else Clone.needs
+            if found.kind in (VM, K8S) and not disk
+            else (RequestKind.DISK,),
             spends=not lost,
         )
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
 from bob import keys
@@ -16,30 +16,38 @@ from bob.errors import Temporary
 from bob.state.cluster_records import ClusterRecords
 
 if TYPE_CHECKING:
+    from bob.project_services.k8s.watching import Watcher as Clusters
     from bob.project_services.netns.placing import Placer
     from bob.project_services.watching import Watcher
 
 UNUSED_SECONDS, FOLLOWER_SECONDS, WATCH_SECONDS, ANSWER_SECONDS = 15.0, 3.0, 5.0, 30.0
+CLUSTER_SECONDS = 2.0
 
 
 class ProjectServices:
-    """A server's workers for namespaces, VPNs, firewalls and storage services."""
+    """A server's workers for namespaces, VPNs, firewalls, storage services and Kubernetes."""
 
     def __init__(self, consul: Consul, nomad: Callable[[], Nomad], elector: Elector) -> None:
         self._consul, self._nomad, self._elector = consul, nomad, elector
         self._store = ClusterRecords(consul, elector.commit)
         self._placer: Placer | None = None
         self._watcher: Watcher | None = None
+        self._clusters: Clusters | None = None
         self._epoch = 0
 
     def works(self) -> Works:
         storage = storage_services.works(self._consul, self._elector, self._api)
-        return {**paced("namespaces", self._place), **paced("routers", self._watch), **storage}
+        return {
+            **paced("namespaces", self._place),
+            **paced("routers", self._watch),
+            **storage,
+            **paced("kubernetes", self._keep_clusters),
+        }
 
-    def _api(self) -> Client:
+    def _api(self, login: Mapping[str, str] | None = None) -> Client:
         from bob.census import access
 
-        if not (login := access.login(self._consul, self._nomad(), inside=True)):
+        if not (login := login or access.login(self._consul, self._nomad(), inside=True)):
             raise Temporary("the cluster has no cloud")
         return Client(login, self._elector.leadership, ANSWER_SECONDS)
 
@@ -69,3 +77,20 @@ class ProjectServices:
             self._watcher = Watcher(self._consul, self._store, self._api)
         self._watcher.step()
         return WATCH_SECONDS
+
+    def _keep_clusters(self) -> float:
+        kv = self._consul.kv
+        if not self._elector.leads:
+            self._clusters = None
+            return FOLLOWER_SECONDS
+        if not (kv.keys(keys.K8S_CLUSTERS) or kv.get(f"{keys.HEALTH_REPORTS}k8s")):
+            self._clusters = None
+            return CLUSTER_SECONDS if kv.keys(keys.K8S_RELEASES) else UNUSED_SECONDS
+        if self._clusters is None:
+            from bob.project_services.k8s import keeping, watching
+
+            self._clusters = watching.Watcher(
+                keeping.Clients(self._consul, self._store, self._nomad, self._api)
+            )
+        self._clusters.step()
+        return CLUSTER_SECONDS

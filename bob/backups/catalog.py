@@ -18,7 +18,7 @@ from ulid import ULID
 from bob.backups.restic import Damaged
 from bob.errors import Permanent
 
-VM, VOLUME, IMAGE, CLOUD = "vm", "volume", "image", "cloud"
+VM, VOLUME, IMAGE, CLOUD, K8S = "vm", "volume", "image", "cloud", "kubernetes"
 MANIFEST, BASE = "manifest=", "base="
 
 
@@ -90,6 +90,11 @@ class Backup(BaseModel):
     def stored(self) -> int:
         """An upper bound on the data in the backup's disks, in bytes."""
         return sum(each.stored for each in self.parts)
+
+    @property
+    def has_disks(self) -> bool:
+        """Whether its parts are disks, not files."""
+        return self.kind not in (CLOUD, K8S)
 
     @property
     def names(self) -> tuple[str, ...]:

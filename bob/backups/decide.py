@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from datetime import UTC
 from typing import Any
 
-from bob.backups.catalog import IMAGE, VM, Backup, Catalog
+from bob.backups.catalog import IMAGE, K8S, VM, Backup, Catalog
 from bob.backups.records import Schedule, Status, busy, scope
 from bob.backups.retention import Rules
 from bob.durations import parse_at, time_zone, timestamp
@@ -274,6 +274,10 @@ def restore_request(
     target: str, backup: Backup, existing: Mapping[str, str], name: str, new: str, disk: str = ""
 ) -> Request:
     """Build the request to restore a backup, or one `disk` of a VM backup. See `restoring`."""
+    if backup.kind == K8S:
+        if new:
+            raise UsageError("a Kubernetes cluster is restored under its own name")
+        return Request("restore-k8s", target, {"backup": backup.id, "subject": backup.subject})
     if backup.kind != VM or (disk and new):
         params = {"backup": backup.id, "name": new or backup.name}
         return Request(

@@ -10,6 +10,7 @@ from bob.backups import (
     catalog,
     cloud_state,
     decide,
+    kubernetes,
     pool,
     records,
     retention,
@@ -45,6 +46,7 @@ class Run:
         self._fault: TargetFault | None = None
         self.has_cloud = "compute" in context.view().services
         survey = subjects.survey(Api(context)) if self.has_cloud else subjects.Survey()
+        kubernetes.add_to(survey, context.consul)
         self.covered = [each for each in survey.covered if not self._is_left_out(each)]
         self.chosen = [each for each in self.covered if self._key(each) in keys]
         self._listing = target.refresh(None if DEFAULT in keys else self.numbers())
@@ -139,9 +141,8 @@ class Run:
         with taking.alone(context, subject.id, WAIT_SECONDS):
             context.say(f"backing up the {subject.kind} {subject.name}")
             try:
-                taking.take(
-                    context, self._target, Api(context), subject, scheduled=expires, run=self.due
-                )
+                take = kubernetes.take if subject.kind == catalog.K8S else taking.take
+                take(context, self._target, Api(context), subject, scheduled=expires, run=self.due)
             except TargetFault:
                 self._probe()
                 raise

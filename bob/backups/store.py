@@ -12,7 +12,7 @@ from typing import IO, Any
 
 from bob import units
 from bob.backups import retention
-from bob.backups.catalog import BASE, CLOUD, Backup, Catalog, Part, Stream, stream_name
+from bob.backups.catalog import BASE, Backup, Catalog, Part, Stream, stream_name
 from bob.backups.diffs import Framing
 from bob.backups.processes import Command, Progress, Throttle, paced
 from bob.backups.rbd import LONG_SECONDS, Gone, Rbd, snapshot_name
@@ -141,9 +141,9 @@ class Store:
         verified = {s.name for each in good for p in each.parts for s in self.catalog.present(p)}
         for stream in (each for part in backup.parts for each in source.catalog.chain(part)):
             if stream.name not in self.catalog.streams:
-                self._copy(source, stream, is_diff=backup.kind != CLOUD)
+                self._copy(source, stream, is_diff=backup.has_disks)
             elif stream.name not in verified:  # left by an interrupted copy
-                self._read_back(self.catalog.streams[stream.name], is_diff=backup.kind != CLOUD)
+                self._read_back(self.catalog.streams[stream.name], is_diff=backup.has_disks)
         return self.commit(backup, source.description(backup))
 
     def _copy(self, source: Store, stream: Stream, *, is_diff: bool) -> None:
@@ -220,7 +220,7 @@ class Store:
             try:
                 self._check_manifest(backup)
                 for part in backup.parts:
-                    is_diff = backup.kind != CLOUD
+                    is_diff = backup.has_disks
                     found = sum(length(each, is_diff=is_diff) for each in self.catalog.chain(part))
                     _check_length(part, found, part.length if is_diff else part.size)
             except Damaged as error:

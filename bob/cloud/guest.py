@@ -12,6 +12,7 @@ import hashlib
 import os
 import shutil
 import struct
+from collections.abc import Sequence
 from functools import partial
 from importlib import resources
 from pathlib import Path
@@ -57,7 +58,7 @@ PROGRAMS = {"debootstrap": "debootstrap", "mke2fs": "e2fsprogs", "qemu-img": "qe
 def cached(version: str = LATEST) -> Path | None:
     """Return this Debian version's disk from the local cache or a bundle, or None."""
     layers = store.built(_recipes(version).chain(NAME))
-    own = [_folder(layers[-1], version) / DISK] if layers else []
+    own = [_folder(layers, version) / DISK] if layers else []
     bundled = (each / bundled_place(version) for each in paths.bundles())
     return next(filter(Path.is_file, (*own, *bundled)), None)
 
@@ -74,13 +75,17 @@ def ensure(say: Say, version: str = LATEST) -> Path:
 
 def build(say: Say, version: str = LATEST, *, fresh: bool = False) -> Path:
     """Build the disk in the cache. With `fresh`, it gets the newest packages."""
+    return build_from(_recipes(version), NAME, say, version, fresh=fresh)
+
+
+def build_from(recipes: Recipes, name: str, say: Say, version: str = "", *, fresh: bool) -> Path:
+    """Build a disk from the recipe `debian`, or from one on top of it."""
     check()
-    recipes = _recipes(version)
-    layer = building.build(recipes, [NAME], fresh=fresh, say=say)[-1]
-    target, release = _folder(layer, version), str(recipes.recipe(NAME).debian)
-    make = partial(_make, layer=layer, release=release, say=say)
-    build_once(target, make, lambda text: say(f"{NAME}: {text}"))
-    for older in {*target.parent.glob(f"{NAME}{version}-*"), *target.parent.glob(f"{NAME}-*")}:
+    layers = building.build(recipes, [name], fresh=fresh, say=say)
+    target, release = _folder(layers, version), str(recipes.recipe(NAME).debian)
+    make = partial(_make, layers=layers, release=release, say=say)
+    build_once(target, make, lambda text: say(f"{name}: {text}"))
+    for older in {*target.parent.glob(f"{name}{version}-*"), *target.parent.glob(f"{name}-*")}:
         if older != target:
             shutil.rmtree(older, ignore_errors=True)
     return target / DISK
@@ -100,10 +105,10 @@ def _recipes(version: str = LATEST) -> Recipes:
     return (_Former if version == FORMER else Recipes)(resources.files("images") / "disks")
 
 
-def _folder(layer: Layer, version: str) -> Path:
-    made_of = f"{layer.packed.digest} {_script()}"
+def _folder(layers: Sequence[Layer], version: str) -> Path:
+    made_of = " ".join([*(each.packed.digest for each in layers), _script()])
     key = hashlib.sha256(made_of.encode()).hexdigest()[:16]
-    return store.home() / "disks" / f"{layer.name}{version}-{key}"
+    return store.home() / "disks" / f"{layers[-1].name}{version}-{key}"
 
 
 def _script() -> str:
@@ -121,8 +126,8 @@ def check() -> None:
         )
 
 
-def _make(folder: Path, _: IO[str], *, layer: Layer, release: str, say: Say) -> None:
-    say(f"{NAME}: building a bootable disk image")
+def _make(folder: Path, _: IO[str], *, layers: Sequence[Layer], release: str, say: Say) -> None:
+    say(f"{layers[-1].name}: building a bootable disk image")
     parts = {name: folder / name.lower() for name in ("ROOT", "UPPER", "WORK")}
     for part in parts.values():
         part.mkdir()
@@ -130,7 +135,7 @@ def _make(folder: Path, _: IO[str], *, layer: Layer, release: str, say: Say) -> 
     environment = {
         **os.environ,
         **{name: str(part) for name, part in parts.items()},
-        "LOWER": str(layer.diff),
+        "LOWER": ":".join(str(each.diff) for each in reversed(layers)),
         "RAW": str(raw),
         "RELEASE": release,
         "LOGIN": USER,

@@ -23,7 +23,7 @@ SUBJECTS = {
     "Nodes": ("add-node", "remove-node", "maintain", "promote", "demote", "rehearse", "on"),
     "Updates and power": ("update", "shutdown", "startup"),
     "Services": ("deploy", "undeploy", "scale", "service", "config", "images"),
-    "Virtual machines": ("launch", "vm", "env", "ha", "balance"),
+    "Virtual machines": ("launch", "vm", "env", "k8s", "ha", "balance"),
     "Networks": ("network", "lb", "firewall", "vpn"),
     "People": ("project", "user", "role", "department", "directory", "token"),
     "Approvals and bills": ("approval", "request", "usage", "budget", "audit"),

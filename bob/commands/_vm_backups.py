@@ -30,7 +30,7 @@ def find_backup(context: Context, target: str, name: str, at: str, *kinds: str) 
 
     known = decide.named(records.index(context.consul(), target).backups, name)
     if not (fitting := [each for each in known if each.kind in kinds]):
-        cure = "Use bob vm restore for VMs, and bob backups restore for volumes and images."
+        cure = "Use bob vm restore, bob k8s restore, or for volumes and images bob backups restore."
         raise UsageError(f"{name!r} is of the kind {known[-1].kind}", cure=cure)
     zone = records.read_all(context.consul())[target].zone
     return decide.choose(fitting, name, at, time.time(), zone)

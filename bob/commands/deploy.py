@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from bob import console, logs
-from bob.commands import _deploy_cloud, _deploy_output
+from bob.commands import _deploy_cloud, _deploy_output, _k8s_offer
 from bob.commands._cluster import ClusterOption, load_context
 from bob.commands._operation import AcceptOption, follow
 from bob.console import Format, OutputOption, YesOption
@@ -98,7 +98,7 @@ def deploy(
         typer.Argument(
             metavar="SERVICE...",
             help="Services from the catalogue, like demo; cloud for OpenStack; ceph; or lb, "
-            "port-forwarding, firewall, qos, vpn, s3, shares and encryption for projects.",
+            "port-forwarding, firewall, qos, vpn, s3, shares, encryption and k8s for projects.",
         ),
     ],
     catalogue: CatalogueOption = None,
@@ -157,6 +157,7 @@ def deploy(
     optional, release = features.among(services, known), release_of(consul, release)
     for feature in (*optional, *filter(None, map(features.PARTS.get, services))):
         features.check(consul, feature, release, with_cloud=cloud)
+    lacks_k8s = features.K8S in optional and _k8s_offer.is_missing(consul)
     services = features.expand(services, optional)
     if cloud:
         services = [*(name for name in services if name != CLOUD), *CLOUD_SERVICES]
@@ -197,6 +198,7 @@ def deploy(
         more += [f"{HAPROXY}: HTTPS on port {port[0]}, because {port[1]} uses 443"] if port else []
         switches = features.switching(consul, on=optional)
         more += [f"{each.target}: restart with the new extensions" for each in switches]
+        more += ["k8s: build and upload its images"] * lacks_k8s
         _deploy_output.show_plan(first, found, intent, more)
         if reduced:
             console.err.print("[yellow]warning:[/] a reduced cloud stops with the host of RabbitMQ")
@@ -248,6 +250,8 @@ def deploy(
             _deploy_cloud.prepare_for_vms(context, _speaker(status))
         elif cloud:
             _deploy_cloud.boot_test_vm(context, _speaker(status))
+    if lacks_k8s:
+        _k8s_offer.offer(context)
     seconds = round(time.monotonic() - began, 1)
     view = _deploy_output.result(context, asked, intent, outcome, operation, seconds)
     if optional:

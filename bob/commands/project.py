@@ -94,13 +94,18 @@ def ls(cluster: ClusterOption = None, output: OutputOption = Format.TEXT) -> Non
 def rm(name: NameArgument, department: DepartmentOption = "", *, options: Options) -> None:
     """Delete a project. If it has VMs, volumes or images, that needs --accept data-loss."""
     from bob.project_services import features
+    from bob.project_services.k8s import records
     from bob.projects import naming, setup
 
     setup.check_name(name)
     with connect(context := load_context(options.cluster)) as session:
         project = naming.find(session.cloud, "project", name, department)
         s3 = features.S3 in features.deployed(context.consul())
-        params = {"name": name, "holds": setup.holdings(session.cloud, project, s3=s3)}
+        clusters = records.specs(context.consul(), project.id)
+        params = {
+            "name": name,
+            "holds": setup.holdings(session.cloud, project, s3=s3, clusters=clusters),
+        }
     options.run("remove-project", project.id, params=params, question=f"Delete the project {name}?")
 
 

@@ -7,6 +7,7 @@ from typing import Annotated
 import typer
 
 from bob import console
+from bob.commands import _k8s_offer
 from bob.commands._cluster import catalogue_of, load_context
 from bob.commands._operation import Options, follow, operation
 from bob.errors import PreflightRefused
@@ -38,6 +39,11 @@ def _undeploy_feature(name: str, options: Options) -> bool:
     consul = (context := load_context(options.cluster)).consul()
     if not features.among([name], catalogue_of(consul)):
         return False
+    if name == features.K8S:
+        _k8s_offer.withdraw(context, yes=options.yes)
+        return True
+    if name == features.LB and features.K8S in features.deployed(consul):
+        raise PreflightRefused("Kubernetes needs load balancers", cure="First: bob undeploy k8s")
     if name == features.ENCRYPTION:
         cure = "To offer no more of them: openstack volume type set --private TYPE"
         raise PreflightRefused("encrypted volumes and their backups need it", cure=cure)

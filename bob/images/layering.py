@@ -138,6 +138,9 @@ class Layering:
             self._add_wheels(recipe, diff / (recipe.wheels_in or PYTHON), folder / "wheels")
         for name, changes in recipe.patches.items():
             patch(diff / name, changes, say)
+        for name, sha256 in recipe.programs.items():
+            (place := diff / "usr/local/bin").mkdir(parents=True, exist_ok=True)
+            shutil.copy(store.program(sha256), place / name)
         say("packing")
         archive.settle_times(diff, started_ns)
         packed = archive.pack(diff, folder / store.ARCHIVE)

@@ -50,6 +50,8 @@ class Recipe(BaseModel):
     """File contents by path, written with mode 0644 before any package is installed."""
     patches: Mapping[Inside, Mapping[str, str]] = {}
     """Text replacements (old to new), by the path of a file that this layer installs."""
+    programs: Mapping[Name, Sha256] = {}
+    """Programs for /usr/local/bin, with their checksums. See `store.program`."""
     also: tuple[Name, ...] = ()
     """Aliases in the registry."""
 

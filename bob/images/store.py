@@ -68,6 +68,11 @@ def home() -> Path:
     return paths.cache_dir() / "images"
 
 
+def program(sha256: str) -> Path:
+    """Return where a recipe's program must be before a build."""
+    return home() / "programs" / sha256
+
+
 def folder_of(recipe: Recipe, below: Layer | None, bundle: Path | None = None) -> Path:
     """Return a layer's directory in the cache or in an offline bundle. It may not exist."""
     return (bundle or home()) / "layers" / recipe.name / _key(recipe, below)
@@ -142,7 +147,9 @@ def script() -> str:
 def _key(recipe: Recipe, below: Layer | None) -> str:
     unseen = {"title", "also", "user", "version_of"}
     # These fields count only when set, so that layers that predate them keep their keys.
-    unseen |= {name for name in ("wheels", "wheels_in", "patches") if not getattr(recipe, name)}
+    unseen |= {
+        name for name in ("wheels", "wheels_in", "patches", "programs") if not getattr(recipe, name)
+    }
     made_of = recipe.model_dump(mode="json", exclude=unseen)
     parts = [made_of, below.packed.digest if below else None, apt.architecture(), _tools()]
     return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).hexdigest()[:KEY_LENGTH]

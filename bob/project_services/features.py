@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from bob import releases
 from bob.clients.consul import Consul
 from bob.errors import UsageError
-from bob.keys import NETWORK_EXTENSIONS_KEY, SERVICES
+from bob.keys import K8S_RELEASES, NETWORK_EXTENSIONS_KEY, SERVICES
 from bob.operations.record import Request
 from bob.services.catalogue import Catalogue
 from bob.services.catalogue.model import Service
@@ -17,7 +17,7 @@ from bob.storage import record, tiers
 from bob.storage.optional import GATEWAY, MDS, NEEDS
 
 LB, FORWARDING, FIREWALL, QOS, VPN = "lb", "port-forwarding", "firewall", "qos", "vpn"
-S3, SHARES, ENCRYPTION = "s3", "shares", "encryption"
+S3, SHARES, ENCRYPTION, K8S = "s3", "shares", "encryption", "k8s"
 OCTAVIA, PARAMETER = "octavia", "extensions"
 
 
@@ -40,6 +40,7 @@ FEATURES = {
     S3: Feature("S3", (GATEWAY,)),
     SHARES: Feature("shares", (MDS, "cinder", "netns")),
     ENCRYPTION: Feature("encrypted volumes", ("barbican", "cinder", "compute")),
+    K8S: Feature("Kubernetes", (OCTAVIA, "barbican")),
 }
 PARTS = {OCTAVIA: LB, GATEWAY: S3, MDS: SHARES}
 """The services that exist only for one feature."""
@@ -108,5 +109,6 @@ def deployed(consul: Consul) -> set[str]:
     found = {*filter(None, entry.value.decode().split(","))} if entry else set()
     known = tiers.read(consul)
     stored = {SHARES: tiers.SHARE in known.tiers, ENCRYPTION: known.encryption}
+    stored[K8S] = bool(consul.kv.keys(K8S_RELEASES))
     served = (PARTS[each] for each in (OCTAVIA, GATEWAY) if consul.kv.get(SERVICES + each))
     return found.union(served, filter(stored.get, stored))

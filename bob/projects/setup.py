@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from ipaddress import IPv4Network
 from typing import Any
@@ -150,13 +150,16 @@ def row(cloud: Cloud, project: Any) -> dict[str, Any]:
     }
 
 
-def holdings(cloud: Cloud, project: Any, *, s3: bool = False) -> str:
+def holdings(
+    cloud: Cloud, project: Any, *, s3: bool = False, clusters: Iterable[object] = ()
+) -> str:
     """Summarize a project's data, e.g. "VMs (2), images (1)"; return "" if it has none.
 
     `s3` says whether S3 is deployed: the catalog in a cached token may be outdated.
     """
     images = cloud.image.images
     found = {
+        "Kubernetes clusters": [*clusters],
         "VMs": machines.servers(cloud, project_id=project.id),
         "images": [
             each

@@ -65,6 +65,7 @@ class LeafRequest:
 
     dns_names: tuple[str, ...]
     addresses: tuple[IPv4Address, ...] = ()
+    organizations: tuple[str, ...] = ()
 
 
 class PkiUnusable(BobError):
@@ -220,7 +221,10 @@ def issue(
     issuer = x509.load_pem_x509_certificate(authority.certificate)
     issuer_key = _private_key(authority)
     key = ec.generate_private_key(ec.SECP256R1())
-    subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, request.dns_names[0][:64])])
+    groups = (x509.NameAttribute(NameOID.ORGANIZATION_NAME, e) for e in request.organizations)
+    subject = x509.Name(
+        [*groups, x509.NameAttribute(NameOID.COMMON_NAME, request.dns_names[0][:64])]
+    )
     usages = x509.ExtendedKeyUsage(
         [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
     )

@@ -1,4 +1,4 @@
-"""Predicts a failure's effect on load balancers and VPN gateways. No I/O."""
+"""Predicts a failure's effect on load balancers, gateways and Kubernetes. No I/O."""
 
 from __future__ import annotations
 
@@ -33,6 +33,12 @@ def fates(
             status.of(name),
         )
         if cut.isdisjoint(states):
+            continue
+        if each.pinned:
+            if decide.has_quorum(states, cut):
+                yield ServiceFate(each.title, DEGRADED, [], "it keeps its quorum")
+            else:
+                yield ServiceFate(each.title, STOPS, [], "it loses its quorum; pods keep running")
             continue
         left = {host: state for host, state in states.items() if host not in cut and state.role}
         to = list(decide.plan(each, left, hosts, load).add) if repairs else []

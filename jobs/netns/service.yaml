@@ -1,4 +1,4 @@
-title: Namespaces on project networks, for load balancers, WireGuard and NFS gateways
+title: Namespaces on project networks, for load balancers, gateways and Kubernetes
 driver: raw_exec
 logs: journal
 count: {per_node: 1}
@@ -23,3 +23,4 @@ consul_rules: |
   key_prefix "bob/secret/netns/hosts/" { policy = "read" }
   key_prefix "netns/status/hosts/" { policy = "write" }
   key_prefix "netns/counters/" { policy = "write" }
+  key_prefix "netns/erase/" { policy = "write" }

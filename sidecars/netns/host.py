@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 import sys
 import threading
 import time
@@ -16,7 +17,7 @@ import time
 from sidecars.netns import namespace
 from sidecars.netns.instance import Instance
 from sidecars.netns.namespace import Namespace
-from sidecars.netns.records import ASSIGNMENTS, COUNTERS, STATES, Assignment
+from sidecars.netns.records import ASSIGNMENTS, COUNTERS, DATA, ERASURES, STATES, Assignment
 from sidecars.netns.units import Limits
 from sidecars.runtime import consul
 from sidecars.runtime.daemon import Daemon, serve
@@ -37,6 +38,7 @@ class Host(Daemon):
         token = token_in(secrets_directory() / "token")
         self._assignments = consul.Consul(consul.AGENT, token, f"{ASSIGNMENTS}{node}/")
         self._states = consul.Consul(consul.AGENT, token, f"{STATES}{node}/")
+        self._erasures = consul.Consul(consul.AGENT, token, f"{ERASURES}{node}/")
         self._node, self._limits, self._changed = node, limits, threading.Event()
         self._wanted: dict[str, Assignment] = {}
         self._instances: dict[str, Instance] = {}
@@ -97,6 +99,15 @@ class Host(Daemon):
         for name in wanted.keys() - plugged:
             wanted[name].replug()
         self._repair_due = time.monotonic() + REPAIR_SECONDS
+        self._erase()
+
+    def _erase(self) -> None:
+        """Delete the data that the robot has named. A missing assignment is no reason to."""
+        for name in self._erasures.read():
+            for each in DATA.glob("*"):
+                if each.name == name:
+                    shutil.rmtree(each)
+            self._erasures.delete(name)
 
     def _run(self) -> None:
         for name, each in self._instances.items():

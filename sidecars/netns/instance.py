@@ -6,16 +6,22 @@ import time
 from dataclasses import replace
 
 from sidecars.netns.haproxy import HaProxy
+from sidecars.netns.kubernetes import Kubernetes
 from sidecars.netns.namespace import Namespace
 from sidecars.netns.nfs import Nfs
 from sidecars.netns.program import Program, Rejected, Resign
-from sidecars.netns.records import BALANCER, NFS, WIREGUARD, Assignment, State
+from sidecars.netns.records import BALANCER, KUBERNETES, NFS, WIREGUARD, Assignment, State
 from sidecars.netns.units import Limits, slice_of
 from sidecars.netns.vrrp import Vrrp
 from sidecars.netns.wireguard import WireGuard
 from sidecars.runtime.log import LOG
 
-PROGRAMS: dict[str, type[Program]] = {BALANCER: HaProxy, WIREGUARD: WireGuard, NFS: Nfs}
+PROGRAMS: dict[str, type[Program]] = {
+    BALANCER: HaProxy,
+    WIREGUARD: WireGuard,
+    NFS: Nfs,
+    KUBERNETES: Kubernetes,
+}
 HUNG_SECONDS, RETRY_SECONDS = 10.0, 3.0
 UNWIRED = "Neutron's agent has not connected its port: journalctl -u bob-vm-switch"
 
@@ -54,7 +60,8 @@ class Instance:
 
     def _reconcile(self, wanted: Assignment) -> None:
         group, program = wanted.group, self._plumb(wanted)
-        self._vrrp.configure(wanted)
+        if group.vip:
+            self._vrrp.configure(wanted)
         if self._silent and time.monotonic() - self._silent > HUNG_SECONDS and program.unit:
             LOG.warning("%s hangs; restarting it", program.unit.name)
             program.unit.stop()
@@ -72,14 +79,16 @@ class Instance:
         health, self._silent = program.check(), None
         problem = self.state.error if self.state.rejected else ""
         # Before it can hear its peer, keepalived would claim the VIP.
-        if not self._vrrp.unit.running:
+        if group.vip and not self._vrrp.unit.running:
             if self.namespace.is_wired():
                 self._vrrp.start(group.vip, program.unit)
             else:
                 problem = problem or UNWIRED
         role = self._vrrp.role(group.vip)
         health = health | program.follow(wanted, role)
-        self.state = replace(self.state, role=role, health=health, error=problem)
+        self.state = replace(
+            self.state, role=role, health=health, error=problem, report=program.report()
+        )
 
     def _plumb(self, wanted: Assignment) -> Program:
         if wanted.group.kind not in PROGRAMS:
@@ -95,5 +104,5 @@ class Instance:
         settings = wanted.subnet, wanted.protected
         if self._plumbed != settings or not self.namespace.has_link:
             self.namespace.configure(wanted, self.program.forwarding(wanted))
-            self._plumbed = settings
+            self._plumbed, self._applied = settings, ""
         return self.program

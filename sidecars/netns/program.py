@@ -44,3 +44,7 @@ class Program(ABC):
     def counters(self) -> Json:
         """Return its statistics as of the last check."""
         return {}
+
+    def report(self) -> Json:
+        """Return what it tells its service."""
+        return {}

@@ -10,6 +10,7 @@ import hashlib
 import json
 from dataclasses import asdict, dataclass, field, fields
 from functools import cached_property
+from pathlib import Path
 from typing import Any, Self
 
 GROUPS = "bob/secret/netns/groups/"
@@ -17,7 +18,11 @@ ASSIGNMENTS = "bob/secret/netns/hosts/"
 STATUS = "netns/status/"
 PLACEMENTS, STATES = f"{STATUS}placements/", f"{STATUS}hosts/"
 COUNTERS, PROTECTED_KEY = "netns/counters/", "netns/protected"
-BALANCER, WIREGUARD, NFS = "lb", "wg", "nfs"
+ERASURES = "netns/erase/"
+"""<host>/<name>: a directory in `DATA` that the host is to delete."""
+DATA = Path("/var/lib/bob/netns")
+BALANCER, WIREGUARD, NFS, KUBERNETES = "lb", "wg", "nfs", "k8s"
+VOTER = "voter"  # in a `report`: the replica is part of its group's quorum
 MASTER, BACKUP = "master", "backup"
 LARGEST = 300_000  # bytes of a group: Consul takes 512 KiB in a transaction, in base64
 Json = dict[str, Any]
@@ -58,6 +63,8 @@ class Group(Record):
     config: Json = field(repr=False)
     fault: str = ""
     """Why its service cannot bring `config` up to date."""
+    pinned: list[str] | None = None
+    """Its hosts, if its service chooses them. Such a group has a quorum, and no VIP."""
 
     @cached_property
     def version(self) -> str:
@@ -94,6 +101,7 @@ class Placement(Record):
     subnet: Subnet | None = None
     replicas: tuple[Replica, ...] = ()
     error: str = ""
+    pinned: bool = False
 
     @classmethod
     def of(cls, body: Json) -> Self:
@@ -129,7 +137,7 @@ class State(Record):
     """A host's report. `role` is empty while it cannot serve.
 
     `version` is the configuration that runs, and `rejected` one that the program refuses. `health`
-    has the result of each health check.
+    has the result of each health check, and `report` what the program tells its service.
     """
 
     role: str = ""
@@ -137,6 +145,7 @@ class State(Record):
     rejected: str = ""
     error: str = ""
     health: dict[str, bool] = field(default_factory=dict)
+    report: Json = field(default_factory=dict)
 
 
 @dataclass(frozen=True)

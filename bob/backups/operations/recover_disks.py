@@ -47,7 +47,7 @@ class RestoreDisks(StoreStep):
         wanted = {
             each: decide.for_recovery(target.index.history(each), cloud, params["until"])
             for each in (*first, *names)
-            if each not in skipped
+            if each not in skipped and all(e.has_disks for e in target.index.history(each))
         }
         if not params.get("tight"):
             _check_space(context, store, [known[0] for known in wanted.values() if known])

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from http import HTTPStatus
-from typing import Any
+from typing import Any, BinaryIO
 from urllib.parse import quote
 
 from bob.clients.http import Refused, Unreachable
@@ -231,6 +231,18 @@ class Rollouts(Calls):
         """Send SIGHUP to a task."""
         body = {"Task": task, "Signal": "SIGHUP"}
         self._http.request("PUT", f"/v1/client/allocation/{name(allocation)}/signal", body=body)
+
+    def file_time(self, allocation: str, file: str) -> str:
+        """Return when a file in an allocation's shared directory was written, or "" without one."""
+        listed = self._http.request(
+            "GET", f"/v1/client/fs/ls/{name(allocation)}", params={"path": "alloc"}
+        )
+        return next((each["ModTime"] for each in listed.json() if each["Name"] == file), "")
+
+    def download(self, allocation: str, file: str, sink: BinaryIO) -> None:
+        """Copy a file from an allocation's shared directory."""
+        path, params = f"/v1/client/fs/cat/{name(allocation)}", {"path": f"alloc/{file}"}
+        self._http.request("GET", path, params=params, wait=STOP_SECONDS, sink=sink)
 
     def log(self, allocation: str, task: str, stream: str, last: int) -> str:
         """Fetch the `last` bytes of a task's "stdout" or "stderr" from its node."""

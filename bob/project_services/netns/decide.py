@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from bob.durations import timestamp
 from healthcheck.findings import Finding, Level
-from sidecars.netns.records import MASTER, NFS, Assignment, Group, Placement, State
+from sidecars.netns.records import MASTER, NFS, VOTER, Assignment, Group, Placement, State
 
 REPLICAS = 2
 PRIORITY, HIGHEST = 192, 224  # VRRP waits (256 - priority) / 256 s more for a late advertisement
@@ -23,6 +23,7 @@ class Host:
     accepts: bool = True
     lost: bool = False
     draining: bool = False
+    leaving: bool = False
 
 
 @dataclass(frozen=True)
@@ -59,13 +60,39 @@ def plan(
     retire = sorted(fit, key=lambda name: (roles[name] != MASTER, not roles[name]))[REPLICAS:]
     if any(roles.values()):
         retire += [name for name in unfit if hosts[name].draining or len(fit) >= REPLICAS]
-    release = (
+    return Plan(tuple(add), tuple(retire), _released(placement, states, hosts))
+
+
+def follow(
+    pinned: Collection[str],
+    placement: Placement,
+    states: Mapping[str, State],
+    hosts: Mapping[str, Host],
+) -> Plan:
+    """Plan the next step for a group whose service chooses its hosts."""
+    used = {each.host for each in placement.replicas}
+    return Plan(
+        tuple(each for each in pinned if each in hosts and each not in used),
+        tuple(each for each in placement.hosts if each not in pinned),
+        _released(placement, states, hosts),
+    )
+
+
+def _released(
+    placement: Placement, states: Mapping[str, State], hosts: Mapping[str, Host]
+) -> tuple[str, ...]:
+    return tuple(
         each.host
         for each in placement.replicas
         if each.host not in hosts
         or (each.retired and hosts[each.host].reports and each.host not in states)
     )
-    return Plan(tuple(add), tuple(retire), tuple(release))
+
+
+def has_quorum(states: Mapping[str, State], without: Collection[str] = ()) -> bool:
+    """Return whether a pinned group has a quorum without these hosts."""
+    voters = [name for name, each in states.items() if each.report.get(VOTER)]
+    return 2 * sum(name not in without for name in voters) > len(states)
 
 
 def assignments(group: Group, placement: Placement, protected: list[str]) -> dict[str, Assignment]:

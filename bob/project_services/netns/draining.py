@@ -3,22 +3,32 @@
 from __future__ import annotations
 
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
-from bob.project_services.netns import sense
+from bob.project_services.netns import decide, sense
+from bob.state.view import MEMBER
 from bob.waiting import Deadline
 
 
 class MoveNamespaces(Step[OperationContext]):
     """Waits for the robot's placement loop, which acts once the node is marked.
 
-    Neither a host that is down nor the last one has anything to hand over.
+    Neither a host that is down nor the last one has anything to hand over. A pinned replica
+    stays, so the others must form a quorum.
     """
 
     name = "namespaces"
-    title = "Fail over load balancers and VPN gateways"
+    title = "Fail over load balancers and gateways, and check Kubernetes' quorum"
     timeout = 300.0
 
     def probe(self, context: OperationContext) -> Probe:
         status, host = sense.status(context.consul), context.target
+        for name, each in status.placements.items():
+            if each.pinned and host in each.hosts and len(each.hosts) > 1:
+                away = {n for n, spec in context.records.nodes().items() if spec.state != MEMBER}
+                states, accepted = status.of(name), "quorum-loss" in context.operation.accepted
+                if decide.has_quorum(states) and not (
+                    accepted or decide.has_quorum(states, {host, *away})
+                ):
+                    return needed(f"the {each.title} needs it for its quorum; see bob doctor")
         serving = [n for n, states in status.states.items() if host in states and states[host].role]
         left = [status.placements[name].title for name in serving if name in status.placements]
         if not left or not sense.passing(context.consul) > {host}:

@@ -149,10 +149,15 @@ class Placer:
 
     def _place(self, name: str, hosts: dict[str, Host]) -> None:
         group, placements = self._groups[name], self._status.placements
-        known = placements.get(name) or self._save(name, Placement(_title(group, group.project)))
+        first = Placement(_title(group, group.project), pinned=group.pinned is not None)
+        known = placements.get(name) or self._save(name, first)
         load = Counter(host for each in placements.values() for host in each.hosts)
         failing = [host for its, host in self._avoided if its == name]
-        plan = decide.plan(known, self._status.states.get(name, {}), hosts, load, failing)
+        states = self._status.states.get(name, {})
+        if group.pinned is None:
+            plan = decide.plan(known, states, hosts, load, failing)
+        else:
+            plan = decide.follow(group.pinned, known, states, hosts)
         if plan != decide.Plan():
             logs.get().info("namespaces", group=name, **vars(plan))
         marked = (replace(e, retired=e.retired or e.host in plan.retire) for e in known.replicas)
@@ -200,7 +205,7 @@ class Placer:
                 )
             ]
             for name, each in self._status.placements.items()
-            if name in self._groups
+            if name in self._groups and not each.pinned  # its own service judges such a group
         }
         bad = self._faulty((name for name in found if any(e.bad for e in found[name])), now)
         shown = (e for name in sorted(found) for e in found[name] if name in bad or not e.bad)

@@ -64,7 +64,7 @@ class Ports:
             "network_id": subnet.network,
             "fixed_ips": [{"subnet_id": group.subnet}],
             "port_security_enabled": True,
-            "allowed_address_pairs": [{"ip_address": group.vip}],
+            "allowed_address_pairs": [{"ip_address": group.vip}] if group.vip else [],
             "security_groups": [admits_all, *(each["id"] for each in default)],
         }
         body = {"ports": [port | {"binding:host_id": each} for each in hosts]}

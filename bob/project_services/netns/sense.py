@@ -50,6 +50,7 @@ def hosts(consul: Consul, silent: Lasting[str], now: float) -> dict[str, Host]:
             accepts=name in usable and spec.state == MEMBER,
             lost=name in lost,
             draining=spec.state in (MAINTENANCE, LEAVING),
+            leaving=spec.state == LEAVING,
         )
         for name, spec in specs.items()
     }

@@ -54,6 +54,7 @@ IMPORTED = (
     "sidecars/compute/",
     "sidecars/openstack/",
     "sidecars/netns/",
+    "sidecars/k8s/",
 )
 LAUNCHER = "bob-agent"
 # -I -S: import nothing from the host but the standard library. no_debug_ranges: drops columns from

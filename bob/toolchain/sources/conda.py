@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import shutil
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -53,24 +54,28 @@ class Conda:
 
 def _fetch(name: str, spec: str, work: Path, run: Run) -> Path:
     """Install the package with a conda client, and return a copy of its binary in `work`."""
+    if not (installed := install(name, [spec], work, run) / name).is_file():
+        raise Unavailable(f"{spec} from {CHANNEL} has no bin/{name}")
+    return Path(shutil.copyfile(installed, work / name))
+
+
+def install(name: str, specs: Sequence[str], work: Path, run: Run) -> Path:
+    """Install packages below `work`, and return their `bin`. Raises `Unavailable`."""
     client = next(filter(None, map(shutil.which, CLIENTS)), None)
     if client is None:
         raise Unavailable(
             f"{CHANNEL} has it, but none of {', '.join(CLIENTS)} is on PATH",
             cure="Or install micromamba.",
         )
-    run.progress.stage(name, f"fetching {spec} from {CHANNEL}")
+    run.progress.stage(name, f"fetching {', '.join(specs)} from {CHANNEL}")
     prefix = work / "environment"
     command: list[str | Path] = [
         client, "create", "--yes", "--quiet", "--no-deps", "--prefix", prefix,
-        "--override-channels", "--channel", CHANNEL, spec,
+        "--override-channels", "--channel", CHANNEL, *specs,
     ]  # fmt: skip
     own = {"CONDA_PKGS_DIRS": str(work / "packages")}  # nothing stays in the user's package cache
     try:
         run.children.run(command, seconds=INSTALL_SECONDS, env=os.environ | own)
     except ChildFailed as error:
         raise Unavailable(f"the download from {CHANNEL} failed: {error.message}") from error
-    installed = prefix / "bin" / name
-    if not installed.is_file():
-        raise Unavailable(f"{spec} from {CHANNEL} has no bin/{name}")
-    return Path(shutil.copyfile(installed, work / name))
+    return prefix / "bin"

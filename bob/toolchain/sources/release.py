@@ -61,10 +61,10 @@ class Release:
         run.progress.stage(wanted.name, f"checking {_host(folder)} for {archive}")
         with cache.workspace(wanted.name) as work:
             sums = work / "SHA256SUMS"
-            _download(f"{folder}/{stem}_SHA256SUMS", sums, wanted.name, run)
+            download(f"{folder}/{stem}_SHA256SUMS", sums, wanted.name, run)
             expected = expected_sum(sums.read_text(errors="replace"), archive, wanted)
             run.progress.stage(wanted.name, f"downloading {archive}")
-            actual = _download(f"{folder}/{archive}", work / archive, wanted.name, run)
+            actual = download(f"{folder}/{archive}", work / archive, wanted.name, run)
             if actual != expected:
                 raise _mismatch(archive, "downloaded", actual, "published", expected)
             binary = _unpack(work / archive, wanted.name)
@@ -128,7 +128,7 @@ def _unpack(archive: Path, member: str) -> Path:
     return target
 
 
-def _download(url: str, target: Path, tool: str, run: Run) -> str:
+def download(url: str, target: Path, tool: str, run: Run) -> str:
     """Save `url` and return its SHA-256. Raises `Unavailable` after `ATTEMPTS` interruptions."""
     import requests
 

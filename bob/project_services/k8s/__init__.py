@@ -1,0 +1,1 @@
+"""Kubernetes clusters for projects (ADR 44)."""

@@ -1,0 +1,154 @@
+"""A member's Kubernetes cluster `shop`, with stock kubectl and Helm."""
+
+import json
+import os
+import shutil
+import subprocess
+import time
+from contextlib import suppress
+from pathlib import Path
+
+import requests
+
+from bob import paths
+from bob.images import archive
+from bob.images.manifest import digest_of, image_of
+from bob.images.model import Recipe
+from bob.images.registry import Registry
+from bob.images.store import Layer
+from bob.machine.caching import build_once
+from bob.project_services.k8s import listing, records
+from bob.toolchain.children import Children
+from bob.toolchain.kubernetes import SANDBOX
+from bob.toolchain.model import Run
+from bob.toolchain.progress import SILENT
+from bob.toolchain.sources import conda
+from tests.lab.clouds import BUILD_SECONDS
+from tests.lab.company import eventually
+from tests.lab.end_state import consul
+from tests.lab.everyday import forget_failures
+from tests.lab.harness import LONG, await_true
+
+SIZE = "--cores=1", "--memory=2GB", "--disk=5GB"
+CHART = Path(__file__).with_name("chart")
+
+
+def clients():
+    """Return the directory of kubectl and Helm."""
+
+    def fetch(work, _):
+        specs = f"kubernetes-client={SANDBOX}", "kubernetes-helm=4.2.0"
+        conda.install("clients", specs, work, Run(SILENT, Children()))
+
+    return build_once(paths.cache_dir() / "k8s-clients" / SANDBOX, fetch, print) / "environment/bin"
+
+
+def push_busybox(registry, directory):
+    """Push an image with BusyBox, and return its name."""
+    (programs := directory / "diff/bin").mkdir(parents=True)
+    subprocess.run([shutil.copy("/bin/busybox", programs), "--install", programs], check=True)
+    packed = archive.pack(programs.parent, directory / "layer.tar.gz")
+    layer, target = Layer("busybox", directory, packed, {"busybox": "1"}), Registry(registry)
+    image = image_of(
+        Recipe(name="busybox", title="", debian="none", packages=["busybox"]), [layer], "amd64"
+    )
+    target.send_blob("busybox", packed.digest, layer.archive, "busybox")
+    target.send_blob("busybox", digest_of(image.config), image.config, "busybox")
+    target.put_manifest("busybox", "1", image.manifest, image.digest)
+    return f"{registry}/busybox:1"
+
+
+def fetched(url):
+    with suppress(requests.RequestException), requests.Session() as session:
+        session.trust_env = False
+        return session.get(url, timeout=5).text.strip()
+
+
+class Shop:
+    def __init__(self, project):
+        self.project, self.cloud, self.file = project, project.cloud, project.directory / "kube"
+        self.registry, self.tools = (
+            f"{self.cloud.lab.sandbox.layout.machine_address}:5000",
+            clients(),
+        )
+
+    def add(self, *words):
+        """Create it, and wait for its API."""
+        self.bob(
+            "add",
+            *SIZE,
+            f"--mirror=http://{self.registry}",
+            f"--file={self.file}",
+            "--no-wait",
+            *words,
+        )
+
+    def bob(self, verb, *words, **more):
+        return self.project.bob("k8s", verb, "shop", *words, **more)
+
+    def until(self, holds, what):
+        """Wait for the robot's record. Emulated workers take minutes each."""
+        return await_true(lambda: holds(self.record), what=what, deadline=BUILD_SECONDS, interval=2)
+
+    def settle(self):
+        self.until(lambda found: listing.summary(found).state == "ready", "a ready cluster")
+
+    @property
+    def record(self):
+        return records.clusters(consul(self.cloud.lab), self.project.id)[0]
+
+    def run(self, program, *words, text=None):
+        own = {
+            "PATH": os.defpath,
+            "HOME": str(self.project.directory),
+            "KUBECONFIG": str(self.file),
+        }
+        return subprocess.run(
+            [self.tools / program, *words],
+            input=text,
+            env=own,
+            capture_output=True,
+            text=True,
+            timeout=2 * LONG,
+        )
+
+    def kubectl(self, *words, text=None):
+        done = self.run("kubectl", *words, text=text)
+        assert done.returncode == 0, done.stderr
+        return done.stdout.strip()
+
+    def get(self, *words):
+        return json.loads(self.kubectl("get", *words, "-o", "json"))
+
+    def inside(self, pod, script):
+        """Return a script's output in a pod, once there is any."""
+        words = "kubectl", "--request-timeout=30s", "exec", pod, "--", "sh", "-ec", script
+        return eventually(lambda: self.run(*words).stdout.strip(), f"{pod}: {script}")
+
+    def install(self):
+        image = push_busybox(self.registry, self.project.directory)
+        done = self.run("helm", "install", "shop", CHART, f"--set=image={image}", "--wait")
+        assert done.returncode == 0, done.stderr + self.kubectl("get", "events")
+
+    def page(self, port=80):
+        """Return what the Service's load balancer answers, if anything."""
+        ingress = self.get("service", "web")["status"]["loadBalancer"].get("ingress")
+        return ingress and fetched(f"http://{ingress[0]['ip']}:{port}/")
+
+    def api_pause(self):
+        """Return the seconds until the API has taken a write."""
+        began, words = (
+            time.monotonic(),
+            ("kubectl", "--request-timeout=3s", "label", "--overwrite", "ns/default"),
+        )
+        await_true(
+            lambda: self.run(*words, f"at={time.time()}").returncode == 0,
+            what="the API",
+            deadline=LONG,
+            interval=0.1,
+        )
+        return time.monotonic() - began
+
+    def without(self, host):
+        forget_failures(self.cloud, host)
+        return self.cloud.without(host)
