@@ -223,9 +223,10 @@ class Rollouts(Calls):
             for task, state in sorted((newest[node]["TaskStates"] or {}).items())
         )
 
-    def restart(self, allocation: str) -> None:
-        """Restart the running tasks of an allocation in place."""
-        self._http.request("PUT", f"/v1/client/allocation/{name(allocation)}/restart", body={})
+    def restart(self, allocation: str, wait: float = 0.0) -> None:
+        """Restart the running tasks of an allocation in place. They may take `wait` s to stop."""
+        path = f"/v1/client/allocation/{name(allocation)}/restart"
+        self._http.request("PUT", path, body={}, wait=wait)
 
     def reload(self, allocation: str, task: str) -> None:
         """Send SIGHUP to a task."""

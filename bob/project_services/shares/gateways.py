@@ -13,7 +13,8 @@ from dataclasses import replace
 from bob.clients.ceph import Ask, Ceph, CephRefused
 from bob.clients.consul import Consul
 from bob.clients.openstack import VOLUME, Client, Json
-from bob.errors import Temporary
+from bob.errors import DeadlinePassed, Temporary
+from bob.machine.programs import attempt
 from bob.project_services.netns import sense
 from bob.project_services.netns.ports import Ports
 from bob.project_services.shares import decide, shares
@@ -26,7 +27,7 @@ from healthcheck.findings import Finding
 from sidecars.netns.records import GROUPS, NFS, Group
 
 PREFIX = f"{NFS}-"
-AUDIT_SECONDS = 60.0
+AUDIT_SECONDS, EVICT_SECONDS = 60.0, 20.0
 
 
 class Gateways:
@@ -82,6 +83,7 @@ class Gateways:
                 self._announce(api, key.removeprefix(GROUPS), group, volumes)
         for key, group in old.items():
             ceph.ask(Ask("auth rm", {"entity": f"client.{group.config['user']}"}, may_fail=True))
+            _evict(group.config["user"])
             self._store.put(key, None)
         return [
             decide.finding(each, self._name(api, each[shares.OWNER]), fault)
@@ -140,6 +142,13 @@ class Gateways:
             ):
                 body = {"metadata": {shares.EXPORT: export}}
                 api.ask(VOLUME, "POST", f"/volumes/{each['id']}/metadata", body, accept=(400, 404))
+
+
+def _evict(user: str) -> None:
+    """End a removed gateway's sessions. A new MDS would wait five minutes for their reclaim."""
+    words = "ceph", "tell", f"mds.{FILE_SYSTEM}:0", "client", "evict", f"auth_name={user}"
+    with suppress(DeadlinePassed):  # CephFS is down, and the sessions expire
+        attempt(*words, seconds=EVICT_SECONDS)
 
 
 def _new_group(port: Json) -> Group:

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from bob.clients.ceph import Silent
+from bob.clients.nomad.jobs import STOP_SECONDS
 from bob.errors import Permanent, UsageError
 from bob.operations.kind import DATA_LOSS, Kind, SafetyCheck
 from bob.operations.once import Once
@@ -112,7 +113,7 @@ class RestartServices(Once):
         for job in sorted(NEEDS.keys() & view.services.keys()):
             for each in context.nomad.state.allocations(job):
                 if each.running and view.alive(each.node_name):
-                    context.nomad.rollouts.restart(each.id)
+                    context.nomad.rollouts.restart(each.id, wait=STOP_SECONDS)
 
 
 class RestartVms(Once):

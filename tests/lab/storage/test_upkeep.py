@@ -4,9 +4,11 @@ import json
 import time
 from contextlib import ExitStack
 
+from sidecars.netns.records import GROUPS
 from tests.lab import day_two
 from tests.lab.clouds import BUILD_SECONDS
 from tests.lab.company import eventually
+from tests.lab.end_state import consul
 from tests.lab.everyday import inside, run
 from tests.lab.storage.site import MARKS, await_finding, mounting, s3
 from tests.lab.storage.volumes import read, tier, tiers, vm, write
@@ -51,6 +53,8 @@ def test_unused_services_are_removed_and_come_back(cloud, studio):
     cloud.lab.on("n1", "ceph mds fail shares:0")
     eventually(lambda: "up:active" in cloud.lab.on("n1", "ceph mds stat"), "the journal's replay")
     studio.bob("share", "rm", "again", "--yes")
+    eventually(lambda: not consul(cloud.lab).kv.keys(f"{GROUPS}nfs-"), "the gateway's removal")
+    assert "ganesha-" not in cloud.lab.on("n1", "ceph tell mds.shares:0 client ls")
 
 
 def test_files_and_objects_outlast_the_monitors(cloud, studio):
