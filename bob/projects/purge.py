@@ -166,4 +166,7 @@ def _delete(api: Api, kind: Resource, item: Json) -> None:
                     {"port_id": port["id"]},
                     accept=(HTTPStatus.NOT_FOUND,),
                 )
-    api.delete(kind.service, path)
+    if item.get("status") == "error_deleting":  # Cinder refuses a plain second attempt
+        api.ask(VOLUME, "POST", f"{path}/action", {"os-force_delete": {}})
+    else:
+        api.delete(kind.service, path)

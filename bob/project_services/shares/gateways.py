@@ -56,6 +56,7 @@ class Gateways:
                 e["entity"]: (e["key"], e["caps"]) for e in ceph.get("auth ls")["auth_dump"]
             }
             self._due = now + AUDIT_SECONDS
+            _retry_deletions(api, every)
         with suppress(Temporary, CephRefused):  # known exports stay while CephFS is down
             self._inspect(ceph, [e["id"] for e in ready if e["id"] not in self._subvolumes])
         ports = self._addresses.ports(cloud, {each[shares.OWNER] for each in every}, now)
@@ -142,6 +143,14 @@ class Gateways:
             ):
                 body = {"metadata": {shares.EXPORT: export}}
                 api.ask(VOLUME, "POST", f"/volumes/{each['id']}/metadata", body, accept=(400, 404))
+
+
+def _retry_deletions(api: Client, volumes: list[Json]) -> None:
+    """Finish deletions that failed while CephFS was down. Cinder lets only an admin repeat one."""
+    for each in volumes:
+        if (each["status"], each["metadata"].get("delete")) == ("error_deleting", "yes"):
+            path = f"/volumes/{each['id']}/action"
+            api.ask(VOLUME, "POST", path, {"os-force_delete": {}}, accept=(400, 404))
 
 
 def _evict(user: str) -> None:
