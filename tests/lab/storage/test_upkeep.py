@@ -10,6 +10,7 @@ from tests.lab.clouds import BUILD_SECONDS
 from tests.lab.company import eventually
 from tests.lab.end_state import consul
 from tests.lab.everyday import inside, run
+from tests.lab.network.project import SERVE
 from tests.lab.storage.site import MARKS, await_finding, mounting, s3
 from tests.lab.storage.volumes import read, tier, tiers, vm, write
 
@@ -67,11 +68,11 @@ def test_files_and_objects_outlast_the_monitors(cloud, studio):
             cloud.lab.on(host, f"systemctl stop ceph-mon@{host}; rm -rf /var/lib/ceph/mon/*")
         cloud.bob("storage", "recover", "--yes")
         assert bucket.get_object(**NOTE)["Body"].read() == b"kept"
-        # Only a VM that Ceph accepts can read its disk.
-        reading = f"dd if=/dev/vda of=/dev/null count=1 2>/dev/null && {mounting(share)}"
-        assert inside(studio.cloud, "db", f"{reading}; cat /data/note", "--key", studio.key) == [
-            "kept"
-        ]
+        # Only a VM that Ceph accepts can read its disk. The reset has emptied its memory.
+        reading = f"set -e; head -c1 /dev/vda >/dev/null; {SERVE.format('db')}"
+        inside(studio.cloud, "db", reading, "--key", studio.key)
+        script = "vm", "ssh", "db", "--key", studio.key, "--", f"{mounting(share)}; cat /data/note"
+        assert eventually(lambda: run(cloud, *script).stdout.strip(), "the share") == "kept"
         cloud.lab.sound()
     studio.bob("share", "rm", "files", "--yes")
 
