@@ -8,7 +8,8 @@ from bob.backups import records, steps, usage
 from bob.backups.restic import Damaged
 from bob.backups.steps import StoreStep
 from bob.backups.store import Store
-from bob.clients.openstack import VOLUME
+from bob.backups.subjects import TASK
+from bob.clients.openstack import COMPUTE, VOLUME, Json
 from bob.keys import ROUTINES
 from bob.operations.kind import Kind
 from bob.operations.once import Once
@@ -18,7 +19,7 @@ from bob.projects.api import Api
 from bob.state.view import RECOVERY, ClusterView
 from bob.storage import tiers
 from bob.updates.health import await_health
-from bob.waiting import Deadline
+from bob.waiting import Deadline, wait_for
 
 
 class AwaitCloud(Once):
@@ -30,6 +31,35 @@ class AwaitCloud(Once):
     def run(self, context: OperationContext, deadline: Deadline) -> None:
         context.records.put(ROUTINES + RECOVERY, "{}")
         await_health(context, deadline)
+
+
+class StartEncrypted(Once):
+    """Starts the VMs that nova-compute could not: by itself, it has no token to fetch a key."""
+
+    name = "encrypted"
+    title = "Start the VMs that have encrypted volumes"
+
+    def run(self, context: OperationContext, deadline: Deadline) -> None:
+        if not tiers.read(context.consul).encryption:
+            return
+        api = Api(context)
+        volumes = api.listed(VOLUME, "/volumes/detail", "volumes", all_tenants=1)
+        vms = {each["server_id"] for e in volumes if e["encrypted"] for each in e["attachments"]}
+
+        def failed() -> list[Json]:
+            found = api.listed(
+                COMPUTE, "/servers/detail", "servers", all_tenants=1, vm_state="error"
+            )
+            return [e for e in found if e["id"] in vms and e["OS-EXT-STS:vm_state"] == "error"]
+
+        for each in (e for e in failed() if not e[TASK]):
+            api.ask(COMPUTE, "POST", f"/servers/{each['id']}/action", {"reboot": {"type": "HARD"}})
+        wait_for(
+            lambda: not any(e[TASK] for e in failed()),
+            what="their start",
+            deadline=deadline,
+            interval=2.0,
+        )
 
 
 class RestoreUsage(StoreStep):
@@ -83,7 +113,12 @@ class FinishRecovery(Kind):
         return (records.scope(request.target),)
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
-        return (AwaitCloud(), *[RestoreUsage()] * ("backup" in request.params), Finish())
+        return (
+            AwaitCloud(),
+            StartEncrypted(),
+            *[RestoreUsage()] * ("backup" in request.params),
+            Finish(),
+        )
 
 
 KIND = FinishRecovery()
