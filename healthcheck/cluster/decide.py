@@ -6,6 +6,7 @@ and other services by their Consul checks.
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
@@ -22,6 +23,7 @@ from healthcheck.records import CLUSTERCHECK, NODECHECK, silent
 SAYS_WHY_TAG = "says-why"  # the check's output is two lines: the problem and the fix
 SERVER, MEMBER, MAINTENANCE = "server", "member", "maintenance"
 MGMT = "mgmt"
+REPLICA = re.compile(r"k8s-[0-9a-f]{16}-[0-9]+")  # the robot judges these jobs, by cluster
 OWN = frozenset({"bob", NODECHECK, CLUSTERCHECK})  # reported separately
 INSTANCES = "services"  # the host component named in `Finding.about`
 # Where to find more detail than a check's output, by service name prefix.
@@ -192,7 +194,7 @@ def _judge_services(facts: ClusterFacts) -> Iterator[Finding]:
         names = {node.id: node.name for node in facts.nomad.nodes}
         gone = lost_nodes(checks) | {node.name for node in facts.nomad.nodes if not node.ready}
         for job in sorted(facts.nomad.jobs, key=lambda job: job.name):
-            if not job.stopped and job.type in (SERVICE, SYSTEM):
+            if not job.stopped and job.type in (SERVICE, SYSTEM) and not REPLICA.fullmatch(job.id):
                 nodes = facts.nomad.nodes
                 healthy = healthy_allocations(job, nodes, checks)
                 yield _job(job, healthy, _desired(job, nodes), names, gone)

@@ -26,6 +26,11 @@ job "k8s" {
   }
 
   group "replica" {
+    # No deployments: the robot restarts replicas in turn, and judges their health.
+    update {
+      max_parallel = 0
+    }
+
     restart {
       attempts = 5
       interval = "1m"
