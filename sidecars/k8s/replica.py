@@ -199,7 +199,7 @@ class Replica(Daemon):
             report = Report(fault=str(error)[-300:])
         self._log(report.fault or "ready")
         self.interval = IDLE_SECONDS if report.ready else BUSY_SECONDS
-        with suppress(FileNotFoundError):
+        with suppress(FileNotFoundError, FileExistsError):  # its predecessor may still write
             report = replace(report, number=self._number, revision=self._revision)
             write_durably(self._namespace.directory / REPORT, report.dump().decode(), 0o600)
             if time.time() - self._snapshot.stat().st_mtime > SNAPSHOT_SECONDS:

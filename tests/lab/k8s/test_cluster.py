@@ -178,7 +178,7 @@ def test_a_statefulset_survives_a_power_loss(shop):
     victim = spare_host(cloud, day_two.hosts(cloud.lab))
     for name in (each.name for each in shop.record.state.workers):
         if (shown(cloud, name)["host"] == victim) != (name == old):
-            cloud.bob("vm", "move", name, *["--to", victim] * (name == old))
+            cloud.bob("vm", "move", name, *[victim] * (name == old))
     assert "keeps its quorum" in json.dumps(
         json.loads(run(cloud, "what-if", victim, "-o", "json").stdout)
     )
