@@ -68,7 +68,7 @@ class Shop:
     def __init__(self, project):
         self.project, self.cloud, self.file = project, project.cloud, project.directory / "kube"
         self.registry, self.tools = (
-            f"{self.cloud.lab.sandbox.layout.machine_address}:5000",
+            self.cloud.lab.sandbox.layout.registry_address,
             clients(),
         )
 
