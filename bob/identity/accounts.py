@@ -138,6 +138,15 @@ def set_flag(api: Client, actor: Actor, role: str, on: bool) -> None:
             api.delete(IDENTITY, f"/system{actor.path}/roles/{ident}")
 
 
+def is_enabled(api: Client, user: str) -> bool:
+    """Return whether the user with this id exists and may log in."""
+    found = api.find(IDENTITY, f"/users/{user}")
+    if not (found and found["user"].get("enabled", True)):
+        return False
+    flags = api.listed(IDENTITY, f"/system/users/{user}/roles", "roles")
+    return all(each["name"] != DISABLED for each in flags)
+
+
 def set_enabled(api: Client, user: Actor, enabled: bool) -> None:
     """Enable a user, or disable them and delete their API tokens."""
     if user.is_local:

@@ -75,12 +75,7 @@ def admins(api: Client, spec: Spec, before: Collection[str]) -> list[str]:
 
     def may(user: str) -> bool:
         with suppress(BobError):
-            found = api.find(IDENTITY, f"/users/{user}")
-            roles = (
-                grants.projects_of(api, user)
-                if found and found["user"].get("enabled", True)
-                else {}
-            )
+            roles = grants.projects_of(api, user) if accounts.is_enabled(api, user) else {}
             return roles.get(spec.project) in MEMBERS or Role.ADMIN in roles.values()
         return user_name(user) in before
 

@@ -1,13 +1,16 @@
 """What `bob k8s` refuses, and what it does to a user's kubeconfig."""
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 import yaml
 
 from bob.errors import UsageError
-from bob.project_services.k8s import kubeconfig, pki, rules
+from bob.identity.roles import Role
+from bob.project_services.k8s import access, kubeconfig, pki, rules
 from bob.project_services.k8s.records import Release, State
+from sidecars.openstack.keystone_logins import DISABLED
 from tests.unit.project_services.k8s_records import NEW, OLD, SPEC, running, worker
 
 OFFERED = [OLD, NEW, Release("1.35.0", "image-3", "disk-3")]
@@ -63,3 +66,15 @@ def test_another_file_is_not_overwritten(tmp_path, content):
     with pytest.raises(UsageError, match="not a kubeconfig"):
         kubeconfig.merge(file, "")
     assert file.read_bytes() == content
+
+
+def test_a_disabled_directory_user_is_no_admin(monkeypatch):
+    monkeypatch.setattr(access.grants, "projects_of", lambda *_: {SPEC.project: Role.MEMBER})
+    api = SimpleNamespace(
+        find=lambda *_: {"user": {"enabled": True}},
+        listed=lambda _, path, __: [{"name": DISABLED}] * ("/left/" in path),
+    )
+
+    found = access.admins(api, replace(SPEC, users=["left", "stays"]), ["bob:left"])
+
+    assert found == ["bob:operator", "bob:stays"]
