@@ -63,7 +63,7 @@ def offer(context: Context, version: str = "", mirror: str = "", *, fresh: bool 
                 ident = defaults.send_image(
                     cloud, disk, f"k8s-worker-{version}", guest.PROPERTIES | own, say
                 ).id
-            cloud.image.update_image(ident, is_hidden=True)
+            cloud.image.update_image(ident, is_hidden=True, backup="off")
             consul.kv.put(
                 K8S_RELEASES + version, records.Release(version, pushed.pinned, ident).dump()
             )

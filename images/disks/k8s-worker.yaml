@@ -17,11 +17,18 @@ remove:
   - etc/systemd/system/*.wants/rpcbind.*
   - etc/systemd/system/*.wants/nfs-client.target
   - etc/systemd/system/*.wants/apparmor.service
+  - etc/systemd/system/*.wants/ssh.*
+  - etc/systemd/system/*.wants/grub-common.service
+  - etc/systemd/system/timers.target.wants/apt-*
 files:
+  etc/systemd/resolved.conf.d/k8s.conf: |
+    [Resolve]
+    LLMNR=no
+    MulticastDNS=no
   etc/cloud/cloud-init.disabled: ""
   etc/systemd/system/multi-user.target.d/k8s.conf: |
     [Unit]
-    Wants=k8s-worker.service
+    Wants=first-login.service k8s-worker.service
   etc/systemd/system/k8s-worker.service: |
     [Unit]
     Description=Join Kubernetes, as the user data says

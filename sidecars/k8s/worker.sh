@@ -108,20 +108,27 @@ OOMScoreAdjust=-999
 ${3-}
 END
 }
-joined="ExecStartPre=sh -c 'until [ -e /var/lib/kubelet/pki/kubelet-client-current.pem ]; do sleep 1; done'"
 unit kubelet "kubelet --config=kubelet.yaml --hostname-override=$NAME --node-ip=$ADDRESS \
   --kubeconfig=$LOGIN --bootstrap-kubeconfig=/etc/k8s/bootstrap.yaml"
 unit kube-proxy "kube-proxy --kubeconfig=$LOGIN --hostname-override=$NAME --proxy-mode=nftables \
-  --cluster-cidr=$PODS" "$joined"
-unit coredns "coredns -quiet" "$joined
-CapabilityBoundingSet=CAP_NET_BIND_SERVICE
+  --cluster-cidr=$PODS"
+unit coredns "coredns -quiet" "CapabilityBoundingSet=CAP_NET_BIND_SERVICE
 ProtectSystem=strict"
-unit bob-csi "python3 csi.py $DRIVER $NAME" "$joined
-ExecStartPre=protoc --python_out=. csi.proto"
+unit bob-csi "python3 csi.py $DRIVER $NAME" "ExecStartPre=protoc --python_out=. csi.proto"
+# These three need the node to be registered, which it is once it has a serving certificate.
+printf '[Path]\nPathExists=/var/lib/kubelet/pki/kubelet-server-current.pem\n' >$UNITS/joined.path
+cat >$UNITS/joined.service <<END
+[Unit]
+Wants=kube-proxy.service coredns.service bob-csi.service
+[Service]
+ExecStart=true
+RemainAfterExit=yes
+END
 
 if [ ! -e prepared ]; then
   if [ -b /dev/vda1 ]; then
-    growpart /dev/vda 1 || true
+    echo ,+ | sfdisk -q --no-reread --no-tell-kernel -N 1 /dev/vda
+    partx -u /dev/vda
     resize2fs /dev/vda1
   fi
   # The image of a pod's sandbox, so that a worker needs no registry. containerd pins it by its name.
@@ -137,4 +144,4 @@ END
   sync
   touch prepared
 fi
-systemctl start --no-block kubelet kube-proxy coredns bob-csi
+systemctl start --no-block kubelet joined.path
