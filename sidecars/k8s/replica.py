@@ -136,15 +136,15 @@ class Plane:
         return sorted(members)
 
     def _run_kubernetes(self, *, leads: bool) -> str:
-        self._keep(API)
-        self._keep(RELAY)
+        for each in (API, RELAY, *[CONTROLLER] * leads):
+            self._keep(each)
         status = 0
         with suppress(OSError):
             status, _ = self._api.ask("/readyz")
         self._heard(API, answered=status == 200)
         if status != 200:
             return f"its {API} is not ready"
-        for each in (*[CONTROLLER] * leads, MANAGER, SCHEDULER):
+        for each in (MANAGER, SCHEDULER):
             self._keep(each)
         young = (each for each in (MANAGER, SCHEDULER) if self.core.uptime(each) < STABLE_SECONDS)
         return next((f"its {each} has just started" for each in young), "")

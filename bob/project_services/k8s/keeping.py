@@ -72,6 +72,7 @@ class Keeper:
             facts,
             records.state(self._clients.consul, spec.id),
         )
+        self._published: Group | None = None
         if spec.removing:
             self._run("removal", self._remove, spec.removing)
             return
@@ -80,13 +81,10 @@ class Keeper:
             self._store(_emptied(self._state, spec.snapshot))
         self._plan_members()
         self._publish()
-        self._run("load balancer", self._balance, [each.address for each in self._state.members])
-        self._run(
-            "login",
-            self._log_in,
-            "requires authentication" in str(self.cluster.leader.inside.get("faults")),
-        )
+        self._run("login", self._log_in, self.cluster.leader.inside.get("revoked", False))
         self._run("admins", self._list_admins, (spec.users, facts.acted))
+        if addresses := [each.address for each in self._state.members]:
+            self._run("load balancer", self._balance, addresses)
         self._restart_members()
         self._publish()
         self._run("jobs", self._run_jobs, (self._state.members, members.erasable(self.cluster)))
@@ -165,7 +163,9 @@ class Keeper:
         group = Group(
             KUBERNETES, f"Kubernetes cluster {spec.name}", *place, config, pinned=self._state.hosts
         )
-        self._clients.store.put(GROUPS + spec.group, group.dump())
+        if group != self._published:
+            self._clients.store.put(GROUPS + spec.group, group.dump())
+            self._published = group
 
     def _balance(self) -> float:
         spec, addresses = self._spec, [each.address for each in self._state.members]

@@ -93,6 +93,8 @@ def change(cluster: Cluster) -> Json:
     leader, known = cluster.leader, {each.peer_url: each for each in cluster.state.members}
     if strangers := sorted({*leader.peers} - known.keys()):
         return {"by": leader.number, "remove": strangers[0]}
+    if len(leader.peers) == 1 and not leader.ready:  # the first API server starts undisturbed
+        return {}
     if leader.peers and all(known[url].joined for url in leader.peers):
         for url, each in known.items():
             if url not in leader.peers and not each.joined and each.number in cluster.reports:

@@ -36,7 +36,7 @@ class Watcher:
     def __init__(self, clients: Clients) -> None:
         self._clients, self._silent = clients, Lasting[str](sense.LOST_SECONDS)
         self._keepers: dict[str, Keeper] = {}
-        self._since: dict[tuple[str, str], float] = {}
+        self._lasting = {code: Lasting[tuple[str, str]](e) for code, e in GRACE_SECONDS.items()}
         self._fault = logs.Fault("kubernetes")
 
     def step(self) -> None:
@@ -68,11 +68,8 @@ class Watcher:
                     )
                 )
         now, keyed = time.monotonic(), {(each.subject, each.code): each for each in found}
-        grace = {key: GRACE_SECONDS.get(key[1], GRACE_SECONDS[""]) for key in keyed}
-        self._since = {key: self._since.get(key, now) for key in keyed}
-        report(
-            consul, "k8s", *(e for key, e in keyed.items() if now - self._since[key] >= grace[key])
-        )
+        due = {code: each(keyed, now) for code, each in self._lasting.items()}
+        report(consul, "k8s", *(e for key, e in keyed.items() if key in due.get(e.code, due[""])))
 
     def _facts(self) -> Facts:
         consul = self._clients.consul

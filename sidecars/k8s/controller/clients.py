@@ -93,6 +93,12 @@ class Kube:
         answer = self._open(method, path, body, kind, query, accept)
         return dict(json.loads(answer.data)) if answer else {}
 
+    def is_ready(self) -> bool:
+        """Return whether the API server has finished its start."""
+        with suppress(Failed):
+            return bool(self._open("GET", "/readyz", None, "json", {}, ()).data)
+        return False
+
     def items(self, collection: str, **query: Any) -> list[Json]:
         """List a collection, with a consistent read."""
         return list(self.ask("GET", collection, **query)["items"])
@@ -130,6 +136,7 @@ class Cloud:
         from keystoneauth1.session import Session
 
         self.login: Json = {}
+        self.is_revoked = False
         self._session = Session(
             verify=f"{CONFIG}/openstack.crt", timeout=OPENSTACK_SECONDS, user_agent="bob-k8s"
         )
@@ -152,6 +159,7 @@ class Cloud:
             )  # fmt: skip
         except ClientException:
             raise Failed(f"the service {service} does not answer") from None
+        self.is_revoked = answer.status_code == 401
         if not answer.ok and (method, answer.status_code) != ("DELETE", 404):
             raise Failed(_reason(answer.text))
         return dict(answer.json()) if answer.ok and answer.content else {}

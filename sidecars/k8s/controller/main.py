@@ -36,6 +36,8 @@ GAP_SECONDS, RETRY_SECONDS, IDLE_SECONDS, MOST_FAULTS = 0.5, 30.0, 300.0, 5
 class Controller(Daemon):
     """Reads the orders and writes the report."""
 
+    interruptible = True
+
     def __init__(self) -> None:
         super().__init__()
         self._kube, self._cloud, self._read = Kube(), Cloud(), b""
@@ -43,6 +45,8 @@ class Controller(Daemon):
         self._passes: dict[Loop, Pass] = {}
 
     def start(self) -> None:
+        while not self._kube.is_ready():  # the replica restarts a controller that stays silent
+            time.sleep(GAP_SECONDS)
         self.cycle()
         for loop, watched in LOOPS.items():
             threading.Thread(target=self._repeat, args=(loop,), daemon=True).start()
@@ -58,6 +62,7 @@ class Controller(Daemon):
         done = [*self._passes.values()]
         report: Json = {key: value for each in done for key, value in each.report.items()}
         report["faults"] = sorted({fault for each in done for fault in each.faults})[:MOST_FAULTS]
+        report["revoked"] = self._cloud.is_revoked
         write_durably(Path(RUN, REPORT), json.dumps(report))
 
     def _repeat(self, loop: Loop) -> None:
