@@ -117,6 +117,7 @@ class Restore(OfBackup):
         request = decide.restore_request(
             self.target, found, existing, found.subject, self.name, disk
         )
+        creating = Clone.needs if found.kind in (VM, K8S) and not disk else (RequestKind.DISK,)
         written = "All that the VM has written" + f" to {disk}" * bool(disk)
         lost = f"{written} since {timestamp(found.time)} is lost." * ("in_place" in request.params)
         return Plan(
@@ -126,11 +127,7 @@ class Restore(OfBackup):
             warning=lost,
             project=found.project,
             vm=found.subject * is_vm,
-            needs=()
-            if lost
-            else Clone.needs
-            if found.kind in (VM, K8S) and not disk
-            else (RequestKind.DISK,),
+            needs=() if lost else creating,
             spends=not lost,
         )
 

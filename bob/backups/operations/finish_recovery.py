@@ -34,7 +34,7 @@ class AwaitCloud(Once):
 
 
 class StartEncrypted(Once):
-    """Starts the VMs that nova-compute could not: by itself, it has no token to fetch a key."""
+    """Starts the VMs that nova-compute could not, as it has no token to fetch a key with."""
 
     name = "encrypted"
     title = "Start the VMs that have encrypted volumes"

@@ -48,3 +48,12 @@ def test_an_api_that_ignores_the_filter_costs_no_other_project_its_data(kind):
     api = SimpleNamespace(listed=lambda *_, **__: [{kind.owner: "a"}, {kind.owner: "b"}, {}])
 
     assert kind.owned(api, "a") == [{kind.owner: "a"}]
+
+
+def test_a_volume_whose_deletion_has_failed_is_forced():
+    (volumes,), sent = (each for each in purge.IN_ORDER if each.key == "volumes"), []
+    api = SimpleNamespace(ask=lambda *call: sent.append(call[2:]))
+
+    purge._delete(api, volumes, {"id": "a", "status": "error_deleting"})
+
+    assert sent == [("/volumes/a/action", {"os-force_delete": {}})]
