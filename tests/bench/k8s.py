@@ -105,7 +105,7 @@ def failover(shop):
 
 if __name__ == "__main__":
     with ExitStack() as stack:
-        given = stack.enter_context(given_or_reduced("k8s", "--k8s"))
+        given = stack.enter_context(given_or_reduced("k8s", "--k8s", "--debian=trixie"))
         work = Path(stack.enter_context(TemporaryDirectory()))
         own = Shop(stack.enter_context(founded(given, "bench", work)))
         for part in (start, idle, worker, failover):

@@ -2,20 +2,14 @@
 
 import json
 import os
-import shutil
 import subprocess
 import time
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import requests
 
 from bob import paths
-from bob.images import archive
-from bob.images.manifest import digest_of, image_of
-from bob.images.model import Recipe
-from bob.images.registry import Registry
-from bob.images.store import Layer
 from bob.machine.caching import build_once
 from bob.project_services.k8s import listing, records
 from bob.toolchain.children import Children
@@ -23,13 +17,17 @@ from bob.toolchain.kubernetes import SANDBOX
 from bob.toolchain.model import Run
 from bob.toolchain.progress import SILENT
 from bob.toolchain.sources import conda
-from tests.lab.clouds import BUILD_SECONDS
+from tests.lab.clouds import BUILD_SECONDS, given_or_reduced
 from tests.lab.company import eventually
 from tests.lab.end_state import consul
 from tests.lab.everyday import forget_failures
 from tests.lab.harness import LONG, await_true
+from tests.lab.k8s import images
+from tests.lab.storage.site import founded
 
 SIZE = "--cores=1", "--memory=2GB", "--disk=5GB"
+READ = "md5sum /data/file"
+WRITE = f"head -c 1000000 /dev/urandom >/data/file; sync; {READ}"
 CHART = Path(__file__).with_name("chart")
 
 
@@ -41,21 +39,6 @@ def clients():
         conda.install("clients", specs, work, Run(SILENT, Children()))
 
     return build_once(paths.cache_dir() / "k8s-clients" / SANDBOX, fetch, print) / "environment/bin"
-
-
-def push_busybox(registry, directory):
-    """Push an image with BusyBox, and return its name."""
-    (programs := directory / "diff/bin").mkdir(parents=True)
-    subprocess.run([shutil.copy("/bin/busybox", programs), "--install", programs], check=True)
-    packed = archive.pack(programs.parent, directory / "layer.tar.gz")
-    layer, target = Layer("busybox", directory, packed, {"busybox": "1"}), Registry(registry)
-    image = image_of(
-        Recipe(name="busybox", title="", debian="none", packages=["busybox"]), [layer], "amd64"
-    )
-    target.send_blob("busybox", packed.digest, layer.archive, "busybox")
-    target.send_blob("busybox", digest_of(image.config), image.config, "busybox")
-    target.put_manifest("busybox", "1", image.manifest, image.digest)
-    return f"{registry}/busybox:1"
 
 
 def fetched(url):
@@ -88,7 +71,7 @@ class Shop:
 
     def until(self, holds, what):
         """Wait for the robot's record. Emulated workers take minutes each."""
-        return await_true(lambda: holds(self.record), what=what, deadline=BUILD_SECONDS, interval=2)
+        return await_true(lambda: holds(self.record), what=what, deadline=BUILD_SECONDS, interval=8)
 
     def settle(self):
         self.until(lambda found: listing.summary(found).state == "ready", "a ready cluster")
@@ -122,18 +105,31 @@ class Shop:
 
     def inside(self, pod, script):
         """Return a script's output in a pod, once there is any."""
-        words = "kubectl", "--request-timeout=30s", "exec", pod, "--", "sh", "-ec", script
+        words = "kubectl", "exec", pod, "--", "sh", "-ec", script
         return eventually(lambda: self.run(*words).stdout.strip(), f"{pod}: {script}")
 
     def install(self):
-        image = push_busybox(self.registry, self.project.directory)
-        done = self.run("helm", "install", "shop", CHART, f"--set=image={image}", "--wait")
+        images.push(self.registry, "busybox:1", [images.busybox(self.project.directory)])
+        image = f"{self.registry}/busybox:1"
+        done = self.run("helm", "install", "shop", CHART, f"--set=image={image}")
         assert done.returncode == 0, done.stderr + self.kubectl("get", "events")
+
+    def pods(self):
+        """Return the pods' states by name, or {} while the API does not answer."""
+        lines = self.run("kubectl", "get", "pods", "--no-headers", "--request-timeout=20s").stdout
+        return {each.split()[0]: each.split()[2] for each in lines.splitlines()}
+
+    def await_pods(self):
+        """Wait for a worker, and then for the chart's pods."""
+        self.until(
+            lambda found: any(found.node(e).get("ready") for e in found.state.workers), "a worker"
+        )
+        self.until(lambda _: [*self.pods().values()] == ["Running"] * 3, "the pods")
 
     def page(self, port=80):
         """Return what the Service's load balancer answers, if anything."""
-        ingress = self.get("service", "web")["status"]["loadBalancer"].get("ingress")
-        return ingress and fetched(f"http://{ingress[0]['ip']}:{port}/")
+        address = self.run("kubectl", "get", "service/web", "-ojsonpath={..ingress[0].ip}").stdout
+        return address and fetched(f"http://{address}:{port}/")
 
     def api_pause(self):
         """Return the seconds until the API has taken a write."""
@@ -152,3 +148,17 @@ class Shop:
     def without(self, host):
         forget_failures(self.cloud, host)
         return self.cloud.without(host)
+
+
+@contextmanager
+def opened(directory, *options, version=SANDBOX):
+    """Yield a ready cluster in a new project. Debian 13's QEMU emulates faster."""
+    with (
+        given_or_reduced("k8s", "--k8s", "--debian=trixie") as cloud,
+        founded(cloud, "retail", directory) as project,
+    ):
+        if version != SANDBOX:
+            cloud.bob("k8s", "offer", version)
+        (made := Shop(project)).add(f"--version={version}", *options)
+        made.settle()
+        yield made

@@ -1,0 +1,103 @@
+"""A Kubernetes cluster without workers, which take most of the time where they are emulated."""
+
+import json
+import socket
+
+import pytest
+
+from sidecars.k8s.records import job_of
+from sidecars.netns.records import DATA
+from tests.lab.company import eventually
+from tests.lab.everyday import MARKS
+from tests.lab.k8s.restoring import delete_and_restore
+from tests.lab.k8s.shop import SIZE, opened
+
+pytestmark = MARKS[1:]
+
+
+@pytest.fixture(scope="module")
+def shop(without_orphans, tmp_path_factory):
+    with opened(tmp_path_factory.mktemp("k8s"), "--workers=0") as made:
+        yield made
+
+
+def test_bad_input_creates_nothing(shop):
+    for option, said in {
+        "--workers=9": "quota",
+        f"--pods={shop.record.spec.pods}": "the pods of shop",
+        f"--services={shop.record.spec.network.cidr}": "a subnet of the project",
+        "--version=1.20": "not on offer",
+    }.items():
+        assert said in shop.project.bob(
+            "k8s", "add", "more", *SIZE, option, f"--file={shop.file}", code=2
+        )
+    assert "quota" in shop.bob("scale", "9", code=2)
+    assert [(e["name"], e["workers"]) for e in shop.project.asked("k8s", "ls")["k8s_clusters"]] == [
+        ("shop", 0)
+    ]
+
+
+def test_the_api_server_reaches_no_host(shop):
+    def webhook(address):
+        rule = {
+            "apiGroups": [""],
+            "apiVersions": ["v1"],
+            "operations": ["CREATE"],
+            "resources": ["podtemplates"],
+        }
+        hook = {
+            "name": "probe.example.org",
+            "clientConfig": {"url": f"https://{address}"},
+            "rules": [rule],
+        }
+        return {
+            "apiVersion": "admissionregistration.k8s.io/v1",
+            "kind": "ValidatingWebhookConfiguration",
+            "metadata": {"name": "probe"},
+            "webhooks": [hook | {"sideEffects": "None", "admissionReviewVersions": ["v1"]}],
+        }
+
+    def refusal(address):
+        item = {"apiVersion": "v1", "kind": "PodTemplate", "metadata": {"name": "probe"}}
+        item["template"] = {"spec": {"containers": [{"name": "a", "image": "a"}]}}
+        said = shop.run(
+            "kubectl", "create", "--dry-run=server", "-f-", text=json.dumps(item)
+        ).stderr
+        return address in said and said
+
+    host = str(shop.cloud.lab.sandbox.node("n1").addresses["mgmt"])
+    socket.create_connection((host, 8006), 5).close()
+    for address in (f"{host}:8006", "127.0.0.1:8500"):
+        shop.kubectl("apply", "-f-", text=json.dumps(webhook(address)))
+        assert "dial tcp" in eventually(lambda address=address: refusal(address), "the webhook")
+    shop.kubectl("delete", "validatingwebhookconfiguration", "probe")
+
+
+def test_a_kubeconfig_ends_with_its_user(shop, tmp_path):
+    login, words = (
+        shop.project.add_user("k8s-leaver"),
+        ("get", "namespaces", f"--kubeconfig={tmp_path}/own"),
+    )
+    shop.bob("kubeconfig", f"--file={tmp_path}/own", login=login)
+    assert "default" in shop.kubectl(*words)
+    shop.cloud.bob("user", "disable", "k8s-leaver", "--yes")
+    eventually(lambda: "Forbidden" in shop.run("kubectl", *words).stderr, "the revocation")
+
+
+def test_a_member_that_has_lost_its_data_is_replaced(shop):
+    shop.kubectl("create", "configmap", "kept")
+    (lost,) = (e for e in shop.record.state.members if e.number == shop.record.leader.number)
+    shop.cloud.lab.on(lost.host, f"rm -r {DATA / job_of(shop.record.spec.id, lost.number)}/etcd")
+    shop.until(lambda found: lost not in found.state.members, "its removal")
+    shop.settle()
+    assert len(shop.record.leader.peers) == 3 and lost.peer_url not in shop.record.leader.peers
+    assert shop.get("configmap", "kept")
+
+
+def test_a_restore_brings_back_secrets_and_volumes(shop, tmp_path):
+    shop.install()
+    eventually(lambda: "Bound" in shop.kubectl("get", "pvc"), "the volume")
+    delete_and_restore(shop, tmp_path)
+    assert "deployed" in shop.run("helm", "status", "shop").stdout  # from an encrypted Secret
+    (volume,) = shop.project.openstack(shop.project.login).block_storage.volumes()
+    assert shop.get("pvc", "data-db-0")["spec"]["volumeName"] in volume.metadata.values()
