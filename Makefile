@@ -29,7 +29,7 @@ N ?= 200
 # Lab tests run thousands of commands, so let Python cache Bob's bytecode.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help demo cloud demo-ha test test-full report suites check docs contract sim lab bench tempest campaign deb clean apt apt-test setup
+.PHONY: help demo cloud demo-ha test test-full report suites check docs contract sim lab bench tempest conformance campaign deb clean apt apt-test setup
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-10s %s\n", $$1, $$2 }' Makefile
@@ -126,6 +126,9 @@ bench: setup apt-test ## Measure commands, init, failover, services and operatio
 
 tempest: setup ## Tempest on a new cloud, or on that of BOB_TESTS_CLOUD (ONLY=regex, RESUME=1, NETWORK=1, STORAGE=1)
 	@$(BIN)/python -m tests.interop.tempest $(if $(NETWORK),--network-services --workers=2) $(if $(STORAGE),--storage-services) $(if $(RESUME),--resume) '$(ONLY)'
+
+conformance: setup apt-test ## Kubernetes' conformance tests, on workers in namespaces (ONLY=regex, RESUME=1)
+	@$(BIN)/python -m tests.interop.k8s $(if $(RESUME),--resume) '$(ONLY)'
 
 deb: $(BIN)/.ready ## Build dist/bob_VERSION_ARCH.deb, the command for Debian and Ubuntu
 	@$(BIN)/python scripts/deb.py
