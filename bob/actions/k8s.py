@@ -41,6 +41,7 @@ class Add(InProject):
     pods: Text = Field("", title="Pod range", examples=["10.244.0.0/16"])
     services: Text = Field("", title="Service range", examples=["10.96.0.0/16"])
     mirror: Text = Field("", title="Registry mirror", examples=["https://registry.example.org"])
+    single_replica: bool = Field(False, title="One replica of the control plane, without failover")
 
     def check_input(self) -> None:
         rules.check_new(self.name, self.mirror, parse_memory(self.memory), parse_disk(self.disk))
@@ -69,6 +70,7 @@ class Add(InProject):
             *size,
             self.mirror,
             users,
+            single_replica=self.single_replica,
         )
         rules.check_beside(spec, [each.spec for each in known])
         fitting.check_quota(tenant, fitting.needs(spec, spec.workers, new=True), known)

@@ -93,6 +93,9 @@ def add(
     mirror: Annotated[
         str, typer.Option(metavar="URL", help="A registry that workers try first.")
     ] = "",
+    single_replica: Annotated[
+        bool, typer.Option("--single-replica", help="A control plane without failover, for tests.")
+    ] = False,
     file: FileOption = None,
     no_wait: NoWaitOption = False,
     project: ProjectOption = "",
@@ -115,6 +118,7 @@ def add(
         "pods": pods,
         "services": services,
         "mirror": mirror,
+        "single_replica": single_replica,
     }
     checked: Any = build("add-k8s", project="0", **fields)
     checked.check_input()

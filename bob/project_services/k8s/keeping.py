@@ -223,8 +223,9 @@ class Keeper:
         now, cluster = self._state.workers, self.cluster
         if now != before or any(e.stage in (DELETING, DEAD) or not e.host for e in now):
             return BUSY_SECONDS
-        is_calm = all(cluster.node(e).get("ready") and e.host in alive for e in now)
-        return AUDIT_SECONDS if is_calm else RETRY_SECONDS
+        if any(each.host not in alive for each in now):
+            return RETRY_SECONDS
+        return AUDIT_SECONDS if all(cluster.node(e).get("ready") for e in now) else ERROR_SECONDS
 
     def _failed(self, vms: Mapping[int, workers.Vm]) -> set[int]:
         cluster, now = self.cluster, time.monotonic()

@@ -144,7 +144,7 @@ def findings(
         lost = " If most replicas are lost for good: bob k8s restore"
         yield found("api", "its API is down", f"{cure}.{lost}", Level.CRITICAL)
     elif faults or len(state.members) < min(
-        members.count(hosts), sum(not e.draining for e in hosts.values())
+        members.count(cluster, hosts), sum(not e.draining for e in hosts.values())
     ):
         down = (name for name in faults if name in hosts and hosts[name].lost)
         yield found("replicas", "its control plane is degraded", cure, Level.WARNING, *down)

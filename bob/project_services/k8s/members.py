@@ -17,9 +17,16 @@ REPLICAS = 3
 RENEW_SECONDS = 120 * 86400
 
 
-def count(hosts: Mapping[str, Host]) -> int:
-    """Return the number of replicas. Two would fail twice as often as one."""
-    return REPLICAS if sum(not each.leaving for each in hosts.values()) >= REPLICAS else 1
+def count(cluster: Cluster, hosts: Mapping[str, Host]) -> int:
+    """Return the number of replicas. Two would fail twice as often as one.
+
+    A single replica cannot be replaced, so it becomes three when its host is to be removed.
+    """
+    own, staying = cluster.state.hosts, {name for name, each in hosts.items() if not each.leaving}
+    if len(own) == 1 and own[0] in hosts.keys() - staying and len(staying) > 1:
+        return REPLICAS
+    is_single = cluster.spec.single_replica and len(own) <= 1
+    return 1 if is_single or len(staying) < REPLICAS else REPLICAS
 
 
 def plan(
@@ -47,7 +54,7 @@ def plan(
             state = retire(state, [each])
             state = replace(state, hosts=[e for e in state.hosts if stays or e != each.host])
             break
-    return _filled(state, hosts, own, load, spare)
+    return _filled(state, hosts, own, load, spare, count(cluster, hosts))
 
 
 def _can_spare(cluster: Cluster, member: Member) -> bool:
@@ -71,11 +78,12 @@ def _filled(
     ports: Mapping[str, Replica],
     load: Mapping[str, int],
     spare: list[str],
+    wanted: int,
 ) -> State:
     members, last = [*state.members], state.last_member
     used = {each.host for each in members}
     chosen = [e for e in state.hosts if e in used or (e in hosts and hosts[e].accepts)]
-    while len(chosen) < count(hosts) and (free := {*spare} - {*chosen}):
+    while len(chosen) < wanted and (free := {*spare} - {*chosen}):
         zones = {hosts[name].zone for name in chosen if name in hosts}
         chosen.append(min((hosts[e].zone in zones, load.get(e, 0), e) for e in free)[2])
     for name in (each for each in chosen if each in ports and each not in used):

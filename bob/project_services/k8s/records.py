@@ -53,6 +53,7 @@ class Spec(Record):
     users: list[str] = field(default_factory=list)
     snapshot: str = ""
     removing: str = ""
+    single_replica: bool = False
 
     @classmethod
     def of(cls, body: Json) -> Self:

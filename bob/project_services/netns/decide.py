@@ -95,6 +95,12 @@ def has_quorum(states: Mapping[str, State], without: Collection[str] = ()) -> bo
     return 2 * sum(name not in without for name in voters) > len(states)
 
 
+def needs(states: Mapping[str, State], host: str, away: Collection[str], *, for_good: bool) -> bool:
+    """Return whether a pinned group cannot spare a host. A single replica may pause."""
+    is_voter = bool(states[host].report.get(VOTER))
+    return is_voter and (for_good or len(states) > 1) and not has_quorum(states, {host, *away})
+
+
 def assignments(group: Group, placement: Placement, protected: list[str]) -> dict[str, Assignment]:
     """Return each host's assignment.
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
 from bob.project_services.netns import decide, sense
-from bob.state.view import MEMBER
+from bob.state.view import LEAVING, MEMBER
 from bob.waiting import Deadline
 
 
@@ -22,12 +22,14 @@ class MoveNamespaces(Step[OperationContext]):
     def probe(self, context: OperationContext) -> Probe:
         status, host = sense.status(context.consul), context.target
         for name, each in status.placements.items():
-            if each.pinned and host in each.hosts and len(each.hosts) > 1:
-                away = {n for n, spec in context.records.nodes().items() if spec.state != MEMBER}
-                states, accepted = status.of(name), "quorum-loss" in context.operation.accepted
-                if decide.has_quorum(states) and not (
-                    accepted or decide.has_quorum(states, {host, *away})
-                ):
+            if (
+                each.pinned
+                and host in each.hosts
+                and "quorum-loss" not in context.operation.accepted
+            ):
+                nodes = {node: spec.state for node, spec in context.records.nodes().items()}
+                away = {node for node, state in nodes.items() if state != MEMBER}
+                if decide.needs(status.of(name), host, away, for_good=nodes.get(host) == LEAVING):
                     return needed(f"the {each.title} needs it for its quorum; see bob doctor")
         serving = [n for n, states in status.states.items() if host in states and states[host].role]
         left = [status.placements[name].title for name in serving if name in status.placements]

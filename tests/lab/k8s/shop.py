@@ -124,7 +124,12 @@ class Shop:
         self.until(
             lambda found: any(found.node(e).get("ready") for e in found.state.workers), "a worker"
         )
-        self.until(lambda _: [*self.pods().values()] == ["Running"] * 3, "the pods")
+        await_true(
+            lambda: [*self.pods().values()] == ["Running"] * 3,
+            what="the pods",
+            deadline=BUILD_SECONDS,
+            interval=15,
+        )
 
     def page(self, port=80):
         """Return what the Service's load balancer answers, if anything."""

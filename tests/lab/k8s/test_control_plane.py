@@ -8,9 +8,10 @@ import pytest
 from sidecars.k8s.records import job_of
 from sidecars.netns.records import DATA
 from tests.lab.company import eventually
-from tests.lab.everyday import MARKS
+from tests.lab.everyday import MARKS, run
 from tests.lab.k8s.restoring import delete_and_restore
 from tests.lab.k8s.shop import SIZE, opened
+from tests.lab.network.project import spare_host
 
 pytestmark = MARKS[1:]
 
@@ -92,6 +93,16 @@ def test_a_member_that_has_lost_its_data_is_replaced(shop):
     shop.settle()
     assert len(shop.record.leader.peers) == 3 and lost.peer_url not in shop.record.leader.peers
     assert shop.get("configmap", "kept")
+
+
+def test_the_api_survives_a_power_loss(shop):
+    victim = spare_host(shop.cloud, shop.record.state.hosts)
+    assert "keeps its quorum" in run(shop.cloud, "what-if", victim, "-o", "json").stdout
+    with shop.without(victim):
+        print(f"the API takes writes after {shop.api_pause():.1f} s")
+        shop.kubectl("create", "configmap", "meanwhile")
+    shop.settle()
+    assert shop.get("configmap", "meanwhile")
 
 
 def test_a_restore_brings_back_secrets_and_volumes(shop, tmp_path):

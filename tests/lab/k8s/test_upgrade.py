@@ -12,7 +12,9 @@ pytestmark = MARKS[1:]
 
 @pytest.fixture(scope="module")
 def shop(without_orphans, tmp_path_factory):
-    with opened(tmp_path_factory.mktemp("k8s"), "--workers=1", version=min(CONDA)) as made:
+    with opened(
+        tmp_path_factory.mktemp("k8s"), "--workers=1", "--single-replica", version=min(CONDA)
+    ) as made:
         made.install()
         made.await_pods()
         yield made

@@ -1,6 +1,6 @@
 """A Helm chart on VM workers, through a power loss and a restore.
 
-One worker runs at a time, since an emulated one takes a third of a core even when idle.
+One replica and one emulated worker are all that two cores can run beside the cloud.
 """
 
 import json
@@ -12,7 +12,7 @@ import yaml
 
 from tests.lab import console, day_two
 from tests.lab.company import eventually
-from tests.lab.everyday import MARKS, run
+from tests.lab.everyday import MARKS
 from tests.lab.k8s.restoring import delete_and_restore
 from tests.lab.k8s.shop import READ, WRITE, opened
 from tests.lab.network.project import spare_host
@@ -23,7 +23,7 @@ pytestmark = MARKS[1:]
 
 @pytest.fixture(scope="module")
 def shop(without_orphans, tmp_path_factory):
-    with opened(tmp_path_factory.mktemp("k8s"), "--workers=1") as made:
+    with opened(tmp_path_factory.mktemp("k8s"), "--workers=1", "--single-replica") as made:
         made.install()
         made.await_pods()
         yield made
@@ -53,14 +53,12 @@ def test_a_deployment_serves_behind_a_load_balancer(shop):
 
 def test_a_statefulset_survives_a_power_loss(shop):
     cloud, written, (old,) = shop.cloud, shop.inside("db-0", WRITE), shop.record.state.workers
-    if (victim := spare_host(cloud, day_two.hosts(cloud.lab))) != old.host:
+    if (
+        victim := spare_host(cloud, {*day_two.hosts(cloud.lab)} - {*shop.record.state.hosts})
+    ) != old.host:
         cloud.bob("vm", "move", old.name, victim)
-    assert "keeps its quorum" in json.dumps(
-        json.loads(run(cloud, "what-if", victim, "-o", "json").stdout)
-    )
     with shop.without(victim):
         began = time.monotonic()
-        print(f"the API takes writes after {shop.api_pause():.1f} s")
         eventually(lambda: shop.pods().get("db-0") == "Pending", "the pod's successor")
         print(f"Kubernetes has replaced the pod after {time.monotonic() - began:.0f} s")
         shop.await_pods()

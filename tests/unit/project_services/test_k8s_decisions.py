@@ -9,8 +9,10 @@ from bob.project_services.k8s import listing, members, workers
 from bob.project_services.k8s.keeping import orders
 from bob.project_services.k8s.records import Cluster, State
 from bob.project_services.k8s.workers import Vm
+from bob.project_services.netns import decide
 from bob.project_services.netns.decide import Host
 from sidecars.k8s.records import DEAD, DELETING, DRAINING, Orders, Report
+from sidecars.netns import records as netns
 from sidecars.netns.records import Replica
 from tests.unit.project_services.k8s_records import NEW, SPEC, running, worker
 
@@ -66,6 +68,35 @@ def test_no_order_of_host_failures_costs_etcd_its_quorum_for_good(seed):
         etcd.apply(members.change(replace(cluster, state=state)))
         assert len({each.host for each in state.members}) == len(state.members) <= 3
     assert etcd.voters == {each.peer_url for each in state.members} and len(etcd.voters) == 3
+
+
+def test_a_single_replica_outlives_the_removal_of_its_host():
+    spec, etcd, state, seen = replace(SPEC, single_replica=True), Etcd(), State(), []
+    for first in (Host(), Host(accepts=False, leaving=True)):
+        hosts = HOSTS | {"n1": first, "n4": Host()}
+        for _ in range(20):
+            cluster = Cluster(spec, state, etcd.reports(state, hosts))
+            state = members.plan(cluster, hosts, ports(state), {}, ())
+            etcd.apply(members.change(replace(cluster, state=state)))
+        assert etcd.voters == {each.peer_url for each in state.members}
+        seen.append(state.hosts)
+    assert seen == [["n1"], ["n2", "n3", "n4"]]
+
+
+@pytest.mark.parametrize(
+    ("voters", "for_good", "waits"),
+    [
+        ("1", False, False),
+        ("1", True, True),
+        ("100", True, True),
+        ("110", False, True),
+        ("111", True, False),
+        ("011", False, False),
+    ],
+)
+def test_a_drain_waits_for_the_other_replicas(voters, for_good, waits):
+    states = {f"n{n}": netns.State(report={netns.VOTER: e == "1"}) for n, e in enumerate(voters, 1)}
+    assert decide.needs(states, "n1", (), for_good=for_good) == waits
 
 
 def test_a_lost_member_waits_for_a_spare_host_and_keeps_its_data_until_etcd_is_whole():
