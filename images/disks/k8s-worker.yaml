@@ -21,6 +21,10 @@ remove:
   - etc/systemd/system/*.wants/grub-common.service
   - etc/systemd/system/timers.target.wants/apt-*
 files:
+  # Without DNS, its retries take a fifth of an emulated CPU, whose clock follows the host's anyway.
+  etc/systemd/system/systemd-timesyncd.service.d/k8s.conf: |
+    [Unit]
+    ConditionVirtualization=!qemu
   etc/systemd/resolved.conf.d/k8s.conf: |
     [Resolve]
     LLMNR=no

@@ -109,12 +109,14 @@ ${3-}
 END
 }
 unit kubelet "kubelet --config=kubelet.yaml --hostname-override=$NAME --node-ip=$ADDRESS \
-  --kubeconfig=$LOGIN --bootstrap-kubeconfig=/etc/k8s/bootstrap.yaml"
+  --kubeconfig=$LOGIN --bootstrap-kubeconfig=/etc/k8s/bootstrap.yaml" CPUWeight=300
 unit kube-proxy "kube-proxy --kubeconfig=$LOGIN --hostname-override=$NAME --proxy-mode=nftables \
   --cluster-cidr=$PODS"
 unit coredns "coredns -quiet" "CapabilityBoundingSet=CAP_NET_BIND_SERVICE
 ProtectSystem=strict"
-unit bob-csi "python3 csi.py $DRIVER $NAME" "ExecStartPre=protoc --python_out=. csi.proto"
+# The kubelet gives a plugin one second to register.
+unit bob-csi "python3 csi.py $DRIVER $NAME" "ExecStartPre=protoc --python_out=. csi.proto
+CPUWeight=1000"
 # These three need the node to be registered, which it is once it has a serving certificate.
 printf '[Path]\nPathExists=/var/lib/kubelet/pki/kubelet-server-current.pem\n' >$UNITS/joined.path
 cat >$UNITS/joined.service <<END
