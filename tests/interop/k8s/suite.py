@@ -26,7 +26,7 @@ PROGRAMS = (
     "github.com/onsi/ginkgo/v2/ginkgo",
     "k8s.io/sample-apiserver",
 )
-TOOLS = "bind9-dnsutils", "netcat-openbsd", "iproute2", "procps", "wget"
+TOOLS = "bash-static", "bind9-dnsutils", "netcat-openbsd", "iproute2", "procps", "wget"
 
 
 def programs():
@@ -100,6 +100,8 @@ def push_images(registry, work, etcd, catatonit):
         own("agnhost", "localhost.crt", "localhost.key", "data.json", "nautilus.jpg"),
     ]
     shell, init = images.busybox(work / "busybox"), files("init", {"catatonit": catatonit})
+    # The shell of Debian's BusyBox drops variables with a dash in their name, which tests set.
+    bash = files("bash", {"usr/local/bin/sh": tools()[-1].diff / "usr/bin/bash-static"})
     pages = "usr/local/apache2/htdocs"
     web = (
         [shell, init, files("web", {f"{pages}/index.html": "It works!\n"})],
@@ -109,7 +111,7 @@ def push_images(registry, work, etcd, catatonit):
         "agnhost": (agnhost, {"Entrypoint": ["/agnhost"], "Cmd": ["pause"]}),
         "nautilus": (agnhost, {"Entrypoint": ["/agnhost"], "Cmd": ["test-webserver"]}),
         "jessie-dnsutils": (agnhost, {}),
-        "busybox": ([shell], {"Cmd": ["sh"]}),
+        "busybox": ([shell, bash], {"Cmd": ["sh"]}),
         "httpd": web,
         "nginx": web,
         "pause": ([init], {"Entrypoint": ["/catatonit", "-P"], "User": "65535"}),
