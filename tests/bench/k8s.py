@@ -56,10 +56,11 @@ def usage(cloud):
 def idle(shop):
     """Compare with the same programs, while Bob's processes and health checks stand still."""
     cloud, octavia = shop.cloud, shop.cloud.openstack().load_balancer
-    whole, (monitor,) = usage(cloud), octavia.health_monitors(project_id=shop.project.id)
+    whole = usage(cloud)
     with ExitStack() as undo:
-        octavia.update_health_monitor(monitor, is_admin_state_up=False)
-        undo.callback(octavia.update_health_monitor, monitor, is_admin_state_up=True)
+        for monitor in octavia.health_monitors(project_id=shop.project.id):
+            octavia.update_health_monitor(monitor, is_admin_state_up=False)
+            undo.callback(octavia.update_health_monitor, monitor, is_admin_state_up=True)
         for host in day_two.hosts(cloud.lab):
             pids = " ".join(pid for kind, pid, *_ in processes(cloud, host) if kind == "own")
             undo.callback(cloud.lab.on, host, f"kill -CONT {pids}")
