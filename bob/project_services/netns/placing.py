@@ -6,12 +6,14 @@ import json
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import contextmanager, suppress
 from dataclasses import replace
+from typing import TypeVar
 
 from bob import logs
 from bob.clients.consul import Consul
-from bob.errors import BobError, LockLost, UsageError
+from bob.errors import BobError, LockLost, Temporary, UsageError
 from bob.keys import PAUSE_KEY
 from bob.operations.reports import report
 from bob.project_services.netns import decide, sense
@@ -31,6 +33,8 @@ WAIT_SECONDS, IDLE_SECONDS, RETRY_SECONDS, AUDIT_SECONDS, SUBNET_SECONDS = (
     300.0,
 )
 FAILING_SECONDS, AVOID_SECONDS, REPORT_SECONDS = 120.0, 600.0, 45.0
+RELAY_SECONDS = 1.0
+T = TypeVar("T")
 
 
 class Placer:
@@ -73,17 +77,31 @@ class Placer:
                 self._audit()
         self._report(hosts, now)
 
-    @property
-    def _ports(self) -> Ports:
-        self._client = self._client or self._connect()
-        return self._client
+    def _neutron(self, call: Callable[[Ports], T]) -> T:
+        """Call Neutron, and meanwhile relay changes of the groups, as a failover makes it slow."""
+
+        def ask() -> T:
+            self._client = self._client or self._connect()
+            return call(self._client)
+
+        with ThreadPoolExecutor(1) as pool:
+            answer, seen = pool.submit(ask), None
+            while not wait([answer], RELAY_SECONDS).done:
+                with suppress(Temporary):
+                    if (version := self._consul.kv.version(records.GROUPS)) != seen:
+                        self._groups |= self._read_groups()  # the next step sees removals
+                        self._assign()
+                        seen = version
+            return answer.result()
+
+    def _read_groups(self) -> dict[str, Group]:
+        found = self._consul.kv.list(records.GROUPS)
+        return {e.key.removeprefix(records.GROUPS): Group.parse(e.value) for e in found}
 
     def _await_groups(self) -> None:
         kv, seconds = self._consul.kv, WAIT_SECONDS if self._status.placements else IDLE_SECONDS
         if (index := kv.await_change(records.GROUPS, self._index, seconds)) != self._index:
-            found = kv.list(records.GROUPS)
-            self._groups = {e.key.removeprefix(records.GROUPS): Group.parse(e.value) for e in found}
-            self._index = index
+            self._groups, self._index = self._read_groups(), index
 
     @contextmanager
     def _attempt(self, name: str) -> Iterator[None]:
@@ -163,18 +181,21 @@ class Placer:
         marked = (replace(e, retired=e.retired or e.host in plan.retire) for e in known.replicas)
         known = self._save(name, replace(known, replicas=tuple(marked)))
         for each in (e for e in known.replicas if e.host in plan.release):
-            self._ports.delete(each.port)
+            self._delete(each.port)
             known = self._without(name, {each.port})
         if not known.subnet or time.monotonic() >= self._refresh.get(name, 0):
-            title = _title(group, self._ports.project_name(group.project))
-            known = replace(known, title=title, subnet=self._ports.subnet(group.subnet))
+            title = _title(group, self._neutron(lambda e: e.project_name(group.project)))
+            known = replace(
+                known, title=title, subnet=self._neutron(lambda e: e.subnet(group.subnet))
+            )
             known, self._refresh[name] = self._save(name, known), time.monotonic() + SUBNET_SECONDS
-        new = (
-            self._ports.create(name, group, known.subnet, plan.add)
-            if plan.add and known.subnet
-            else []
-        )
+        new = []
+        if plan.add and (subnet := known.subnet):
+            new = self._neutron(lambda e: e.create(name, group, subnet, plan.add))
         self._save(name, replace(known, replicas=(*known.replicas, *new), error=""))
+
+    def _delete(self, port: str) -> None:
+        self._neutron(lambda e: e.delete(port))
 
     def _without(self, name: str, ports: set[str]) -> Placement:
         known = self._status.placements[name]
@@ -183,17 +204,17 @@ class Placer:
 
     def _remove(self, name: str) -> None:
         for each in self._status.placements[name].replicas:
-            self._ports.delete(each.port)
+            self._delete(each.port)
         self._store.put(records.PLACEMENTS + name, None)
         del self._status.placements[name]
         self._refresh.pop(name, None)
 
     def _audit(self) -> None:
         """Delete the ports of interrupted requests, and replace those that Neutron has lost."""
-        existing, placements = self._ports.existing(), self._status.placements
+        existing, placements = self._neutron(lambda e: e.existing()), self._status.placements
         recorded = {each.port for placement in placements.values() for each in placement.replicas}
         for port in existing - recorded:
-            self._ports.delete(port)
+            self._delete(port)
         for name in placements:
             self._without(name, recorded - existing)
 
