@@ -79,6 +79,13 @@ resolvConf: /run/systemd/resolve/resolv.conf
 kubeReserved: {cpu: 100m, memory: 384Mi}
 shutdownGracePeriod: 30s
 END
+# Emulation makes containers start a hundred times slower, and each timer and statistic expensive.
+OPTIONS='' GOGC=100
+if [ "$(systemd-detect-virt)" = qemu ]; then
+  OPTIONS=--housekeeping-interval=60s GOGC=300
+  echo 'runtimeRequestTimeout: 10m' >>kubelet.yaml
+  for each in /proc/[0-9]*/task/*; do echo 10000000 >"/proc/${each##*/}/timerslack_ns" || :; done
+fi
 cat >Corefile <<END
 . {
   bind $DNS
@@ -101,7 +108,7 @@ StartLimitIntervalSec=0
 [Service]
 ExecStart=$2
 WorkingDirectory=/etc/k8s
-Environment=HTTP2_READ_IDLE_TIMEOUT_SECONDS=10 HTTP2_PING_TIMEOUT_SECONDS=10
+Environment=HTTP2_READ_IDLE_TIMEOUT_SECONDS=10 HTTP2_PING_TIMEOUT_SECONDS=10 GOGC=$GOGC
 Restart=always
 RestartSec=2
 OOMScoreAdjust=-999
@@ -109,7 +116,7 @@ ${3-}
 END
 }
 unit kubelet "kubelet --config=kubelet.yaml --hostname-override=$NAME --node-ip=$ADDRESS \
-  --kubeconfig=$LOGIN --bootstrap-kubeconfig=/etc/k8s/bootstrap.yaml" CPUWeight=300
+  --kubeconfig=$LOGIN --bootstrap-kubeconfig=/etc/k8s/bootstrap.yaml $OPTIONS" CPUWeight=300
 unit kube-proxy "kube-proxy --kubeconfig=$LOGIN --hostname-override=$NAME --proxy-mode=nftables \
   --cluster-cidr=$PODS"
 unit coredns "coredns -quiet" "CapabilityBoundingSet=CAP_NET_BIND_SERVICE
