@@ -6,11 +6,12 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 from http import HTTPStatus
 
-from bob.clients.consul import Consul
 from bob.clients.http import Refused
 from bob.clients.openstack import COMPUTE, IDENTITY, IMAGE, NETWORK, VOLUME, Json
 from bob.errors import Temporary
+from bob.operations.step import OperationContext
 from bob.project_services import features
+from bob.project_services.k8s import changing
 from bob.project_services.tenant import Tenant
 from bob.projects.api import Api
 from bob.waiting import Deadline, sleep
@@ -99,11 +100,14 @@ def _purge_firewalls(api: Api, project: str, deployed: Collection[str]) -> None:
         removal.purge(Tenant(api, project), [features.FIREWALL])
 
 
-def purge_services(api: Api, consul: Consul, project: str) -> set[str]:
-    """Delete a project's load balancers and VPNs. Return the deployed features.
+def purge_services(
+    api: Api, context: OperationContext, project: str, deadline: Deadline
+) -> set[str]:
+    """Delete a project's clusters, load balancers, VPNs and shares. Return the deployed features.
 
     Barbican deletes a certificate only for a login to its project, which must still be enabled.
     """
+    changing.remove_all(consul := context.consul, context.records, project, deadline)
     if deployed := features.deployed(consul):
         from bob.project_services import removal
         from bob.project_services.balancers import outage

@@ -10,7 +10,6 @@ from bob.keys import ENVIRONMENTS
 from bob.operations.kind import Kind
 from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
-from bob.project_services.k8s import changing
 from bob.projects.api import Api
 from bob.projects.purge import purge, purge_services
 from bob.state.view import ClusterView
@@ -41,8 +40,7 @@ class Remove(Step[OperationContext]):
         if (known := _due(context)) and known.removing:
             api = Api(context)
             if project := resources.project_id(api, known):
-                changing.remove_all(context.consul, context.records, project, deadline)
-                deployed = purge_services(api, context.consul, project)
+                deployed = purge_services(api, context, project, deadline)
                 purge(api, project, deadline, context.say, deployed)
             api.delete(COMPUTE, f"/flavors/{known.label}")
             api.delete(COMPUTE, f"/os-keypairs/{known.label}")

@@ -10,7 +10,6 @@ from bob.errors import Permanent
 from bob.operations.kind import DATA_LOSS, Kind, SafetyCheck
 from bob.operations.record import Request
 from bob.operations.step import DONE, OperationContext, Probe, Step, needed
-from bob.project_services.k8s import changing
 from bob.project_services.s3 import accounts
 from bob.projects.api import Api
 from bob.projects.naming import RESERVED
@@ -41,8 +40,7 @@ class Purge(Step[OperationContext]):
         if project := _project(api, context.target):
             if project["name"] in RESERVED and project["domain_id"] == "default":
                 raise Permanent(f"the cloud needs the project {project['name']}")
-            changing.remove_all(context.consul, context.records, context.target, deadline)
-            deployed = purge_services(api, context.consul, context.target)
+            deployed = purge_services(api, context, context.target, deadline)
             _enable(api, context.target, False)
             if (ceph := record.find(context)) and GATEWAY in ceph.services:
                 context.say("deleting its buckets")
