@@ -22,10 +22,16 @@ OF_RELEASE = "release"  # value of `debian` that selects the OpenStack release's
 class Recipes:
     """The recipes in the directory `root`, adapted to an OpenStack release.
 
-    The defaults are the data package `images` and the latest release.
+    The defaults are the data package `images` and the latest release. `extra` recipes have no file.
     """
 
-    def __init__(self, root: Traversable | None = None, *, release: str | None = None) -> None:
+    def __init__(
+        self,
+        root: Traversable | None = None,
+        *,
+        release: str | None = None,
+        extra: Iterable[Recipe] = (),
+    ) -> None:
         self.release = releases.named(release) if release else releases.latest()
         self._changes = self.release.recipes if root is None else {}
         own = (resources.files("images"), resources.files("releases") / self.release.name)
@@ -36,11 +42,11 @@ class Recipes:
             for entry in directory.iterdir()
             if entry.name.endswith(SUFFIX)
         }
-        self._read: dict[str, Recipe] = {}
+        self._read = {each.name: each for each in extra}
 
     def names(self) -> tuple[str, ...]:
         """Return the sorted names of all images."""
-        return tuple(sorted(self._files))
+        return tuple(sorted({*self._files, *self._read}))
 
     def recipe(self, name: str) -> Recipe:
         """Load a recipe. Raises `UsageError` if it is unknown, `Permanent` if it is invalid."""

@@ -20,7 +20,7 @@ from bob.sandbox import drives
 from bob.sandbox.cgroups import Hierarchies
 
 REBOOT_EXIT_CODE = 133  # systemd-nspawn's exit code when the guest reboots
-_NSPAWN_SETTINGS = {"SYSTEMD_SECCOMP": "0", "SYSTEMD_NSPAWN_API_VFS_WRITABLE": "network"}
+NSPAWN_SETTINGS = {"SYSTEMD_SECCOMP": "0", "SYSTEMD_NSPAWN_API_VFS_WRITABLE": "network"}
 _GRACEFUL = signal.SIGRTMIN + 4  # systemd as PID 1: power off
 
 
@@ -94,7 +94,7 @@ class Container:
                 stdout=console,
                 stderr=console,
                 start_new_session=True,
-                env=os.environ | _NSPAWN_SETTINGS,
+                env=os.environ | NSPAWN_SETTINGS,
             )
         (self.dir / "host.pid").write_text(str(self.process.pid))
 

@@ -86,11 +86,13 @@ def worker(shop):
     shop.bob("scale", "1", "--no-wait")
     (server,) = shop.until(lambda found: [e.server for e in found.state.workers if e.host], "a VM")
     nova = shop.cloud.openstack().compute
-    shop.until(lambda _: nova.get_server(server).status == "ACTIVE", "its start")
+    shop.until(lambda _: nova.get_server(server).status == "ACTIVE", "its start", 2)
     began = time.monotonic()
-    shop.until(lambda _: "login:" in nova.get_server_console_output(server)["output"], "its boot")
+    shop.until(
+        lambda _: "login:" in nova.get_server_console_output(server)["output"], "its boot", 3
+    )
     booted = time.monotonic()
-    shop.settle()
+    shop.settle(1)
     print(
         f"a worker is Ready {time.monotonic() - booted:.0f} s "
         f"after a boot of {booted - began:.0f} s"

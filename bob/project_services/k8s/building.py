@@ -25,19 +25,17 @@ class Versioned(Recipes):
     def __init__(
         self, directory: str, base: str, version: str, programs: Mapping[str, str]
     ) -> None:
-        super().__init__(resources.files("images") / directory)
         self.top = f"{base}-{version.replace('.', '-')}"
-        self._read["base"] = Recipes().recipe("base")
-        self._read[self.top] = Recipe(
+        top = Recipe(
             name=self.top,
             title=f"Kubernetes {version}",
             base=base,
             packages=("base-files",),
             programs=programs,
         )
-
-    def names(self) -> tuple[str, ...]:
-        return tuple(sorted({*super().names(), *self._read}))
+        super().__init__(
+            resources.files("images") / directory, extra=(Recipes().recipe("base"), top)
+        )
 
 
 def _programs(version: str, mirror: str, say: Say) -> dict[str, str]:

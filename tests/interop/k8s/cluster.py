@@ -15,7 +15,7 @@ from bob.machine.programs import run
 from bob.project_services.k8s import jobs, pki
 from bob.project_services.k8s.keeping import orders
 from bob.sandbox import registry
-from bob.sandbox.container import in_cgroups
+from bob.sandbox.container import NSPAWN_SETTINGS, in_cgroups
 from bob.sandbox.recipe import BARE_FILES
 from bob.services.catalogue.scripts import script
 from sidecars.k8s import programs
@@ -170,7 +170,7 @@ class Cluster:
             each.mkdir()
         self._start(
             node.name, *in_cgroups(cgroups),
-            "env", "SYSTEMD_SECCOMP=0", "SYSTEMD_NSPAWN_API_VFS_WRITABLE=network",
+            "env", *map("=".join, NSPAWN_SETTINGS.items()),
             "systemd-nspawn", "--register=no", "--keep-unit", "--boot", f"--directory={root}",
             f"--machine={node.name}", "--network-bridge=lan", "--resolv-conf=off", "--timezone=off",
             "--link-journal=no", "--console=pipe",

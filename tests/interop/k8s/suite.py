@@ -63,20 +63,10 @@ def _compile(work, _):
     shutil.rmtree(source)
 
 
-class _Tools(Recipes):
-    def __init__(self):
-        super().__init__()
-        self._read["e2e"] = Recipe(name="e2e", title="Network tools", base="base", packages=TOOLS)
-
-    def names(self):
-        return (*super().names(), "e2e")
-
-
 def tools():
     """Return the layers of Debian with the network tools that the tests call."""
-    return store.built(_Tools().chain("e2e")) or building.build(
-        _Tools(), ["e2e"], fresh=False, say=print
-    )
+    own = Recipes(extra=[Recipe(name="e2e", title="Network tools", base="base", packages=TOOLS)])
+    return store.built(own.chain("e2e")) or building.build(own, ["e2e"], fresh=False, say=print)
 
 
 def push_images(registry, work, etcd, catatonit):

@@ -1,7 +1,5 @@
 """Deletes a cluster, checks that nothing is left, and restores it."""
 
-from contextlib import ExitStack
-
 from sidecars.netns.records import DATA
 from tests.lab import day_two
 from tests.lab.company import eventually
@@ -40,12 +38,7 @@ def leftovers(shop, ident):
 
 def delete_and_restore(shop, tmp_path):
     cloud, ident = shop.cloud, shop.record.spec.id
-    glance = cloud.openstack().image
-    with ExitStack() as undo:
-        for each in glance.images():  # they would take most of the time
-            undo.callback(glance.update_image, each.id, backup="on")
-            glance.update_image(each.id, backup="off")
-        undo.enter_context(day_two.backup_target(cloud, tmp_path))
+    with day_two.backup_target(cloud, tmp_path):
         cloud.bob("backups", "run")
         assert "still running" in run(cloud, "k8s", "restore", "shop", "--yes").stderr
         assert "--yes" in shop.bob("rm", "--volumes=delete", code=2)

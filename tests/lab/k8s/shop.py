@@ -69,12 +69,16 @@ class Shop:
     def bob(self, verb, *words, **more):
         return self.project.bob("k8s", verb, "shop", *words, **more)
 
-    def until(self, holds, what):
+    def until(self, holds, what, interval=8):
         """Wait for the robot's record. Emulated workers take minutes each."""
-        return await_true(lambda: holds(self.record), what=what, deadline=BUILD_SECONDS, interval=8)
+        return await_true(
+            lambda: holds(self.record), what=what, deadline=BUILD_SECONDS, interval=interval
+        )
 
-    def settle(self):
-        self.until(lambda found: listing.summary(found).state == "ready", "a ready cluster")
+    def settle(self, interval=8):
+        self.until(
+            lambda found: listing.summary(found).state == "ready", "a ready cluster", interval
+        )
 
     @property
     def record(self):
