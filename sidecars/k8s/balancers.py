@@ -67,7 +67,7 @@ def changes(wanted: Wanted, ident: str, listeners: list[Json], pools: list[Json]
         members = {(each["address"], each["protocol_port"]) for each in pool["members"]}
         if members != {(each, target) for each in wanted.members}:
             yield "PUT", f"pools/{pool['id']}/members", {"members": wanted.targets(port)}
-        if not pool["healthmonitor_id"]:
+        if not pool.get("healthmonitor_id"):
             yield (
                 "POST",
                 "healthmonitors",

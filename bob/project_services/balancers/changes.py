@@ -233,7 +233,7 @@ class Balancer:
             self._do(
                 tenant.update, "pools", pool["id"], lb_algorithm=bodies.ALGORITHMS[wanted.algorithm]
             )
-        if wanted.check and pool["healthmonitor_id"]:
+        if wanted.check and pool.get("healthmonitor_id"):
             self._do(tenant.delete, "healthmonitors", pool["healthmonitor_id"])
         if wanted.check and (monitor := bodies.monitor(wanted.check, port)):
             self._do(tenant.create, "healthmonitors", pool_id=pool["id"], **monitor)

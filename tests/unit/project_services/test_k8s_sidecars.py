@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from bob.project_services.k8s import jobs
 from bob.project_services.k8s.keeping import orders
 from bob.project_services.k8s.records import State
-from sidecars.k8s import csi, snapshots
+from sidecars.k8s import balancers, csi, snapshots
 from sidecars.k8s.controller import joining, nodes
 from sidecars.k8s.controller.joining import CLIENT, SERVING
 from tests.unit.project_services.k8s_records import SPEC, running, worker
@@ -73,3 +73,9 @@ def test_user_data_fits_nova_and_has_no_key():
     text = jobs.user_data(SPEC, State({"ca": "public\n-----BEGIN PRIVATE KEY-----"}), worker(1))
     assert len(base64.b64encode(text.encode())) < 65536 and "PRIVATE" not in text
     assert subprocess.run(["sh", "-n"], input=text, text=True).returncode == 0
+
+
+def test_a_new_port_is_completed_although_octavia_omits_the_missing_monitor():
+    wanted = balancers.Wanted("key", "web", "subnet", "", {81: 30081}, ["192.168.0.1"])
+    calls = balancers.changes(wanted, "lb", [], [{"id": "p", "name": "port-81", "members": []}])
+    assert [path for _, path, _ in calls] == ["pools/p/members", "healthmonitors", "listeners"]
