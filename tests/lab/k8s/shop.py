@@ -17,6 +17,7 @@ from bob.toolchain.kubernetes import SANDBOX
 from bob.toolchain.model import Run
 from bob.toolchain.progress import SILENT
 from bob.toolchain.sources import conda
+from tests.lab.batching import batched
 from tests.lab.clouds import BUILD_SECONDS, given_or_reduced
 from tests.lab.company import eventually
 from tests.lab.end_state import consul
@@ -164,6 +165,7 @@ def opened(directory, *options, version=SANDBOX):
     """Yield a ready cluster in a new project. Debian 13's QEMU emulates faster."""
     with (
         given_or_reduced("k8s", "--k8s", "--debian=trixie") as cloud,
+        batched(cloud.lab.sandbox),
         founded(cloud, "retail", directory) as project,
     ):
         if version != SANDBOX:
