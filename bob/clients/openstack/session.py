@@ -116,7 +116,8 @@ class ServiceClient:
             if path.endswith("/payload"):  # of a secret in Barbican
                 headers["Accept"] = "application/octet-stream"
             if version:
-                headers["OpenStack-API-Version"] = f"{self._kind} {version}"
+                name = self._kind.removesuffix("v3")  # Cinder calls itself `volume` here
+                headers["OpenStack-API-Version"] = f"{name} {version}"
             url = urlsplit(entry.endpoint + path)
             http = self._http(url.scheme, url.netloc, headers, deadline)
             return http.request(method, url.path, params=params, body=body, accept=accept)

@@ -208,7 +208,22 @@ class Keeper:
         if self._state.workers != before and not self._spec.removing:
             self._publish()  # Kubernetes learns of a dead worker before Nova does
         for each in self._state.workers:
-            self._act(machines, each, vms.get(each.number))
+            if each.number in vms:
+                self._act(machines, each, vms[each.number])
+        try:
+            self._create(machines, vms)
+        finally:  # a failure of either must not delay the other
+            self._release(machines, vms)
+        if faults := [vm.fault for vm in vms.values() if vm.status == "ERROR" and vm.fault]:
+            raise UsageError(faults[0])
+        now, cluster = self._state.workers, self.cluster
+        if now != before or any(e.stage in (DELETING, DEAD) or not e.host for e in now):
+            return BUSY_SECONDS
+        if any(each.host not in alive for each in now):
+            return RETRY_SECONDS
+        return AUDIT_SECONDS if all(cluster.node(e).get("ready") for e in now) else ERROR_SECONDS
+
+    def _create(self, machines: Machines, vms: Mapping[int, workers.Vm]) -> None:
         # Nova keeps VMs apart only if it has placed the previous one.
         if all(vm.host or vm.status != "BUILD" for vm in vms.values()):
             for each in [e for e in self._state.workers if not (e.server or e.stage)][:1]:
@@ -218,14 +233,12 @@ class Keeper:
                 )
                 server = machines.create(new, port, jobs.user_data(self._spec, self._state, new))
                 self._change(replace(new, server=server))
-        if faults := [vm.fault for vm in vms.values() if vm.status == "ERROR" and vm.fault]:
-            raise UsageError(faults[0])
-        now, cluster = self._state.workers, self.cluster
-        if now != before or any(e.stage in (DELETING, DEAD) or not e.host for e in now):
-            return BUSY_SECONDS
-        if any(each.host not in alive for each in now):
-            return RETRY_SECONDS
-        return AUDIT_SECONDS if all(cluster.node(e).get("ready") for e in now) else ERROR_SECONDS
+
+    def _release(self, machines: Machines, vms: Mapping[int, workers.Vm]) -> None:
+        for each in (e for e in self._state.workers if e.stage == DEAD and e.number not in vms):
+            machines.release(each)
+            self._save(workers=[e for e in self._state.workers if e != each])
+            logs.get().info("kubernetes", cluster=self._spec.id, removed_worker=each.name)
 
     def _failed(self, vms: Mapping[int, workers.Vm]) -> set[int]:
         cluster, now = self.cluster, time.monotonic()
@@ -243,13 +256,8 @@ class Keeper:
         )
         return worker
 
-    def _act(self, machines: Machines, worker: Worker, vm: workers.Vm | None) -> None:
-        if vm is None:
-            if worker.stage == DEAD:
-                machines.release(worker)
-                self._save(workers=[each for each in self._state.workers if each != worker])
-                logs.get().info("kubernetes", cluster=self._spec.id, removed_worker=worker.name)
-        elif worker.stage in (DELETING, DEAD):
+    def _act(self, machines: Machines, worker: Worker, vm: workers.Vm) -> None:
+        if worker.stage in (DELETING, DEAD):
             if vm.fenced or (vm.reachable and vm.task != "deleting"):
                 machines.delete(vm)
         elif vm.status == "SHUTOFF" and vm.reachable and not (vm.task or self._facts.paused):

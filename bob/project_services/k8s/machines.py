@@ -6,7 +6,7 @@ import base64
 import json
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
-from functools import cached_property
+from functools import cached_property, partial
 from http import HTTPStatus
 
 from bob.clients.consul import Consul
@@ -21,6 +21,8 @@ from bob.storage import tiers
 from computeha.evacuation.nova import host_name
 from computeha.model import Record, Stage
 from sidecars.k8s.records import CLUSTER, Worker
+
+ATTACHMENTS_VERSION = "3.27"
 
 
 def fenced_hosts(consul: Consul) -> dict[str, bool]:
@@ -168,7 +170,16 @@ class Machines:
         self._tenant.send(COMPUTE, "DELETE", f"servers/{vm.id}")
 
     def release(self, worker: Worker) -> None:
-        """Delete the port of a worker whose VM is gone."""
+        """Free the volumes and delete the port of a worker whose VM is gone.
+
+        Nova deletes a VM even while Cinder is down, and then leaves its volumes attached.
+        """
+        if worker.server and self._tenant.has(VOLUME):
+            own = {"all_tenants": "1", "instance_id": worker.server}
+            ask = partial(self._api.service(VOLUME).ask, version=ATTACHMENTS_VERSION)
+            for each in ask("GET", "/attachments", params=own).json()["attachments"]:
+                if each["instance"] == worker.server:
+                    ask("DELETE", f"/attachments/{each['id']}", accept=(HTTPStatus.NOT_FOUND,))
         for each in self._tenant.own("ports", name=self._port_name(worker)):
             self._tenant.delete("ports", each["id"])
 

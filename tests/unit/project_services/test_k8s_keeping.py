@@ -1,0 +1,44 @@
+"""The robot's work on a cluster's workers, while a service of the cloud fails."""
+
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+
+from bob.errors import Temporary
+from bob.project_services.k8s import keeping
+from bob.project_services.k8s.machines import Machines
+from sidecars.k8s.records import DEAD
+from sidecars.netns.records import Status
+from tests.unit.project_services.k8s_records import SPEC, running, worker
+
+
+def test_only_the_attachments_of_the_deleted_vm_are_freed():
+    attached = {"a": "vm1", "b": "vm2"}
+
+    def ask(method, path, **_):
+        if method == "DELETE":
+            del attached[path.removeprefix("/attachments/")]
+        found = [{"id": ident, "instance": vm} for ident, vm in attached.items()]
+        return SimpleNamespace(json=lambda: {"attachments": found})
+
+    tenant = Mock(**{"own.return_value": [], "api.service.return_value.ask": ask})
+    Machines(tenant, None, SPEC).release(worker(1))
+    assert attached == {"b": "vm2"}
+
+
+@pytest.mark.parametrize(("failing", "servers"), [("release", ["vm1", "vm2"]), ("create", [""])])
+def test_a_dead_workers_release_and_replacement_do_not_wait_for_each_other(
+    monkeypatch, failing, servers
+):
+    machines = Mock(look=lambda *_: {}, port=lambda _: ("port", "address"), create=lambda *_: "vm2")
+    setattr(machines, failing, Mock(side_effect=Temporary("it is down")))
+    monkeypatch.setattr(keeping, "Machines", lambda *_: machines)
+    monkeypatch.setattr(keeping.jobs, "user_data", lambda *_: "")
+    cluster = running([worker(1, stage=DEAD)], workers=1)
+    keeper = keeping.Keeper(Mock(), cluster.spec)
+    keeper._state, keeper._api, keeper._published = cluster.state, Mock(), None
+    keeper._facts = keeping.Facts({}, Status(), {}, {}, paused=False, acted=0)
+    with pytest.raises(Temporary):
+        keeper._keep_workers()
+    assert [each.server for each in keeper.cluster.state.workers] == servers
