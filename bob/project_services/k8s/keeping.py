@@ -20,7 +20,7 @@ from bob.project_services.netns.decide import Host
 from bob.project_services.netns.sense import Lasting
 from bob.project_services.tenant import Tenant
 from bob.provision.certificates import LEAF_LIFE
-from bob.state.cluster_records import ClusterRecords
+from bob.state.cluster_records import ClusterRecords, saturated_hosts
 from sidecars.k8s.balancers import API, Balancers, Wanted
 from sidecars.k8s.records import API_PORT, DEAD, DELETING, Orders, Worker, job_of
 from sidecars.netns.records import ERASURES, GROUPS, KUBERNETES, Group, Placement, Status, digest
@@ -244,8 +244,12 @@ class Keeper:
         cluster, now = self.cluster, time.monotonic()
         judged = () if cluster.nodes is None or self._facts.paused else self._state.workers
         down = [e for e in judged if e.number in vms and not cluster.node(e).get("ready")]
+        # On a saturated host a worker may only be slow, so it gets as long as a new one.
+        busy = saturated_hosts(self._clients.consul) if down else {}
         return (
-            self._not_ready((each.number for each in down if workers.has_joined(each)), now)
+            self._not_ready(
+                (e.number for e in down if workers.has_joined(e) and not busy.get(e.host)), now
+            )
             | self._not_joined((each.number for each in down), now)
             | self._broken((e.number for e in down if vms[e.number].status == "ERROR"), now)
         )

@@ -8,9 +8,17 @@ import pytest
 from bob.errors import Temporary
 from bob.project_services.k8s import keeping
 from bob.project_services.k8s.machines import Machines
+from bob.project_services.k8s.workers import Vm
 from sidecars.k8s.records import DEAD
 from sidecars.netns.records import Status
 from tests.unit.project_services.k8s_records import SPEC, running, worker
+
+
+def keeper_of(cluster):
+    keeper = keeping.Keeper(Mock(), cluster.spec)
+    keeper._state, keeper._api, keeper._published = cluster.state, Mock(), None
+    keeper._facts = keeping.Facts({}, Status(), {}, {}, paused=False, acted=0)
+    return keeper
 
 
 def test_only_the_attachments_of_the_deleted_vm_are_freed():
@@ -36,9 +44,21 @@ def test_a_dead_workers_release_and_replacement_do_not_wait_for_each_other(
     monkeypatch.setattr(keeping, "Machines", lambda *_: machines)
     monkeypatch.setattr(keeping.jobs, "user_data", lambda *_: "")
     cluster = running([worker(1, stage=DEAD)], workers=1)
-    keeper = keeping.Keeper(Mock(), cluster.spec)
-    keeper._state, keeper._api, keeper._published = cluster.state, Mock(), None
-    keeper._facts = keeping.Facts({}, Status(), {}, {}, paused=False, acted=0)
+    keeper = keeper_of(cluster)
     with pytest.raises(Temporary):
         keeper._keep_workers()
     assert [each.server for each in keeper.cluster.state.workers] == servers
+
+
+def test_a_worker_on_a_saturated_host_gets_longer(monkeypatch):
+    cluster = running([worker(1, host="busy"), worker(2, host="calm")], {})
+    monkeypatch.setattr(keeping.Keeper, "cluster", cluster)
+    monkeypatch.setattr(keeping, "saturated_hosts", lambda _: {"busy": True})
+    keeper, vms = keeper_of(cluster), {1: Vm("vm1"), 2: Vm("vm2")}
+    for now, failed in {
+        0: set(),
+        keeping.FAILED_SECONDS: {2},
+        keeping.JOIN_SECONDS: {1, 2},
+    }.items():
+        monkeypatch.setattr(keeping, "time", Mock(monotonic=Mock(return_value=now)))
+        assert keeper._failed(vms) == failed
