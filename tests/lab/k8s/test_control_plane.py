@@ -5,10 +5,11 @@ import socket
 
 import pytest
 
-from sidecars.k8s.records import job_of
+from sidecars.k8s.records import API_PORT, job_of
 from sidecars.netns.records import DATA
 from tests.lab.company import eventually
 from tests.lab.everyday import MARKS, run
+from tests.lab.harness import LONG
 from tests.lab.k8s.restoring import delete_and_restore
 from tests.lab.k8s.shop import SIZE, opened
 from tests.lab.network.project import spare_host
@@ -93,6 +94,33 @@ def test_a_member_that_has_lost_its_data_is_replaced(shop):
     shop.settle()
     assert len(shop.record.leader.peers) == 3 and lost.peer_url not in shop.record.leader.peers
     assert shop.get("configmap", "kept")
+
+
+def test_a_service_gains_and_loses_a_port(shop):
+    def listening():
+        found = octavia.listeners(project_id=shop.project.id)
+        return {each.protocol_port for each in found if each.default_pool_id} - {API_PORT}
+
+    octavia = shop.cloud.openstack().load_balancer
+    shop.kubectl("create", "service", "loadbalancer", "door", "--tcp=80")
+    eventually(lambda: listening() == {80}, "the first port")
+    change = {"spec": {"ports": [{"port": 81}]}}
+    shop.kubectl("patch", "service", "door", "--type=merge", "-p", json.dumps(change))
+    eventually(lambda: listening() == {81}, "the second port")
+    shop.kubectl("delete", "service", "door")
+    eventually(lambda: not listening(), "the removal")
+
+
+def test_a_replica_returns_from_maintenance_with_its_data(shop):
+    before, host = shop.record.state.members, spare_host(shop.cloud, shop.record.state.hosts)
+    try:
+        shop.cloud.bob("maintain", host, "--yes", "--accept=last-instance")
+        shop.api_pause()
+    finally:
+        shop.cloud.bob("maintain", host, "--off", "--yes")
+    shop.cloud.lab.sound(deadline=3 * LONG)
+    shop.settle()
+    assert shop.record.state.members == before
 
 
 def test_the_api_survives_a_power_loss(shop):

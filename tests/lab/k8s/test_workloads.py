@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 import yaml
+from selenium.webdriver.common.by import By
 
 from tests.lab import console, day_two
 from tests.lab.company import eventually
@@ -104,7 +105,8 @@ def test_the_console_shows_nodes_and_workloads(shop, tmp_path):
         )
         browser.shows(name := shop.record.state.workers[0].name)
         browser.go(f"kubernetes/{shop.project.id}")
-        browser.shows(name, "StatefulSet", "2 of 2")
+        browser.shows(name, "StatefulSet")
+        browser.visible(By.XPATH, "//tr[td='web'][td='2 of 2']")
         browser.inspect("kubernetes")
         browser.press("Scale")
         browser.submit("k8s scale shop 1")
