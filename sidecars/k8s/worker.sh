@@ -79,7 +79,7 @@ resolvConf: /run/systemd/resolve/resolv.conf
 kubeReserved: {cpu: 100m, memory: 384Mi}
 shutdownGracePeriod: 30s
 END
-# Emulation makes containers start a hundred times slower, and each timer and statistic expensive.
+# Emulation makes containers take minutes to start, and each timer and statistic expensive.
 OPTIONS='' GOGC=100
 if [ "$(systemd-detect-virt)" = qemu ]; then
   OPTIONS=--housekeeping-interval=60s GOGC=300
