@@ -15,6 +15,7 @@ COMPUTE, IDENTITY, IMAGE, NETWORK = "compute", "identity", "image", "network"
 PLACEMENT, VOLUME = "placement", "volumev3"
 BALANCER, KEY_MANAGER, OBJECTS = "load-balancer", "key-manager", "object-store"
 NOVA_VERSION = "2.93"  # Debian 12's; from 2.95 on, an evacuated VM stays off
+CINDER_VERSIONS = {"attachments": "3.27"}  # resources that the base version lacks
 ANSWER_SECONDS = 60.0
 PREFIXES = {NETWORK: "/v2.0", IMAGE: "/v2", BALANCER: "/v2/lbaas", KEY_MANAGER: "/v1"}
 
@@ -81,7 +82,10 @@ class Client:
         """Send a request. An error status raises unless it is in `accept`; `version` is Nova's."""
         if method != "GET":
             self._before_write()
-        version, path = version if service == COMPUTE else "", PREFIXES.get(service, "") + path
+        if service != COMPUTE:
+            resource = path.lstrip("/").partition("/")[0]
+            version = CINDER_VERSIONS.get(resource, "") if service == VOLUME else ""
+        path = PREFIXES.get(service, "") + path
         return self.service(service).ask(method, path, version, body, query, accept)
 
     def ask(

@@ -204,7 +204,8 @@ class Keeper:
         machines = Machines(self._tenant, self._clients.consul, self._spec)
         alive = [name for name, each in self._facts.hosts.items() if each.reports]
         vms, before = machines.look(self._state.workers, alive), self._state.workers
-        self._store(workers.plan(self.cluster, vms, self._failed(vms)))
+        silent = self._facts.hosts.keys() - {*alive, *self._facts.fenced}
+        self._store(workers.plan(self.cluster, vms, self._failed(vms), silent))
         if self._state.workers != before and not self._spec.removing:
             self._publish()  # Kubernetes learns of a dead worker before Nova does
         for each in self._state.workers:

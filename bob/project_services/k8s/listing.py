@@ -164,5 +164,9 @@ def findings(
     ):
         cure = "They are renewed once all replicas are ready, and none is in maintenance."
         yield found("certificates", "its certificates expire soon", cure)
+    if cluster.leader.inside.get("stuck"):
+        yield found(
+            "volumes", "a volume cannot be attached or detached", f"See: bob k8s ls {spec.name}"
+        )
     for each in _waiting(cluster)[:1]:
         yield found("objects", "a change is stuck", each, Level.NOTE)

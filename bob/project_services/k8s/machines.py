@@ -6,7 +6,7 @@ import base64
 import json
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
-from functools import cached_property, partial
+from functools import cached_property
 from http import HTTPStatus
 
 from bob.clients.consul import Consul
@@ -21,8 +21,6 @@ from bob.storage import tiers
 from computeha.evacuation.nova import host_name
 from computeha.model import Record, Stage
 from sidecars.k8s.records import CLUSTER, Worker
-
-ATTACHMENTS_VERSION = "3.27"
 
 
 def fenced_hosts(consul: Consul) -> dict[str, bool]:
@@ -176,10 +174,9 @@ class Machines:
         """
         if worker.server and self._tenant.has(VOLUME):
             own = {"all_tenants": "1", "instance_id": worker.server}
-            ask = partial(self._api.service(VOLUME).ask, version=ATTACHMENTS_VERSION)
-            for each in ask("GET", "/attachments", params=own).json()["attachments"]:
+            for each in self._api.listed(VOLUME, "/attachments", "attachments", **own):
                 if each["instance"] == worker.server:
-                    ask("DELETE", f"/attachments/{each['id']}", accept=(HTTPStatus.NOT_FOUND,))
+                    self._api.delete(VOLUME, f"/attachments/{each['id']}")
         for each in self._tenant.own("ports", name=self._port_name(worker)):
             self._tenant.delete("ports", each["id"])
 

@@ -29,10 +29,15 @@ class Vm:
     fault: str = ""
 
 
-def plan(cluster: Cluster, vms: Mapping[int, Vm], failed: Collection[int]) -> State:
-    """Return the next state. The workers in `failed` have long not been Ready."""
+def plan(
+    cluster: Cluster, vms: Mapping[int, Vm], failed: Collection[int], silent: Collection[str] = ()
+) -> State:
+    """Return the next state.
+
+    The workers in `failed` have long not been Ready. `silent` hosts are neither up nor fenced.
+    """
     spec, state = cluster.spec, cluster.state
-    workers = [_observed(cluster, each, vms.get(each.number)) for each in state.workers]
+    workers = [_observed(cluster, each, vms.get(each.number), silent) for each in state.workers]
     if spec.removing:
         return replace(state, workers=[leaving(each) for each in workers])
     # A kubelet must not be newer than any API server.
@@ -64,7 +69,9 @@ def has_joined(worker: Worker) -> bool:
     return bool(worker.server) and not worker.token
 
 
-def _observed(cluster: Cluster, worker: Worker, vm: Vm | None) -> Worker:
+def _observed(cluster: Cluster, worker: Worker, vm: Vm | None, silent: Collection[str]) -> Worker:
+    if vm is None and worker.host in silent:  # deleted from Nova's database, it may still run
+        return leaving(worker)
     if vm is None:
         return replace(worker, stage=DEAD) if worker.server or worker.stage else worker
     node = cluster.node(worker)

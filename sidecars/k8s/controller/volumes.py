@@ -7,6 +7,8 @@ VM at a time, and nothing here forces a detachment.
 from __future__ import annotations
 
 import json
+import time
+from datetime import datetime
 from math import ceil
 
 from sidecars.k8s.controller.clients import Failed
@@ -17,6 +19,7 @@ from sidecars.netns.records import Json
 CINDER, NOVA, FINALIZER = "volumev3", "compute", f"{DRIVER}/protection"
 PROVISIONER, FILE_SYSTEM = "volume.kubernetes.io/storage-provisioner", "csi.storage.k8s.io/fstype"
 MODES = {"ReadWriteOnce", "ReadWriteOncePod"}
+STUCK_SECONDS = 600
 
 
 def reconcile(this: Pass) -> None:
@@ -28,6 +31,8 @@ def reconcile(this: Pass) -> None:
     for each in this.kube.items(ATTACHMENTS):
         if each["spec"]["attacher"] == DRIVER:
             volume = own.get(each["spec"]["source"].get("persistentVolumeName"))
+            if is_stuck(each, time.time()):
+                this.report["stuck"] = True
             with this.on("VolumeAttachment", each):
                 _detach(this, each) if is_deleted(each) else _attach(this, each, volume)
     for each in this.kube.items(CLAIMS):
@@ -41,6 +46,14 @@ def reconcile(this: Pass) -> None:
     for each in own.values():
         with this.on("PersistentVolume", each):
             _reclaim(this, each)
+
+
+def is_stuck(attachment: Json, now: float) -> bool:
+    """Return whether a volume is long overdue to be attached or detached."""
+    own = attachment["metadata"]
+    since = datetime.fromisoformat(own.get("deletionTimestamp") or own["creationTimestamp"])
+    is_pending = is_deleted(attachment) or not attachment["status"]["attached"]
+    return is_pending and now - since.timestamp() > STUCK_SECONDS
 
 
 def _gibibytes(quantity: str) -> int:

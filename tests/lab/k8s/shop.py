@@ -4,7 +4,7 @@ import json
 import os
 import subprocess
 import time
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
 
 import requests
@@ -165,7 +165,7 @@ def opened(directory, *options, version=SANDBOX):
     """Yield a ready cluster in a new project. Debian 13's QEMU emulates faster."""
     with (
         given_or_reduced("k8s", "--k8s", "--debian=trixie") as cloud,
-        batched(cloud.lab.sandbox),
+        nullcontext() if "--workers=0" in options else batched(cloud.lab.sandbox),
         founded(cloud, "retail", directory) as project,
     ):
         if version != SANDBOX:

@@ -11,6 +11,7 @@ from bob.project_services.k8s.records import Cluster, State
 from bob.project_services.k8s.workers import Vm
 from bob.project_services.netns import decide
 from bob.project_services.netns.decide import Host
+from sidecars.k8s.controller.volumes import is_stuck
 from sidecars.k8s.records import DEAD, DELETING, DRAINING, Orders, Report
 from sidecars.netns import records as netns
 from sidecars.netns.records import Replica
@@ -168,6 +169,18 @@ def test_each_fault_is_one_finding():
         "degraded",
         ["workers are not ready: shop-1"],
     )
+    whole.leader.inside["stuck"] = True
+    assert found(whole)[1] == ["a volume cannot be attached or detached"]
+
+
+def test_an_attachment_is_stuck_once_it_has_long_been_pending():
+    def stuck(now, attached, **times):
+        times["creationTimestamp"] = "1970-01-01T00:00:00Z"
+        return is_stuck({"metadata": times, "status": {"attached": attached}}, now)
+
+    deleted = {"deletionTimestamp": "1970-01-01T01:00:00Z"}
+    assert stuck(700, False) and not stuck(500, False) and not stuck(700, True)
+    assert stuck(4300, True, **deleted) and not stuck(3700, True, **deleted)
 
 
 def test_records_survive_consul():

@@ -1,14 +1,17 @@
 """The robot's work on a cluster's workers, while a service of the cloud fails."""
 
+from dataclasses import replace
 from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
 
-from bob.errors import Temporary
+from bob.clients.openstack import Client
+from bob.errors import LockLost, Temporary
 from bob.project_services.k8s import keeping
 from bob.project_services.k8s.machines import Machines
 from bob.project_services.k8s.workers import Vm
+from bob.project_services.netns.decide import Host
 from sidecars.k8s.records import DEAD
 from sidecars.netns.records import Status
 from tests.unit.project_services.k8s_records import SPEC, running, worker
@@ -24,15 +27,33 @@ def keeper_of(cluster):
 def test_only_the_attachments_of_the_deleted_vm_are_freed():
     attached = {"a": "vm1", "b": "vm2"}
 
-    def ask(method, path, **_):
+    def ask(method, path, version, *_):
+        assert version == "3.27"
         if method == "DELETE":
             del attached[path.removeprefix("/attachments/")]
         found = [{"id": ident, "instance": vm} for ident, vm in attached.items()]
-        return SimpleNamespace(json=lambda: {"attachments": found})
+        return Mock(json=lambda: {"attachments": found})
 
-    tenant = Mock(**{"own.return_value": [], "api.service.return_value.ask": ask})
-    Machines(tenant, None, SPEC).release(worker(1))
+    api = Client({}, before_write=Mock(side_effect=[LockLost("no longer the leader"), None]))
+    api.service = lambda _: SimpleNamespace(ask=ask)
+    machines = Machines(Mock(api=api, **{"own.return_value": []}), None, SPEC)
+    with pytest.raises(LockLost):
+        machines.release(worker(1))
+    assert len(attached) == 2
+    machines.release(worker(1))
     assert attached == {"b": "vm2"}
+
+
+def test_a_vm_that_was_deleted_on_a_silent_host_is_not_dead_until_that_is_fenced(monkeypatch):
+    machines = Mock(look=lambda *_: {})
+    monkeypatch.setattr(keeping, "Machines", lambda *_: machines)
+    keeper = keeper_of(running([worker(1, host="n1")], workers=0))
+    keeper._facts = replace(keeper._facts, hosts={"n1": Host(reports=False)})
+    keeper._keep_workers()
+    assert keeping.orders(keeper.cluster).workers and not machines.release.called
+    keeper._facts = replace(keeper._facts, fenced={"n1": False})
+    keeper._keep_workers()
+    assert not keeping.orders(keeper.cluster).workers and machines.release.called
 
 
 @pytest.mark.parametrize(("failing", "servers"), [("release", ["vm1", "vm2"]), ("create", [""])])
