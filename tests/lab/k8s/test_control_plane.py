@@ -2,14 +2,20 @@
 
 import json
 import socket
+import ssl
+import time
+from dataclasses import replace
 
 import pytest
 
+from bob.keys import K8S_STATES
 from sidecars.k8s.records import API_PORT, job_of
 from sidecars.netns.records import DATA
+from tests.lab import day_two
 from tests.lab.company import eventually
+from tests.lab.end_state import consul
 from tests.lab.everyday import MARKS, run
-from tests.lab.harness import LONG
+from tests.lab.harness import LONG, power
 from tests.lab.k8s.restoring import delete_and_restore
 from tests.lab.k8s.shop import SIZE, opened
 from tests.lab.network.project import spare_host
@@ -96,6 +102,23 @@ def test_a_member_that_has_lost_its_data_is_replaced(shop):
     assert shop.get("configmap", "kept")
 
 
+def test_certificates_are_renewed_one_replica_at_a_time(shop):
+    def is_renewed(found):
+        assert sum(map(found.is_ready, found.state.members)) >= 2
+        return all(found.is_ready(e) and e.expires > soon for e in found.state.members)
+
+    def served():
+        return ssl.get_server_certificate((state.public, API_PORT), timeout=5)
+
+    state, soon = shop.record.state, time.time() + 86400
+    assert served() in (old := "".join(each.certificates["server"] for each in state.members))
+    aged = replace(state, members=[replace(each, expires=soon) for each in state.members])
+    consul(shop.cloud.lab).kv.put(K8S_STATES + shop.record.spec.id, aged.dump())
+    shop.until(is_renewed, "the renewal", 2)
+    assert served() not in old
+    shop.settle()
+
+
 def test_a_service_gains_and_loses_a_port(shop):
     def listening():
         found = octavia.listeners(project_id=shop.project.id)
@@ -131,6 +154,19 @@ def test_the_api_survives_a_power_loss(shop):
         shop.kubectl("create", "configmap", "meanwhile")
     shop.settle()
     assert shop.get("configmap", "meanwhile")
+
+
+def test_the_replicas_return_after_a_shutdown(shop):
+    lab, before = shop.cloud.lab, shop.record.state.members
+    shop.kubectl("create", "configmap", "overnight")
+    shop.cloud.bob("shutdown", "--yes")
+    day_two.await_off(lab)
+    power(lab.sandbox, day_two.hosts(lab), "on")
+    lab.sound(deadline=3 * LONG)
+    day_two.await_idle(lab)
+    shop.settle()
+    print(f"the router has the API's floating IP {shop.api_pause():.0f} s later")
+    assert shop.record.state.members == before and shop.get("configmap", "overnight")
 
 
 def test_a_restore_brings_back_secrets_and_volumes(shop, tmp_path):
