@@ -1,11 +1,11 @@
-"""Checks, before anything is created, that a cluster fits its project's network and quota."""
+"""Checks that a cluster fits its project's network and quota."""
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
 
-from bob.clients.openstack import BALANCER, COMPUTE, VOLUME
+from bob.clients.openstack import BALANCER, COMPUTE, NETWORK, VOLUME
 from bob.errors import UsageError
 from bob.identity import departments
 from bob.project_services.k8s.records import Cluster, Spec
@@ -37,6 +37,18 @@ def network(tenant: Tenant, name: str) -> Network:
             return Network(its["id"], ident, subnet["cidr"], external, its["mtu"], resolvers)
     cure = "Use a project of bob project add: --project"
     raise UsageError("a cluster needs a project's own network, behind a router", cure=cure)
+
+
+def check_router(tenant: Tenant, floating_ip: str) -> None:
+    """Raise `UsageError` unless a host routes this floating IP. Needs an admin's login."""
+    found = tenant.own("floatingips", floating_ip_address=floating_ip)
+    for router in filter(None, (each["router_id"] for each in found)):
+        agents = tenant.api.listed(NETWORK, f"/routers/{router}/l3-agents", "agents")
+        if not tenant.get("routers", router)["admin_state_up"]:
+            raise UsageError("it is disabled")
+        # A router without VRRP has no state.
+        if not any(e["alive"] and e.get("ha_state") in ("active", None) for e in agents):
+            raise UsageError("it is active on no host")
 
 
 def ranges(tenant: Tenant, its: Network) -> dict[str, str]:

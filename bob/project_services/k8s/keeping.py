@@ -13,7 +13,7 @@ from bob.clients.nomad import Nomad
 from bob.clients.openstack import IMAGE, Client
 from bob.errors import BobError, LockLost, UsageError
 from bob.keys import K8S_CLUSTERS, K8S_STATES
-from bob.project_services.k8s import access, jobs, members, pki, records, workers
+from bob.project_services.k8s import access, fitting, jobs, members, pki, records, workers
 from bob.project_services.k8s.machines import Machines
 from bob.project_services.k8s.records import Cluster, Spec, State
 from bob.project_services.netns.decide import Host
@@ -95,6 +95,7 @@ class Keeper:
                 "workers", self._keep_workers, (spec, facts.fenced, self.cluster.nodes, ready)
             )
             self._publish()
+            self._run(records.ROUTER, self._check_router, self._state.public)
 
     def _run(self, part: str, work: Callable[[], float], inputs: object) -> None:
         """Do work when its inputs change, or after the seconds that it has last returned."""
@@ -174,6 +175,10 @@ class Keeper:
         if (made := Balancers(self._tenant.send, spec.project, spec.id).ensure(wanted)).public:
             self._save(address=made.address, public=made.public)
         return AUDIT_SECONDS if made.settled else BUSY_SECONDS
+
+    def _check_router(self) -> float:
+        fitting.check_router(self._tenant, self._state.public)
+        return AUDIT_SECONDS
 
     def _log_in(self) -> float:
         self._save(login=access.controller_login(self._tenant.api, self._spec))

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from bob.project_services.k8s import members, workers
-from bob.project_services.k8s.records import Cluster
+from bob.project_services.k8s.records import ROUTER, Cluster
 from bob.project_services.netns.decide import Host
 from healthcheck.findings import Finding, Level
 from sidecars.k8s.records import API_PORT, DEAD, DELETING, Worker
@@ -130,6 +130,10 @@ def findings(
         return Finding(level, subject, what, text[:400], about, code)
 
     for part, text in state.faults.items():
+        if part == ROUTER:
+            cure = f"Its router: {text}. See: openstack network agent list --long --router ROUTER"
+            yield found(part, "its floating IPs may be unreachable", cure)
+            continue
         yield found(part, f"the robot fails at its {part}", f"{text}. See: bob logs bob-agent")
     if spec.removing:
         yield found(CHANGING, "its removal is not finished", UNFENCED)

@@ -13,6 +13,7 @@ from sidecars.k8s.records import Member, Network, Report, Worker
 from sidecars.netns.records import KUBERNETES, Json, Record, Status
 
 KEEP, DELETE = "keep", "delete"
+ROUTER = "router"  # a key of `State.faults`
 OPERATOR = "operator"  # in place of a user's id
 
 

@@ -2,6 +2,8 @@
 
 import argparse
 import json
+import os
+import pickle
 import re
 import shutil
 import subprocess
@@ -20,7 +22,11 @@ from tests.interop.k8s import suite
 from tests.interop.k8s.cluster import REGISTRY, Cluster
 from tests.lab.k8s.shop import clients
 
-CGROUP, REPORTS = "bob-conformance", paths.cache_dir() / "k8s-conformance/reports"
+VERSION = os.environ.get("K8S_VERSION", SANDBOX)  # of the cluster; the suite is always SANDBOX's
+CGROUP, REPORTS = (
+    f"bob-conformance-{VERSION}",
+    paths.cache_dir() / f"k8s-conformance/reports-{VERSION}",
+)
 PROCESSES = 12  # most tests mainly wait
 
 
@@ -57,15 +63,18 @@ def main():
     parser.add_argument("only", nargs="?", default="", help="a regular expression")
     parser.add_argument("--resume", action="store_true", help="skip the tests that have passed")
     parser.add_argument("--inside", type=Path, help=argparse.SUPPRESS)
-    options, (control, disk) = parser.parse_args(), building.build(SANDBOX, print)
-    if options.inside:
-        return test(options.inside, options.only, store.built(control.chain(control.top)), disk)
+    if (options := parser.parse_args()).inside:
+        built = pickle.loads((options.inside / "images.pickle").read_bytes())
+        return test(options.inside, options.only, *built)
+    control, disk = building.build(VERSION, print, os.environ.get("K8S_MIRROR", ""))
     for fetch in (suite.tools, suite.programs, clients, lambda: registry.ensure(print)):
         fetch()  # the namespace has no route out
     if not options.resume:
         shutil.rmtree(REPORTS, ignore_errors=True)
     REPORTS.mkdir(exist_ok=True)
     with TemporaryDirectory(dir=REPORTS.parent) as work:
+        built = store.built(control.chain(control.top)), disk
+        Path(work, "images.pickle").write_bytes(pickle.dumps(built))
         isolated = "unshare", "--net", "--mount-proc", "--pid", "--kill-child", sys.executable
         try:
             subprocess.run(

@@ -9,6 +9,7 @@ from dataclasses import replace
 import pytest
 
 from bob.keys import K8S_STATES
+from bob.project_services.k8s import listing
 from sidecars.k8s.records import API_PORT, job_of
 from sidecars.netns.records import DATA
 from tests.lab import day_two
@@ -132,6 +133,22 @@ def test_a_service_gains_and_loses_a_port(shop):
     eventually(lambda: listening() == {81}, "the second port")
     shop.kubectl("delete", "service", "door")
     eventually(lambda: not listening(), "the removal")
+
+
+def test_the_doctor_names_a_router_that_is_down(shop):
+    neutron = shop.cloud.openstack().network
+    (router,) = neutron.routers(project_id=shop.project.id)
+    neutron.update_router(router, is_admin_state_up=False)
+    try:
+        shop.until(lambda found: listing.summary(found).state == "degraded", "the robot's audit")
+        eventually(
+            lambda: "its floating IPs" in run(shop.cloud, "doctor", "-o", "json").stdout,
+            "the finding",
+        )
+    finally:
+        neutron.update_router(router, is_admin_state_up=True)
+    shop.settle()
+    shop.api_pause()
 
 
 def test_a_replica_returns_from_maintenance_with_its_data(shop):

@@ -1,11 +1,16 @@
-"""An upgrade of Kubernetes by one minor version, on VM workers."""
+"""What needs two VM workers: an upgrade by one minor version, and a volume's failover."""
+
+import time
 
 import pytest
 
 from bob.project_services.k8s import listing
 from bob.toolchain.kubernetes import CONDA, SANDBOX
+from tests.lab import day_two
+from tests.lab.company import eventually
 from tests.lab.everyday import MARKS
 from tests.lab.k8s.shop import READ, WRITE, opened
+from tests.lab.network.project import spare_host
 
 pytestmark = MARKS[1:]
 
@@ -40,3 +45,21 @@ def test_an_upgrade_respects_a_disruption_budget(shop):
     ]
     assert f"Server Version: v{SANDBOX}" in shop.kubectl("version")
     assert shop.inside("db-0", READ) == written
+
+
+def test_a_volume_moves_to_the_surviving_worker(shop):
+    cloud, written = shop.cloud, shop.inside("db-0", WRITE)
+    shop.bob("scale", "2", "--no-wait")
+    shop.settle()
+    lost, survivor = shop.record.state.workers
+    victim = spare_host(cloud, {*day_two.hosts(cloud.lab)} - {*shop.record.state.hosts})
+    if survivor.host == victim:
+        cloud.bob("vm", "move", survivor.name, *shop.record.state.hosts)
+    if lost.host != victim:
+        cloud.bob("vm", "move", lost.name, victim)
+    with shop.without(victim):
+        began, where = time.monotonic(), ("get", "pod", "db-0", "-ojsonpath={.spec.nodeName}")
+        eventually(lambda: shop.run("kubectl", *where).stdout == survivor.name, "the pod's move")
+        shop.await_pods()
+        assert shop.inside("db-0", READ) == written
+        print(f"the pod reads its data on the other worker after {time.monotonic() - began:.0f} s")

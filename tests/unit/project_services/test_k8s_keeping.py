@@ -1,5 +1,6 @@
 """The robot's work on a cluster's workers, while a service of the cloud fails."""
 
+from contextlib import nullcontext
 from dataclasses import replace
 from types import SimpleNamespace
 from unittest.mock import Mock
@@ -7,8 +8,8 @@ from unittest.mock import Mock
 import pytest
 
 from bob.clients.openstack import Client
-from bob.errors import LockLost, Temporary
-from bob.project_services.k8s import keeping
+from bob.errors import LockLost, Temporary, UsageError
+from bob.project_services.k8s import fitting, keeping
 from bob.project_services.k8s.machines import Machines
 from bob.project_services.k8s.workers import Vm
 from bob.project_services.netns.decide import Host
@@ -83,3 +84,23 @@ def test_a_worker_on_a_saturated_host_gets_longer(monkeypatch):
     }.items():
         monkeypatch.setattr(keeping, "time", Mock(monotonic=Mock(return_value=now)))
         assert keeper._failed(vms) == failed
+
+
+@pytest.mark.parametrize(
+    ("agents", "is_routed"),
+    [
+        ([(True, "standby"), (True, "active")], True),
+        ([(True, None)], True),
+        ([(True, "standby"), (False, "active")], False),
+        ([], False),
+    ],
+)
+def test_a_router_needs_an_active_agent(agents, is_routed):
+    tenant = Mock(
+        own=lambda *_, **__: [{"router_id": "r"}], get=lambda *_: {"admin_state_up": True}
+    )
+    tenant.api.listed.return_value = [
+        {"alive": alive, "ha_state": state} for alive, state in agents
+    ]
+    with nullcontext() if is_routed else pytest.raises(UsageError, match="no host"):
+        fitting.check_router(tenant, "10.0.0.1")
