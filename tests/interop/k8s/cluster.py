@@ -26,7 +26,7 @@ from tests.unit.project_services.k8s_records import running, worker
 ADDRESS, REGISTRY = "192.168.0.101", "192.168.0.101:5000"
 CGROUPS = "etc/systemd/system/sandbox-cgroups.service"
 IN_A_CONTAINER = {
-    "cgroupDriver: systemd": "cgroupDriver: cgroupfs\nfailSwapOn: false\n"
+    "cgroupDriver: systemd": "cgroupDriver: cgroupfs\nfailSwapOn: false\nfailCgroupV1: false\n"
     "imageGCHighThresholdPercent: 100\n"
     "evictionHard: {nodefs.available: 1Gi}",
     "set -eu": "set -eu; for each in vm/overcommit_memory kernel/panic kernel/panic_on_oops; do "
