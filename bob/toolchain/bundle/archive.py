@@ -13,6 +13,7 @@ an unpacked bundle, the archive is rebuilt from that directory.
 
 from __future__ import annotations
 
+import ast
 import hashlib
 import importlib.util
 import json
@@ -35,7 +36,7 @@ from bob import version
 from bob.errors import Permanent
 from bob.toolchain import cache
 from bob.toolchain.bundle import content
-from bob.toolchain.bundle.content import Entry
+from bob.toolchain.bundle.content import OWN, Entry
 
 NAME = "bob"
 PACKED = "bob.deb"
@@ -45,6 +46,7 @@ RECIPE = "2"  # increment when the same files are packed differently
 KEPT_SECONDS = 7 * 86400.0
 END = bytes(1024)  # tar's end-of-archive marker
 UNCHECKED = (1).to_bytes(4, "little")  # PEP 552 unchecked pyc: source mtimes do not matter
+DOCUMENTED = ast.Module, ast.ClassDef, ast.FunctionDef, ast.AsyncFunctionDef
 OPTIMIZE = 2  # stripping docstrings saves 2 MB of memory; must match `-OO` below
 
 # Sidecar packages that the daemons also import.
@@ -245,10 +247,19 @@ def _of_a_task(place: str) -> bool:
 
 
 def _trimmed(place: str, content: bytes) -> bytes:
-    """Empty the docstrings of InfluxDB's generated code, which are half of it. Lines stay."""
-    if not place.startswith(("influxdb_client/domain/", "influxdb_client/service/")):
+    """Blank the inner lines of a library's docstrings, which -OO ignores. Licenses stay."""
+    if not place.endswith(".py") or place.partition("/")[0] in OWN:
         return content
-    return re.sub(rb'(?s)""".*?"""', lambda e: b'"""%s"""' % (b"\n" * e[0].count(b"\n")), content)
+    lines, pending = content.splitlines(keepends=True), list[ast.AST]([ast.parse(content)])
+    for each in pending:
+        if isinstance(each, ast.Module | ast.ClassDef | ast.If):
+            pending += each.body
+        if not isinstance(each, DOCUMENTED):
+            continue
+        if (text := ast.get_docstring(each, False)) and not re.search("(?i)copyright|licen", text):
+            inner = slice(each.body[0].lineno, (each.body[0].end_lineno or 1) - 1)
+            lines[inner] = [b"\n"] * len(lines[inner])
+    return b"".join(lines)
 
 
 def _cached(place: str) -> str:

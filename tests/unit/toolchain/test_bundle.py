@@ -10,6 +10,7 @@ import subprocess
 import sys
 import tarfile
 from collections.abc import Iterator
+from inspect import iscode
 from pathlib import Path
 
 import pytest
@@ -237,3 +238,19 @@ def test_the_libraries_follow_the_lock_and_not_what_is_installed(tmp_path, monke
 def test_it_speaks_redfish_and_acme(folder: Path) -> None:
     code = "import computeha.bmc.redfish, bob.acme.client"
     subprocess.run([sys.executable, "-S", "-c", code], cwd=folder, check=True)
+
+
+def test_trimming_a_library_changes_only_its_docstrings(files: dict[str, bytes]) -> None:
+    def code(source):
+        return instructions(compile(source, "", "exec", optimize=archive.OPTIMIZE))
+
+    def instructions(it):
+        return (it.co_code, it.co_names, [*map(instructions, it.co_consts)]) if iscode(it) else it
+
+    for library in content.libraries().values():
+        for each in content.library_files(library):
+            if (
+                each.place.endswith(".py")
+                and (source := each.source.read_bytes()) != files[each.place]
+            ):
+                assert code(source) == code(files[each.place]), each.place
