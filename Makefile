@@ -8,7 +8,7 @@ BIN := .venv/bin
 PYTHON ?= /usr/bin/python3
 APT_RUN := ca-certificates curl gcc libc6-dev qemu-utils util-linux
 APT_TEST := awscli busybox-static bzip2 chromium chromium-driver ethtool fonts-inter gdisk haproxy influxdb iputils-ping keepalived libvirt-clients mtools \
-  netcat-openbsd openssh-server openvswitch-switch pebble python3-libnbd qemu-system-x86 rclone redis-tools restic \
+  netcat-openbsd openssh-server openvswitch-switch ovmf pebble python3-libnbd qemu-system-x86 rclone redis-tools restic \
   samba-ad-dc samba-ad-provision samba-dsdb-modules slapd sshfs systemd-boot-efi \
   wireguard-go wireguard-tools wrk xorriso xz-utils zstd
 
@@ -25,11 +25,13 @@ GO_ON = $(if $(BOB_TESTS),|| failed=$$?)
 SEEDS ?= 1000000
 FIRST ?= 0
 N ?= 200
+MINUTES ?= 120
+SEED ?= 1
 
 # Lab tests run thousands of commands, so let Python cache Bob's bytecode.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help demo cloud demo-ha test test-full report suites check docs contract sim lab bench tempest conformance campaign deb clean apt apt-test setup
+.PHONY: help demo cloud demo-ha test test-full report suites check docs contract sim lab bench soak tempest conformance campaign deb clean apt apt-test setup
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-10s %s\n", $$1, $$2 }' Makefile
@@ -113,6 +115,7 @@ bench: setup apt-test ## Measure commands, init, failover, services and operatio
 	@$(BIN)/python -m tests.bench.monitoring
 	@$(BIN)/python -m tests.bench.metrics_store
 	@$(BIN)/python -m tests.bench.web
+	@$(BIN)/python -m tests.bench.sites
 	@$(BIN)/python -m tests.bench.scale
 	@$(BIN)/python -m tests.bench.cloud
 	@$(BIN)/python -m tests.bench.network_services
@@ -123,6 +126,9 @@ bench: setup apt-test ## Measure commands, init, failover, services and operatio
 	@$(BIN)/python tests/bench/ha_peer.py
 	@$(BIN)/python tests/bench/ha_healing.py
 	@$(BIN)/python tests/bench/commands.py
+
+soak: setup apt-test ## A cloud with writing guests under random faults (MINUTES=120, SEED=1)
+	@$(BIN)/python -m tests.soak $(MINUTES) $(SEED)
 
 tempest: setup ## Tempest on a new cloud, or on that of BOB_TESTS_CLOUD (ONLY=regex, RESUME=1, NETWORK=1, STORAGE=1)
 	@$(BIN)/python -m tests.interop.tempest $(if $(NETWORK),--network-services --workers=2) $(if $(STORAGE),--storage-services) $(if $(RESUME),--resume) '$(ONLY)'

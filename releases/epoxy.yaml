@@ -14,4 +14,5 @@ jobs:
   transient_queues: quorum
   neutron_api: wsgi
   heat_migrations: alembic
+  inspection: built-in
   policies: secure-rbac

@@ -9,6 +9,7 @@ jobs:
   rabbitmq_major: 3
   transient_queues: mirrored
   neutron_api: eventlet
+  inspection: external
   policies: legacy
   heat_migrations: sqlalchemy-migrate
 upgrade:

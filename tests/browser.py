@@ -40,10 +40,10 @@ FLAGS = (
 class Browser:
     """A headless Chromium with an empty profile that trusts the given servers' keys alone."""
 
-    def __init__(self, profile: Path, trusted: list[str]) -> None:
+    def __init__(self, profile: Path, trusted: list[str], *flags: str) -> None:
         options = Options()
         options.binary_location = str(shutil.which("chromium"))
-        for flag in (*FLAGS, f"--user-data-dir={profile}"):
+        for flag in (*FLAGS, *flags, f"--user-data-dir={profile}"):
             options.add_argument(flag)
         options.add_argument(f"--ignore-certificate-errors-spki-list={','.join(trusted)}")
         options.set_capability("goog:loggingPrefs", {"browser": "SEVERE"})

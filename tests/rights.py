@@ -23,13 +23,13 @@ TABLE = (
         add-firewall-rule* set-firewall-default* remove-firewall-rule* clear-firewall*
         connect-site* disconnect-site* add-device* vm-move-disk* add-bucket* remove-bucket* s3-keys*
         add-share* grow-share* snapshot-share* remove-share* add-k8s* scale-k8s* upgrade-k8s*
-        remove-k8s* kubeconfig*"""),
+        remove-k8s* kubeconfig* vm-bind*"""),
     (MEMBERS - ADMIN, "request-quota"),
     (MANAGERS, "approve* refuse* add-role* remove-role*"),
     (MANAGERS | AUDITOR, "/people /audit /audit.csv"),
     (DEPARTMENT, "set-quota* add-project"),
     (ADMIN | AUDITOR, """/overview /wall /hosts /hosts/{host} /storage /services /alerts /users
-        /what-if /incidents /tiers"""),
+        /what-if /incidents /tiers /metal /placement /vmware /vmware/vm /vmware/import /site"""),
     (ADMIN, """/actions/{name} vm-move maintain end-maintenance check-updates update balance
         add-tier attach-nas remove-tier set-storage-quota
         replace-disk scale restart-service silence end-silence control-operation back-up
@@ -37,7 +37,11 @@ TABLE = (
         remove-budget set-approval remove-approval add-user disable-user enable-user remove-user
         reset-password set-email reset-totp require-totp add-directory remove-directory
         add-backup-target remove-backup-target schedule-backups add-alert-target
-        remove-alert-target test-alerts vm-limit set-network-quota"""),
+        remove-alert-target test-alerts vm-limit set-network-quota
+        add-metal install-metal release-metal remove-metal set-host-group remove-host-group
+        vm-order register-vcenter unregister-vcenter vmware-create vmware-start vmware-stop
+        vmware-restart vmware-suspend vmware-migrate vmware-snapshot vmware-revert
+        vmware-delete-snapshot vmware-rm vmware-import"""),
 )  # fmt: skip
 RIGHTS = {e.rstrip("*"): (roles, e[-1] == "*") for roles, names in TABLE for e in names.split()}
 OWNED = "vm", "project", "task", "ticket", "backup", "upload", "image"

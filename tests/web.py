@@ -23,7 +23,7 @@ PUBLIC = {("GET", "/login"), ("POST", f"{API}/session")}
 PAGES = (
     "overview", "wall", "vms", "hosts", "hosts/n2", "storage", "services", "backups", "alerts",
     "people", "usage", "what-if", "incidents", "tasks", "images", "users", "requests", "audit",
-    "account",
+    "account", "metal", "placement", "vmware",
 )  # fmt: skip
 
 
@@ -175,8 +175,10 @@ class Console(Browser):
 
 
 @contextmanager
-def browsing(profile, urls):
-    made = Console(profile, [spki(each.hostname, each.port) for each in map(urlsplit, urls)])
+def browsing(profile, urls, *flags):
+    made = Console(
+        profile, [spki(each.hostname, each.port) for each in map(urlsplit, urls)], *flags
+    )
     try:
         yield made
     finally:

@@ -16,6 +16,7 @@ FIRST_PORT = 15001
 INVITED_SECONDS = 3600
 LINE = re.compile(r"ssh-ed25519 [A-Za-z0-9+/]{68}")
 NO_TIME = 0.0
+SITES, TOKEN_PREFIX = "sites", "bob-site-"
 
 
 class Refused(Exception):
@@ -56,6 +57,11 @@ class Settings:
             **more,
         )
 
+    @property
+    def sites_host(self) -> str:
+        """The host name of the page of all sites."""
+        return f"{SITES}.{self.domain}"
+
     def public(self, name: str, host: str = "") -> str:
         """Return a cluster's public URL."""
         scheme, usual = ("https", 443) if self.certificate else ("http", 80)
@@ -67,7 +73,7 @@ class Settings:
 class Cluster:
     """A cluster's record: loopback port, public URL, key and latest invitation.
 
-    Times are Unix times; 0 means never.
+    Times are Unix times; 0 means never. With `token`, the manager reads its summary.
     """
 
     port: int
@@ -76,11 +82,22 @@ class Cluster:
     invitation: str = ""
     until: float = NO_TIME
     used: float = NO_TIME
+    token: str = field(default="", repr=False)
 
     @property
     def host(self) -> str:
         """The host name that HAProxy routes by."""
         return self.public.partition("://")[2].partition(":")[0]
+
+    @property
+    def console(self) -> str:
+        """The URL of its console, an origin of its own that the same wildcard covers."""
+        return re.sub(r"://[^.:]*", r"\g<0>-console", self.public)
+
+    @property
+    def console_host(self) -> str:
+        """The host name of its console."""
+        return Cluster(0, self.console).host
 
 
 Clusters = Mapping[str, Cluster]
@@ -93,7 +110,11 @@ def parse(text: str) -> dict[str, Cluster]:
 
 def dump(known: Clusters) -> str:
     """Serialize clusters for the state directory and Consul."""
-    return json.dumps({name: asdict(each) for name, each in known.items()}, indent=2)
+    bodies = {name: asdict(each) for name, each in known.items()}
+    for body in bodies.values():
+        if not body["token"]:  # a manager's host with an older Bob rejects the key
+            del body["token"]
+    return json.dumps(bodies, indent=2)
 
 
 def invite(
@@ -117,11 +138,13 @@ def invite(
         raise Refused(f"{name} has already joined")
     if any(other.host == Cluster(0, public).host for n, other in known.items() if n != name):
         raise Refused(f"another cluster has the address {public}")
+    shared = [each for each in known.values() if each.token]
+    if any(Cluster(0, public).host in (each.console_host, settings.sites_host) for each in shared):
+        raise Refused(f"{public} is the address of a console, or of the page of sites")
     taken = {cluster.port for cluster in known.values()}
     port = next(port for port in range(FIRST_PORT, 65536) if port not in taken)
     made = before or Cluster(port, public)
-    if host or not before:
-        made = replace(made, public=public)
+    made = replace(made, public=settings.public(name, host or made.host))
     made = replace(made, invitation=key, until=now + INVITED_SECONDS, used=NO_TIME)
     known[name] = made
     return made
@@ -154,6 +177,22 @@ def state(cluster: Cluster, now: float) -> str:
         )
         return f"has joined; {invited}" if cluster.key else invited
     return "has joined" if cluster.key else "has no invitation"
+
+
+def set_token(known: dict[str, Cluster], settings: Settings, name: str, token: str | None) -> None:
+    """Store a cluster's read-only token, or remove it with None. Raises `Refused`."""
+    if name not in known:
+        raise Refused(f"there is no cluster {name}")
+    if token is not None and not re.fullmatch(TOKEN_PREFIX + r"[A-Za-z0-9_-]{43}", token):
+        raise Refused("this is not a whole token from bob tunnel share")
+    if token and not settings.certificate:
+        raise Refused("the page of sites needs TLS: give the manager a certificate")
+    for other, cluster in known.items():
+        if token and cluster.host in (settings.sites_host, known[name].console_host):
+            raise Refused(
+                f"{other} has the address {cluster.host}: invite it with another --public"
+            )
+    known[name] = replace(known[name], token=token or "")
 
 
 def remove(known: dict[str, Cluster], name: str) -> None:

@@ -8,6 +8,7 @@ from tunnel.clusters import Clusters, Settings
 
 HOST_KEY, KEYS = "host_key", "authorized_keys"
 SSHD, HAPROXY, CHECK_SOCKET = "sshd.conf", "haproxy.cfg", "check.sock"
+SITES_SOCKET = "sites.sock"
 PROGRAM = "program"  # subdirectory that holds a copy of this package
 PASSED = "X-Bob-Tunnel"  # header set on requests forwarded by another manager host
 
@@ -64,9 +65,12 @@ def haproxy(folder: Path, settings: Settings, known: Clusters) -> str:
     """Render the HAProxy configuration, which routes by Host header to a cluster's port."""
     tls = f" ssl crt {settings.certificate} alpn h2,http/1.1" if settings.certificate else ""
     scheme = "https" if tls else "http"
+    hosts = [(name, cluster.host) for name, cluster in sorted(known.items())]
+    if tls and (shared := [(name, e.console_host) for name, e in sorted(known.items()) if e.token]):
+        hosts += [*shared, ("bob.sites", settings.sites_host)]
     routes = "".join(
-        f"  use_backend {name} if {{ req.hdr(host),field(1,:),lower -m str {cluster.host} }}\n"
-        for name, cluster in sorted(known.items())
+        f"  use_backend {name} if {{ req.hdr(host),field(1,:),lower -m str {host} }}\n"
+        for name, host in hosts
     )
     backends = "".join(
         f"\nbackend {name}\n  http-request disable-l7-retry unless {{ method GET HEAD }}\n"
@@ -107,6 +111,9 @@ frontend users
 frontend checks
   bind unix@{folder / CHECK_SOCKET} mode 600
 {routes}  default_backend nobody
+
+backend bob.sites
+  server page unix@{folder / SITES_SOCKET} maxconn 16
 
 backend nobody
   http-request return status 404 content-type text/plain string "There is no such cluster.\\n"

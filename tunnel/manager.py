@@ -42,8 +42,8 @@ FREE_SECONDS = 5.0
 STRAY_SECONDS = 30.0  # time on a host without the VIP before the cluster must reconnect
 
 
-def ask(folder: Path, host: str) -> str:
-    """Probe a cluster through the local HAProxy, as a user would. Returns the error, or ""."""
+def connect(folder: Path) -> HTTPConnection:
+    """Connect to the local HAProxy. Raises `OSError`."""
     connection = HTTPConnection("localhost", timeout=ANSWER_SECONDS)
     connection.sock = socket.socket(socket.AF_UNIX)
     connection.sock.settimeout(ANSWER_SECONDS)
@@ -51,6 +51,15 @@ def ask(folder: Path, host: str) -> str:
         connection.sock.connect(str(folder / CHECK_SOCKET))
     except OSError:
         connection.close()
+        raise
+    return connection
+
+
+def ask(folder: Path, host: str) -> str:
+    """Probe a cluster through the local HAProxy, as a user would. Returns the error, or ""."""
+    try:
+        connection = connect(folder)
+    except OSError:
         return "the manager's HAProxy is not running"
     return answer(connection, host)
 
@@ -192,7 +201,7 @@ class Child:
 
 
 class Servers(Daemon):
-    """Runs sshd and HAProxy. HAProxy reloads for new clusters and certificates."""
+    """Runs sshd, HAProxy and the page of sites. HAProxy reloads when its files change."""
 
     interval = 0.2
 
@@ -205,6 +214,8 @@ class Servers(Daemon):
         self._folder = folder
         self._sshd = Child(["/usr/sbin/sshd", "-D", "-e", "-f", str(folder / SSHD)])
         self._web = Child(["haproxy", "-W", "-db", "-f", str(folder / HAPROXY)])
+        self._page = Child([sys.executable, "-P", "-m", "tunnel.sites.server", str(folder)])
+        self._shared = self._has_tokens()
         self._files = [folder / HAPROXY, *map(Path, filter(None, [settings.certificate]))]
         self._loaded = [file.read_bytes() for file in self._files]
 
@@ -216,10 +227,17 @@ class Servers(Daemon):
         if wanted != self._loaded and self._web.process and now - self._web.started >= 2:
             self._loaded = wanted
             self._web.process.send_signal(signal.SIGUSR2)
+            self._shared = self._shared or self._has_tokens()
+        if self._shared:
+            self._page.keep(now)
+
+    def _has_tokens(self) -> bool:
+        return any(each.token for each in clusters(self._folder).values())
 
     def shutdown(self) -> None:
         self._sshd.stop()
         cut(self._folder)
+        self._page.stop()
         self._web.stop()
 
 

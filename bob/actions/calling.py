@@ -14,8 +14,9 @@ from bob.actions.model import Call, Plan
 from bob.actions.users import User
 from bob.backups.processes import Command, Runner
 from bob.backups.steps import install
-from bob.errors import BobError, Permanent, ScopeHeld, Temporary
+from bob.errors import BobError, Permanent, Temporary
 from bob.keys import ACTION_INPUTS
+from bob.operations import slots
 from bob.operations.kind import Kind
 from bob.operations.once import Once, note, recall
 from bob.operations.record import Request
@@ -26,8 +27,8 @@ from bob.state.node_context import NodeContext
 from bob.state.view import ClusterView
 from bob.waiting import Clock, Deadline
 
-SLOTS = "openstack/"
-AT_ONCE, OF_MEMBERS, OF_A_PROJECT = 10, 8, 3  # the robot's other workers stay free for repairs
+SLOTS, AT_ONCE = slots.SLOTS, slots.AT_ONCE  # released under this module
+OF_MEMBERS, OF_A_PROJECT = 8, 3
 BEGUN, FINISHED = "begun", "finished"
 WORKER = (
     "systemd-run", "--quiet", "--collect", "--scope", "--nice=0",
@@ -87,7 +88,7 @@ class RunWorker(Once):
             if entry is None or (state == BEGUN and not params["repeatable"]):
                 raise Permanent("it was interrupted; check its result before you repeat it")
             given = entry.json() | {"cluster": NodeContext.on_server(context.records).pack()}
-            if given["function"] == "import":
+            if given["function"].startswith("import"):
                 install(context, "qemu-utils")
             note(context, "state", BEGUN)
             _call(context, given, deadline)
@@ -155,15 +156,12 @@ class OpenStackCall(Kind):
 
     def scopes(self, request: Request, view: ClusterView) -> tuple[str, ...]:
         params = request.params
-        slot = f"{SLOTS}{params['member_of'] or 'admin'}/{params['action']}"
+        slot = slots.scope(params["member_of"] or "admin", params["action"])
         return params["scope"], *params.get("more_scopes", ()), slot
 
     def check(self, request: Request, view: ClusterView) -> None:
         project = request.params["member_of"]
-        running = [scope.split("/")[1] for scope in view.held if scope.startswith(SLOTS)]
-        most = OF_MEMBERS if project else AT_ONCE
-        if len(running) >= most or running.count(project) >= OF_A_PROJECT:
-            raise ScopeHeld("too many tasks are running", cure="Try again when one has finished.")
+        slots.check(view, project, OF_A_PROJECT, OF_MEMBERS if project else AT_ONCE)
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
         return (RunWorker(request.params["title"]),)

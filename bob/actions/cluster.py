@@ -79,8 +79,11 @@ class Update(CheckUpdates):
 class Balance(Action):
     label = "Balance the VMs"
 
+    load: bool = Field(False, title="By measured CPU load, not by allocation")
+
     def plan(self, scene: Scene) -> Plan:
-        return Plan(self.label, command("balance"), updates.balance(scene.view().cluster.name))
+        request = updates.balance(scene.view().cluster.name, by_load=self.load)
+        return Plan(self.label, command("balance", load=self.load), request)
 
 
 class ReplaceDisk(Action):
@@ -108,10 +111,11 @@ class Scale(Action):
     count: Annotated[int, Field(ge=0, le=10_000)] | Literal["auto"] = Field(
         title="Instances, or auto"
     )
+    up_to: int | None = Field(None, title="Up to, while requests queue", ge=1, le=10_000)
 
     def plan(self, scene: Scene) -> Plan:
-        request = services.scale(self.service, self.count)
-        line = command("scale", self.service, str(self.count))
+        request = services.scale(self.service, self.count, self.up_to)
+        line = command("scale", self.service, str(self.count), up_to=self.up_to)
         return Plan(f"Scale {self.service} to {self.count}", line, request)
 
 

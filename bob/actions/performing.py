@@ -98,6 +98,7 @@ def _commit(
     plan: Plan, entry: audit.Entry, request: Request | None, scene: Scene
 ) -> tuple[object, str]:
     kv, store, user = scene.consul.kv, ConsulStore(scene.consul), scene.user
+    requester = f"{user.name} (web)" if scene.node else user.name
     with ExitStack() as undo:
         audit.add(scene.consul, entry)
         undo.callback(kv.delete, AUDIT + entry.id)
@@ -112,7 +113,7 @@ def _commit(
             kv.put(ACTION_INPUTS + entry.id, json.dumps(given))
             undo.callback(kv.delete, ACTION_INPUTS + entry.id)
         try:
-            made = request and submit(store, request, scene.view(), f"{user.name} (web)").operation
+            made = request and submit(store, request, scene.view(), requester).operation
         except Unreachable:  # the operation may have been recorded anyway
             undo.pop_all()
             raise

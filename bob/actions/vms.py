@@ -20,7 +20,18 @@ from bob.identity.roles import MEMBERS, OPERATORS
 from bob.operations.record import new_id
 from bob.vms import launch, public_keys, values
 
-REPEATABLE = ("start", "stop", "resize", "password", "open", "close", "label", "forward", "limit")
+REPEATABLE = (
+    "start",
+    "stop",
+    "resize",
+    "password",
+    "open",
+    "close",
+    "label",
+    "forward",
+    "limit",
+    "bind",
+)
 Cores = Annotated[int, Field(ge=1, le=512)]
 
 
@@ -44,6 +55,14 @@ def new_name(scene: Scene, name: str) -> str:
     """Return a VM name, or the next free one for "". Raises `UsageError` if it is taken."""
     taken = {each.name for each in scene.vms().ordered if scene.user.sees(each.project)}
     return launch.free_names(name, 1, taken)[0]
+
+
+def public_key(text: str) -> str:
+    """Parse a pasted SSH public key. Raises `UsageError`."""
+    try:
+        return public_keys.parse(text)
+    except ValueError as error:
+        raise UsageError(f"the SSH key {error}", cure="Paste one whole public key.") from None
 
 
 def open_console(scene: Scene, api: Client, ident: str) -> tuple[str, str]:
@@ -73,6 +92,8 @@ class Launch(Action):
     network: Text = Field("", title="Network")
     open: Text = Field("", title="Open TCP ports", examples=["80,443"])
     apart: Text = Field("", title="Anti-affinity group")
+    together: Text = Field("", title="Affinity group")
+    host_group: Text = Field("", title="Host group")
     key: str = Field("", title="SSH public key", max_length=8192, examples=["ssh-ed25519 AAAA…"])
     user_data: str = Field(
         "", title="User data", max_length=user_data.LARGEST, examples=["#cloud-config"]
@@ -80,12 +101,11 @@ class Launch(Action):
 
     def plan(self, scene: Scene) -> Plan:
         name = new_name(scene, self.name)
-        try:
-            key = self.key.strip() and public_keys.parse(self.key)
-        except ValueError as error:
-            raise UsageError(f"the SSH key {error}", cure="Paste one whole public key.") from None
+        key = self.key.strip() and public_key(self.key)
         data = self.user_data and user_data.checked(self.user_data.encode(), "user data").decode()
-        arguments = self.model_dump(include={"image", "network", "apart"}) | {
+        arguments = self.model_dump(
+            include={"image", "network", "apart", "together", "host_group"}
+        ) | {
             "size": (self.cores, values.parse_memory(self.memory), values.parse_disk(self.disk)),
             "name": name,
             "key": key,

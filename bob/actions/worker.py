@@ -11,18 +11,21 @@ import sys
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
-from dataclasses import replace
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
 from keystoneauth1.exceptions import ClientException
 from openstack.exceptions import SDKException
 
-from bob.actions import child, on_project, staging, unpacking
+from bob.actions import child, confined, on_project, staging, unpacking, vmware
 from bob.actions.calling import RunWorker
+from bob.actions.operations import import_vmware
 from bob.census import access
+from bob.clients.consul import Consul
 from bob.clients.openstack import Client
-from bob.cloud import defaults
+from bob.cloud import access as cloud_access
+from bob.cloud import defaults, host_groups
 from bob.cloud.connection import connected, in_project
 from bob.cloud.defaults import Size
 from bob.cloud.room import explain
@@ -48,6 +51,7 @@ from bob.vms import (
 )
 from bob.vms.session import Session
 from bob.vms.ssh_key import Key
+from bob.vmware import records as vcenters
 
 TOKEN_SECONDS = RunWorker.timeout + 300
 AT_ONCE = 4
@@ -64,6 +68,8 @@ def _launch(session: Session, given: Mapping[str, Any]) -> None:
         user_data=given["user_data"].encode(),
         ports=tuple(given["ports"]),
         apart=given["apart"],
+        together=given.get("together", ""),
+        host_group=given.get("host_group", ""),
     )
     image = launch.existing_image(session.cloud, given["image"], size)
     if image.disk_format == "iso":
@@ -139,6 +145,7 @@ ON_VM: Mapping[str, Callable[..., object]] = {
     "restart": actions.restart,
     "rm": _delete,
     "resize": actions.resize,
+    "bind": actions.bind,
     "move": actions.move,
     "password": actions.set_password,
     "label": actions.label,
@@ -210,7 +217,11 @@ def _ensure_flavor(api: Client, function: str, arguments: Mapping[str, Any]) -> 
     """Create the approved size as a flavor. A member would get the next larger one."""
     with connected(_login(api, None)) as cloud:
         if function == "launch":
-            defaults.ensure_size(cloud, Size(*arguments["size"]))
+            if group := host_groups.named_in(
+                specs := host_groups.specs(arguments.get("host_group", ""))
+            ):
+                host_groups.require(host_groups.read(api), group)
+            defaults.ensure_size(cloud, Size(*arguments["size"]), specs=specs)
         else:
             old = machines.size_of(server := cloud.compute.get_server(arguments["vm"]))
             new = Size(
@@ -232,12 +243,28 @@ def _import(session: Session, api: Client, given: Mapping[str, Any]) -> None:
     unpacking.run(_login(api, given["member"] or admin), arguments, on_ceph=session.on_ceph)
 
 
+def _import_vmware(session: Session, api: Client, consul: Consul, given: Mapping[str, Any]) -> None:
+    """Run the import as the admin in its project, with a password: it may outlast any token."""
+    with in_project(session.cloud, given["project"]) as cloud:
+        token = cloud_access.token(cloud)
+        place = {"project_name": token.project_name, "project_domain_id": token.project_domain_id}
+        source = asdict(vcenters.find(consul, given["vcenter"]))
+        arguments = {**given, "source": source, "api": api.login, "on_ceph": session.on_ceph}
+        login = _login(api, None) | place
+        confined.run("bob.actions.vmware_worker", login, arguments, import_vmware.SECONDS)
+
+
 def main() -> None:
     """Run the call given on stdin. Exits with status 1 on error."""
     given = json.load(sys.stdin)
     context, member = NodeContext.unpack(given["cluster"], Path.home()), given["member"]
     function, arguments = given["function"], given["arguments"]
     with child.reporting() as say, ExitStack() as stack:
+        if function == vmware.ACT:
+            from bob.actions.vmware_worker import act
+
+            act(vcenters.find(context.management(), arguments.pop("vcenter")), **arguments)
+            return
         if not (admin := access.login(context.management(), context.nomad(), inside=True)):
             raise UsageError("the cluster has no cloud", cure="Deploy one: bob deploy cloud")
         api = Client(admin)
@@ -254,6 +281,8 @@ def main() -> None:
             _ensure_flavor(api, function, arguments)
         if function == "import":
             _import(session, api, given)
+        elif function == vmware.IMPORT:
+            _import_vmware(session, api, context.management(), arguments)
         else:
             call(session, function, arguments)
 

@@ -73,7 +73,9 @@ class Leading:
         unfenced = agents[NetworkName.MGMT]
         nomad = partial(self._nomad, unfenced)
         self._pruner = Pruner(agents, nomad)
-        self._monitoring = Monitoring(config, unfenced, nomad, self._elector, self._robot.repairs)
+        self._monitoring = Monitoring(
+            config, unfenced, nomad, self._elector, self._robot.repairs, agents
+        )
         self._governance = Governance(config.cluster, agents, nomad, self.leads)
         self._project_services = ProjectServices(unfenced, nomad, self._elector)
         self._silent_agents = SilentAgents(mgmt, self._nomad, self.leads)

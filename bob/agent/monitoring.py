@@ -6,7 +6,7 @@ None of these threads can crash or stall the daemon, because the robot matters m
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import cached_property
 from typing import TYPE_CHECKING
 
@@ -14,11 +14,21 @@ from bob.clients.consul import Consul
 from bob.clients.nomad import Nomad
 from bob.daemon.parts import Works, paced
 from bob.election import Elector
-from bob.keys import ALERT_STATE_KEY, ALERT_TARGETS_KEY, COLLECTOR_KEY, WEBHOOKS_KEY
+from bob.keys import (
+    ALERT_STATE_KEY,
+    ALERT_TARGETS_KEY,
+    COLLECTOR_KEY,
+    ROUTINES,
+    SERVICES,
+    WEBHOOKS_KEY,
+)
 from bob.monitoring import database, publishing, settings
 from bob.monitoring.store.unit import Unit
+from bob.operations.reports import report
 from bob.provision.agent_config import AgentConfig
+from bob.state.cluster_records import sense
 from bob.waiting import Deadline
+from inventory import NetworkName
 
 if TYPE_CHECKING:
     from bob.alerts.delivering import Courier
@@ -27,6 +37,7 @@ if TYPE_CHECKING:
     from bob.metering.meter import Meter
     from bob.monitoring.cluster_metrics import ClusterMetrics
     from bob.monitoring.store.keeper import Keeper
+    from bob.placement.watching import Watcher as LoadWatcher
 
 SECONDS = 10.0
 ALERT_SECONDS, RULE_SECONDS, MINUTE = 1.0, 30.0, 60.0
@@ -46,7 +57,10 @@ class Monitoring:
         nomad: Callable[[], Nomad],
         elector: Elector,
         repairs: deque[str],
+        networks: Mapping[NetworkName, Consul] | None = None,
     ) -> None:
+        self._networks = networks or {NetworkName.MGMT: consul}
+        self._load: LoadWatcher | None = None
         self._config = config
         self._consul = consul
         self._nomad = nomad
@@ -69,6 +83,7 @@ class Monitoring:
             **paced("alerts", self._alert),
             **paced("alert rules", self._evaluate),
             **paced("heartbeat", self._show_life),
+            **paced("autoscaling", self._follow_load),
         }
 
     def _keep_store(self) -> float:
@@ -127,6 +142,22 @@ class Monitoring:
         if alerting := self._alerting:
             deployed = self._settings()
             alerting[0].evaluate_rules(self._database(deployed) if deployed else None)
+        return RULE_SECONDS
+
+    def _follow_load(self) -> float:
+        if not self._elector.leads:
+            self._load = None
+            return RULE_SECONDS
+        found = self._consul.kv.lists((SERVICES, f"{ROUTINES}updates")).values()
+        stored = (entry.json() for entries in found for entry in entries)
+        if not any(each.get("bounds") or each.get("by_load") for each in stored):
+            report(self._consul, "autoscaling")
+            return MINUTE
+        if self._load is None:
+            from bob.placement.watching import Watcher
+
+            self._load = Watcher(self._consul, lambda: sense(self._networks, self._nomad()))
+        self._load.step(self._database(deployed) if (deployed := self._settings()) else None)
         return RULE_SECONDS
 
     def _show_life(self) -> float:

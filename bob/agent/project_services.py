@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
 from bob import keys
-from bob.agent import storage_services
+from bob.agent import metal, storage_services
 from bob.clients.consul import Consul
 from bob.clients.nomad import Nomad
 from bob.clients.openstack import Client
@@ -41,6 +41,7 @@ class ProjectServices:
             **paced("namespaces", self._place),
             **paced("routers", self._watch),
             **storage,
+            **metal.works(self._consul, self._elector, self._api),
             **paced("kubernetes", self._keep_clusters),
         }
 

@@ -11,10 +11,11 @@ from http import HTTPStatus
 from bob.backups.subjects import MISSING, OPT_OUT, attachments, opts_out
 from bob.backups.volumes import type_for
 from bob.clients.openstack import COMPUTE, IMAGE, NETWORK, VOLUME, Json
-from bob.cloud import site_dhcp
+from bob.cloud import host_groups, site_dhcp
 from bob.errors import Permanent
 from bob.projects.api import Api
 from bob.waiting import Deadline, wait_for
+from computeha.evacuation.nova import TOGETHER
 
 TAKEN = (HTTPStatus.CONFLICT,)
 CD = "cd"
@@ -79,7 +80,9 @@ def _body(api: Api, request: Request, description: Json) -> Json:
     wanted = [] if request.isolated else description["ports"]
     ports = [_port(api, request, number, each) for number, each in enumerate(wanted)]
     metadata = {
-        k: v for k, v in old["metadata"].items() if request.successor or k != site_dhcp.ADDRESS
+        k: v
+        for k, v in old["metadata"].items()
+        if request.successor or k not in (site_dhcp.ADDRESS, TOGETHER)
     }
     server = {
         "name": request.name,
@@ -111,10 +114,14 @@ def _blank_image(api: Api, label: str, hardware: Json) -> str:
 def _flavor(api: Api, request: Request, old: Json) -> str:
     """Return the id of the original flavor if it is unchanged, or create a private copy.
 
-    PCI specs are dropped for an isolated VM, since a drill must not claim a PCI device.
+    PCI specs are dropped for an isolated VM, since a drill must not claim a PCI device. So is a
+    host group that this cloud lacks.
     """
     specs = old["extra_specs"]
     specs = {k: v for k, v in specs.items() if not (request.isolated and k.startswith("pci_"))}
+    group = host_groups.named_in(specs)
+    if group and all(each.name != group for each in host_groups.read(api)):
+        specs = {key: value for key, value in specs.items() if not key.startswith(host_groups.SPEC)}
     sizes = {key: old[key] for key in ("vcpus", "ram", "disk", "swap")}
     sizes["OS-FLV-EXT-DATA:ephemeral"] = old["ephemeral"]
     same = sizes | {"name": old["original_name"], "extra_specs": specs}

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from bob.census.vms import Vms
 from bob.clients.openstack import COMPUTE, Client, Json
+from bob.cloud import host_groups
 from bob.cloud.failover import Load
+from bob.cloud.host_groups import HostGroup
 from bob.services.nova import NovaReader
 from bob.updates.sensing import usable
 
@@ -18,6 +20,7 @@ class Hosts:
 
     capacities: Mapping[str, Load] = field(default_factory=dict)
     groups: Mapping[str, Json] = field(default_factory=dict)
+    host_groups: Sequence[HostGroup] = ()
 
     def free(self, vms: Vms) -> dict[str, Load]:
         """Return the unallocated memory and cores of each host."""
@@ -36,6 +39,7 @@ class Hosts:
 
 
 def read(api: Client, nova: NovaReader) -> Hosts:
-    """Fetch the capacities and server groups. Costs one request per host."""
+    """Fetch the capacities, server groups and host groups. Costs one request per host."""
     groups = api.listed(COMPUTE, "/os-server-groups", "server_groups", all_projects=1)
-    return Hosts(usable(nova.capacities()), {vm: each for each in groups for vm in each["members"]})
+    by_vm = {vm: each for each in groups for vm in each["members"]}
+    return Hosts(usable(nova.capacities()), by_vm, host_groups.read(api))

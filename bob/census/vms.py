@@ -10,6 +10,7 @@ from functools import cached_property
 from sys import intern
 
 from bob.clients.openstack import COMPUTE, Client, Json, Page, Query, pages
+from bob.cloud import host_groups
 from bob.cloud.failover import Load
 from bob.durations import iso
 from bob.errors import Temporary
@@ -51,6 +52,7 @@ class Vm:
     ha: facts.Vm
     tags: tuple[str, ...] = ()
     notes: str = ""
+    host_group: str = ""
 
     @property
     def load(self) -> Load:
@@ -83,6 +85,7 @@ def read(server: Json) -> Vm:
         ha=nova.read_vm(server, shared_disks=True),
         tags=tuple(sorted(server.get("tags") or ())),
         notes=server.get("description") or "",
+        host_group=host_groups.named_in(flavor.get("extra_specs")),
     )
 
 

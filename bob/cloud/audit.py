@@ -17,8 +17,8 @@ from typing import Any
 from bob import logs
 from bob.clients.consul import Consul, MemberStatus, Txn, TxnResult
 from bob.clients.nomad import Nomad
-from bob.cloud import broken_vms, failover
-from bob.cloud.failover import Load
+from bob.cloud import broken_vms, failover, host_groups
+from bob.cloud.failover import Demand, Load
 from bob.cloud.plan import COMPUTE
 from bob.cloud.room import PRE_CEPH
 from bob.daemon.parts import Beat
@@ -50,6 +50,11 @@ class Facts:
     on_ceph: bool = False
     now: float = 0.0
     kvm: Mapping[str, bool] = field(default_factory=dict)
+    groups: Sequence[host_groups.HostGroup] = ()
+
+    def allowed(self, server: Server) -> frozenset[str] | None:
+        """Return the hosts that a VM's host groups allow, or None for all."""
+        return host_groups.allowed(self.groups, server.project, host_groups.named_in(server.specs))
 
 
 def judge(facts: Facts) -> dict[str, Any]:
@@ -57,9 +62,9 @@ def judge(facts: Facts) -> dict[str, Any]:
 
     `stranded` lists the hosts whose VMs would not fit elsewhere; `findings` is for `bob doctor`.
     """
-    vms: dict[str, list[Load]] = defaultdict(list)
+    vms: dict[str, list[Demand]] = defaultdict(list)
     for server in facts.servers:
-        vms[server.host].append(Load(server.memory, server.cores))
+        vms[server.host].append(Demand(server.memory, server.cores, facts.allowed(server)))
     closed = [host for host, units in facts.capacities.items() if units.get("DISK_GB") == 0]
     free = {
         host: Load(
@@ -75,6 +80,7 @@ def judge(facts: Facts) -> dict[str, Any]:
         *_unknown(facts),
         *broken_vms.findings(facts.servers, facts.now),
         *_emulating(facts),
+        *_misplaced(facts),
     )
     return {
         "stranded": stranded,
@@ -87,7 +93,8 @@ def _capacity(
 ) -> Iterator[tuple[str, str, str]]:
     if stranded:
         what = f"the VMs of {' or '.join(stranded)} would not all fit on the other hosts"
-        yield "failover", what, "Add a host (bob add-node), or remove VMs."
+        group = ", extend their host group" * bool(facts.groups)
+        yield "failover", what, f"Add a host (bob add-node){group}, or remove VMs."
     for host, room in free.items():
         if room.memory < 0:
             yield (
@@ -103,6 +110,23 @@ def _capacity(
             f"the VMs' disks total {given} GiB, but Ceph offers {offered} GiB",
             "Add disks, or raise disk_ratio of the compute service.",
         )
+
+
+def _misplaced(facts: Facts) -> Iterator[tuple[str, str, str]]:
+    outside, together = [], defaultdict(list)
+    for vm in (each for each in facts.servers if each.host in facts.capacities):
+        if (allowed := facts.allowed(vm)) is not None and vm.host not in allowed:
+            outside.append(vm.name)
+        if vm.together and vm.state == "active":
+            together[vm.together].append(vm)
+    split = [vm.name for vms in together.values() if len({e.host for e in vms}) > 1 for vm in vms]
+    for subject, names, what in (
+        ("host groups", outside, "are outside their host group"),
+        ("affinity", split, "should share a host with their group"),
+    ):
+        if names:
+            listed = ", ".join(sorted(names)[: broken_vms.LISTED])
+            yield subject, f"these VMs {what}: {listed}", "Run bob balance, or: bob vm move NAME"
 
 
 def _emulating(facts: Facts) -> Iterator[tuple[str, str, str]]:
@@ -229,6 +253,7 @@ class Auditor:
                 entry.key.removeprefix(COMPUTE_HOSTS): bool(entry.json()["kvm"])
                 for entry in self._consul.kv.list(COMPUTE_HOSTS)
             },
+            groups=host_groups.of_aggregates(nova.aggregates()),
         )
 
     def _running(self) -> dict[str, set[str]]:

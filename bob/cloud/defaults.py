@@ -374,12 +374,17 @@ def await_image(cloud: Cloud, image: Any, say: Say, longer: float = 0.0) -> Any:
     )
 
 
-def ensure_key(cloud: Cloud, public: str) -> str:
-    """Register an OpenSSH public key line with Nova if needed; return the keypair's name."""
+def key_name(public: str) -> str:
+    """Return the name of the Nova keypair for an OpenSSH public key line."""
     kind, body, *comment = public.split()
     digest = hashlib.sha256(base64.b64decode(body)).hexdigest()[:8]
     owner = re.sub(r"[^A-Za-z0-9_-]+", "-", " ".join(comment) or kind).strip("-")[:40]
-    name = f"{owner or 'key'}-{digest}"
+    return f"{owner or 'key'}-{digest}"
+
+
+def ensure_key(cloud: Cloud, public: str) -> str:
+    """Register an OpenSSH public key line with Nova if needed; return the keypair's name."""
+    name = key_name(public)
     if cloud.compute.find_keypair(name) is None:
         cloud.compute.create_keypair(name=name, public_key=public)
     return name

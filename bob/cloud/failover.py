@@ -17,20 +17,41 @@ class Load(NamedTuple):
         return Load(self.memory - other.memory, self.cores - other.cores)
 
 
-def place(vms: Iterable[Load], free: Mapping[str, Load]) -> list[tuple[str, Load]] | None:
-    """Assign each VM to the emptiest host, as Nova does; return None if one does not fit."""
+class Demand(NamedTuple):
+    """A VM's load, with the `hosts` that its host groups allow; None for all."""
+
+    memory: int
+    cores: int
+    hosts: frozenset[str] | None = None
+
+
+Vm = Load | Demand
+
+
+def place(vms: Iterable[Vm], free: Mapping[str, Load]) -> list[tuple[str, Vm]] | None:
+    """Assign each VM to the emptiest host, as Nova does; return None if one does not fit.
+
+    VMs in host groups come last, since Nova does not save room for them.
+    """
     left, placed = dict(free), []
-    for vm in sorted(vms, reverse=True):
-        fitting = [host for host, room in left.items() if min(room.minus(vm)) >= 0]
+    for vm in sorted(vms, key=lambda each: (Demand(*each).hosts is None, each[:2]), reverse=True):
+        memory, cores, allowed = Demand(*vm)
+        fitting = [
+            host
+            for host, room in left.items()
+            if room.memory >= memory
+            and room.cores >= cores
+            and (allowed is None or host in allowed)
+        ]
         if not fitting:
             return None
         host = max(fitting, key=left.__getitem__)
-        left[host] = left[host].minus(vm)
+        left[host] = left[host].minus(Load(memory, cores))
         placed.append((host, vm))
     return placed
 
 
-def stranded(free: Mapping[str, Load], vms: Mapping[str, Sequence[Load]]) -> list[str]:
+def stranded(free: Mapping[str, Load], vms: Mapping[str, Sequence[Vm]]) -> list[str]:
     """Return the hosts whose VMs would not all fit elsewhere. Single-host clouds are exempt."""
     return [
         host
@@ -42,10 +63,10 @@ def stranded(free: Mapping[str, Load], vms: Mapping[str, Sequence[Load]]) -> lis
 
 
 def stranded_after(
-    new: Iterable[Load], free: Mapping[str, Load], vms: Mapping[str, Sequence[Load]]
+    new: Iterable[Vm], free: Mapping[str, Load], vms: Mapping[str, Sequence[Vm]]
 ) -> list[str]:
     """Like `stranded`, but after placing the `new` VMs."""
     free, vms = dict(free), dict(vms)
     for host, vm in place(new, free) or ():
-        free[host], vms[host] = free[host].minus(vm), [*vms.get(host, ()), vm]
+        free[host], vms[host] = free[host].minus(Load(*vm[:2])), [*vms.get(host, ()), vm]
     return stranded(free, vms)

@@ -7,8 +7,10 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from bob.cloud import host_groups
 from bob.cloud.defaults import MEGABYTES, Cloud, Size, memory
-from bob.cloud.failover import Load, stranded_after
+from bob.cloud.failover import Demand, Load, stranded_after
+from bob.cloud.host_groups import HostGroup
 from bob.errors import BobError, DeadlinePassed, Permanent, Temporary, UsageError
 
 RESOURCES = ("VCPU", "MEMORY_MB", "DISK_GB")
@@ -53,6 +55,25 @@ def look(cloud: Cloud) -> tuple[Room, ...]:
         closed = _closed(host) or (PRE_CEPH if no_disk else "")
         rooms.append(Room(name, *sizes, _arch(host.cpu_info), closed, used.get("DISK_GB", 0)))
     return tuple(sorted(rooms, key=lambda room: room.host))
+
+
+def groups(cloud: Cloud) -> list[HostGroup]:
+    """List the host groups. Only an admin may."""
+    return host_groups.of_aggregates(cloud.compute.aggregates())
+
+
+def within(
+    rooms: Sequence[Room], known: Sequence[HostGroup], project: str, group: str
+) -> Sequence[Room]:
+    """Return the hosts for a project's VM in the host group `group`. Raises `UsageError`."""
+    if group:
+        host_groups.require(known, group)
+    if (allowed := host_groups.allowed(known, project, group)) is None:
+        return rooms
+    if not (found := [each for each in rooms if each.host.partition(".")[0] in allowed]):
+        cure = "See: bob host-group ls"
+        raise UsageError("the host groups of the VM and its project allow no such host", cure=cure)
+    return found
 
 
 def _free(unit: Any, used: int) -> int:
@@ -111,14 +132,22 @@ def refuse_shared_disk(disk: int, rooms: Sequence[Room]) -> None:
 
 
 def failover_warning(
-    new: Sequence[Size], rooms: Sequence[Room], vms: Iterable[tuple[str, Size]]
+    new: Sequence[Size],
+    rooms: Sequence[Room],
+    vms: Iterable[tuple[str, Size]],
+    allowed: Iterable[frozenset[str] | None] = (),
 ) -> str:
-    """Return a warning if adding `new` to `vms` leaves too little failover capacity, or ""."""
+    """Return a warning if adding `new` to `vms` leaves too little failover capacity, or "".
+
+    `allowed` has the hosts that host groups allow each VM, first for `new` and then for `vms`.
+    """
+    bounds = iter(allowed)
+    added = [Demand(*_load(size), next(bounds, None)) for size in new]
     free = {room.host: _load(room.free) for room in rooms if not room.closed}
-    placed: dict[str, list[Load]] = {}
+    placed: dict[str, list[Demand]] = {}
     for host, size in vms:
-        placed.setdefault(host, []).append(_load(size))
-    hosts = " or ".join(stranded_after(map(_load, new), free, placed))
+        placed.setdefault(host, []).append(Demand(*_load(size), next(bounds, None)))
+    hosts = " or ".join(stranded_after(added, free, placed))
     return f"if {hosts} fails, its VMs will not all fit on the other hosts" if hosts else ""
 
 
@@ -187,7 +216,7 @@ _WORDS = (
     (
         r"No valid host",
         "the scheduler found no valid host",
-        "Check capacity, --apart and --pci. The reason is in: bob service logs nova",
+        "Check capacity, host groups, --apart and --pci. See: bob service logs nova",
     ),
     (
         r"PCI alias (\S+) is not defined",

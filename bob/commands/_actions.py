@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from bob import console
-from bob.commands._cloud import tell
+from bob.commands._cloud import tell, warn
 from bob.commands._cluster import load_context
 from bob.commands._tables import printable, table
 from bob.console import Format
@@ -18,6 +18,7 @@ from bob.errors import UsageError
 if TYPE_CHECKING:
     from bob.actions.model import Action, Scene
     from bob.actions.performing import Result
+    from bob.commands._operation import Options
 
 ProjectOption = Annotated[str, typer.Option(metavar="NAME", help="Or DEPARTMENT/NAME.")]
 UserOption = Annotated[str, typer.Option(metavar="NAME", help="Or DIRECTORY/NAME.")]
@@ -82,6 +83,26 @@ def act(cluster: str | None, action: str, /, *, yes: bool = True, **fields: Any)
         tell(line)
     console.err.print(printable(f"Done: {result.title}"), markup=False, emoji=False)
     return result
+
+
+def operate(options: Options, action: str, /, **fields: Any) -> None:
+    """Perform an action that starts an operation: check, confirm, submit and watch it."""
+    from bob.actions.performing import perform
+    from bob.operations.kind import refuse_guarded
+    from bob.operations.record import ConsulStore
+
+    built, scene, accepted = (
+        build(action, **fields),
+        scene_of(options.cluster),
+        options.accept or (),
+    )
+    preview = perform(built, scene, accepted, dry_run=True)
+    refuse_guarded(preview.checks, accepted)
+    for each in preview.warnings:
+        warn(each)
+    console.confirm(printable(f"{preview.title}?"), yes=options.yes)
+    ident = perform(built, scene, accepted, dry_run=False).operation
+    options.watch(load_context(options.cluster), ConsulStore(scene.consul).read(ident)[0])
 
 
 def show(

@@ -24,7 +24,7 @@ from bob.waiting import Deadline
 if TYPE_CHECKING:
     from bob.actions.audit import Entry
     from bob.operations.kind import Kind, Submitted
-    from bob.operations.record import ConsulStore, Request
+    from bob.operations.record import ConsulStore, Operation, Request
     from bob.state.operator_context import Context
     from bob.state.view import ClusterView
 
@@ -91,11 +91,15 @@ class Options:
             from bob.actions import audit
 
             audit.add(context.management(), replace(audited, operation=submitted.operation.id))
-        more = {"cluster": context.cluster, "attached": submitted.attached}
+        self.watch(context, submitted.operation, attached=submitted.attached)
+
+    def watch(self, context: Context, recorded: Operation, *, attached: bool = False) -> None:
+        """Wait for an operation, unless `--detach` was given, and print it."""
+        more = {"cluster": context.cluster, "attached": attached}
         if self.detach:
-            print_operation(submitted.operation, self.output, **more)
-            raise unfinished(submitted.operation.id)
-        finish(attend(context, submitted.operation.id), self.output, **more)
+            print_operation(recorded, self.output, **more)
+            raise unfinished(recorded.id)
+        finish(attend(context, recorded.id), self.output, **more)
 
 
 def operation(*, cluster_first: bool = False) -> Callable[[Verb], Verb]:

@@ -107,7 +107,7 @@ def _read(file: Path) -> bytes:
         raise UsageError(f"{file}: {error.strerror}", cure="Give the path of a PEM file.") from None
 
 
-def _end(folder: Path, cluster: str | None) -> End:
+def end_of(folder: Path, cluster: str | None) -> End:
     """Find the manager: the named cluster, otherwise this host, otherwise the default cluster.
 
     Raises `UsageError` if there is none.
@@ -125,7 +125,7 @@ def _end(folder: Path, cluster: str | None) -> End:
 
 
 def around(folder: Path, cluster: str | None) -> tuple[Context | None, End | None]:
-    """Return the cluster's context and the manager (see `_end`).
+    """Return the cluster's context and the manager (see `end_of`).
 
     Either may be None. Raises `UsageError` if neither exists.
     """
@@ -159,7 +159,7 @@ def invite(
     """Print a one-time invitation, valid for an hour. Treat it like a password."""
     from bob.tunnels.manager import invite as make
 
-    made = make(_end(folder, cluster), name, public, again)
+    made = make(end_of(folder, cluster), name, public, again)
     view = {
         "schema": INVITATION_SCHEMA,
         "name": name,
@@ -186,7 +186,7 @@ def remove(
     """Revoke a cluster's access."""
     from bob.tunnels.manager import forget
 
-    end = _end(folder, cluster)
+    end = end_of(folder, cluster)
     console.confirm(f"Revoke the access of {name} to this manager?", yes=yes)
     forget(end, name)
     console.out.print(f"{escape(name)} removed.")

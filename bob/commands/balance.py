@@ -28,6 +28,9 @@ def balance(
     auto: Annotated[
         Switch | None, typer.Option(help="Instead, balance after updates and when a host returns.")
     ] = None,
+    load: Annotated[
+        bool, typer.Option("--load", help="By measured CPU load; with --auto on, every 15 minutes.")
+    ] = False,
     *,
     options: Options,
 ) -> None:
@@ -39,20 +42,20 @@ def balance(
 
     context, view = load_context(options.cluster), {"schema": "bob/balance/1"}
     if auto:
-        fields = {"balance": auto is Switch.ON}
+        fields = {"balance": auto is Switch.ON, "by_load": auto is Switch.ON and load}
         settings.Settings.change(
             ClusterRecords(context.management()), settings.NAME, lambda _: fields
         )
-        line = f"Automatic balancing is {auto}."
+        line = f"Automatic balancing is {auto}{', also by load' * fields['by_load']}."
         console.emit({**view, "auto": auto is Switch.ON}, options.output, lambda: tell(line))
         return
-    quietly(context, requests.plan_balance(context.cluster), "planning")
+    quietly(context, requests.plan_balance(context.cluster, by_load=load), "planning")
     found = documents.read(context.consul(), BALANCE_KEY)
     moves = found["moves"]
 
     def draw() -> None:
         fills = ((e["host"], f"{e['before']:.0%}", f"{e['after']:.0%}") for e in found["hosts"])
-        console.out.print(table(("HOST", "ALLOCATED", "AFTERWARDS"), fills))
+        console.out.print(table(("HOST", "CPU" if load else "ALLOCATED", "AFTERWARDS"), fills))
         rows = ((each["name"], each["source"], each["destination"]) for each in moves)
         console.out.print(table(("VM", "FROM", "TO"), rows) if moves else "No move would help.")
 

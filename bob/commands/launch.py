@@ -59,6 +59,12 @@ def launch(
             "--shared-ip", help="Forward its ports from the project's shared floating IP."
         ),
     ] = False,
+    together: Annotated[
+        str, typer.Option(metavar="GROUP", help="Share a host with the VMs of this group.")
+    ] = "",
+    host_group: Annotated[
+        str, typer.Option(metavar="NAME", help="Run only on the hosts of this host group.")
+    ] = "",
 ) -> None:
     """Boot a VM and wait until SSH login works."""
     from bob.actions import direct
@@ -92,6 +98,8 @@ def launch(
             ports=ports,
             apart=apart,
             pci=specs,
+            together=together,
+            host_group=host_group,
         )
         found = None if iso else session.image(image, size)
         if found and found.disk_format == "iso" and access.has(session.cloud, access.VOLUMES):

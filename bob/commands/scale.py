@@ -19,13 +19,20 @@ def scale(
             metavar="N", help="The number of instances, or `auto` for the catalogue's rule."
         ),
     ],
+    up_to: Annotated[
+        int | None,
+        typer.Option(metavar="N", min=1, help="Add instances up to this while requests queue."),
+    ] = None,
+    *,
     options: Options,
 ) -> None:
     """Set the number of instances of a service, one per node."""
     from bob.services import requests
 
-    request = requests.scale(service, parse_count(count))
-    options.submit(request, f"Run {count} instances of {service}?")
+    request = requests.scale(service, parse_count(count), up_to)
+    options.submit(
+        request, f"Run {f'{count} to {up_to}' if up_to else count} instances of {service}?"
+    )
 
 
 def parse_count(text: str) -> int | Literal["auto"]:

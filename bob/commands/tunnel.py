@@ -10,6 +10,7 @@ import typer
 from rich.markup import escape
 
 from bob import console
+from bob.commands import _tunnel_sites
 from bob.commands._cluster import ClusterOption, catalogue_of, load_context
 from bob.commands._tunnel_end import FOLDER, FolderOption, around, invite, remove, serve, take_over
 from bob.console import Format, OutputOption, YesOption
@@ -35,6 +36,8 @@ app.command()(serve)
 app.command()(invite)
 app.command()(remove)
 app.command("import")(take_over)
+for command in _tunnel_sites.COMMANDS:
+    app.command()(command)
 
 
 @app.command()
@@ -99,12 +102,14 @@ def leave(
 ) -> None:
     """Disconnect this cluster from a manager."""
     from bob.services.configuration.store import newest
+    from bob.tunnels import sharing
     from bob.tunnels.cluster import Managers
 
     context = load_context(cluster)
     consul = context.consul()
     managers = Managers(catalogue_of(consul), context.nomad().variables)
     console.confirm(f"{manager} will lose access to {context.cluster}. Leave it?", yes=yes)
+    sharing.revoke(context.management(), managers.find(manager).label)
     gone = managers.remove(manager)
     if newest(consul, KEYSTONE).values.get(ADDRESS) == _settled(gone.invitation.public):
         _publish(context, None)

@@ -15,6 +15,7 @@ from bob.commands import (
     _vm_disks,
     _vm_export,
     _vm_import,
+    _vm_order,
     _vm_services,
     _vm_settings,
     _vm_snapshots,
@@ -36,7 +37,7 @@ if TYPE_CHECKING:
 def register(app: typer.Typer) -> None:
     """Add `bob vm`."""
     group = typer.Typer(no_args_is_help=True, help="Manage VMs: power, size, snapshots, backups.")
-    own = ls, show, start, stop, restart, resize, move, rm
+    own = ls, show, start, stop, restart, resize, move, bind, _vm_order.order, rm
     more = *_vm_snapshots.COMMANDS, *_vm_backups.COMMANDS, *_vm_access.COMMANDS
     settings = *_vm_settings.COMMANDS, *_vm_services.COMMANDS
     for command in (*own, *more, *settings, _vm_import.import_, _vm_export.export):
@@ -127,6 +128,21 @@ def resize(
         cores=cores,
         memory=memory,
         disk=disk,
+    )
+
+
+def bind(
+    name: NameArgument,
+    group: Annotated[str, typer.Argument(help="A host group, or `any` to unbind it.")],
+    cluster: CloudOption = None,
+    output: OutputOption = Format.TEXT,
+) -> None:
+    """Bind a VM to a host group. A running VM reboots."""
+    from bob.actions.placement import Bind
+    from bob.vms import actions
+
+    _change(
+        cluster, [name], Bind, partial(actions.bind, host_group=group), output, host_group=group
     )
 
 

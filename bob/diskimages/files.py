@@ -145,6 +145,17 @@ class Workspace:
         """Create a subdirectory, which is deleted with the workspace."""
         return Path(tempfile.mkdtemp(dir=self._directory))
 
+    @property
+    def room(self) -> int:
+        """The bytes that its disk can still take."""
+        return shutil.disk_usage(self._directory).free - max(KEEP_FREE, self._keep_free)
+
+    @contextmanager
+    def part(self) -> Iterator[Workspace]:
+        """Yield a workspace within this one, which is deleted after the block."""
+        with tempfile.TemporaryDirectory(dir=self._directory) as directory:
+            yield Workspace(Path(directory), self._limit, self.say, self._keep_free)
+
     def expect(self, name: str, size: int) -> None:
         """Raise `UsageError` if `size` more bytes would exceed the limit."""
         if size > self._left:
@@ -170,7 +181,7 @@ class Workspace:
         path, done = self.new_directory() / "file", 0
         with path.open("wb") as target:
             for chunk in chunks:
-                if shutil.disk_usage(path).free < max(KEEP_FREE, self._keep_free):
+                if self.room < 0:
                     raise Permanent(
                         f"{self._directory.parent} has no room for {name}",
                         cure="Free some disk space, or set BOB_CACHE to another directory.",

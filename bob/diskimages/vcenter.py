@@ -1,13 +1,14 @@
-"""Read-only access to a vCenter or ESXi host: lists its inventory and exports VMs."""
+"""A session with a vCenter or ESXi host, which lists its inventory and exports VMs."""
 
 from __future__ import annotations
 
 import hashlib
 import http.client
 import ssl
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import Any
 from urllib.parse import unquote, urlsplit
 
@@ -95,9 +96,10 @@ def connected(address: Address, password: str, thumbprint: str) -> Iterator[Vcen
             cure="Check the password, and give the user's domain: administrator@vsphere.local",
         ) from error
     except vmodl.MethodFault as error:
+        privilege = getattr(error, "privilegeId", "")
         raise Permanent(
             f"{address.host} reported: {getattr(error, 'msg', '') or type(error).__name__}",
-            cure="An import needs the privilege VApp.Export. Or export an OVF, and import that.",
+            cure=f"Give {address.user} the privilege {privilege}." if privilege else "",
         ) from error
     except (OSError, http.client.HTTPException) as error:
         raise Temporary(f"{address.host}: {error}", cure="Check the address and retry.") from error
@@ -129,18 +131,29 @@ class Vcenter:
     """An authenticated vSphere session."""
 
     def __init__(self, service: Any, address: Address, thumbprint: str) -> None:
-        self._service, self._address, self._thumbprint = service, address, thumbprint
+        self._service, self.address, self._thumbprint = service, address, thumbprint
+
+    @cached_property
+    def instance(self) -> str:
+        """The vCenter's UUID, or the name of an ESXi host."""
+        return str(self._service.RetrieveContent().about.instanceUuid or self.address.host)
+
+    def managed(self, kind: Any, ident: str) -> Any:
+        """Return a managed object by its type and id, without a request."""
+        return kind(ident, self._service._stub)
 
     def entries(self) -> list[Entry]:
         """Return the addressed VM, or all entries at or below the path. Raises `UsageError`."""
-        known, wanted = self._properties(), self._address.path
-
-        def path(item: Any) -> str:
-            above = known[item].get("parent") or known[item].get("parentVApp")
-            return (f"{path(above)}/" if above in known else "") + unquote(known[item]["name"])
-
+        known, wanted = self.properties([STATE, CORES, MEMORY]), self.address.path
         entries = [
-            Entry(KINDS[kind], path(item), has.get(STATE), has.get(CORES), has.get(MEMORY), item)
+            Entry(
+                KINDS[kind],
+                path_of(item, known),
+                has.get(STATE),
+                has.get(CORES),
+                has.get(MEMORY),
+                item,
+            )
             for item, has in known.items()
             if (kind := type(item).__name__) in KINDS
         ]
@@ -148,18 +161,21 @@ class Vcenter:
         found = found or [each for each in entries if each.path.endswith(f"/{wanted}")]
         if wanted and not found:
             raise UsageError(
-                f"{self._address.host} has no {wanted!r}", cure="Leave the path out to list all."
+                f"{self.address.host} has no {wanted!r}", cure="Leave the path out to list all."
             )
         return sorted(found, key=lambda each: each.path)
 
-    def _properties(self) -> dict[Any, dict[str, Any]]:
+    def properties(
+        self, of_vms: Sequence[str], of_hosts: Sequence[str] = ()
+    ) -> dict[Any, dict[str, Any]]:
         """Fetch the properties of all inventory objects in one request."""
         content, query = self._service.RetrieveContent(), vmodl.query.PropertyCollector
         view = content.viewManager.CreateContainerView(content.rootFolder, [], True)
         members = query.TraversalSpec(type=vim.view.ContainerView, path="view")
         wanted = {
             vim.ManagedEntity: ["name", "parent"],
-            vim.VirtualMachine: [STATE, CORES, MEMORY, "parentVApp"],
+            vim.VirtualMachine: [*of_vms, "parentVApp"],
+            vim.HostSystem: ["name", *of_hosts],
         }
         spec = query.FilterSpec(
             objectSet=[query.ObjectSpec(obj=view, skip=True, selectSet=[members])],
@@ -170,7 +186,7 @@ class Vcenter:
 
     def export(self, entry: Entry, snapshot: str, work: Workspace) -> Appliance:
         """Download a powered-off VM, or a snapshot of a VM."""
-        source = _snapshot(entry, snapshot) if snapshot else entry.managed
+        source = snapshot_of(entry.managed, snapshot) if snapshot else entry.managed
         if not snapshot and entry.state != "poweredOff":
             raise UsageError(
                 f"{entry.path} is not powered off",
@@ -204,13 +220,13 @@ class Vcenter:
             firmware="uefi" if config.firmware == "efi" else "bios",
             secure_boot=bool(config.bootOptions and config.bootOptions.efiSecureBootEnabled),
             tpm=bool(devices(vim.vm.device.VirtualTPM)),
-            notes=not_imported(_left_out(config.hardware.device)),
+            notes=not_imported(left_out(config.hardware.device)),
         )
         return sources.inspected(guest)
 
     def _chunks(self, device: Any, lease: Any) -> Iterator[bytes]:
         """Stream a disk from its ESXi host, trusting the certificate named in the lease."""
-        url = urlsplit(device.url.replace("//*", f"//{self._address.host}"))
+        url = urlsplit(device.url.replace("//*", f"//{self.address.host}"))
         host, port = url.hostname or "", url.port or 443
         trust = _trust(host, port, device.sslThumbprint or self._thumbprint)
         link = http.client.HTTPSConnection(host, port, context=trust, timeout=SECONDS)
@@ -228,7 +244,14 @@ class Vcenter:
                 raise http.client.IncompleteRead(b"", answer.length)
 
 
-def _left_out(devices: Sequence[Any]) -> Iterator[str]:
+def path_of(item: Any, known: Mapping[Any, Mapping[str, Any]]) -> str:
+    """Return an object's inventory path, given the result of `Vcenter.properties`."""
+    above = known[item].get("parent") or known[item].get("parentVApp")
+    return (f"{path_of(above, known)}/" if above in known else "") + unquote(known[item]["name"])
+
+
+def left_out(devices: Sequence[Any]) -> Iterator[str]:
+    """Name the devices that an import drops."""
     kinds = vim.vm.device
     media = kinds.VirtualCdrom, kinds.VirtualFloppy
     others = (
@@ -247,13 +270,21 @@ def _left_out(devices: Sequence[Any]) -> Iterator[str]:
             yield f"the device {each.deviceInfo.label if each.deviceInfo else each.key!r}"
 
 
-def _snapshot(entry: Entry, name: str) -> Any:
-    known = list(entry.managed.snapshot.rootSnapshotList) if entry.managed.snapshot else []
+def snapshots(vm: Any) -> list[Any]:
+    """List the nodes of a VM's snapshot tree."""
+    known = list(tree.rootSnapshotList) if (tree := vm.snapshot) else []
     for each in known:
         known.extend(each.childSnapshotList)
-    if len(found := [each for each in known if each.name == name]) != 1:
+    return known
+
+
+def snapshot_of(vm: Any, name: str) -> Any:
+    """Return a VM's only snapshot with this name or id. Raises `UsageError`."""
+    known = snapshots(vm)
+    found = [each for each in known if name in (each.name, unquote(each.name), each.snapshot._moId)]
+    if len(found) != 1:
         raise UsageError(
-            f"{entry.path} has {len(found)} snapshots named {name!r}",
+            f"{unquote(vm.name)} has {len(found)} snapshots named {name!r}",
             cure=f"Available: {', '.join(each.name for each in known) or 'none'}.",
         )
     return found[0].snapshot

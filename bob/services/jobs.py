@@ -78,8 +78,11 @@ def _one_of(nodes: tuple[str, ...]) -> dict[str, Any]:
 def _places(group: dict[str, Any], wanted: ServiceSpec) -> dict[str, Any]:
     spreads = [{"Attribute": ZONE, "Weight": 50, "SpreadTarget": None}]
     found: dict[str, Any] = {"Spreads": group.get("Spreads") or spreads}
+    constraints = [{"LTarget": NODE, "RTarget": node, "Operand": "!="} for node in wanted.excluded]
     if wanted.nodes:
-        found["Constraints"] = [*(group.get("Constraints") or ()), _one_of(wanted.nodes)]
+        constraints.append(_one_of(wanted.nodes))
+    if constraints:
+        found["Constraints"] = [*(group.get("Constraints") or ()), *constraints]
     affinities = [
         {**_one_of(nodes), "Weight": weight}
         for nodes, weight in ((wanted.near, AFFINITY_WEIGHT), (wanted.far, -AFFINITY_WEIGHT))

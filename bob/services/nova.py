@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
@@ -19,7 +19,7 @@ from bob.clients.openstack import (
 )
 from bob.clients.openstack.session import SharedToken
 from bob.durations import iso
-from computeha.evacuation.nova import host_name
+from computeha.evacuation.nova import host_name, together
 
 # From 2.88 on, Nova asks each host for its uptime. A host that has just failed would block the API
 # for a minute, and its own evacuation with it.
@@ -40,6 +40,9 @@ class Server:
     state: str = ""
     task: str = ""
     updated: float = 0.0
+    project: str = ""
+    specs: Mapping[str, str] = field(default_factory=dict, compare=False)
+    together: str = ""
 
 
 class NovaReader:
@@ -76,6 +79,11 @@ class NovaReader:
         self._alive()
         found = self._api.find(COMPUTE, f"/servers/{ident}")
         return None if found is None else _server(found["server"])
+
+    def aggregates(self) -> list[Json]:
+        """List Nova's host aggregates."""
+        self._alive()
+        return self._api.listed(COMPUTE, "/os-aggregates", "aggregates")
 
     def hosts_up(self) -> set[str]:
         """Return the hosts whose nova-compute is up."""
@@ -122,4 +130,7 @@ def _server(found: Mapping[str, Any]) -> Server:
         found.get("OS-EXT-STS:vm_state") or "",
         found.get("OS-EXT-STS:task_state") or "",
         datetime.fromisoformat(found["updated"]).timestamp() if found.get("updated") else 0.0,
+        found.get("tenant_id", ""),
+        flavor.get("extra_specs") or {},
+        together(found),
     )

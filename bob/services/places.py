@@ -252,6 +252,7 @@ def wanted_services(
             scaled=before.scaled if before else alone,
             generation=newest.get(service.name, before.generation if before else 0),
             restarts=before.restarts if before else 0,
+            bounds=before.bounds if before else None,
             routes=service.routes,
             tls=bool(service.certificates),
             release=runs,

@@ -29,6 +29,8 @@ class ServiceSpec(BaseModel):
     - `tls`: the deployed definition has certificates
     - `release`: the OpenStack release of a pulled image
     - `defaults`: parameter defaults sized for the hosts
+    - `bounds`: the range within which the robot autoscales `count`
+    - `excluded`: saturated nodes, while the robot adds an instance
     """
 
     model_config = ConfigDict(frozen=True, extra="ignore")
@@ -46,6 +48,8 @@ class ServiceSpec(BaseModel):
     tls: bool = False
     release: str = ""
     defaults: Mapping[str, int] = {}
+    bounds: tuple[int, int] | None = None
+    excluded: tuple[str, ...] = ()
 
     @property
     def openstack(self) -> str:

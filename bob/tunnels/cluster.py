@@ -80,16 +80,22 @@ class Managers:
         self._store({**known, made.label: made})
         return made
 
-    def remove(self, label: str) -> Manager:
-        """Remove a manager and return it. Raises `UsageError` if it is unknown."""
+    def find(self, label: str) -> Manager:
+        """Return a manager; "" is the only one. Raises `UsageError` if it is unknown."""
         known = self.all()
+        if not label and len(known) == 1:
+            (label,) = known
         if label not in known:
             raise UsageError(
-                f"this cluster has no manager {label!r}",
+                f"this cluster has no manager {label!r}" if label else "name one joined manager",
                 cure=f"Available: {', '.join(sorted(known)) or 'none'}.",
             )
-        gone = known.pop(label)
-        self._store(known)
+        return known[label]
+
+    def remove(self, label: str) -> Manager:
+        """Remove a manager and return it. Raises `UsageError` if it is unknown."""
+        gone = self.find(label)
+        self._store({name: each for name, each in self.all().items() if name != gone.label})
         return gone
 
     def _store(self, managers: dict[str, Manager]) -> None:

@@ -17,6 +17,7 @@ from typing import Any, Protocol
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import load_ssh_private_key
 
+from bob.clients import routes
 from bob.clients.consul import Consul
 from bob.clients.nomad import Variables
 from bob.errors import UsageError
@@ -25,12 +26,13 @@ from bob.services.catalogue import own_catalogue
 from bob.services.catalogue.render import value
 from bob.services.configuration.store import newest, reveal, set_secret
 from bob.services.specs import read_spec
+from bob.services.tls.endpoint import shared_address
 from bob.tunnels.manager_host import USER, key_pair, seed
 from tunnel import clusters, kept
 from tunnel.clusters import Cluster, Refused, Settings
 from tunnel.configs import HOST_KEY
-from tunnel.invitation import KEY_BYTES, Invitation, Unreadable, public_line
-from tunnel.manager import ANSWER_SECONDS, answer, ask
+from tunnel.invitation import KEY_BYTES, Invitation, Unreadable, key_file, public_line
+from tunnel.manager import ANSWER_SECONDS, answer, ask, connect
 
 SERVICE, ADDRESS = "tunnel-end", "address"
 ASKED_AT_ONCE = 16
@@ -67,6 +69,12 @@ class End(Protocol):
     def certificate(self) -> bytes:
         """Return the served certificate as PEM; empty without TLS or if unavailable."""
 
+    def private_key(self) -> str:
+        """Return the text of the private host key's file."""
+
+    def page(self) -> HTTPConnection:
+        """Open a trusted connection to the page of sites. Raises `OSError`."""
+
 
 class Folder:
     """A manager accessed through its state directory on this host, possibly one of several."""
@@ -101,6 +109,12 @@ class Folder:
     def certificate(self) -> bytes:
         file = self.settings().certificate
         return Path(file).read_bytes() if file else b""
+
+    def private_key(self) -> str:
+        return (self._folder / HOST_KEY).read_text(encoding="utf-8")
+
+    def page(self) -> HTTPConnection:
+        return connect(self._folder)
 
 
 class Hosts:
@@ -170,6 +184,17 @@ class Hosts:
                 return ssl.get_server_certificate((host, port), timeout=ANSWER_SECONDS).encode()
         return b""
 
+    def private_key(self) -> str:
+        return key_file(key_pair(seed(reveal(self._variables, self._service, HOST_KEY))))
+
+    def page(self) -> HTTPConnection:
+        """Connect to the VIP, since only its host has the tunnels."""
+        settings, trust = self.settings(), ssl.create_default_context()
+        plain = routes.connect(shared_address(self._consul), settings.web_port, ANSWER_SECONDS)
+        connection = HTTPConnection(settings.sites_host)
+        connection.sock = trust.wrap_socket(plain, server_hostname=settings.sites_host)
+        return connection
+
     @cached_property
     def _door(self) -> tuple[str, int, ssl.SSLContext | None]:
         """The host, port and TLS context for probes. Any healthy host routes to all clusters.
@@ -235,7 +260,7 @@ def is_end(folder: Path) -> bool:
 def invite(end: End, name: str, host: str = "", again: bool = False) -> Invitation:
     """Create an invitation for a cluster, revoking any earlier one. Raises `UsageError`."""
     login = key_pair()
-    with _telling():
+    with telling():
         settings, public = end.settings(), public_line(login[KEY_BYTES:])
         with end.changing() as known:
             cluster = clusters.invite(known, settings, name, public, time.time(), host, again)
@@ -253,13 +278,13 @@ def invite(end: End, name: str, host: str = "", again: bool = False) -> Invitati
 
 def forget(end: End, name: str) -> None:
     """Remove a cluster. Raises `UsageError`."""
-    with _telling(), end.changing() as known:
+    with telling(), end.changing() as known:
         clusters.remove(known, name)
 
 
 def look(end: End, now: float) -> dict[str, Any]:
     """Return the status of a manager and its clusters, for display or JSON output."""
-    with _telling():
+    with telling():
         settings, known = end.settings(), dict(sorted(end.clusters().items()))
         with ThreadPoolExecutor(ASKED_AT_ONCE) as pool:
             said = list(pool.map(lambda each: end.ask(each) if each.key else "", known.values()))
@@ -293,7 +318,7 @@ def expiry_warning(until: float | None, now: float) -> str:
 
 
 @contextmanager
-def _telling() -> Iterator[None]:
+def telling() -> Iterator[None]:
     """Convert tunnel and file errors to `UsageError`."""
     try:
         yield

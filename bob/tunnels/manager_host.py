@@ -32,7 +32,8 @@ from tunnel.manager import taken
 FOLDER, USER = Path("/var/lib/bob-tunnel"), "bob-tunnel"
 UNIT = Path("/etc/systemd/system/bob-tunnel.service")
 CERTIFICATE = "certificate.pem"
-PACKAGES = ("sidecars", "sidecars.runtime", "tunnel")
+PACKAGES = ("sidecars", "sidecars.runtime", "tunnel", "tunnel.sites")
+COPIED = (".py", ".css", ".js")
 START_SECONDS = 15.0
 PROGRAMS = {"/usr/sbin/sshd": "openssh-server", "haproxy": "haproxy", "/usr/bin/python3": "python3"}
 TRIAL = """\
@@ -137,7 +138,7 @@ def _copy_program(target: Path) -> bool:
             place.chmod(0o755)
         for source in files(package).iterdir():
             copy, text = folder / source.name, source.read_bytes() if source.is_file() else b""
-            if source.name.endswith(".py") and not (copy.exists() and copy.read_bytes() == text):
+            if source.name.endswith(COPIED) and not (copy.exists() and copy.read_bytes() == text):
                 copy.write_bytes(text)
                 copy.chmod(0o644)
                 changed = True

@@ -6,12 +6,14 @@ host's VMs fit elsewhere, and are stable enough not to move VMs back and forth.
 
 from __future__ import annotations
 
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from functools import reduce
 from typing import NamedTuple
 
 from bob.cloud import failover
-from bob.cloud.failover import Load
+from bob.cloud.failover import Demand, Load
 
 TOLERANCE = 0.05  # of a host's capacity: a smaller difference is not worth a live migration
 MOST_MOVES = 50
@@ -20,7 +22,10 @@ SEARCHED = 8  # hosts at each end of the ranking
 
 @dataclass(frozen=True)
 class Vm:
-    """A VM to place. `obstacle` is why it cannot live-migrate; `apart` its anti-affinity group."""
+    """A VM to place. `obstacle` is why it cannot live-migrate; `apart` its anti-affinity group.
+
+    `together` is its affinity group, and `allowed` has the hosts of its host groups, if any.
+    """
 
     id: str
     name: str
@@ -30,6 +35,12 @@ class Vm:
     obstacle: str = ""
     apart: str = ""
     pinned: bool = False
+    together: str = ""
+    allowed: frozenset[str] | None = None
+
+    def may_run_on(self, host: str) -> bool:
+        """Return whether its host groups allow the host."""
+        return self.allowed is None or host in self.allowed
 
 
 class Move(NamedTuple):
@@ -61,7 +72,8 @@ class Layout:
     def accepts(self, host: str, vm: Vm) -> bool:
         """Whether Nova would allow the VM to migrate to this host."""
         rival = vm.apart and any(each.apart == vm.apart for each in self.vms[host])
-        return host != vm.host and not rival and min(self.free[host].minus(vm.load)) >= 0
+        fits = min(self.free[host].minus(vm.load)) >= 0
+        return host != vm.host and not rival and fits and vm.may_run_on(host)
 
     def move(self, vm: Vm, source: str, destination: str) -> None:
         """Move a VM within the model. `vm.host` still names its original host."""
@@ -73,7 +85,9 @@ class Layout:
 
     def stranded(self) -> list[str]:
         """List the hosts whose VMs would not all fit elsewhere."""
-        loads = {host: [vm.load for vm in vms] for host, vms in self.vms.items()}
+        loads = {
+            host: [Demand(*vm.load, vm.allowed) for vm in vms] for host, vms in self.vms.items()
+        }
         return failover.stranded(self.free, loads)
 
 
@@ -93,12 +107,35 @@ def stuck(layout: Layout, host: str) -> list[str]:
     return found
 
 
+def regroup(layout: Layout) -> list[Move]:
+    """Plan the migrations that restore host and affinity groups, and apply them to `layout`."""
+    units, moves = defaultdict(list), list[Move]()
+    for vm in (vm for host in layout.free for vm in layout.vms[host] if vm.running):
+        units[vm.together or vm.id].append(vm)
+    for unit in units.values():
+        if len(moves) >= MOST_MOVES:
+            break
+        if all(vm.host == unit[0].host and vm.may_run_on(vm.host) for vm in unit):
+            continue
+        members = Counter(vm.host for vm in unit)
+        for host in sorted(layout.free, key=lambda each: (-members[each], layout.fill(each))):
+            coming = [vm for vm in unit if vm.host != host]
+            left = reduce(Load.minus, (vm.load for vm in coming), layout.free[host])
+            free = all(layout.accepts(host, vm) and not (vm.obstacle or vm.pinned) for vm in coming)
+            if free and min(left) >= 0 and all(vm.may_run_on(host) for vm in unit):
+                for vm in coming:
+                    layout.move(vm, vm.host, host)
+                    moves.append(Move(vm.id, vm.name, vm.host, host))
+                break
+    return moves
+
+
 def balance(layout: Layout) -> list[Move]:
     """Plan the migrations that balance the hosts, and apply them to `layout`.
 
     No VM moves twice, and failover capacity takes priority over an even load.
     """
-    moves: list[Move] = []
+    moves = regroup(layout)
     stranded = len(layout.stranded())
     while len(moves) < MOST_MOVES:
         for steps, evens in _candidates(layout, makes_room=stranded > 0):
@@ -118,13 +155,13 @@ def balance(layout: Layout) -> list[Move]:
 def _candidates(layout: Layout, *, makes_room: bool) -> Iterator[tuple[list[tuple[Vm, str]], bool]]:
     """Yield candidate move sequences, best first, each with whether it evens the load."""
     ranked = sorted(layout.free, key=layout.fill)
-    sources = [host for host in ranked if _movable(layout, host)]
+    sources = [host for host in ranked if movable(layout, host)]
     gains = [
         (layout.fill(source) - _higher(layout, vm, host), vm, host)
         for source in sources[-SEARCHED:]
         for host in ranked[:SEARCHED]
         if layout.fill(source) - layout.fill(host) > TOLERANCE
-        for vm in _movable(layout, source)
+        for vm in movable(layout, source)
         if layout.accepts(host, vm)
     ]
     gains = [each for each in gains if each[0] > 1e-9]
@@ -133,7 +170,7 @@ def _candidates(layout: Layout, *, makes_room: bool) -> Iterator[tuple[list[tupl
     # A large VM needs its failover capacity on a single host, so try emptying one.
     for source in sources[:SEARCHED] if makes_room else ():
         steps = []
-        for vm in _movable(layout, source)[:SEARCHED]:
+        for vm in movable(layout, source)[:SEARCHED]:
             if places := [host for host in ranked if layout.accepts(host, vm)]:
                 layout.move(vm, source, places[-1])
                 steps.append((vm, places[-1]))
@@ -142,10 +179,10 @@ def _candidates(layout: Layout, *, makes_room: bool) -> Iterator[tuple[list[tupl
         yield from ((steps[: number + 1], False) for number in range(len(steps)))
 
 
-def _movable(layout: Layout, host: str) -> list[Vm]:
+def movable(layout: Layout, host: str) -> list[Vm]:
     """List the host's VMs that balancing may move, largest first."""
     own = (vm for vm in layout.vms[host] if vm.host == host and vm.running)
-    free = (vm for vm in own if not (vm.obstacle or vm.pinned))
+    free = (vm for vm in own if not (vm.obstacle or vm.pinned or vm.together))
     return sorted(free, key=lambda vm: (vm.load, vm.id), reverse=True)
 
 

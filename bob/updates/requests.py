@@ -35,11 +35,14 @@ def warnings(hosts: Iterable[str], known: Mapping[str, Pending]) -> list[str]:
     ]
 
 
-def plan_balance(cluster: str) -> Request:
+def plan_balance(cluster: str, *, by_load: bool = False) -> Request:
     """Compute the live migrations that would even out the hosts, and move nothing."""
-    return Request("balance", cluster, {"plan": True})
+    return Request("balance", cluster, {"plan": True, **balance(cluster, by_load=by_load).params})
 
 
-def balance(cluster: str, moves: Sequence[Mapping[str, Any]] = ()) -> Request:
+def balance(
+    cluster: str, moves: Sequence[Mapping[str, Any]] = (), *, by_load: bool = False
+) -> Request:
     """Even out the hosts, by the `moves` of an earlier plan or else by a new one."""
-    return Request("balance", cluster, {"moves": list(moves)} if moves else {})
+    planning = {"load": True} if by_load else {}
+    return Request("balance", cluster, {"moves": list(moves)} if moves else planning)

@@ -1,24 +1,31 @@
-"""Queries the hosts for pending updates, and Nova for the VMs' placement."""
+"""Queries the hosts for pending updates, Nova for the VMs' placement, and their load."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import time
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
 
 from bob.clients.consul import Consul
 from bob.clients.openstack import COMPUTE, Json
+from bob.cloud import host_groups
 from bob.cloud.failover import Load
+from bob.cloud.host_groups import HostGroup
+from bob.durations import iso
 from bob.errors import BobError
 from bob.keys import UPDATES
+from bob.monitoring.database import Database
 from bob.operations.once import INTERRUPTIONS, Once, await_task, start_task
 from bob.operations.step import OperationContext
 from bob.projects.api import Api
 from bob.services.nova import NovaReader
 from bob.services.openstack import admin_login
 from bob.updates import placement
+from bob.updates.by_load import COOLDOWN_SECONDS, HOLD_SECONDS, WINDOW_SECONDS, Usage
 from bob.updates.packages import Pending
 from bob.updates.placement import Layout, Vm
 from bob.waiting import Deadline
-from computeha.evacuation.nova import NO, TPM, host_name
+from computeha.evacuation.nova import NO, TPM, host_name, together
 
 TASK = "updates"
 ON = (1, 3)  # Nova's power states running and paused
@@ -33,7 +40,37 @@ def layout(context: OperationContext) -> Layout:
     groups = api.listed(COMPUTE, "/os-server-groups", "server_groups", all_projects=1)
     group_of = {member: group for group in groups for member in group["members"]}
     servers = api.listed(COMPUTE, "/servers/detail", "servers", all_tenants=1)
-    return Layout(capacities, (vm_of(each, group_of.get(each["id"], {})) for each in servers))
+    bound = host_groups.read(api)
+    return Layout(capacities, (vm_of(e, group_of.get(e["id"], {}), bound) for e in servers))
+
+
+def usage(database: Database, measurement: str) -> dict[str, Usage]:
+    """Read the CPU usage of each `host` or `vm` that has metrics for the whole hold time."""
+    end, means = int(time.time()), defaultdict(list)
+    for row in database.rows(
+        f'SELECT mean(cpu_percent) AS cpu, last(cores) AS cores FROM "{measurement}" '
+        f"WHERE time >= {end - HOLD_SECONDS}s AND time < {end}s "
+        f'GROUP BY "{measurement}", time({WINDOW_SECONDS}s, {end % WINDOW_SECONDS}s) fill(none)'
+    ):
+        if row.get("cpu") is not None:
+            means[row[measurement], int(row.get("cores") or 0)].append(row["cpu"] / 100)
+    return {
+        name: Usage(min(each), max(each), cores)
+        for (name, cores), each in means.items()
+        if len(each) >= HOLD_SECONDS // WINDOW_SECONDS
+    }
+
+
+def resting(api: Api) -> set[str]:
+    """Return the VMs in their cooldown, and the hosts whose metrics predate a migration."""
+
+    def since(seconds: int) -> list[Json]:
+        query = {"changes-since": iso(time.time() - seconds)}
+        return list(api.ask(COMPUTE, "GET", "/os-migrations", query=query)["migrations"])
+
+    ends = "source_compute", "dest_compute"
+    hosts = {host_name(each[end]) for each in since(HOLD_SECONDS) for end in ends}
+    return hosts | {each["instance_uuid"] for each in since(COOLDOWN_SECONDS)}
 
 
 def usable(capacities: Mapping[str, Mapping[str, int]]) -> dict[str, Load]:
@@ -42,7 +79,7 @@ def usable(capacities: Mapping[str, Mapping[str, int]]) -> dict[str, Load]:
     return {host: Load(units["MEMORY_MB"], units["VCPU"]) for host, units in accepting}
 
 
-def vm_of(server: Json, group: Json) -> Vm:
+def vm_of(server: Json, group: Json, bound: Sequence[HostGroup] = ()) -> Vm:
     """Build a `Vm` from Nova's server and server group documents. Pure."""
     flavor, status = server["flavor"], server["status"]
     specs = " ".join(flavor["extra_specs"])
@@ -61,6 +98,10 @@ def vm_of(server: Json, group: Json) -> Vm:
         obstacle=next((reason for reason, holds in obstacles.items() if holds), ""),
         apart=group["id"] if group.get("policy") == "anti-affinity" else "",
         pinned=server["metadata"].get("balance", "").lower() in NO,
+        together=together(server),
+        allowed=host_groups.allowed(
+            bound, server.get("tenant_id", ""), host_groups.named_in(flavor["extra_specs"])
+        ),
     )
 
 

@@ -22,6 +22,7 @@ class Settings(Routine):
     attempted: float = 0.0
     error: str = ""
     balance: bool = False
+    by_load: bool = False
     unbalanced: bool = False
 
     def open_until(self, now: float) -> int | None:

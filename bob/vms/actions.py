@@ -11,7 +11,7 @@ from typing import Any
 
 from openstack.exceptions import HttpException, raise_from_response
 
-from bob.cloud import access, room
+from bob.cloud import access, host_groups, room
 from bob.cloud.defaults import Size
 from bob.errors import Permanent, UsageError
 from bob.vms import launch, machines, sizes
@@ -142,7 +142,8 @@ def resize(
     if (new, after) == (old, before):
         return server
     if access.is_admin(cloud):
-        room.refuse(new, rooms := room.look(cloud))
+        rooms, group = room.look(cloud), host_groups.named_in(after)
+        room.refuse(new, room.within(rooms, room.groups(cloud), server.project_id, group))
         if session.on_ceph and new.disk > old.disk:
             room.refuse_shared_disk(new.disk - old.disk, rooms)
     flavor = sizes.flavor_for(cloud, new, after)
@@ -153,6 +154,12 @@ def resize(
     sizes.check_quota(cloud, more)
     body = {"resize": {"flavorRef": flavor.id}}
     return _confirmed(session, act(session, server, "resizing", body, RESIZED))
+
+
+def bind(session: Session, server: Any, host_group: str) -> Any:
+    """Bind a VM to a host group, or to none with "any", by resizing it to such a flavor."""
+    old = host_groups.specs(host_groups.named_in(server.flavor.get("extra_specs")))
+    return resize(session, server, 0, 0, 0, dict.fromkeys(old, "") | host_groups.specs(host_group))
 
 
 def move(session: Session, server: Any, host: str, *, cold: bool) -> Any:
@@ -170,7 +177,9 @@ def move(session: Session, server: Any, host: str, *, cold: bool) -> Any:
             f"there is no host {host!r}" if host else "there is no other host",
             cure=f"Available: {', '.join(each.host for each in rooms)}.",
         )
-    room.refuse(machines.size_of(server), targets)
+    group = host_groups.named_in(server.flavor.get("extra_specs"))
+    eligible = room.within(targets, room.groups(session.cloud), server.project_id, group)
+    room.refuse(machines.size_of(server), eligible)
     if cold or server.status == STOPPED:
         body = {"migrate": {"host": host or None}}
         return _confirmed(session, act(session, server, "migrating", body, RESIZED))

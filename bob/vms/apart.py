@@ -1,4 +1,7 @@
-"""`--apart GROUP`: an anti-affinity server group, which Nova also enforces when VMs move."""
+"""The server groups of `--apart` and `--together`, which Nova also applies when VMs move.
+
+Affinity is soft: with the hard policy, Nova would refuse to evacuate or live-migrate the group.
+"""
 
 from __future__ import annotations
 
@@ -8,19 +11,19 @@ from bob.cloud.defaults import Cloud
 from bob.errors import Permanent, UsageError
 from bob.machine.caching import Say
 
-POLICY = "anti-affinity"
+POLICY, TOGETHER = "anti-affinity", "soft-affinity"
 
 
-def find(cloud: Cloud, name: str) -> Any:
+def find(cloud: Cloud, name: str, policy: str = POLICY) -> Any:
     """Return the project's group `name`, or None.
 
     Raises `UsageError` if the name is ambiguous or the group has another policy.
     """
     found = [each for each in cloud.compute.server_groups() if each.name == name]
-    if found and (len(found) > 1 or found[0].policy != POLICY):
+    if found and (len(found) > 1 or found[0].policy != policy):
         raise UsageError(
-            f"the server group {name} exists twice, or without the policy {POLICY}",
-            cure="Choose another name for --apart.",
+            f"the server group {name} exists twice, or without the policy {policy}",
+            cure="Choose another name for the group.",
         )
     return found[0] if found else None
 
@@ -40,8 +43,10 @@ def check(cloud: Cloud, name: str, more: int, hosts: int, warn: Say) -> None:
         )
 
 
-def ensure(cloud: Cloud, name: str) -> str:
+def ensure(cloud: Cloud, name: str, policy: str = POLICY) -> str:
     """Return the group's id, creating the group if needed."""
     return str(
-        (find(cloud, name) or cloud.compute.create_server_group(name=name, policy=POLICY)).id
+        (
+            find(cloud, name, policy) or cloud.compute.create_server_group(name=name, policy=policy)
+        ).id
     )

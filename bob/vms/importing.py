@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import re
-import unicodedata
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from ipaddress import IPv4Address
 from typing import Any
 
@@ -21,14 +19,13 @@ from bob.diskimages.files import Workspace
 from bob.errors import UsageError
 from bob.vms import images, launch, machines, snapshots, volumes
 from bob.vms.machines import Machine
+from bob.vms.naming import LATIN as LATIN
+from bob.vms.naming import vm_name as vm_name
 from bob.vms.nics import Nic
 from bob.vms.session import Session
 from bob.vms.ssh_key import Key
 
-# Letters that Unicode does not decompose.
-LATIN = str.maketrans(
-    {"æ": "ae", "œ": "oe", "ø": "o", "ł": "l", "đ": "d", "ð": "d", "þ": "th", "\u0131": "i"}
-)
+TEMPORARY = "import of "
 LAST_WITHOUT_MBR_CHECK = (2, 93)  # Zed's microversion
 
 
@@ -46,16 +43,8 @@ class Settings:
     ports: tuple[int, ...] = ()
     new_macs: bool = False
     user: str = ""
-
-
-def vm_name(text: str) -> str:
-    """Derive a VM name, e.g. web-server-1 from "Web Server (1)". Raises `UsageError`."""
-    letters = unicodedata.normalize("NFKD", text.casefold()).translate(LATIN)
-    plain = "".join(each for each in letters if not unicodedata.combining(each))
-    name = re.sub(r"[^a-z0-9]+", "-", plain.lower()).strip("-")
-    if not name or (any(map(str.isalpha, text)) and not any(map(str.isalpha, name))):
-        raise UsageError(f"the name {text!r} has no Latin letters", cure="Choose one with --name.")
-    return (name if name[:1].isalpha() else f"vm-{name}")[:63].strip("-")
+    metadata: Mapping[str, str] = field(default_factory=dict)
+    """For the VM and its temporary images."""
 
 
 def nics_of(macs: Sequence[str], networks: Sequence[Network], settings: Settings) -> list[Nic]:
@@ -96,7 +85,7 @@ def create_all(
     """Yield each running VM and its hardware. All are checked before the first upload."""
     check_distinct(guests, settings)
     for plan in [_plan(session, each, settings) for each in guests]:
-        yield _carry_out(session, plan, work), plan.properties
+        yield _carry_out(session, plan, work, settings.metadata), plan.properties
 
 
 def check_distinct(guests: Sequence[Appliance], settings: Settings) -> None:
@@ -137,7 +126,7 @@ def _plan(session: Session, guest: Appliance, settings: Settings) -> _Plan:
         nics=tuple(nics_of(guest.macs, networks, settings)),
         key=settings.key,
         ports=settings.ports,
-        metadata={machines.IMAGE: "imported", machines.USER: settings.user},
+        metadata={machines.IMAGE: "imported", machines.USER: settings.user, **settings.metadata},
         software_checksums=checksums,
         on_ceph=session.on_ceph,
     )
@@ -166,16 +155,23 @@ def _check_mbr(session: Session, guest: Appliance) -> None:
     )
 
 
+def is_temporary(image: Any) -> bool:
+    """Return whether an import uploaded this image. A VM's snapshots inherit its properties."""
+    return (image.name or "").startswith(TEMPORARY) and not image.instance_uuid
+
+
 def _gigabytes(disk: Disk | int) -> int:
     return disk.gigabytes if isinstance(disk, Disk) else disk
 
 
-def _carry_out(session: Session, plan: _Plan, work: Workspace) -> Machine:
+def _carry_out(session: Session, plan: _Plan, work: Workspace, marks: Mapping[str, str]) -> Machine:
     request = plan.request
     with ExitStack() as stack:
 
         def uploaded(disk: Disk, fields: dict[str, str]) -> Any:
-            image = images.upload(session, disk, f"import of {request.names[0]}", fields, work)
+            image = images.upload(
+                session, disk, TEMPORARY + request.names[0], {**fields, **marks}, work
+            )
             stack.callback(snapshots.discard_image, session, image)
             return image
 

@@ -9,7 +9,7 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from bob.cloud import access, defaults, guest, room, site_dhcp, user_data
+from bob.cloud import access, defaults, guest, host_groups, room, site_dhcp, user_data
 from bob.cloud.defaults import Cloud, Size
 from bob.cloud.networks import Network, check_addresses
 from bob.errors import BobError, DeadlinePassed, Permanent, Temporary, UsageError
@@ -20,6 +20,7 @@ from bob.vms.naming import NAME as NAME
 from bob.vms.naming import free_names as free_names
 from bob.vms.ssh_key import Key
 from bob.waiting import wait_for
+from computeha.evacuation.nova import TOGETHER
 
 PLACED_SECONDS = 30.0
 HOSTS_SECONDS = 60.0
@@ -55,6 +56,7 @@ class LaunchRequest:
     disks: tuple[Mapping[str, Any], ...] = ()
     software_checksums: bool = False
     on_ceph: bool = False
+    together: str = ""
 
 
 def wanted_image(cloud: Cloud, name: str, size: Size, say: Say) -> Any:
@@ -131,13 +133,19 @@ def check_hosts(
 ) -> None:
     """Check that the hosts have capacity for the request. Part of `check`."""
     rooms, count = _rooms(cloud), len(request.names)
-    room.refuse(request.size, rooms, arch)
+    group, groups = host_groups.named_in(request.specs), room.groups(cloud)
+    eligible = room.within(rooms, groups, cloud.current_project_id, group)
+    room.refuse(request.size, eligible, arch)
     if request.on_ceph:
         room.refuse_shared_disk((request.size.disk + volumes) * count, rooms)
     if request.apart:
-        apart.check(cloud, request.apart, count, len(rooms), warn)
-    vms = ((each.compute_host or "", machines.size_of(each)) for each in machines.servers(cloud))
-    if warning := room.failover_warning([request.size] * count, rooms, vms):
+        apart.check(cloud, request.apart, count, len(eligible), warn)
+    servers = machines.servers(cloud)
+    vms = ((each.compute_host or "", machines.size_of(each)) for each in servers)
+    owners: list[tuple[str, Any]] = [(cloud.current_project_id, request.specs)] * count
+    owners += [(each.project_id, (each.flavor or {}).get("extra_specs")) for each in servers]
+    allowed = (host_groups.allowed(groups, p, host_groups.named_in(specs)) for p, specs in owners)
+    if warning := room.failover_warning([request.size] * count, rooms, vms, allowed):
         warn(warning)
 
 
@@ -152,6 +160,7 @@ def metadata_of(request: LaunchRequest, image: Any) -> dict[str, str]:
         machines.USER: machines.user_of(image),
         machines.TPM: "yes" if _has_tpm(request, machines.properties(image)) else "",
         guest.FINISHED: "yes" if request.software_checksums else "",
+        TOGETHER: request.together,
         **request.metadata,
     }
     return {key: value for key, value in found.items() if value}
@@ -172,13 +181,17 @@ def start(cloud: Cloud, request: LaunchRequest, image: Any, flavor: Any) -> Iter
         fields["security_groups"] = [{"name": each} for each in groups]
     if request.apart:
         fields["scheduler_hints"] = {"group": apart.ensure(cloud, request.apart)}
+    if request.together:
+        fields["scheduler_hints"] = {"group": apart.ensure(cloud, request.together, apart.TOGETHER)}
     if request.disks:
         root = {"source_type": "image", "destination_type": "local", "uuid": image.id}
         first = {**root, "boot_index": 0, "delete_on_termination": True}
         fields["block_device_mapping"] = [first, *request.disks]
     server = None
     for name in request.names:
-        if server:
+        if server and request.together and name == request.names[1]:
+            await_built(cloud, server, lambda _: None)  # only then does the scheduler count it
+        elif server:
             _await_place(cloud, server)
         with ExitStack() as undo:
             networks, data = _connect(cloud, request, groups, content, undo)
@@ -281,7 +294,7 @@ def look(cloud: Cloud, server: Any) -> Any:
         raise
 
 
-def await_running(cloud: Cloud, server: Any, request: LaunchRequest, say: Say) -> Machine:
+def await_built(cloud: Cloud, server: Any, say: Say) -> Any:
     """Wait until the VM is running. If it fails to start, delete it and raise the cause."""
 
     def running() -> Any:
@@ -292,13 +305,18 @@ def await_running(cloud: Cloud, server: Any, request: LaunchRequest, say: Say) -
         say(f"{found.name}: {_DOING.get(found.task_state, 'starting')}")
         return found if found.status == "ACTIVE" else None
 
-    found = wait_for(
+    return wait_for(
         running,
         what=f"the VM {server.name} running",
         deadline=START_SECONDS,
         interval=LOOK_SECONDS,
         cure=f"See: bob vm show {server.name}. Remove it: bob vm rm {server.name}",
     )
+
+
+def await_running(cloud: Cloud, server: Any, request: LaunchRequest, say: Say) -> Machine:
+    """Wait like `await_built`, and give the VM a floating IP if its network needs one."""
+    found = await_built(cloud, server, say)
     machine, network = machines.described(cloud, found, {}), request.nics[0].network
     if network.external:
         return replace(machine, address=nics.add_floating_ip(cloud, machine.id, network))

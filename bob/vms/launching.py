@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
+from bob.cloud import host_groups
 from bob.cloud.defaults import Size
 from bob.errors import UsageError
 from bob.vms import guest_ssh, launch, machines
@@ -70,8 +71,12 @@ def new_request(
     ports: tuple[int, ...],
     apart: str,
     pci: Sequence[str] = (),
+    together: str = "",
+    host_group: str = "",
 ) -> launch.LaunchRequest:
     """Build the request for VMs with one NIC, on the named or the default network."""
+    if apart and together:
+        raise UsageError("--apart and --together exclude each other", cure="Give one of them.")
     (found,), checksums = session.networks([network])
     return launch.LaunchRequest(
         names,
@@ -81,7 +86,8 @@ def new_request(
         user_data,
         ports,
         apart=apart,
-        specs=pci_specs(pci),
+        together=together,
+        specs=pci_specs(pci) | host_groups.specs(host_group),
         software_checksums=checksums,
         on_ceph=session.on_ceph,
     )

@@ -15,7 +15,7 @@ from bob.web.live import LiveUpdates
 from bob.web.logins import Logins
 from bob.web.protection import Protection
 from bob.web.rendering import STATIC
-from bob.web.routes import actions, pages, session, uploads
+from bob.web.routes import actions, pages, session, summary, uploads
 from bob.web.site import Site
 from bob.web.state import State
 from inventory import NetworkName
@@ -41,7 +41,7 @@ def create(site: Site) -> FastAPI:
     app.state.uploads = Slots(4)
     for kind in failures.HANDLED:
         app.add_exception_handler(kind, failures.respond)
-    for routes in (session, actions, uploads, pages):
+    for routes in (session, actions, uploads, pages, summary):
         routes.register(app)
     app.mount("/static", StaticFiles(directory=STATIC))
     return app

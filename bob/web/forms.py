@@ -88,7 +88,7 @@ def _choices(visit: Visit, name: str, given: Mapping[str, str]) -> Mapping[str, 
     """Return the options by field; "" selects the default. Other fields take free text."""
     state, user, fields = visit.state, visit.user, ACTIONS[name].model_fields
     found: dict[str, Sequence[str]] = {}
-    if "network" in fields:
+    if "network" in fields or name == "install-metal":
         project = (
             visit.vm(given["vm"]).project if "vm" in given else "" if user.admin else user.project
         )

@@ -27,9 +27,11 @@ from bob.whatif.predict import count_vms
 STATIC = Path(__file__).with_name("static")
 VERSION = "X-Version"
 TONES = {
-    "good": "ok up alive running done healthy granted resolved on active restarts migrates moves",
+    "good": "ok up alive running done healthy granted resolved on active restarts migrates moves "
+    "available connected imported",
     "warn": "warning degraded pending paused impaired aborting clearing disabled left interrupted",
-    "bad": "critical down failed firing refused no-room stops absent fencing evacuating fenced",
+    "bad": "critical down failed firing refused no-room stops absent fencing evacuating fenced "
+    "blocked error",
     "busy": "approved building changing working maintenance migrating unfencing joining leaving",
 }
 size = units.binary

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from bob.census.vms import Vm
+from bob.cloud import host_groups
 from bob.state.view import ClusterView
 from bob.whatif.facts import Facts
 from bob.whatif.scenario import MGMT, Scenario
@@ -65,16 +66,23 @@ class Scheduler:
         roomy = [
             h for h, (mb, cores) in self._free.items() if mb >= vm.memory and cores >= vm.cores
         ]
-        allowed = roomy
+        bound = host_groups.allowed(self._facts.hosts.host_groups, vm.project, vm.host_group)
+        allowed = roomy = [host for host in roomy if bound is None or host in bound]
+        note = vm.obstacle
         if taken and group["policy"] in ("affinity", "anti-affinity"):
             allowed = [h for h in roomy if (h in taken) == (group["policy"] == "affinity")]
+        elif taken & self._free.keys() and group["policy"] == "soft-affinity":
+            allowed = [host for host in roomy if host in taken]
+            if not allowed:
+                allowed, note = roomy, f"there is no room beside its group {group['name']}"
         if not allowed:
-            why = f"its group {group['name']} allows no host" if roomy else "no host has room"
+            full = "no host has room" if bound is None else "its host group has no room"
+            why = f"its group {group['name']} allows no host" if roomy else full
             return VmFate(vm.id, vm.name, vm.host, Outcome.NO_ROOM, reason=why)
         host = self._moved[vm.id] = max(allowed, key=self._weights.__getitem__)
         self._free[host] = self._free[host].minus(vm.load)
         self._weights[host] = self._weight(host)
-        return VmFate(vm.id, vm.name, vm.host, outcome, host, vm.obstacle)
+        return VmFate(vm.id, vm.name, vm.host, outcome, host, note)
 
 
 def unfit(vm: Vm, facts: Facts) -> str:

@@ -27,7 +27,8 @@ class Vm:
     """A VM that Nova has assigned to the host.
 
     `unfit`: why it cannot be evacuated, or "". VMs with a higher `priority` move first. `lock`: the
-    reason for the lock that stops its owner from starting it, or "".
+    reason for the lock that stops its owner from starting it, or "". `together`: its affinity
+    group, or "".
     """
 
     id: str
@@ -37,6 +38,7 @@ class Vm:
     priority: int = 0
     unfit: str = ""
     lock: str = ""
+    together: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -49,6 +49,7 @@ EVACUATION, LIVE = "evacuation", "live-migration"
 # VM metadata keys set by tenants or operators. `HA_Enabled` is Masakari's.
 WANTED, PRIORITY = ("ha", "HA_Enabled"), "ha_priority"
 TPM = "bob-tpm"  # Nova does not show a TPM that a VM gets from its image
+TOGETHER = "bob-together"  # nor does its list of VMs show their server groups
 LOCAL_DISK = "it has a local disk"
 NO = ("off", "false", "no", "0")
 NUMBER = re.compile(r"-?[0-9]{1,9}")
@@ -237,7 +238,14 @@ def read_vm(record: Record, *, shared_disks: bool) -> Vm:
         priority=int(priority) if NUMBER.fullmatch(priority) else 0,
         unfit=unfit(record, shared_disks=shared_disks),
         lock=(record["locked_reason"] or "locked") if record["locked"] else "",
+        together=together(record),
     )
+
+
+def together(record: Record) -> str:
+    """Return the VM's group of `bob launch --together`, as PROJECT/NAME, or ""."""
+    name = record.get("metadata", {}).get(TOGETHER)
+    return f"{record['tenant_id']}/{name}" if name else ""
 
 
 def unfit(record: Record, *, shared_disks: bool) -> str:

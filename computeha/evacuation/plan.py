@@ -36,6 +36,7 @@ MOVABLE = (VmState.ACTIVE, VmState.STOPPED, VmState.ERROR, *RESET_FIRST)
 QUEUED = ("powering-on", "unrescuing")
 OFF = "it was shut off, and no other host accepts it"
 AT_ONCE = 4  # concurrent evacuations per host; Nova has no limit of its own
+FOLLOW_SECONDS = 60.0  # the longest that a VM waits for another one of its affinity group
 ALIVE = (VmState.ACTIVE, VmState.PAUSED)
 STARTS_AT_ONCE = 8
 LEFT = (VmState.PAUSED, VmState.RESCUED, VmState.RESIZED)
@@ -103,7 +104,7 @@ def evacuate(
     if first := shut(service, reason):
         return Next(replace(progress, said="marking the host as down in Nova"), first)
     tries, left, restart = dict(progress.tries), dict[str, str](), list(progress.restart)
-    waiting, moving, due, locks = 0, 0, list[VmEvacuation](), list[Call]()
+    waiting, moving, due, locks = 0, list[VmEvacuation](), list[VmEvacuation](), list[Call]()
     held, placeless = 0, 0
     for each in evacuations:
         if each.tried or each.waits:
@@ -118,7 +119,7 @@ def evacuate(
         if each.vm.id not in progress.tries and each.vm.state is not VmState.STOPPED:
             restart.append(each.vm.id)
         if each.waits:
-            moving += 1
+            moving.append(each)
         elif not may_start(each.vm.id):
             held += 1
         elif not each.rests:
@@ -135,8 +136,21 @@ def evacuate(
         said=said,
         restart=tuple(dict.fromkeys(restart)),
     )
-    calls = (call for each in due[: max(0, AT_ONCE - moving)] for call in _calls(each))
+    calls = (call for each in _next_batch(due, moving) for call in _calls(each))
     return Next(new, (*locks, *calls))
+
+
+def _next_batch(due: Iterable[VmEvacuation], moving: Sequence[VmEvacuation]) -> list[VmEvacuation]:
+    """Choose the VMs to evacuate now.
+
+    An affinity group moves one VM at a time, as Nova's weigher counts only those that have arrived.
+    """
+    groups, batch = {each.vm.together for each in moving if each.waited < FOLLOW_SECONDS}, []
+    for each in due:
+        if not each.vm.together or each.vm.together not in groups:
+            groups.add(each.vm.together)
+            batch.append(each)
+    return batch[: max(0, AT_ONCE - len(moving))]
 
 
 def unknown(progress: Progress) -> Next:

@@ -13,6 +13,8 @@ hostname agent
 udevadm trigger --action=add --type=subsystems
 udevadm trigger --action=add --type=devices
 udevadm settle --timeout=120
+# The agent adds a UEFI boot entry.
+[ ! -d /sys/firmware/efi ] || mount -t efivarfs efivarfs /sys/firmware/efi/efivars
 ip link set lo up
 # Run DHCP in parallel, so that an unplugged NIC does not delay the others.
 for nic in /sys/class/net/*; do

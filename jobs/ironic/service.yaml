@@ -22,6 +22,7 @@ upgrade:
 parameters:
   workers: {type: integer, default: 1, minimum: 1, maximum: 2, title: API worker processes}
   network: {type: text, default: lan, pattern: "[A-Za-z0-9_.-]+", title: "Neutron network of the bare-metal nodes"}
+  erase: {type: text, default: full, choices: [full, metadata], title: "What is erased on the disks of a released machine"}
   database_password: {type: text, secret: true, generate: password, shared_with: {mariadb: ironic}}
   service_password: {type: text, secret: true, generate: password, shared_with: {keystone: ironic}}
   messaging_password: {type: text, secret: true, generate: password, shared_with: {rabbitmq: ironic}}

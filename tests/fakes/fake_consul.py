@@ -121,6 +121,9 @@ class FakeKv(Kv):
 
         return self._line.call(look)
 
+    def list_stale(self, prefix):
+        return self.list(prefix)
+
     def lists(self, prefixes: Sequence[str]) -> dict[str, tuple[KvEntry, ...]]:
         return self._line.call(lambda: {each: tuple(self._below(each)) for each in prefixes})
 

@@ -88,6 +88,8 @@ class FakeOpenStack:
             return self._placement(rest)
         if folder == "os-hypervisors":
             return 200, {"hypervisors": [self._hypervisor(host) for host in self.hosts]}
+        if folder == "os-aggregates":
+            return 200, {"aggregates": []}
         if folder == "agents":
             return 200, {"agents": self.agents}
         quotas = {

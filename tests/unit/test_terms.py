@@ -17,7 +17,7 @@ PACKAGES = (
     "tunnel",
 )
 TERMS = {
-    r"folders?": "directory",
+    r"(?<!VM )folders?": "directory",  # vSphere has VM folders
     r"authorit(y|ies)": "CA",
     r"processors?": "CPU, or architecture",
     r"(shared|floating) address(es)?": "VIP, or floating IP",

@@ -80,6 +80,10 @@ class Kv(Calls):
         """Return all entries whose key starts with `prefix`, sorted by key."""
         return self.read_all(prefix).value
 
+    def list_stale(self, prefix: str) -> tuple[KvEntry, ...]:
+        """Like `list`, from any server. It works without a quorum."""
+        return tuple(map(_entry, self._consul.any_server.kv.get(prefix, recurse=True)[1] or ()))
+
     def lists(self, prefixes: Sequence[str]) -> dict[str, tuple[KvEntry, ...]]:
         """List the entries under several prefixes in one atomic request."""
         body = [{"KV": {"Verb": "get-tree", "Key": prefix}} for prefix in prefixes]

@@ -12,12 +12,19 @@ from bob.clients.openstack.session import Login, ServiceClient, SharedToken
 Json = dict[str, Any]
 Query = Mapping[str, str | int]
 COMPUTE, IDENTITY, IMAGE, NETWORK = "compute", "identity", "image", "network"
-PLACEMENT, VOLUME = "placement", "volumev3"
+BARE_METAL, PLACEMENT, VOLUME = "baremetal", "placement", "volumev3"
 BALANCER, KEY_MANAGER, OBJECTS = "load-balancer", "key-manager", "object-store"
 NOVA_VERSION = "2.93"  # Debian 12's; from 2.95 on, an evacuated VM stays off
 CINDER_VERSIONS = {"attachments": "3.27"}  # resources that the base version lacks
+IRONIC_VERSION, IRONIC_INVENTORY_VERSION, TRAITS_VERSION = "1.80", "1.81", "1.6"
 ANSWER_SECONDS = 60.0
-PREFIXES = {NETWORK: "/v2.0", IMAGE: "/v2", BALANCER: "/v2/lbaas", KEY_MANAGER: "/v1"}
+PREFIXES = {
+    NETWORK: "/v2.0",
+    IMAGE: "/v2",
+    BALANCER: "/v2/lbaas",
+    KEY_MANAGER: "/v1",
+    BARE_METAL: "/v1",
+}
 
 
 class Page(NamedTuple):
@@ -39,7 +46,17 @@ def pages(get: Callable[[Query], Json], key: str, query: Query) -> Iterator[Page
         yield page
         if not page.more:
             return
-        query = {**query, "marker": page.items[-1]["id"]}
+        query = {**query, "marker": page.items[-1].get("id") or page.items[-1]["uuid"]}
+
+
+def _microversion(service: str, path: str) -> str:
+    """Return the microversion that a path needs, or "" for the service's base version."""
+    parts = path.strip("/").split("/")
+    if service == BARE_METAL:
+        return IRONIC_INVENTORY_VERSION if parts[-1] == "inventory" else IRONIC_VERSION
+    if service == PLACEMENT and "traits" in parts:
+        return TRAITS_VERSION
+    return CINDER_VERSIONS.get(parts[0], "") if service == VOLUME else ""
 
 
 class Client:
@@ -83,8 +100,7 @@ class Client:
         if method != "GET":
             self._before_write()
         if service != COMPUTE:
-            resource = path.lstrip("/").partition("/")[0]
-            version = CINDER_VERSIONS.get(resource, "") if service == VOLUME else ""
+            version = _microversion(service, path)
         path = PREFIXES.get(service, "") + path
         return self.service(service).ask(method, path, version, body, query, accept)
 

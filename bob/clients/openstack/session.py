@@ -115,7 +115,9 @@ class ServiceClient:
                 headers["Content-Type"] = "application/octet-stream"
             if path.endswith("/payload"):  # of a secret in Barbican
                 headers["Accept"] = "application/octet-stream"
-            if version:
+            if version and self._kind == "baremetal":
+                headers["X-OpenStack-Ironic-API-Version"] = version
+            elif version:
                 name = self._kind.removesuffix("v3")  # Cinder calls itself `volume` here
                 headers["OpenStack-API-Version"] = f"{name} {version}"
             url = urlsplit(entry.endpoint + path)

@@ -1,4 +1,4 @@
-"""Shuts the site down. The operation outlasts the outage: its last step runs after the boot.
+"""Shuts the site down. The operation outlasts the outage: its last steps run after the boot.
 
 A UPS may be running out, so the shutdown continues despite failures. Every task carries the boot id
 that it is meant for, so a task left over from a power cut never powers a host off later.
@@ -26,6 +26,7 @@ from bob.operations.kind import Kind
 from bob.operations.once import INTERRUPTIONS, Once, await_task, note, recall, start_task
 from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
+from bob.power import start_order
 from bob.power.host import BOOT_ID
 from bob.provision.agent_config import own_node
 from bob.services.specs import read_spec
@@ -112,6 +113,7 @@ class PauseHa(BeforeOutage):
     def undo(self, context: OperationContext, deadline: Deadline) -> None:
         _tell(context, "resume", TASK_SECONDS)
         _resume(context)
+        start_order.start(context)
 
 
 class StopGuests(BeforeOutage):
@@ -125,6 +127,7 @@ class StopGuests(BeforeOutage):
         results = _tell(context, "stop-guests", grace + STOP_SECONDS, grace=grace)
         if forced := [vm for each in results.values() for vm in each["forced"]]:
             context.say(f"cut the power of {len(forced)} VMs: {', '.join(forced[:10])}")
+        start_order.hold(context, {*results})
 
 
 class SetFlags(BeforeOutage):
@@ -200,6 +203,17 @@ class Resume(Once):
         _resume(context)
 
 
+class StartVms(Once):
+    """Starts the VMs that have a start order."""
+
+    name = "vms"
+    title = "Start the VMs that have a start order"
+    timeout = start_order.SECONDS
+
+    def run(self, context: OperationContext, deadline: Deadline) -> None:
+        start_order.start(context)
+
+
 def _await(context: OperationContext, what: str, condition: Callable[[], bool]) -> None:
     context.say(f"waiting for {what}")
     with suppress(DeadlinePassed):
@@ -227,7 +241,15 @@ class Shutdown(Kind):
             yield "unfinished operations are interrupted, and continue after the boot: bob op ls"
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
-        return (PauseHa(), StopGuests(), SetFlags(), StopServices(), PowerOff(), Resume())
+        return (
+            PauseHa(),
+            StopGuests(),
+            SetFlags(),
+            StopServices(),
+            PowerOff(),
+            Resume(),
+            StartVms(),
+        )
 
 
 KIND = Shutdown()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Mapping
 from functools import cache
 
@@ -9,8 +10,8 @@ from bob.errors import PreflightRefused, UsageError
 from bob.operations.kind import SafetyCheck
 from bob.operations.record import Request
 from bob.operations.step import OperationContext
-from bob.services.catalogue import CountRule, Service, instances
-from bob.services.jobs import is_current
+from bob.services.catalogue import CountRule, Service, Settings, instances
+from bob.services.jobs import is_current, job_text
 from bob.services.places import NOWHERE, Places, count_of, may_hold, needs_places, placed, places_of
 from bob.services.service_operation import ServiceOperation
 from bob.services.specs import RecordedSpec, ServiceSpec, parse_spec
@@ -19,10 +20,14 @@ from bob.state.view import ClusterView
 
 LAST_INSTANCE = "last-instance"
 AUTO = "auto"
+QUEUE_TAG = "haproxy-maxconn="
 
 
 class Scale(ServiceOperation):
-    """Scales a service to the parameter `count`: a number, or "auto" for the catalogue's rule."""
+    """Scales a service to the parameter `count`: a number, or "auto" for the catalogue's rule.
+
+    With `up_to`, the robot autoscales it between the two.
+    """
 
     name = "scale"
 
@@ -32,6 +37,8 @@ class Scale(ServiceOperation):
             raise UsageError(f"{count!r} is not a number of instances", cure="Use 1, 2, 3, …")
         super().check(request, view)
         service = self.known(view).service(name)
+        if request.params.get("up_to"):
+            self._check_range(request, view)
         if not isinstance(count, int):
             return
         if isinstance(service.count, CountRule) and service.count.per_node:
@@ -65,6 +72,20 @@ class Scale(ServiceOperation):
                 cure=f"Add nodes, return nodes to service, or scale it to {len(fit)} or fewer.",
             )
 
+    def _check_range(self, request: Request, view: ClusterView) -> None:
+        name, least, most = request.target, request.params["count"], request.params["up_to"]
+        if least == AUTO or not 0 < least < most:
+            cure = f"Write it like: bob scale {name} 2 --up-to 4"
+            raise UsageError(f"{least} to {most} is not a range of instances", cure=cure)
+        spec = parse_spec(view.services[name]).spec
+        job = job_text(self.known(view), name, spec, Settings())
+        if spec.nodes or not re.search(f"{QUEUE_TAG}[0-9]", job):
+            cure = "Autoscaling is for OpenStack's APIs, such as nova, neutron and keystone."
+            raise UsageError(f"{name} is pinned, or its requests are not queued", cure=cure)
+        if "monitoring" not in view.services:
+            raise UsageError("autoscaling needs metrics", cure="Run: bob deploy monitoring")
+        self.check(Request(self.name, name, {"count": most}), view)
+
     def done(self, request: Request, view: ClusterView) -> str:
         name = request.target
         spec, job = view.services.get(name), view.jobs.get(name)
@@ -72,7 +93,9 @@ class Scale(ServiceOperation):
             return ""
         known = parse_spec(spec)
         count = self._wanted(request, known, lambda: places_of(view), view.catalogue).count
-        if known.scaled == (request.params.get("count") == AUTO):
+        if known.scaled == (request.params.get("count") == AUTO) or known.bounds != _bounds(
+            request
+        ):
             return ""
         healthy = sum(a.running and a.healthy is not False for a in job.allocations)
         if known.count == job.desired == count and healthy == count:
@@ -101,6 +124,7 @@ class Scale(ServiceOperation):
     ) -> ServiceSpec:
         catalogue = self.catalogue.extended(stored)
         count = request.params["count"]
+        known = known.model_copy(update={"bounds": _bounds(request)})
         if request.target not in catalogue.names():
             return known.spec.model_copy(update={"count": count, "scaled": True})
         service = catalogue.service(request.target)
@@ -113,6 +137,11 @@ class Scale(ServiceOperation):
         else:
             wanted = known.spec.model_copy(update={"count": count, "scaled": True})
         return placed(service, wanted, places, known) if needs_places(service) else wanted
+
+
+def _bounds(request: Request) -> tuple[int, int] | None:
+    params = request.params
+    return (params["count"], params["up_to"]) if params.get("up_to") else None
 
 
 def _keep_majority(service: Service, count: int, view: ClusterView) -> None:

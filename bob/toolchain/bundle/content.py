@@ -53,7 +53,6 @@ NOT_ON_NODES = (
     "bob/discovery/targets.py",
     "bob/discovery/writing.py",
     "bob/discovery/zones.py",
-    "bob/diskimages/vcenter.py",
     "bob/diskimages/writing.py",
     "bob/environments/workstation.py",
     "bob/offline",
@@ -64,6 +63,7 @@ NOT_ON_NODES = (
     "bob/toolchain/bundle/requirements.lock",
     "bob/toolchain/display.py",
     "bob/toolchain/modules",
+    "bob/tunnels/sites.py",
     "bob/upkeep/backup/run.py",
     "bob/upkeep/recover/run.py",
     "bob/upkeep/recover/steps.py",
@@ -81,8 +81,8 @@ NOT_ON_NODES = (
 )
 # Not needed on nodes: `rich` and `typer` serve the command line; `charset-normalizer` guesses
 # encodings and takes 3 MB of memory; `pycparser` is only for compiling with cffi; `pip` downloads
-# programs and libraries for hosts; `pyvmomi` imports VMs; `pbr` needs `setuptools` only to build
-# packages; only the tests use urllib3 with `pysocks`.
+# programs and libraries for hosts; `pbr` needs `setuptools` only to build packages;
+# only the tests use urllib3 with `pysocks`.
 UNUSED_LIBRARIES = frozenset(
     {
         "rich",
@@ -90,7 +90,6 @@ UNUSED_LIBRARIES = frozenset(
         "charset-normalizer",
         "pip",
         "pycparser",
-        "pyvmomi",
         "setuptools",
         "tzdata",
         "pysocks",
@@ -114,6 +113,8 @@ UNUSED_FILES = re.compile(
     r"|^markdown/extensions/(?!__init__|attr_list|codehilite|fenced_code|nl2br|tables)"  # Apprise's
     r"|^pyghmi/ipmi/private/(serversession|simplesession|spd)|^fastapi/\.agents/"
     r"|^keystoneauth1/extras/|^click/(_winconsole|shell_completion|testing)"
+    r"|^pyVmomi/_typeinfo_(eam|pbm|sms|vsanhealth|vslm)|^pyVim/sso|^vsan"  # other VMware APIs
+    r"|^pbr/(setupcfg|_compat/(command|easy_install))"
     r"|^cffi/|^\.\."  # scripts, and all of cffi except its extension
 )
 

@@ -1,6 +1,7 @@
 """Plans and runs live migrations that balance the load across hosts.
 
 With the `plan` parameter it only records the plan. With `moves` it runs the given migrations.
+With `load` it plans by measured CPU usage instead of allocations.
 """
 
 from __future__ import annotations
@@ -12,13 +13,15 @@ from bob.clients.openstack import COMPUTE, Json
 from bob.errors import Permanent, UsageError
 from bob.keys import BALANCE_KEY
 from bob.members.maintenance.vms import MOVING_SECONDS
+from bob.monitoring import database
+from bob.monitoring import settings as monitoring
 from bob.operations.kind import Kind
 from bob.operations.once import Once, note, recall
 from bob.operations.record import Request
 from bob.operations.step import OperationContext, Step
 from bob.projects.api import Api
 from bob.state.view import ClusterView
-from bob.updates import placement, sensing, settings
+from bob.updates import by_load, placement, sensing, settings
 from bob.updates.placement import Move
 from bob.updates.settings import Settings
 from bob.waiting import Deadline, wait_for
@@ -35,12 +38,30 @@ class Plan(Once):
         if not context.request.params:
             Settings.change(context.records, settings.NAME, lambda _: {"unbalanced": False})
         layout = sensing.layout(context)
-        before = {host: layout.fill(host) for host in sorted(layout.free)}
-        moves = [each._asdict() for each in placement.balance(layout)]
-        hosts = [{"host": h, "before": fill, "after": layout.fill(h)} for h, fill in before.items()]
+        if context.request.params.get("load"):
+            before, planned, after = _by_load(context, layout)
+        else:
+            before = {host: layout.fill(host) for host in layout.free}
+            planned = placement.balance(layout)
+            after = {host: layout.fill(host) for host in layout.free}
+        moves = [each._asdict() for each in planned]
+        hosts = [{"host": h, "before": before[h], "after": after[h]} for h in sorted(before)]
         plan = {"hosts": hosts, "moves": moves, "stranded": layout.stranded()}
         note(context, "moves", moves)
         context.records.put(BALANCE_KEY, json.dumps(plan))
+
+
+def _by_load(
+    context: OperationContext, layout: placement.Layout
+) -> tuple[dict[str, float], list[Move], dict[str, float]]:
+    """Return the hosts' CPU usage, the migrations, and the usage expected afterwards."""
+    metrics = database.on_node(monitoring.load(context.consul, context.nomad))
+    hosts = {h: each for h, each in sensing.usage(metrics, "host").items() if h in layout.free}
+    if not (before := {host: each.low for host, each in hosts.items()}):
+        raise Permanent("no host has metrics for the last 15 minutes")
+    vms, resting = sensing.usage(metrics, "vm"), sensing.resting(Api(context))
+    moves = by_load.balance(layout, hosts, vms, resting)
+    return before, moves, {host: each.low for host, each in hosts.items()}
 
 
 class Migrate(Once):
@@ -89,6 +110,8 @@ class Balance(Kind):
     def check(self, request: Request, view: ClusterView) -> None:
         if "compute" not in view.services:
             raise UsageError("this cluster has no cloud", cure="Deploy one: bob deploy cloud")
+        if request.params.get("load") and "monitoring" not in view.services:
+            raise UsageError("the load is not measured", cure="Run: bob deploy monitoring")
 
     def steps(self, request: Request) -> tuple[Step[OperationContext], ...]:
         if "moves" in request.params:

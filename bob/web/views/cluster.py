@@ -7,6 +7,7 @@ from typing import Any
 
 from bob.alerts.model import Message
 from bob.services.catalogue import own_catalogue
+from bob.services.specs import parse_spec
 from bob.storage import report
 from bob.web.visit import AsAuditor
 
@@ -29,6 +30,7 @@ class ServiceRow:
     healthy: int
     hosts: list[str]
     managed: bool
+    bounds: tuple[int, int] | None = None
 
 
 @dataclass(frozen=True)
@@ -57,7 +59,10 @@ def services(visit: AsAuditor) -> list[ServiceRow]:
         title = catalogue.service(each.name).title if each.name in catalogue.names() else ""
         hosts = sorted({names[ident] for ident in running if ident in names})
         managed = bool(view and each.name in view.services)
-        found.append(ServiceRow(each.name, title, each.desired, each.healthy, hosts, managed))
+        bounds = parse_spec(view.services[each.name]).bounds if view and managed else None
+        found.append(
+            ServiceRow(each.name, title, each.desired, each.healthy, hosts, managed, bounds)
+        )
     return found
 
 

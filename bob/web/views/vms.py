@@ -68,6 +68,7 @@ class VmPage:
     backups: list[backups.BackupRow] | None
     tasks: list[tasks.Task]
     nics: list[nics.Nic] | None
+    host_group: str = ""
 
 
 def state_of(vm: Vm, lost: frozenset[str]) -> str:
@@ -161,4 +162,5 @@ def vm(visit: AsPerson, vm: str) -> VmPage:
         backups.history_of(visit, vm),
         tasks.recent(visit, TASKS, vm),
         visit.read(ports),
+        found.host_group,
     )

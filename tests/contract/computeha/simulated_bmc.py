@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
 import re
 import signal
+import ssl
 import subprocess
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+import bcrypt
+
 from bob.sandbox import simulator
 from bob.waiting import wait_for
 from computeha.bmc.session import Account
+from tests.contract import certificates
 from tests.contract.clients.loopback_agents import free_ports
 
 LOOPBACK = "127.0.0.1"
@@ -107,3 +113,36 @@ def running(
         with suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGKILL)  # with the host
         process.wait()
+
+
+@contextmanager
+def redfish(
+    home, address, port, systems, program=(sys.executable, "-m", "sushy_tools.emulator.main")
+):
+    """Run sushy-tools' emulator, and yield its certificate's fingerprint."""
+    (home / "pem").write_text(certificates.bundle("bmc", "bmc"))
+    (home / "users").write_bytes(b"admin:" + bcrypt.hashpw(PASSWORD.encode(), bcrypt.gensalt(4)))
+    settings = {
+        "LISTEN_IP": address, "LISTEN_PORT": port, "STATE_DIR": str(home),
+        "SSL_CERT": str(home / "pem"), "SSL_KEY": str(home / "pem"),
+        "AUTH_FILE": str(home / "users"), "FAKE_DRIVER": True,
+        "FAKE_SYSTEMS": systems,
+    }  # fmt: skip
+    (home / "conf").write_text(
+        "".join(f"SUSHY_EMULATOR_{k} = {v!r}\n" for k, v in settings.items())
+    )
+    argv = [*program, "--config", home / "conf"]
+    with (home / "log").open("w") as log, subprocess.Popen(argv, stdout=log, stderr=log) as process:
+
+        def certificate():
+            assert process.poll() is None, (home / "log").read_text()
+            try:
+                return ssl.get_server_certificate((address, port))
+            except OSError:
+                return ""
+
+        try:
+            pem = wait_for(certificate, what="the emulator", deadline=START_SECONDS)
+            yield hashlib.sha256(ssl.PEM_cert_to_DER_cert(pem)).hexdigest()
+        finally:
+            process.terminate()

@@ -1,15 +1,10 @@
 """Redfish, against sushy-tools' emulator."""
 
-import hashlib
 import socket
-import ssl
-import subprocess
-import sys
 from contextlib import closing, contextmanager
 from dataclasses import replace
 from uuid import UUID
 
-import bcrypt
 import pytest
 
 from bob.errors import Permanent, Temporary
@@ -19,8 +14,8 @@ from computeha.bmc.power import PowerController
 from computeha.bmc.session import Account, Session, program
 from computeha.fencing import Power
 from inventory import Node
-from tests.contract import certificates
 from tests.contract.clients.loopback_agents import free_ports
+from tests.contract.computeha import simulated_bmc
 
 FIRST, SECOND = (f"a1234567-89ab-cdef-a123-45678000b00{n}" for n in (1, 2))
 PASSWORD, SECONDS = "correct-horse", 60.0
@@ -30,36 +25,12 @@ PASSWORD, SECONDS = "correct-horse", 60.0
 def account(tmp_path_factory):
     """Of a chassis whose first host is on, and whose second is off."""
     home, (port,) = tmp_path_factory.mktemp("sushy"), free_ports(1)
-    (home / "pem").write_text(certificates.bundle("bmc", "bmc"))
-    (home / "users").write_bytes(b"admin:" + bcrypt.hashpw(PASSWORD.encode(), bcrypt.gensalt(4)))
-    settings = {
-        "LISTEN_IP": "127.0.0.1", "LISTEN_PORT": port, "STATE_DIR": str(home),
-        "SSL_CERT": str(home / "pem"), "SSL_KEY": str(home / "pem"),
-        "AUTH_FILE": str(home / "users"), "FAKE_DRIVER": True,
-        "FAKE_SYSTEMS": [
-            {"uuid": ident, "name": power, "power_state": power, "nics": []}
-            for ident, power in ((FIRST, "On"), (SECOND, "Off"))
-        ],
-    }  # fmt: skip
-    (home / "conf").write_text(
-        "".join(f"SUSHY_EMULATOR_{k} = {v!r}\n" for k, v in settings.items())
-    )
-    argv = [sys.executable, "-m", "sushy_tools.emulator.main", "--config", home / "conf"]
-    with (home / "log").open("w") as log, subprocess.Popen(argv, stdout=log, stderr=log) as process:
-
-        def certificate():
-            assert process.poll() is None, (home / "log").read_text()
-            try:
-                return ssl.get_server_certificate(("127.0.0.1", port))
-            except OSError:
-                return ""
-
-        try:
-            pem = wait_for(certificate, what="the emulator", deadline=SECONDS)
-            digest = hashlib.sha256(ssl.PEM_cert_to_DER_cert(pem)).hexdigest()
-            yield Account("127.0.0.1", "admin", PASSWORD, port, "redfish", digest, FIRST)
-        finally:
-            process.terminate()
+    systems = [
+        {"uuid": ident, "name": power, "power_state": power, "nics": []}
+        for ident, power in ((FIRST, "On"), (SECOND, "Off"))
+    ]
+    with simulated_bmc.redfish(home, "127.0.0.1", port, systems) as digest:
+        yield Account("127.0.0.1", "admin", PASSWORD, port, "redfish", digest, FIRST)
 
 
 @contextmanager

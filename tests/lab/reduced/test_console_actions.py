@@ -30,6 +30,7 @@ OF_VMS = actions_of("vms", "vm_settings", "bulk", "images") - {"vm-move-disk"}
 OF_STORAGE = actions_of("storage", "tiers") | {"vm-move-disk"}  # see tests/lab/storage
 OF_K8S = actions_of("k8s")  # see tests/lab/k8s
 OF_NETWORKS = actions_of("balancers", "routers", "vm_services")  # see tests/lab/network
+OF_THE_ESTATE = actions_of("metal", "placement", "vmware")  # each has its own file here
 OF_BACKUPS_AND_ALERTS, OF_HOSTS = actions_of("backups", "targets"), actions_of("cluster")
 
 
@@ -276,7 +277,7 @@ def test_the_actions_on_people(cloud, company, member, tmp_path):
     performed = admin.performed | member.performed | own.performed | again.performed
     assert (
         ACTIONS.keys() - OF_VMS - OF_BACKUPS_AND_ALERTS - OF_HOSTS - performed
-        == OF_NETWORKS | OF_STORAGE | OF_K8S
+        == OF_NETWORKS | OF_STORAGE | OF_K8S | OF_THE_ESTATE
     )
 
 

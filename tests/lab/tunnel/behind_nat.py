@@ -30,10 +30,10 @@ def with_bob(layer: Path) -> Equipment:
     return Equipment(layers=(str(layer),))
 
 
-def plug(cluster: Lab, manager: Lab) -> None:
+def plug(cluster: Lab, manager: Lab, number: int = 0) -> None:
     """The cluster's router: it hides all hosts behind its address, and lets one port out."""
     here, there = cluster.sandbox.layout, manager.sandbox.layout
-    address = re.sub(r"\d+$", str(ROUTER), there.bridge_address("mgmt"))
+    address = re.sub(r"\d+$", str(ROUTER - number), there.bridge_address("mgmt"))
     rules = f"""
         table ip tunnel {{
           chain out {{ type nat hook postrouting priority 100; oifname "wan" masquerade; }}
@@ -44,8 +44,8 @@ def plug(cluster: Lab, manager: Lab) -> None:
           }}
         }}"""
     for command in (
-        f"ip link add wan netns {here.netns} type veth peer name lan netns {there.netns}",
-        f"ip -n {there.netns} link set lan master mgmt up",
+        f"ip link add wan netns {here.netns} type veth peer name lan{number} netns {there.netns}",
+        f"ip -n {there.netns} link set lan{number} master mgmt up",
         f"ip -n {here.netns} addr add {address}/24 dev wan",
         f"ip -n {here.netns} link set wan up",
         f"ip netns exec {here.netns} sysctl -qw net.ipv4.ip_forward=1",

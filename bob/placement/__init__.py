@@ -1,0 +1,1 @@
+"""Changes to host groups, and the autoscaling of APIs."""

@@ -1,0 +1,1 @@
+"""The operations behind `bob host-group`, and the robot's autoscaling."""
