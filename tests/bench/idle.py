@@ -51,15 +51,20 @@ def program(command: str, name: str) -> str:
 
 def sample(sandbox: Sandbox) -> tuple[float, dict[tuple[str, str], tuple[str, float]]]:
     """CPU seconds of all hosts, and of each process by its id and start time."""
-    total, processes = 0.0, {}
+    groups = (sandbox.hierarchies.unified_dir(node.cgroup) for node in sandbox.nodes)
+    total = sum(int((group / "cpu.stat").read_text().split()[1]) for group in groups)
+    return total / 1e6, processes(sandbox)
+
+
+def processes(sandbox: Sandbox) -> dict[tuple[str, str], tuple[str, float]]:
+    """Return each process's program and CPU seconds. Hosts may lose power meanwhile."""
+    found = {}
     for node in sandbox.nodes:
-        group = sandbox.hierarchies.unified_dir(node.cgroup)
-        total += int((group / "cpu.stat").read_text().split()[1]) / 1e6
-        for members in group.rglob("cgroup.procs"):
+        for group, _, _ in os.walk(sandbox.hierarchies.unified_dir(node.cgroup)):
             with suppress(OSError):
-                for pid in members.read_text().split():
-                    processes |= _process(pid)
-    return total, processes
+                for pid in Path(group, "cgroup.procs").read_text().split():
+                    found |= _process(pid)
+    return found
 
 
 def _process(pid: str) -> dict[tuple[str, str], tuple[str, float]]:

@@ -1,0 +1,158 @@
+"""A cloud under random faults, backups and everyday commands: python -m tests.soak MINUTES SEED."""
+
+import itertools
+import sys
+import threading
+import time
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from pathlib import Path
+from subprocess import TimeoutExpired
+from tempfile import TemporaryDirectory
+
+from tests import ledger
+from tests.lab import day_two, ssh_guest, tiny_guest
+from tests.lab.clouds import given_or_new, new_key
+from tests.lab.everyday import TINY, removing_new_vms, run
+from tests.lab.harness import LONG
+from tests.soak import faults, watching
+from tests.soak.writers import Writer
+
+REPORT = ledger.ROOT / "dist/soak/report.txt"
+SCRATCH = "soak-scratch"
+
+
+def tell(text):
+    with REPORT.open("a") as file:
+        for each in (file, sys.stdout):
+            print(time.strftime("%T"), text, file=each, flush=True)
+
+
+def use(cloud, key, guests, over):
+    """Run commands until the end. One may fail during a fault; nobody repairs anything."""
+    results = Counter()
+    for guest in itertools.cycle(guests):
+        for title, *words in (
+            ("launch", SCRATCH, "--key", key, *TINY),
+            ("vm snapshot", SCRATCH),
+            ("vm ls",),
+            ("vm rm", SCRATCH, "--yes"),
+            ("vm move", guest),
+            ("backups run", "--expiring", "--yes"),
+        ):
+            over.wait(20)
+            try:
+                done = run(cloud, *title.split(), *words)
+                error = done.returncode and " ".join(done.stderr.rpartition("error: ")[2].split())
+            except TimeoutExpired:
+                error = "it did not end"
+            results[title, error == 0] += 1
+            if error != 0:
+                tell(f"  bob {title} failed: {error.partition(' log: ')[0][:300]}")
+        if over.is_set():
+            break
+    return results
+
+
+def await_health(cloud, writers):
+    since = time.monotonic()
+
+    def silent():
+        late = (each for each in writers if max([0, *each.acknowledged.values()]) < since)
+        return [f"{each.vm['name']} does not write" for each in late]
+
+    cloud.lab.sound(silent, deadline=3 * LONG)
+
+
+def inject(cloud, writers, seconds, seed):
+    lab, end = cloud.lab, time.monotonic() + seconds
+    for fault in faults.sequence(seed, day_two.hosts(lab)):
+        tell(f"fault: {fault.words}, for {fault.seconds} s")
+        began = time.monotonic()
+        try:
+            lab.bob("sandbox", "fault", *fault.words.split(), "--name", lab.sandbox.name)
+            time.sleep(fault.seconds)
+            if fault.words.startswith("process"):  # clearing the fault would start its unit
+                await_health(cloud, writers)
+        finally:
+            lab.bob("sandbox", "fault", "clear", "--all", "--name", lab.sandbox.name)
+        await_health(cloud, writers)
+        tell(f"  healthy {time.monotonic() - began:.0f} s after its start")
+        time.sleep(faults.PAUSE)
+        if time.monotonic() >= end:
+            return
+
+
+def judge(cloud, writers, watcher, results):
+    """Report the run, and yield what went wrong."""
+    for title in sorted({title for title, _ in results}):
+        tell(f"bob {title}: {results[title, True]} succeeded, {results[title, False]} failed")
+        if not results[title, True]:
+            yield f"bob {title} never succeeded"
+    if (doctor := run(cloud, "doctor")).returncode:
+        yield f"bob doctor: {doctor.stdout}"
+    if (verified := run(cloud, "backups", "verify", "--yes")).returncode:
+        yield f"the backups: {verified.stderr}"
+    for each in writers:
+        name, times = each.vm["name"], itertools.pairwise(each.acknowledged.values())
+        pause = max((after - before for before, after in times), default=0)
+        cloud.bob("vm", "restart", name, "--hard")  # drops its page cache
+        lost = each.lost()
+        tell(f"{name}: {len(lost)} of {len(each.acknowledged)} lost, longest pause {pause:.0f} s")
+        if lost:
+            yield f"{name} lost the writes {lost[:20]}"
+        if each.vm["id"] not in watcher.seen:
+            yield f"the vCPUs of {name} were never seen"
+    yield from (f"{vm} ran twice from {at[0]} to {at[-1]}" for vm, at in watcher.twice.items())
+    longest = max(map(len, watcher.memory.values()))
+    lasting = {key: e for key, e in watcher.memory.items() if len(e) >= max(4, 0.75 * longest)}
+    tell(f"{len(lasting)} processes lived through three quarters of the run")
+    for (name, pid, _), samples in sorted(lasting.items()):
+        medians = watching.quarters(samples)
+        course = f"{name} ({pid}), MiB by quarter: {' '.join(f'{each:.0f}' for each in medians)}"
+        if watching.keeps_growing(samples):
+            yield f"memory keeps growing: {course}"
+        elif medians[-1] - medians[0] >= 5:
+            tell(f"  {course}")
+
+
+def soak(cloud, home, seconds, seed):
+    key, over, watcher = new_key(home), threading.Event(), watching.Watcher(cloud.lab.sandbox)
+    ssh_guest.add(cloud, home)
+    tiny_guest.image(cloud.openstack())
+    vms = cloud.asked("launch", "writer", "--count", "3", "--key", key, *ssh_guest.SIZE)["machines"]
+    writers, failures = [Writer(each, key) for each in vms], []
+    with ThreadPoolExecutor(len(writers) + 3) as pool:
+        loops = *(each.run for each in writers), watcher.watch_vms, watcher.watch_memory
+        running = [pool.submit(each, over) for each in loops]
+        commands = pool.submit(use, cloud, key, [each["name"] for each in vms], over)
+        try:
+            await_health(cloud, writers)
+            inject(cloud, writers, seconds, seed)
+        except AssertionError as error:
+            failures.append(str(error))
+            tell(f"stopped early: {error}")
+        finally:
+            over.set()
+    for each in running:
+        each.result()
+    return [*failures, *judge(cloud, writers, watcher, commands.result())]
+
+
+def main(minutes, seed):
+    REPORT.parent.mkdir(parents=True, exist_ok=True)
+    REPORT.write_text("")
+    tell(f"commit {ledger.commit()}, {minutes} minutes, seed {seed}")
+    with ExitStack() as stack:
+        home = Path(stack.enter_context(TemporaryDirectory()))
+        cloud = stack.enter_context(given_or_new("soak"))
+        stack.enter_context(removing_new_vms(cloud))
+        stack.enter_context(day_two.backup_target(cloud, home))
+        failures = soak(cloud, home, 60 * minutes, seed)
+        tell("\n".join(f"FAILED: {each}" for each in failures) or "passed")
+    return bool(failures)
+
+
+if __name__ == "__main__":
+    sys.exit(main(*map(int, sys.argv[1:])))
