@@ -105,6 +105,22 @@ def connected(address: Address, password: str, thumbprint: str) -> Iterator[Vcen
         raise Temporary(f"{address.host}: {error}", cure="Check the address and retry.") from error
 
 
+def read(managed: Any, path: str) -> Any:
+    """Read one property, or None. pyvmomi's attributes fail on vcsim if a part of it is unset."""
+    service: Any = vim.ServiceInstance("ServiceInstance", managed._stub)
+    query = vmodl.query.PropertyCollector
+    spec = query.FilterSpec(
+        objectSet=[query.ObjectSpec(obj=managed)],
+        propSet=[query.PropertySpec(type=type(managed), pathSet=[path])],
+    )
+    for found in service.RetrieveContent().propertyCollector.RetrieveContents([spec]):
+        if found.missingSet:
+            raise found.missingSet[0].fault
+        if found.propSet:
+            return found.propSet[0].val
+    return None
+
+
 def _trust(host: str, port: int, thumbprint: str) -> ssl.SSLContext:
     """Return a TLS context that trusts the system CAs, or only the thumbprint's certificate."""
     if not thumbprint:
@@ -272,7 +288,7 @@ def left_out(devices: Sequence[Any]) -> Iterator[str]:
 
 def snapshots(vm: Any) -> list[Any]:
     """List the nodes of a VM's snapshot tree."""
-    known = list(tree.rootSnapshotList) if (tree := vm.snapshot) else []
+    known = list(tree.rootSnapshotList) if (tree := read(vm, "snapshot")) else []
     for each in known:
         known.extend(each.childSnapshotList)
     return known

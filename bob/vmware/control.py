@@ -63,7 +63,7 @@ class Machine:
 
     @property
     def _state(self) -> str:
-        return str(self._vm.runtime.powerState)
+        return str(vcenter.read(self._vm, vcenter.STATE))
 
     def start(self) -> None:
         """Power it on, or resume it."""

@@ -18,7 +18,7 @@ from bob.clients.openstack import Client
 from bob.cloud.room import explain
 from bob.diskimages import hardware
 from bob.diskimages.files import Workspace
-from bob.diskimages.vcenter import Entry
+from bob.diskimages.vcenter import STATE, Entry, read
 from bob.errors import BobError, Permanent
 from bob.vms import importing, launch, machines, snapshots
 from bob.vms.session import Session
@@ -81,7 +81,7 @@ class Import:
         with self.work.part() as work:
             with self.source.connect() as server:  # a session would expire during an upload
                 vm = server.managed(vim.VirtualMachine, verdict.id)
-                entry = Entry(items.VM, verdict.path, vm.runtime.powerState, None, None, vm)
+                entry = Entry(items.VM, verdict.path, read(vm, STATE), None, None, vm)
                 guest = server.export(entry, self.choices.snapshot, work)
                 origin = sense.origin(server, verdict.id)
             settings = importing.Settings(

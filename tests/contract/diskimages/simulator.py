@@ -1,4 +1,4 @@
-"""vcsim. It exports snapshots but no VMs, and serves a disk's file as it is."""
+"""vcsim. An export serves a disk's file as it is."""
 
 import hashlib
 import os

@@ -1,11 +1,13 @@
 """pyvmomi against govmomi's simulator."""
 
 from collections import Counter
+from dataclasses import replace
 
 import pytest
 
 from bob.diskimages.vcenter import Address, connected
 from bob.errors import UsageError
+from bob.vmware.control import finish
 from tests.contract.diskimages.content import content
 from tests.contract.diskimages.simulator import PASSWORD, VM, vcsim
 
@@ -29,6 +31,10 @@ def test_the_inventory_is_listed_and_a_vm_is_exported(tmp_path, raw, work):
             with pytest.raises(UsageError, match="not powered off"):
                 server.export(entry, "", work)
             vm = server.export(entry, "trial", work)
+            finish(entry.managed.PowerOffVM_Task())
+            with work.part() as other:
+                off = server.export(replace(entry, state="poweredOff"), "", other)
+                assert content(off.root) == raw
 
     assert Counter(e.kind for e in entries) == {"data center": 1, "cluster": 1, "host": 4, "VM": 4}
     assert entry.path == f"DC0/vm/{VM}"

@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from bob.diskimages.vcenter import read
 from bob.vmware import sense
 from bob.vmware.records import Registration
 from tests.contract.diskimages.simulator import PASSWORD, vcsim
@@ -57,7 +58,7 @@ def test_the_life_of_a_vm(cloud, vcenter):
     after("revert", "first")
     with vcenter.connect() as server:
         (vm,) = (each.managed for each in server.entries() if each.path.endswith(name))
-        assert vm.snapshot.currentSnapshot._moId == first["id"]
+        assert read(vm, "snapshot").currentSnapshot._moId == first["id"]
     assert after("delete-snapshot", "second")["snapshots"] == [first]
     cloud.bob("vmware", "create", "Büro 2", "DC0_C0", "--template", name)
     assert len(listed(cloud, "büro")) == 2
@@ -67,17 +68,17 @@ def test_the_life_of_a_vm(cloud, vcenter):
 
 
 def test_an_import_resumes_after_a_crash_and_leaves_its_sources(cloud, vcenter):
-    with vcenter.connect() as server:
-        before = sense.inventory(server)
     report = run(cloud, "vmware", "import", *SOURCES, "--yes", "-o", "json")
     obstacles = str(json.loads(report.stdout)["vmware_imports"][0]["obstacles"])
-    assert (report.returncode, "is running" in obstacles, "DC0_DVPG0" in obstacles) == (
-        3,
-        True,
-        True,
-    )
+    assert report.returncode == 3
+    assert "is running" in obstacles
+    assert "DC0_DVPG0" in obstacles
 
-    words = "vmware", "import", "DC0_H0_VM10[0-29]", "--map", "DC0_DVPG0=lan", "--snapshot", "trial"
+    for each in SOURCES[:3]:
+        cloud.bob("vmware", "stop", each, "--yes")
+    with vcenter.connect() as server:
+        before = sense.inventory(server)
+    words = "vmware", "import", "DC0_H0_VM10[0-29]", "--map", "DC0_DVPG0=lan"
     cloud.bob(*words, "--skip-blocked", "--yes", "--detach", code=8)
     operation = day_two.await_said(cloud.lab, "dc0-h0-vm101: ")
     cloud.lab.on(day_two.leader(cloud.lab), "systemctl kill -s KILL bob-agent")
